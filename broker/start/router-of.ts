@@ -1,7 +1,7 @@
 /** Joins each method of the API to the part of the broker that answers it. */
 
 import { approvalsHandlers } from '../api/control/approvals-service.ts';
-import { operatorHandlers } from '../api/control/operator-service.ts';
+import { operatorHandlers } from '../api/operator-service.ts';
 import { Router } from '../api/wire/router.ts';
 import { keyUseHandlers } from '../api/workload/key-use-service.ts';
 import type { Metrics } from '../telemetry/metrics.ts';

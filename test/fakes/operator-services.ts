@@ -1,4 +1,4 @@
-import { type OperatorServices, operatorHandlers } from '../../broker/api/control/operator-service.ts';
+import { type OperatorServices, operatorHandlers } from '../../broker/api/operator-service.ts';
 import type { Call } from '../../broker/consumption/repeat/call.ts';
 import type { Caller } from '../../broker/identity/caller.ts';
 import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';

@@ -9,7 +9,7 @@ import {
 import { ALICE, OPERATORS_POLICY, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import { codec } from '../../proto/codec.ts';
-import { type OperatorServices, operatorHandlers } from './operator-service.ts';
+import { type OperatorServices, operatorHandlers } from '../operator-service.ts';
 
 let fixture: KeyUseFixture;
 let services: OperatorServices;

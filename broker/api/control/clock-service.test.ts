@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { ALICE, callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
 import { BrokerClock } from '../../consumption/clock.ts';
-import type { OperatorServices } from './operator-service.ts';
+import type { OperatorServices } from '../operator-service.ts';
 
 const HOUR = 3_600_000;
 const START = Date.parse('2026-11-21T08:00:00.000Z');

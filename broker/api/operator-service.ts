@@ -1,16 +1,16 @@
 /** Puts the methods of Admin and Audit together. */
 
-import type { Handler } from '../wire/handler.ts';
-import { type AuditServices, serveAudit } from './audit-service.ts';
-import { describeClock, type OperatorClock, serveClock } from './clock-service.ts';
-import { type FreezeServices, serveFreezes } from './freeze-service.ts';
-import { type DestructionServices, serveKeyDestruction } from './key-destruction-service.ts';
-import { serveKeyLifecycle } from './key-lifecycle-service.ts';
-import { serveKeyRotations } from './key-rotation-service.ts';
-import { type KeyServices, serveKeys } from './key-service.ts';
-import { type OperatorMethodsServices, operatorMethods } from './operator-methods.ts';
-import { type PolicyVersions, servePolicies } from './policy-service.ts';
-import { describeTokens, serveTokens, type TokenServices } from './token-service.ts';
+import { type AuditServices, serveAudit } from './control/audit-service.ts';
+import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
+import { type FreezeServices, serveFreezes } from './control/freeze-service.ts';
+import { type DestructionServices, serveKeyDestruction } from './control/keys/key-destruction-service.ts';
+import { serveKeyLifecycle } from './control/keys/key-lifecycle-service.ts';
+import { serveKeyRotations } from './control/keys/key-rotation-service.ts';
+import { type KeyServices, serveKeys } from './control/keys/key-service.ts';
+import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
+import { type PolicyVersions, servePolicies } from './control/policy-service.ts';
+import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
+import type { Handler } from './wire/handler.ts';
 
 /** What all of Admin and Audit needs; each area says what of it. */
 export interface OperatorServices

@@ -1,14 +1,20 @@
 /** Admin's methods on the end of a key: what would be lost with a version of it, and its destruction. */
 
-import { Failure } from '../../failure/failure.ts';
-import type { Destructions } from '../../keys/destruction/destructions.ts';
-import { type LoggedUses, outstandingOf, unseenOf } from '../../keys/destruction/outstanding.ts';
-import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import type { DestroyKeyVersionRequest__Output } from '../../proto/gen/lastmile/v1/DestroyKeyVersionRequest.ts';
-import type { GetOutstandingRequest__Output } from '../../proto/gen/lastmile/v1/GetOutstandingRequest.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { Destructions } from '../../../keys/destruction/destructions.ts';
+import { type LoggedUses, outstandingOf, unseenOf } from '../../../keys/destruction/outstanding.ts';
+import type { KeyCatalog } from '../../../keys/key-catalog.ts';
+import type { DestroyKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/DestroyKeyVersionRequest.ts';
+import type { GetOutstandingRequest__Output } from '../../../proto/gen/lastmile/v1/GetOutstandingRequest.ts';
+import {
+  bounded,
+  type OperatorMethods,
+  operatorOf,
+  requireReason,
+  whileWanted,
+} from '../operator-methods.ts';
 import { type AgreementServices, versionWithAgreement } from './key-agreement.ts';
 import { type DescribingServices, describeVersion } from './key-description.ts';
-import { bounded, type OperatorMethods, operatorOf, requireReason, whileWanted } from './operator-methods.ts';
 
 export interface DestructionServices extends AgreementServices, DescribingServices {
   readonly catalog: Pick<KeyCatalog, 'find'>;

@@ -1,20 +1,20 @@
 /** Admin's methods that bring the next version of a key into use, and take versions out of it. */
 
-import { Failure } from '../../failure/failure.ts';
-import type { KeyAdministration } from '../../keys/key-administration.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { KeyAdministration } from '../../../keys/key-administration.ts';
 import {
   type KeyLifecycle,
   stateAfter,
   TRANSITIONS,
   type Transition,
-} from '../../keys/lifecycle/key-lifecycle.ts';
-import type { PrepareKeyVersionRequest__Output } from '../../proto/gen/lastmile/v1/PrepareKeyVersionRequest.ts';
-import type { SuspendKeyVersionRequest__Output } from '../../proto/gen/lastmile/v1/SuspendKeyVersionRequest.ts';
+} from '../../../keys/lifecycle/key-lifecycle.ts';
+import type { PrepareKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/PrepareKeyVersionRequest.ts';
+import type { SuspendKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/SuspendKeyVersionRequest.ts';
+import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import { agreementsNeeded, versionWithAgreement } from './key-agreement.ts';
 import { type DescribingServices, describeVersion } from './key-description.ts';
 import type { RotationServices } from './key-rotation-service.ts';
 import { nextAlgorithm } from './next-algorithm.ts';
-import { bounded, type OperatorMethods, operatorOf, requireReason } from './operator-methods.ts';
 
 export interface LifecycleServices extends RotationServices, DescribingServices {
   readonly administration: Pick<KeyAdministration, 'prepareNext'>;

@@ -7,17 +7,17 @@ import {
   KeyUseFixture,
   POLICY,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../../test/fakes/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../../test/fakes/operator-services.ts';
-import { KeyLifecycle } from '../../keys/lifecycle/key-lifecycle.ts';
-import { Rotations } from '../../keys/rotation/rotations.ts';
-import { asPort } from '../../state/port.ts';
-import { RotationRows } from '../../state/rotation/rotation-rows.ts';
+} from '../../../../test/fakes/operator-services.ts';
+import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
+import { Rotations } from '../../../keys/rotation/rotations.ts';
+import { asPort } from '../../../state/port.ts';
+import { RotationRows } from '../../../state/rotation/rotation-rows.ts';
 
 let fixture: KeyUseFixture;
 

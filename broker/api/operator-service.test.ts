@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { AdapterError } from '../../../hsm-adapters/adapter.ts';
+import { AdapterError } from '../../hsm-adapters/adapter.ts';
 import {
   API,
   callerOf,
@@ -7,18 +7,18 @@ import {
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../../test/fakes/operator-services.ts';
-import { AuditError } from '../../audit/entry/entry.ts';
-import { Failure } from '../../failure/failure.ts';
-import { FreezeRows } from '../../state/freeze-rows.ts';
+} from '../../test/fakes/operator-services.ts';
+import { AuditError } from '../audit/entry/entry.ts';
+import { Failure } from '../failure/failure.ts';
+import { FreezeRows } from '../state/freeze-rows.ts';
+import type { PolicyVersions } from './control/policy-service.ts';
 import type { OperatorServices } from './operator-service.ts';
-import type { PolicyVersions } from './policy-service.ts';
 
 const APPROVERS = `approvers:
   - { id: anna, keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }] }

@@ -1,21 +1,21 @@
 /** Admin's methods on keys: which there are, making them, and their replicas. */
 
-import { Failure } from '../../failure/failure.ts';
-import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
-import type { ImportKeyOptions, KeyAdministration } from '../../keys/key-administration.ts';
-import type { KeyVersion } from '../../keys/key-catalog.ts';
-import type { CreateKeyRequest__Output } from '../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
-import type { GetKeyRequest__Output } from '../../proto/gen/lastmile/v1/GetKeyRequest.ts';
-import type { ImportKeyRequest__Output } from '../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
-import type { ListKeyConsumersRequest__Output } from '../../proto/gen/lastmile/v1/ListKeyConsumersRequest.ts';
-import type { ListKeyVersionsRequest__Output } from '../../proto/gen/lastmile/v1/ListKeyVersionsRequest.ts';
-import type { TakeOffReplicasRequest__Output } from '../../proto/gen/lastmile/v1/TakeOffReplicasRequest.ts';
-import { FirmwareHistory } from '../../tokens/firmware-history.ts';
-import type { AuditServices } from './audit-service.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
+import type { ImportKeyOptions, KeyAdministration } from '../../../keys/key-administration.ts';
+import type { KeyVersion } from '../../../keys/key-catalog.ts';
+import type { CreateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
+import type { GetKeyRequest__Output } from '../../../proto/gen/lastmile/v1/GetKeyRequest.ts';
+import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
+import type { ListKeyConsumersRequest__Output } from '../../../proto/gen/lastmile/v1/ListKeyConsumersRequest.ts';
+import type { ListKeyVersionsRequest__Output } from '../../../proto/gen/lastmile/v1/ListKeyVersionsRequest.ts';
+import type { TakeOffReplicasRequest__Output } from '../../../proto/gen/lastmile/v1/TakeOffReplicasRequest.ts';
+import { FirmwareHistory } from '../../../tokens/firmware-history.ts';
+import type { AuditServices } from '../audit-service.ts';
+import { bounded, type OperatorMethods, requireReason, whileWanted } from '../operator-methods.ts';
 import { agreementsNeeded, createdKey, importedKey, versionWithAgreement } from './key-agreement.ts';
 import { describeVersion, destructionTimes } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';
-import { bounded, type OperatorMethods, requireReason, whileWanted } from './operator-methods.ts';
 
 export interface KeyServices extends LifecycleServices {
   readonly administration: KeyAdministration;

@@ -1,14 +1,14 @@
 /** Admin's methods on rotations: keys whose version is replaced over time. */
 
-import { Failure } from '../../failure/failure.ts';
-import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import type { Rotations } from '../../keys/rotation/rotations.ts';
-import type { Rotation } from '../../keys/rotation/step.ts';
-import type { PauseRotationRequest__Output } from '../../proto/gen/lastmile/v1/PauseRotationRequest.ts';
-import type { RotateKeyRequest__Output } from '../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { KeyCatalog } from '../../../keys/key-catalog.ts';
+import type { Rotations } from '../../../keys/rotation/rotations.ts';
+import type { Rotation } from '../../../keys/rotation/step.ts';
+import type { PauseRotationRequest__Output } from '../../../proto/gen/lastmile/v1/PauseRotationRequest.ts';
+import type { RotateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
+import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import { type AgreementServices, withAgreement } from './key-agreement.ts';
 import { nextAlgorithm } from './next-algorithm.ts';
-import { bounded, type OperatorMethods, operatorOf, requireReason } from './operator-methods.ts';
 
 export interface RotationServices extends AgreementServices {
   readonly catalog: KeyCatalog;

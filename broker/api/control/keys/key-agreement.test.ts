@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { ALICE, callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import type { ApprovalUse, Petition } from '../../approvals/act/petition.ts';
-import { canonicalize } from '../../audit/entry/canonical.ts';
-import { Failure } from '../../failure/failure.ts';
-import type { OperatorServices } from './operator-service.ts';
+import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
+import { ALICE, callAdmin, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import type { ApprovalUse, Petition } from '../../../approvals/act/petition.ts';
+import { canonicalize } from '../../../audit/entry/canonical.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { OperatorServices } from '../../operator-service.ts';
 
 const POLICY = `
 version: 1

@@ -1,11 +1,11 @@
 /** A version of a key as operators are shown it. */
 
-import type { Destructions } from '../../keys/destruction/destructions.ts';
-import { type KeyVersion, publishKey } from '../../keys/key-catalog.ts';
-import { distinctPublicKeys } from '../../keys/public-keys.ts';
-import { replicasOf } from '../../keys/replicas.ts';
-import type { TokenKeys } from '../../keys/token-keys.ts';
-import type { Freezes } from '../../state/freezes.ts';
+import type { Destructions } from '../../../keys/destruction/destructions.ts';
+import { type KeyVersion, publishKey } from '../../../keys/key-catalog.ts';
+import { distinctPublicKeys } from '../../../keys/public-keys.ts';
+import { replicasOf } from '../../../keys/replicas.ts';
+import type { TokenKeys } from '../../../keys/token-keys.ts';
+import type { Freezes } from '../../../state/freezes.ts';
 
 export interface DescribingServices {
   readonly keys: TokenKeys;

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture } from '../../../../test/fakes/audit-log-fixture.ts';
 import {
   API,
   callerOf,
@@ -8,13 +8,13 @@ import {
   KeyUseFixture,
   POLICY,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import { Destructions } from '../../keys/destruction/destructions.ts';
-import { KeyLifecycle } from '../../keys/lifecycle/key-lifecycle.ts';
-import { asPort } from '../../state/port.ts';
-import { DestructionRows } from '../../state/rotation/destruction-rows.ts';
-import type { OperatorServices } from './operator-service.ts';
+} from '../../../../test/fakes/key-use-fixture.ts';
+import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import { Destructions } from '../../../keys/destruction/destructions.ts';
+import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
+import { asPort } from '../../../state/port.ts';
+import { DestructionRows } from '../../../state/rotation/destruction-rows.ts';
+import type { OperatorServices } from '../../operator-service.ts';
 
 const WITH_PEOPLE = `
 approvers:

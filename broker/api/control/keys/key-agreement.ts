@@ -1,16 +1,16 @@
 /** Changes of keys that people have to agree to: `lifecycle` of the policy. */
 
 import { createHash } from 'node:crypto';
-import type { PolicySet } from '../../../policy/decision.ts';
-import type { ActContent } from '../../approvals/act/act.ts';
-import type { Approvals, ApprovalUse } from '../../approvals/act/petition.ts';
-import { canonicalize } from '../../audit/entry/canonical.ts';
-import { Failure } from '../../failure/failure.ts';
-import type { Note } from '../../failure/recorded-change.ts';
-import { type KeyVersion, settingsOf } from '../../keys/key-catalog.ts';
-import type { CreateKeyRequest__Output } from '../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
-import type { ImportKeyRequest__Output } from '../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
-import type { Permission } from './operator-methods.ts';
+import type { PolicySet } from '../../../../policy/decision.ts';
+import type { ActContent } from '../../../approvals/act/act.ts';
+import type { Approvals, ApprovalUse } from '../../../approvals/act/petition.ts';
+import { canonicalize } from '../../../audit/entry/canonical.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { Note } from '../../../failure/recorded-change.ts';
+import { type KeyVersion, settingsOf } from '../../../keys/key-catalog.ts';
+import type { CreateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
+import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
+import type { Permission } from '../operator-methods.ts';
 
 /** As JSON: what an act can show. */
 const MAX_SHOWN_BYTES = 16 * 1024;

@@ -1,11 +1,11 @@
 /** Whether the next version of a key may have another algorithm: those who verify with the key have to know it before. */
 
-import type { PolicySet } from '../../../policy/decision.ts';
-import { lastmile } from '../../advice/command.ts';
-import { Failure } from '../../failure/failure.ts';
-import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import { nextKey } from '../../keys/new-key-request.ts';
-import { bounded } from './operator-methods.ts';
+import type { PolicySet } from '../../../../policy/decision.ts';
+import { lastmile } from '../../../advice/command.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { KeyCatalog } from '../../../keys/key-catalog.ts';
+import { nextKey } from '../../../keys/new-key-request.ts';
+import { bounded } from '../operator-methods.ts';
 
 interface Asked {
   readonly key: string;
