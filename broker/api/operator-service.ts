@@ -1,6 +1,7 @@
 /** Puts the methods of Admin and Audit together. */
 
 import { type AuditServices, serveAudit } from './control/audit-service.ts';
+import { serveCertificates } from './control/certificate-service.ts';
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
 import { type FreezeServices, serveFreezes } from './control/freeze-service.ts';
 import { type DestructionServices, serveKeyDestruction } from './control/keys/key-destruction-service.ts';
@@ -43,6 +44,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveKeyLifecycle(methods, services);
   serveKeyRotations(methods, services);
   serveKeyDestruction(methods, services);
+  serveCertificates(methods, services);
   serveTokens(methods, services);
   serveFreezes(methods, services);
   servePolicies(methods, services.policies, services);

@@ -74,6 +74,7 @@ describe('help', () => {
       'keys compromise',
       'keys outstanding',
       'keys destroy',
+      'keys csr',
       'keys take-off',
       'tokens list',
       'tokens status',

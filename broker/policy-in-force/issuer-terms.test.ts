@@ -130,7 +130,7 @@ it('an issuer goes over to a key that is certified, and to no other', async () =
   const following = { id: 'ca/workloads#2', publicKeys: [second] };
   const before = fixture.web({ issuer: fixture.rootPem });
   expect(issuerObjection([before], following, [first])).toBe(
-    "the certificate profile `web` has no certificate of ca/workloads#2: have one made of `lastmile public-key ca/workloads --key-version 2`, and put it beside the issuer's others",
+    "the certificate profile `web` has no certificate of ca/workloads#2: `lastmile keys csr ca/workloads` writes the request for the parent CA; put its answer beside the issuer's others",
   );
   const after = fixture.web({ issuer: `${fixture.rootPem}${await certificate(0, 90, next)}` });
   expect(issuerObjection([after], following, [first])).toBeUndefined();

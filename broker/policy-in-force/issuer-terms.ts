@@ -87,8 +87,8 @@ export function issuerObjection(
     const certified = new Set(issuerKeys(profile).map(({ sha256 }) => sha256));
     if (!earlier.some((spki) => certified.has(digest(spki)))) continue;
     if (next.publicKeys.some((spki) => certified.has(digest(spki)))) continue;
-    const [key, version] = next.id.split('#') as [string, string];
-    return `the certificate profile \`${profile.id}\` has no certificate of ${next.id}: have one made of ${lastmile`public-key ${key} --key-version ${version}`}, and put it beside the issuer's others`;
+    const key = next.id.slice(0, next.id.lastIndexOf('#'));
+    return `the certificate profile \`${profile.id}\` has no certificate of ${next.id}: ${lastmile`keys csr ${key}`} writes the request for the parent CA; put its answer beside the issuer's others`;
   }
   return undefined;
 }

@@ -57,6 +57,7 @@ const ADMIN = [
   'CompromiseKeyVersion',
   'GetOutstanding',
   'DestroyKeyVersion',
+  'CreateCsr',
   'ListTokens',
   'UnblockToken',
   'AcceptToken',

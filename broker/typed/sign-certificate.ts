@@ -1,28 +1,21 @@
 /** Typed signing of X.509 certificates. */
 
 import { createPublicKey, hash } from 'node:crypto';
-import { parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { Facts } from '../../policy/decision.ts';
 import { Failure } from '../failure/failure.ts';
-import { ecdsaToDer, FACTS } from '../keys/algorithms.ts';
 import { publishKey } from '../keys/key-catalog.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../keyuse/typed-request.ts';
 import { certificateShape, checkProfile } from './certificate-lint.ts';
 import { namesFor, subjectFor } from './certificate-names.ts';
 import type { CertificateProfile } from './certificate-profile.ts';
 import { parseCsr, type RequestedNames } from './csr.ts';
+import { signed } from './der.ts';
 import { frozen } from './facts.ts';
 import { invalid } from './invalid.ts';
 import { canIssue, type Issuance, type Issuer, issuersFor, issuersOf } from './issuer.ts';
 import { checkRequested, type RequestedExtensions } from './requested-extensions.ts';
 import { type SubjectKey, subjectKey } from './subject-key.ts';
-import {
-  type CertificatePlan,
-  keyIdentifierOf,
-  SelfIssuer,
-  tbsCertificate,
-  wholeCertificate,
-} from './tbs-certificate.ts';
+import { type CertificatePlan, keyIdentifierOf, SelfIssuer, tbsCertificate } from './tbs-certificate.ts';
 import { algorithmIdentifier } from './x509-algorithms.ts';
 
 export type Applicant =
@@ -138,7 +131,7 @@ export function certificateRequest(
     const tbs = tbsCertificate(plan);
     return {
       content: { kind: 'message', bytes: tbs },
-      finish: (signature) => wholeCertificate(tbs, plan.algorithm, toX509(signer.algorithm, signature)),
+      finish: (signature) => signed(tbs, signer.algorithm, signature),
     };
   };
   const signers = (publicKeys: readonly Uint8Array[]): readonly Uint8Array[] => {
@@ -256,11 +249,6 @@ function positive(random: Uint8Array): Uint8Array {
   const serial = Uint8Array.from(random);
   serial[0] = (serial[0]! & 0x3f) | 0x40;
   return serial;
-}
-
-function toX509(jose: string, signature: Uint8Array): Uint8Array {
-  const algorithm = parseAlgorithm(jose);
-  return algorithm !== undefined && FACTS[algorithm].curve !== undefined ? ecdsaToDer(signature) : signature;
 }
 
 function keyFacts({ type, bits, spki }: SubjectKey): Facts {

@@ -25,6 +25,7 @@ import {
 import { extendedKeyUsages } from './certificate-lint.ts';
 import { type CertificateProfile, KEY_USAGES, SUBJECT_ATTRIBUTES } from './certificate-profile.ts';
 import type { RequestedNames, RequestedSubject } from './csr.ts';
+import { encoded, sequence, tagged } from './der.ts';
 import type { Issuer } from './issuer.ts';
 import { keyIdentifier, type SubjectKey } from './subject-key.ts';
 
@@ -46,6 +47,7 @@ export interface CertificatePlan {
 }
 
 const X509_V3 = 2;
+const MAX_BYTES = 0xffff;
 /** PrintableString is what RFC 5280, appendix A.1 has for these two; UTF8String for the rest (section 4.1.2.4). */
 const PRINTABLE: ReadonlySet<string> = new Set(['C', 'serialNumber']);
 
@@ -78,25 +80,6 @@ export function tbsCertificate(plan: CertificatePlan): Uint8Array {
 /** What the certificate of a key has as its subjectKeyIdentifier. `spki`: DER */
 export function keyIdentifierOf(spki: Uint8Array): Uint8Array {
   return keyIdentifier(new Uint8Array(AsnConvert.parse(spki, SubjectPublicKeyInfo).subjectPublicKey));
-}
-
-/** Certificate ::= SEQUENCE { tbsCertificate, signatureAlgorithm, signatureValue BIT STRING } */
-export function wholeCertificate(
-  tbs: Uint8Array,
-  algorithm: AlgorithmIdentifier,
-  signature: Uint8Array,
-): Uint8Array {
-  const identifier = new Uint8Array(AsnConvert.serialize(algorithm));
-  return value(0x30, tbs, identifier, value(0x03, Uint8Array.of(0), signature));
-}
-
-function value(tag: number, ...parts: readonly Uint8Array[]): Uint8Array {
-  const length = parts.reduce((sum, part) => sum + part.length, 0);
-  const digits =
-    length < 0x80 ? [] : [...Buffer.from(length.toString(16).padStart(length > 0xff ? 4 : 2, '0'), 'hex')];
-  if (length > 0xffff) throw new Error('a certificate is longer than 64 KiB');
-  const header = length < 0x80 ? [tag, length] : [tag, 0x80 | digits.length, ...digits];
-  return Buffer.concat([Uint8Array.from(header), ...parts]);
 }
 
 function nameOf(subject: readonly RequestedSubject[]): Name {
@@ -156,7 +139,8 @@ function extension(extnID: string, critical: boolean, content: object): Extensio
 }
 
 function readAgain(plan: CertificatePlan, tbs: Uint8Array): void {
-  const read = new X509Certificate(wholeCertificate(tbs, plan.algorithm, new Uint8Array(64)));
+  if (tbs.length > MAX_BYTES) throw new Error('a certificate is longer than 64 KiB');
+  const read = new X509Certificate(sequence(tbs, encoded(plan.algorithm), tagged(0x03, new Uint8Array(65))));
   const planned: readonly (readonly [what: string, isSo: boolean])[] = [
     ['serial', BigInt(`0x${read.serialNumber}`) === BigInt(`0x${Buffer.from(plan.serial).toString('hex')}`)],
     ['key', read.publicKey.equals(plan.key.key)],

@@ -82,6 +82,7 @@ const ADMIN_METHODS = [
   'Admin.CompromiseKeyVersion',
   'Admin.GetOutstanding',
   'Admin.DestroyKeyVersion',
+  'Admin.CreateCsr',
   'Admin.ListTokens',
   'Admin.UnblockToken',
   'Admin.AcceptToken',

@@ -233,6 +233,12 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: ['@peculiar/asn1-schema', '@peculiar/asn1-x509'],
     builtins: any,
   },
+  // What becomes of certificates and their issuers after typed signing, which knows nothing of it.
+  'broker/certificates/': {
+    local: ['broker/typed/', 'broker/keyuse/', 'broker/keys/', FAILURE, 'policy/', ...CONTRACT],
+    packages: ['@peculiar/asn1-schema', '@peculiar/asn1-x509'],
+    builtins: any,
+  },
   'broker/policy-in-force/': {
     local: [
       'policy/',
@@ -257,6 +263,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/keys/',
       'broker/tokens/',
       'broker/typed/',
+      'broker/certificates/',
       'broker/approvals/',
       'broker/audit/',
       'broker/verify/',

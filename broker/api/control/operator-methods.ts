@@ -13,7 +13,7 @@ import type { KeyUse } from '../workload/key-use.ts';
 
 export interface OperatorMethodsServices {
   readonly policy: () => PolicySet;
-  readonly keyUse: Pick<KeyUse, 'standing' | 'foresight'>;
+  readonly keyUse: Pick<KeyUse, 'standing' | 'foresight' | 'ownSigning'>;
   readonly audit: Pick<AuditLog, 'origin' | 'failure' | 'append' | 'appendRefusal'>;
   readonly generation: () => number;
 }

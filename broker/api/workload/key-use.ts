@@ -9,6 +9,7 @@ import { Foresight } from '../../keyuse/operations/foresight.ts';
 import { KeyLookup } from '../../keyuse/operations/key-lookup.ts';
 import { KeyWatch, type KeyWatchOptions } from '../../keyuse/operations/key-watch.ts';
 import { MessageAuthentication } from '../../keyuse/operations/message-authentication.ts';
+import { OwnSigning } from '../../keyuse/operations/own-signing.ts';
 import { RandomBytes } from '../../keyuse/operations/random.ts';
 import { SignatureCheck } from '../../keyuse/operations/signature-check.ts';
 import { Signing } from '../../keyuse/operations/signing.ts';
@@ -34,6 +35,7 @@ export class KeyUse {
   readonly standing: Standing;
   readonly signing: Signing;
   readonly typedSigning: TypedSigning;
+  readonly ownSigning: OwnSigning;
   readonly verification: Verification;
   readonly encryption: Encryption;
   readonly macs: MessageAuthentication;
@@ -52,6 +54,7 @@ export class KeyUse {
     const check = new SignatureCheck(verifier, options.isSampled);
     this.signing = new Signing(steps, check);
     this.typedSigning = new TypedSigning(steps, check, this.standing, policy);
+    this.ownSigning = new OwnSigning(options, check);
     this.verification = new Verification(steps, verifier, consumption);
     this.encryption = new Encryption(steps, options.encryptions);
     this.macs = new MessageAuthentication(steps);

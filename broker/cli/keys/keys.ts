@@ -12,6 +12,7 @@ import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { addKeyConsumers } from './key-consumers.ts';
+import { addKeyCsr } from './key-csr.ts';
 import { addKeyDestruction } from './key-destruction.ts';
 import { addKeyLifecycle } from './key-lifecycle.ts';
 import { addKeyRotation } from './key-rotation.ts';
@@ -59,6 +60,7 @@ export function addKeys(program: Command, context: CliContext): void {
   addKeyRotation(keys, context);
   addKeyLifecycle(keys, context);
   addKeyDestruction(keys, context);
+  addKeyCsr(keys, context);
   addTakeOff(keys, context);
 }
 

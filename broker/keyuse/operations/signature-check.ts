@@ -32,7 +32,7 @@ export class SignatureCheck {
 
   /** What is wrong with a signature that a token made just now. @throws Failure when there is no verdict */
   async findingIn(
-    { version, jose }: KeyPermitted,
+    { version, jose }: Pick<KeyPermitted, 'version' | 'jose'>,
     content: Content,
     data: Uint8Array,
     signature: Uint8Array,

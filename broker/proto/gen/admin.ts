@@ -15,8 +15,11 @@ import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPoli
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from './lastmile/v1/ClockStatus.ts';
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from './lastmile/v1/CompromiseKeyVersionRequest.ts';
 import type { CompromiseKeyVersionResponse as _lastmile_v1_CompromiseKeyVersionResponse, CompromiseKeyVersionResponse__Output as _lastmile_v1_CompromiseKeyVersionResponse__Output } from './lastmile/v1/CompromiseKeyVersionResponse.ts';
+import type { CreateCsrRequest as _lastmile_v1_CreateCsrRequest, CreateCsrRequest__Output as _lastmile_v1_CreateCsrRequest__Output } from './lastmile/v1/CreateCsrRequest.ts';
+import type { CreateCsrResponse as _lastmile_v1_CreateCsrResponse, CreateCsrResponse__Output as _lastmile_v1_CreateCsrResponse__Output } from './lastmile/v1/CreateCsrResponse.ts';
 import type { CreateKeyRequest as _lastmile_v1_CreateKeyRequest, CreateKeyRequest__Output as _lastmile_v1_CreateKeyRequest__Output } from './lastmile/v1/CreateKeyRequest.ts';
 import type { CreateKeyResponse as _lastmile_v1_CreateKeyResponse, CreateKeyResponse__Output as _lastmile_v1_CreateKeyResponse__Output } from './lastmile/v1/CreateKeyResponse.ts';
+import type { Csr as _lastmile_v1_Csr, Csr__Output as _lastmile_v1_Csr__Output } from './lastmile/v1/Csr.ts';
 import type { DeactivateKeyVersionRequest as _lastmile_v1_DeactivateKeyVersionRequest, DeactivateKeyVersionRequest__Output as _lastmile_v1_DeactivateKeyVersionRequest__Output } from './lastmile/v1/DeactivateKeyVersionRequest.ts';
 import type { DeactivateKeyVersionResponse as _lastmile_v1_DeactivateKeyVersionResponse, DeactivateKeyVersionResponse__Output as _lastmile_v1_DeactivateKeyVersionResponse__Output } from './lastmile/v1/DeactivateKeyVersionResponse.ts';
 import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest, DestroyKeyVersionRequest__Output as _lastmile_v1_DestroyKeyVersionRequest__Output } from './lastmile/v1/DestroyKeyVersionRequest.ts';
@@ -113,8 +116,11 @@ export interface ProtoGrpcType {
       ClockStatus: MessageTypeDefinition<_lastmile_v1_ClockStatus, _lastmile_v1_ClockStatus__Output>
       CompromiseKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionRequest__Output>
       CompromiseKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionResponse__Output>
+      CreateCsrRequest: MessageTypeDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrRequest__Output>
+      CreateCsrResponse: MessageTypeDefinition<_lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrResponse__Output>
       CreateKeyRequest: MessageTypeDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyRequest__Output>
       CreateKeyResponse: MessageTypeDefinition<_lastmile_v1_CreateKeyResponse, _lastmile_v1_CreateKeyResponse__Output>
+      Csr: MessageTypeDefinition<_lastmile_v1_Csr, _lastmile_v1_Csr__Output>
       DeactivateKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_DeactivateKeyVersionRequest, _lastmile_v1_DeactivateKeyVersionRequest__Output>
       DeactivateKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionResponse__Output>
       DestroyKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionRequest__Output>

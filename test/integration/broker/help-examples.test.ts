@@ -191,6 +191,11 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     const { out } = await runPatiently(['keys', 'outstanding', 'payments/data@1', '--json']);
     here.set('--abandon 12', `--abandon ${(JSON.parse(out) as { total: number }).total}`);
   },
+  'lastmile keys csr': async () => {
+    expect(await runPatiently(['keys', 'prepare', 'payments/ca', '--reason', 'a test'])).toMatchObject({
+      code: 0,
+    });
+  },
   'lastmile receipt': async () => {
     const signed = await runPatiently(['sign', 'payments/jwt', 'README.md', '--as', 'payments', '--json']);
     const { log } = JSON.parse(signed.out) as { log: { leafIndex: number } };

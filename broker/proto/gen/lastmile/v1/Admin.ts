@@ -14,6 +14,8 @@ import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicy
 import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPolicyResponse__Output as _lastmile_v1_CheckPolicyResponse__Output } from '../../lastmile/v1/CheckPolicyResponse.ts';
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from '../../lastmile/v1/CompromiseKeyVersionRequest.ts';
 import type { CompromiseKeyVersionResponse as _lastmile_v1_CompromiseKeyVersionResponse, CompromiseKeyVersionResponse__Output as _lastmile_v1_CompromiseKeyVersionResponse__Output } from '../../lastmile/v1/CompromiseKeyVersionResponse.ts';
+import type { CreateCsrRequest as _lastmile_v1_CreateCsrRequest, CreateCsrRequest__Output as _lastmile_v1_CreateCsrRequest__Output } from '../../lastmile/v1/CreateCsrRequest.ts';
+import type { CreateCsrResponse as _lastmile_v1_CreateCsrResponse, CreateCsrResponse__Output as _lastmile_v1_CreateCsrResponse__Output } from '../../lastmile/v1/CreateCsrResponse.ts';
 import type { CreateKeyRequest as _lastmile_v1_CreateKeyRequest, CreateKeyRequest__Output as _lastmile_v1_CreateKeyRequest__Output } from '../../lastmile/v1/CreateKeyRequest.ts';
 import type { CreateKeyResponse as _lastmile_v1_CreateKeyResponse, CreateKeyResponse__Output as _lastmile_v1_CreateKeyResponse__Output } from '../../lastmile/v1/CreateKeyResponse.ts';
 import type { DeactivateKeyVersionRequest as _lastmile_v1_DeactivateKeyVersionRequest, DeactivateKeyVersionRequest__Output as _lastmile_v1_DeactivateKeyVersionRequest__Output } from '../../lastmile/v1/DeactivateKeyVersionRequest.ts';
@@ -129,6 +131,15 @@ export interface AdminClient extends grpc.Client {
   compromiseKeyVersion(argument: _lastmile_v1_CompromiseKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CompromiseKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   compromiseKeyVersion(argument: _lastmile_v1_CompromiseKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CompromiseKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   compromiseKeyVersion(argument: _lastmile_v1_CompromiseKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_CompromiseKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  
+  CreateCsr(argument: _lastmile_v1_CreateCsrRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
+  CreateCsr(argument: _lastmile_v1_CreateCsrRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
+  CreateCsr(argument: _lastmile_v1_CreateCsrRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
+  CreateCsr(argument: _lastmile_v1_CreateCsrRequest, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
+  createCsr(argument: _lastmile_v1_CreateCsrRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
+  createCsr(argument: _lastmile_v1_CreateCsrRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
+  createCsr(argument: _lastmile_v1_CreateCsrRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
+  createCsr(argument: _lastmile_v1_CreateCsrRequest, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
   
   CreateKey(argument: _lastmile_v1_CreateKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CreateKeyResponse__Output>): grpc.ClientUnaryCall;
   CreateKey(argument: _lastmile_v1_CreateKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CreateKeyResponse__Output>): grpc.ClientUnaryCall;
@@ -415,6 +426,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   CompromiseKeyVersion: grpc.handleUnaryCall<_lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse>;
   
+  CreateCsr: grpc.handleUnaryCall<_lastmile_v1_CreateCsrRequest__Output, _lastmile_v1_CreateCsrResponse>;
+  
   CreateKey: grpc.handleUnaryCall<_lastmile_v1_CreateKeyRequest__Output, _lastmile_v1_CreateKeyResponse>;
   
   DeactivateKeyVersion: grpc.handleUnaryCall<_lastmile_v1_DeactivateKeyVersionRequest__Output, _lastmile_v1_DeactivateKeyVersionResponse>;
@@ -484,6 +497,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ActivatePolicy: MethodDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse__Output>
   CheckPolicy: MethodDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyRequest__Output, _lastmile_v1_CheckPolicyResponse__Output>
   CompromiseKeyVersion: MethodDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse__Output>
+  CreateCsr: MethodDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrRequest__Output, _lastmile_v1_CreateCsrResponse__Output>
   CreateKey: MethodDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyResponse, _lastmile_v1_CreateKeyRequest__Output, _lastmile_v1_CreateKeyResponse__Output>
   DeactivateKeyVersion: MethodDefinition<_lastmile_v1_DeactivateKeyVersionRequest, _lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionRequest__Output, _lastmile_v1_DeactivateKeyVersionResponse__Output>
   DestroyKeyVersion: MethodDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionRequest__Output, _lastmile_v1_DestroyKeyVersionResponse__Output>

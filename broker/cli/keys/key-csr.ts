@@ -1,0 +1,62 @@
+/** `lastmile keys csr`: the certification request that a parent CA needs for the next version of an issuer's key. */
+
+import type { Command } from 'commander';
+import { writeOutput } from '../input/files.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { eachOf } from '../shared/each-of.ts';
+import { printable } from '../shared/output.ts';
+import { versionOfKey } from './key-lifecycle.ts';
+
+export function addKeyCsr(keys: Command, context: CliContext): void {
+  const csr = keys
+    .command('csr')
+    .description(
+      "Writes a certification request (PKCS#10, PEM) for the next version of an issuer's key, with the name and extensions of its present certificate. Its rotation goes on once the parent CA's answer stands in the certificate profile. For operators.",
+    )
+    .argument('<key...>', 'one or several; payments/ca@1 renews the certificate of a version in use')
+    .option('--out-dir <directory>', 'where the files go, such as payments+ca@2.csr', '.')
+    .addHelpText('after', '\nExample:\n  lastmile keys csr payments/ca\n')
+    .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly outDir: string }) => {
+      const wanted = new Map(ids.map((id) => [id, /[@#]/.test(id) ? versionOfKey(id) : { key: id }]));
+      await atControl(context, flags, (client) =>
+        eachOf(
+          context,
+          flags.json === true,
+          [...wanted.keys()],
+          async (id) => {
+            const asked = wanted.get(id)!;
+            const { version, requests, log } = await client.admin('CreateCsr', asked);
+            // No key name has a plus sign: two keys never share a file.
+            const stem = `${flags.outDir}/${asked.key.replaceAll('/', '+')}@${version}`;
+            const files = requests.map(({ der, subject, kid }, i) => {
+              return {
+                file: `${stem}${requests.length > 1 ? `.${i + 1}` : ''}.csr`,
+                subject,
+                kid,
+                pem: pemOf(der),
+              };
+            });
+            for (const { file, pem } of files) await writeOutput(context, file, [Buffer.from(pem)]);
+            return { key: asked.key, version, requests: files, log };
+          },
+          ({ requests }) =>
+            requests
+              .map(({ file, subject }) =>
+                printable(
+                  `${file}: ${subject}; have the parent CA certify it, and add the certificate to \`issuer\` of the profile`,
+                ),
+              )
+              .join('\n'),
+        ),
+      );
+    });
+  withConnection(csr, context);
+}
+
+function pemOf(der: Uint8Array): string {
+  const lines = Buffer.from(der)
+    .toString('base64')
+    .replaceAll(/.{1,64}/g, '$&\n');
+  return `-----BEGIN CERTIFICATE REQUEST-----\n${lines}-----END CERTIFICATE REQUEST-----\n`;
+}

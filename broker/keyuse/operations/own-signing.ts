@@ -1,0 +1,160 @@
+/**
+ * Signatures that the broker makes with an issuer's key on its own account: certification requests and CRLs. No workload asks, so
+ * no rule decides. The rest is as in `Steps`: freezes and the key's state are checked in the turn in which the frame leaves, the
+ * signature is verified, and its entry is durable before it is returned.
+ */
+
+import { hash as digestNow } from 'node:crypto';
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { lastmile } from '../../advice/command.ts';
+import type { Attempt, EntryDraft } from '../../audit/entry/entry.ts';
+import { isWorthAnotherAttempt, toFailure } from '../../failure/adapter-failure.ts';
+import { auditFailure } from '../../failure/audit-failure.ts';
+import { Failure } from '../../failure/failure.ts';
+import { FACTS } from '../../keys/algorithms.ts';
+import type { KeyVersion } from '../../keys/key-catalog.ts';
+import type { KeyState } from '../../keys/key-state.ts';
+import { Quarantine } from '../../tokens/quarantine.ts';
+import { sameBytes } from '../../verify/same-bytes.ts';
+import { type Content, describeContent } from '../request-form.ts';
+import type { StepsOptions } from '../steps.ts';
+import { attempt, withHistory } from '../use-entry.ts';
+import { describeSignature, type SignatureCheck } from './signature-check.ts';
+
+/** A pre-active key may prove its possession, and nothing else (NIST SP 800-57 part 1, section 7.1). */
+const STATES: Readonly<Record<'sign-csr' | 'sign-crl', readonly KeyState[]>> = {
+  'sign-csr': ['pre-activation', 'active'],
+  'sign-crl': ['active'],
+};
+const SUBJECT = 'lastmile';
+const ATTEMPT_MS = 5000;
+/** What fits into a frame to a token worker, for algorithms that sign the message and not its digest. */
+const MAX_MESSAGE_BYTES = 2 << 20;
+
+interface OwnRequest {
+  readonly operation: keyof typeof STATES;
+  readonly version: KeyVersion;
+  readonly jose: Algorithm;
+  /** SubjectPublicKeyInfo, DER: which key signs, where the version is another key on each token. */
+  readonly publicKey: Uint8Array;
+  readonly message: Uint8Array;
+  readonly detail: EntryDraft['detail'];
+}
+
+type Options = Pick<StepsOptions, 'catalog' | 'pool' | 'freezes' | 'audit' | 'policy' | 'generation' | 'log'>;
+
+export class OwnSigning {
+  readonly #options: Options;
+  readonly #check: SignatureCheck;
+  readonly #quarantine: Quarantine;
+
+  constructor(options: Options, check: SignatureCheck) {
+    this.#options = options;
+    this.#check = check;
+    this.#quarantine = new Quarantine(options.audit, options.log);
+  }
+
+  /** Why this version may not sign now; undefined: it may. */
+  objection({ operation, version }: Pick<OwnRequest, 'operation' | 'version'>): Failure | undefined {
+    const { audit, catalog, freezes } = this.#options;
+    const { name, id } = version;
+    const conflict = (text: string): Failure => new Failure('CONFLICT', text);
+    if (audit.failure !== undefined) return auditFailure(audit.failure, 'no');
+    if (isReservedKeyName(name) || version.purpose !== 'sign')
+      return conflict(`${name} is no key for an issuer`);
+    const state = catalog.find(name, version.version)?.state ?? 'destroyed';
+    if (!STATES[operation].includes(state)) return conflict(`${id} is ${state}`);
+    if (!freezes.isFrozen('key', name)) return undefined;
+    return conflict(`${name} is frozen: ${lastmile`unfreeze key ${name} --reason '…'`} lifts that`);
+  }
+
+  /** The signature (r‖s for ECDSA), after two attempts at most. @throws Failure, on record where a token was asked */
+  async sign(request: OwnRequest): Promise<Uint8Array> {
+    const { audit, generation, policy } = this.#options;
+    const { operation, version, jose, message, detail } = request;
+    const { hash } = FACTS[jose];
+    const content: Content = { kind: 'message', bytes: message };
+    const data = hash === undefined ? message : digestNow(hash, message, 'buffer');
+    const attempts: Attempt[] = [];
+    const outcome = await this.#perform(request, content, data, attempts).catch((error: unknown) =>
+      withHistory(toFailure(error), attempts),
+    );
+    if (attempts.length === 0) throw outcome;
+    const ending =
+      outcome instanceof Failure
+        ? { performed: outcome.performed, reason: outcome.reason }
+        : { performed: 'yes' as const, output: describeSignature(jose, outcome) };
+    try {
+      await audit.append({
+        kind: 'key-use',
+        subject: SUBJECT,
+        operation,
+        key: version.name,
+        version: version.version,
+        algorithm: jose,
+        decision: 'allow',
+        policy: policy().hash,
+        generation: generation(),
+        input: describeContent(content, hash, data),
+        attempts,
+        detail,
+        ...ending,
+      });
+    } catch (error) {
+      throw auditFailure(error, ending.performed);
+    }
+    if (outcome instanceof Failure) throw outcome;
+    return outcome;
+  }
+
+  async #perform(
+    request: OwnRequest,
+    content: Content,
+    data: Uint8Array,
+    attempts: Attempt[],
+  ): Promise<Uint8Array> {
+    const { pool, freezes } = this.#options;
+    const { version, jose, publicKey, message } = request;
+    const holders = version.objects.filter((object) => sameBytes(object.publicKey, publicKey));
+    const only = new Set(holders.map(({ tokenSerial }) => tokenSerial));
+    const look = (): void => {
+      const objection = this.objection(request);
+      if (objection !== undefined) throw objection;
+    };
+    for (let except: TokenAdapter | undefined; attempts.length < 2; ) {
+      look();
+      const context = { deadline: performance.now() + ATTEMPT_MS };
+      const binding = await pool.choose(SUBJECT, version, context, except, only);
+      const { token, object, permitted } = binding;
+      except = token;
+      const started = performance.now();
+      const handed = permitted?.[jose] === 'message' ? message : data;
+      let signature: Uint8Array;
+      try {
+        look();
+        if (freezes.isFrozen('token', token.name))
+          throw new Failure('TOKEN_UNREACHABLE', 'the token is frozen');
+        if (handed.length > MAX_MESSAGE_BYTES)
+          throw new Failure('OPERATION_UNSUPPORTED', `${version.id} signs whole messages, of 2 MiB at most`);
+        signature = await token.sign({ object, algorithm: jose, data: handed }, context);
+      } catch (error) {
+        pool.release(binding, error);
+        if (error instanceof Failure) throw error;
+        attempts.push(attempt(token, 'failed', started, error));
+        if (attempts.length < 2 && isWorthAnotherAttempt(error)) continue;
+        throw error;
+      }
+      pool.release(binding);
+      // The key was used, also where the verifier then gives no verdict.
+      attempts.push(attempt(token, 'ok', started));
+      const always = { version: { ...version, verify: 'always' as const }, jose };
+      const finding = await this.#check.findingIn(always, content, data, signature, token);
+      if (finding === undefined) return signature;
+      this.#quarantine.impose(token, finding);
+      attempts.splice(-1, 1, attempt(token, 'mismatch', started));
+    }
+    throw new Failure('INTERNAL', 'internal error', { performed: 'yes' });
+  }
+}

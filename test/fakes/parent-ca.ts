@@ -1,0 +1,62 @@
+/** A root CA outside the broker, which is OpenSSL's command line: it certifies issuers, and judges what they sign. */
+
+import { execFile } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+export class ParentCa {
+  readonly #directory = mkdtempSync(join(tmpdir(), 'lastmile-parent-ca-'));
+  #files = 0;
+
+  static async make(): Promise<ParentCa> {
+    const parent = new ParentCa();
+    await parent.openssl`req -x509 -newkey ed25519 -nodes -keyout root.key -subj /CN=root -days 999 -out root.pem`;
+    return parent;
+  }
+
+  /** Both streams of `openssl`, whatever its exit code. Each value that is filled in becomes a file. */
+  openssl(parts: TemplateStringsArray, ...contents: readonly (string | Uint8Array)[]): Promise<string> {
+    const cwd = this.#directory;
+    const files = contents.map(() => `${this.#files++}.in`);
+    for (const [i, file] of files.entries()) writeFileSync(join(cwd, file), contents[i]!);
+    return new Promise((resolve) => {
+      execFile(
+        'openssl',
+        String.raw(parts, ...files).split(' '),
+        { cwd, maxBuffer: 64 << 20 },
+        (error, out, err) => {
+          for (const file of files) rmSync(join(cwd, file));
+          resolve(`${out}${err}` || String(error ?? ''));
+        },
+      );
+    });
+  }
+
+  /** The first certificate of an issuer, PEM. `publicKey`: SubjectPublicKeyInfo, PEM or DER. */
+  async certifyKey(publicKey: string | Uint8Array, usage = 'keyCertSign,cRLSign'): Promise<string> {
+    const extensions = `basicConstraints=critical,CA:TRUE,pathlen:0\nkeyUsage=critical,${usage}\n`;
+    return pemIn(
+      await this
+        .openssl`x509 -new -subj /O=Example/CN=issuing -force_pubkey ${publicKey} -extfile ${extensions} -CA root.pem -CAkey root.key -days 900`,
+    );
+  }
+
+  /** What a CSR (DER) asks for, PEM; OpenSSL verifies its signature first. */
+  async certify(csr: Uint8Array): Promise<string> {
+    return pemIn(
+      await this
+        .openssl`x509 -req -inform DER -in ${csr} -copy_extensions copy -CA root.pem -CAkey root.key -days 900`,
+    );
+  }
+
+  [Symbol.dispose](): void {
+    rmSync(this.#directory, { recursive: true, force: true });
+  }
+}
+
+function pemIn(output: string): string {
+  const [pem] = /-----BEGIN CERTIFICATE-----[\s\S]*-----END CERTIFICATE-----\n/.exec(output) ?? [];
+  if (pem === undefined) throw new Error(`openssl made no certificate: ${output}`);
+  return pem;
+}
