@@ -76,6 +76,7 @@ export function stateObjection(
     : unusable(now?.state ?? 'destroyed');
 }
 
+export const TAKING_OVER = 'another version of the key is taking the place of the one before';
 /** Longer than it takes to put a version into use that is there. */
 const TAKING_OVER_MS = 10_000;
 
@@ -96,8 +97,7 @@ export function noneInUse(
     // One that is prepared may wait for days; one whose place has just become free does not.
     (versions.some((version) => version.state === 'pre-activation') &&
       versions.some(({ stateSince }) => Date.now() - Date.parse(stateSince) < TAKING_OVER_MS));
-  if (isReplaced)
-    return new Failure('BUSY', 'another version of the key is taking the place of the one before');
+  if (isReplaced) return new Failure('BUSY', TAKING_OVER);
   return state === undefined
     ? new Failure('KEY_UNUSABLE', 'no version of the key is active')
     : unusable(state);

@@ -111,6 +111,21 @@ describe('who names no version', () => {
     expect((await sign(0)).version).toBe(2);
   });
 
+  it('hears that only once the next version is in use, so that one retry is enough', async () => {
+    await fixture.administration.prepareNext(KEYS.sign, []);
+    const held = fixture.token.hold('sign');
+    const once = () => sign(0).catch(() => sign(0));
+    const queued = Array.from({ length: 40 }, once);
+    await held.reached;
+    await bring(KEYS.sign, 1, 'compromised');
+    const all = Promise.all([...queued, once()]);
+    held.release();
+    await queued[0];
+    await vi.waitFor(() => expect(fixture.pool.waiting).toBe(0));
+    await bring(KEYS.sign, 2, 'active');
+    expect((await all).slice(-2)).toMatchObject([{ version: 2 }, { version: 2 }]);
+  });
+
   it('is told to ask again while the next version is being made, and not when that has failed', async () => {
     const endWait = fixture.catalog.awaitNext(KEYS.sign);
     await bring(KEYS.sign, 1, 'compromised');
@@ -123,7 +138,7 @@ describe('who names no version', () => {
   it('is told to ask again where another takes its place while the use waits; who names it, that it is gone', async () => {
     await fixture.administration.prepareNext(KEYS.sign, []);
     const held = fixture.token.hold('sign');
-    const first = Array.from({ length: 20 }, () => sign(0));
+    const first = Promise.allSettled(Array.from({ length: 20 }, () => sign(0)));
     await held.reached;
     const [free, pinned] = [failureOf(sign(0)), failureOf(sign(1))];
     // In this order: for a moment none is in use.
@@ -131,7 +146,7 @@ describe('who names no version', () => {
     held.release();
     expect(await free).toMatchObject({ reason: 'BUSY', performed: 'no' });
     expect(await pinned).toMatchObject({ reason: 'KEY_UNUSABLE', performed: 'no' });
-    await Promise.allSettled(first);
+    await first;
     await bring(KEYS.sign, 2, 'active');
     expect((await sign(0)).version).toBe(2);
   });

@@ -45,6 +45,7 @@ import type { TokenPool } from '../tokens/token-pool.ts';
 import { type ContentForApprovers, nothingToShow } from './content-for-approvers.ts';
 import { GuardedToken } from './guarded-token.ts';
 import { fittingAlgorithm, isNamed, isOpening, noneInUse, stateObjection } from './key-fitness.ts';
+import { SuccessorWait } from './successor-wait.ts';
 import {
   type Intent,
   isPlain,
@@ -82,10 +83,12 @@ export interface StepsOptions {
 export class Steps {
   readonly #options: StepsOptions;
   readonly #quarantine: Quarantine;
+  readonly #successors: SuccessorWait;
 
   constructor(options: StepsOptions) {
     this.#options = options;
     this.#quarantine = new Quarantine(options.audit, options.log);
+    this.#successors = new SuccessorWait(options.catalog);
   }
 
   /** Runs one request; a refusal is on record before the caller hears of it. */
@@ -114,7 +117,7 @@ export class Steps {
     } catch (error) {
       return auditFailure(error, 'no');
     }
-    return failure;
+    return this.#successors.whenDue(use, failure);
   }
 
   /** Who asks for what, and the moment at which it is decided. */
@@ -567,7 +570,7 @@ export class Steps {
       if (performed !== 'no') request?.used(consumed.record, attempts, undefined);
       return auditFailure(error, performed);
     }
-    return failure;
+    return this.#successors.whenDue(permitted, failure);
   }
 
   /** For the same request, made again. `leafIndex`: undefined for what leaves no entry. */

@@ -1,0 +1,42 @@
+/** Holds back "ask again" while a key has no active version and is about to get one, so that a single retry succeeds. */
+
+import type { Failure } from '../failure/failure.ts';
+import type { KeyCatalog } from '../keys/key-catalog.ts';
+import { TAKING_OVER } from './key-fitness.ts';
+import type { Use } from './use.ts';
+
+/** A version that is made already becomes active much sooner. One that a slow token still generates costs further retries. */
+const LONGEST_WAIT_MS = 2_000;
+
+export class SuccessorWait {
+  readonly #catalog: Pick<KeyCatalog, 'find'>;
+  /** Names of keys, by the function that ends the wait. */
+  readonly #waiting = new Map<() => void, string>();
+
+  constructor(catalog: Pick<KeyCatalog, 'find' | 'follow'>) {
+    this.#catalog = catalog;
+    catalog.follow(() => {
+      for (const [end, key] of this.#waiting) if (catalog.find(key, 0) !== undefined) end();
+    });
+  }
+
+  /** `failure`, once it is time to tell the caller: any other than `TAKING_OVER` at once. */
+  whenDue({ key, call }: Use, failure: Failure): Failure | Promise<Failure> {
+    if (failure.message !== TAKING_OVER || call.aborted || this.#catalog.find(key, 0) !== undefined)
+      return failure;
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.#waiting.delete(end);
+        call.removeEventListener('abort', end);
+        clearTimeout(timer);
+        resolve(failure);
+      };
+      const timer = setTimeout(
+        end,
+        Math.min(LONGEST_WAIT_MS, Math.max(0, call.answerBy - performance.now())),
+      );
+      this.#waiting.set(end, key);
+      call.addEventListener('abort', end);
+    });
+  }
+}
