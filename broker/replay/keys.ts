@@ -22,8 +22,8 @@ const STATES: readonly string[] = [
   'destroying',
   'destroyed',
 ];
-/** From which operators bring a version back; from `destroying` as long as it is only begun. */
-const PASSING: readonly string[] = ['suspended', 'destroy-scheduled', 'destroying'];
+/** From which operators bring a version back. */
+const PASSING: readonly string[] = ['suspended', 'destroy-scheduled'];
 
 /**
  * What a key may be used for: its state, `verify`, `decrypt_only`, `raw_signing`. Entries that make or change one have all of
@@ -45,10 +45,17 @@ export class KeySettingsReplay implements Replayer {
   look(entry: Entry): void {
     if (entry.kind !== 'method' || entry.key === undefined) return;
     const stage = stageOf(entry);
-    const { state, version, begun } = entry.detail ?? {};
+    const { state, version, begun, token } = entry.detail ?? {};
     if (stage === 'made' || stage === 'not-made') this.#begun.delete(begun);
-    else if (stage === 'begun' && typeof state === 'string' && typeof version === 'number')
-      this.#begun.set(entry.leaf, { name: entry.key, version, state, ...placeOf(entry) });
+    else if (stage === 'begun' && typeof version === 'number') {
+      const change = { name: entry.key, version, ...placeOf(entry) };
+      // The entry that begins `destroying` proves nothing: a freeze or `keys resume` can still come before the change. An entry
+      // about a token is written after the change alone, and holds however that step ended.
+      if (entry.operation === 'Admin.DestroyKeyVersion' && token !== undefined)
+        this.#begun.set(`${entry.key}#${version}`, { ...change, state: 'destroying' });
+      else if (typeof state === 'string' && state !== 'destroying')
+        this.#begun.set(entry.leaf, { ...change, state });
+    }
     if (stage !== 'made') return;
     const settings = readSettings(entry.key, entry.detail?.['settings']);
     if (settings?.state.startsWith('compromised') === true)
@@ -65,8 +72,6 @@ export class KeySettingsReplay implements Replayer {
       if (known === undefined || STATES.indexOf(state) <= STATES.indexOf('active')) continue;
       // It was brought back since.
       if (PASSING.includes(state) && last !== undefined && last.leafIndex > leafIndex) continue;
-      // Or before, and the broker that began was told too late.
-      if (state === 'destroying' && known.state !== 'destroy-scheduled') continue;
       if (state.startsWith('compromised')) this.#compromised.push([name, version, time]);
       this.#last.set(id, { settings: { ...known, state: later(known.state, state) }, leafIndex, time });
     }

@@ -418,10 +418,36 @@ describe('A2: a state that is older than the log', () => {
       ['again', 'destroy-scheduled', false],
       ['back', 'deactivated', false],
       ['before', 'deactivated', false],
-      ['begun', 'destroying', false],
+      ['begun', 'destroy-scheduled', false],
       ['lost', 'destroy-scheduled', true],
       ['refused', 'deactivated', false],
       ['since', 'deactivated', false],
+    ]);
+  });
+
+  it('gives a key up when a token was told to destroy it, and not when a freeze may have come first', async () => {
+    const step = (key: string, detail: object) =>
+      operatorChange(
+        'Admin.DestroyKeyVersion',
+        { version: 1, stage: 'begun', ...detail },
+        { key, subject: 'lastmile', performed: 'unknown' },
+      );
+    for (const name of ['frozen', 'touched']) addKey(name, 'ec', { state: 'destroy-scheduled' });
+    addKey('written', 'ec', { state: 'destroying' });
+    await copyState();
+    for (const key of ['frozen', 'touched', 'written']) await step(key, { state: 'destroying' });
+    await freeze('key', 'frozen');
+    await step('touched', { token: 'dead' });
+    await operatorChange(
+      'Admin.DestroyKeyVersion',
+      { version: 1, token: 'dead', begun: log.size - 1 },
+      { key: 'touched' },
+    );
+    await putBackTheCopy();
+    expect(new KeyRows(store).all().map(({ state }) => state)).toEqual([
+      'destroy-scheduled',
+      'destroying',
+      'destroying',
     ]);
   });
 
