@@ -3,9 +3,10 @@
 # Idempotent and silent when nothing is missing. Changes the machine in two places only: node_modules/ here, and
 # packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
 #
-# Usage: bash deploy/bootstrap.sh [--all] [--fresh] [-- COMMAND ...]
+# Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--fresh] [-- COMMAND ...]
 #   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium,
 #             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
+#   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
 #   COMMAND   becomes this process when all is there, so that whoever signals it signals the command; the Node 26 of
 #             our packages is then first on its PATH
@@ -15,11 +16,13 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 all=false
+pyjwt=false
 fresh=false
 command=()
 while [ "$#" -gt 0 ]; do
   case "$1" in
     --all) all=true ;;
+    --pyjwt) pyjwt=true ;;
     --fresh) fresh=true ;;
     --) shift; command=("$@"); break ;;
     -h | --help) sed -n '2,14p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
@@ -118,13 +121,15 @@ missing_packages() {
   done
   # With which approvers sign, and the tests as they do.
   if ! command -v ssh-keygen >/dev/null; then echo openssh-client; fi
+  if $all || $pyjwt; then
+    # With which some verifiers check JWTs; the second it only recommends.
+    if ! debian_python_has jwt; then echo python3-jwt; fi
+    if ! debian_python_has cryptography; then echo python3-cryptography; fi
+  fi
   if $all; then
     if ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
     if ! debian_python_has grpc; then echo python3-grpcio; fi
     if ! debian_python_has google.protobuf; then echo python3-protobuf; fi
-    # With which some verifiers check JWTs; the second it only recommends.
-    if ! debian_python_has jwt; then echo python3-jwt; fi
-    if ! debian_python_has cryptography; then echo python3-cryptography; fi
     if ! command -v protoc >/dev/null; then echo protobuf-compiler; fi
     # The well-known types that protoc imports; it only recommends them.
     if [ ! -e /usr/include/google/protobuf/any.proto ]; then echo libprotobuf-dev; fi

@@ -200,6 +200,7 @@ export interface Entry {
   readonly subject: string;
   readonly operation: string;
   readonly key?: string;
+  readonly version?: number;
   readonly decision: string;
   readonly rule?: string;
   readonly reason?: string;

@@ -9,7 +9,8 @@ import type { LastmileClient } from '../../broker/client/client.ts';
 import { runLastmile } from '../fakes/instance.ts';
 import { fingerprint, issueSvid, PAYMENTS, refusal, workload } from '../fakes/instance-clients.ts';
 import { startPublishingInstance, trustInstance } from '../fakes/publishing-instance.ts';
-import { Loads, type Row, SIGNING } from './loads.ts';
+import { Loads, SIGNING } from './loads.ts';
+import type { Row } from './table.ts';
 
 export interface IncidentReport {
   /** What was done, and when it was, in milliseconds after the alarm. */

@@ -1,29 +1,23 @@
 /** Workloads that use every kind of key without pause, and verifiers that check what they make. */
 
-import { createPublicKey, type KeyObject, verify } from 'node:crypto';
+import { createPublicKey, type KeyObject } from 'node:crypto';
 import { createRemoteJWKSet, errors, jwtVerify } from 'jose';
-import type { LastmileClient } from '../../broker/client/client.ts';
+import type { CallOptions, LastmileClient, Signed } from '../../broker/client/client.ts';
+import type { ControlClient } from '../../broker/client/control-client.ts';
+import type { PythonVerifier } from '../fakes/python-verifier.ts';
+import { Answers, isSignedBy, MESSAGE } from './answers.ts';
+import { type Request, Table } from './table.ts';
 
-export interface Row {
-  readonly item: string;
-  requests: number;
-  /** Tokens that were withdrawn between their making and their check, and made again. */
-  again: number;
-  /** By reason. */
-  readonly failed: Map<string, number>;
-  /** Answers that do not hold: signatures that do not verify, plaintexts that are others. */
-  wrong: number;
-}
-
-const MESSAGE = Buffer.from('a message');
-const AUDIENCE = 'https://bank.example';
+export const AUDIENCE = 'https://bank.example';
 export const SIGNING = 'payments/jwt';
 export const ENCRYPTING = 'payments/data';
 export const MAC = 'payments/webhook';
 export const MINTING = ['minted/es256', 'minted/rs256', 'minted/ed25519'] as const;
 
 export class Loads {
-  readonly rows: Row[] = [];
+  readonly table = new Table();
+  readonly rows = this.table.rows;
+  readonly #answers = new Answers();
   readonly #client: LastmileClient;
   readonly #issuer: string;
   readonly #publicKeys = new Map<number, Promise<KeyObject>>();
@@ -40,8 +34,8 @@ export class Loads {
     this.#isOver = true;
   }
 
-  /** Resolves when all have come to their end. */
-  async run(): Promise<void> {
+  /** Resolves when all have come to their end. @param python verifies JWTs too */
+  async run(python?: PythonVerifier): Promise<void> {
     const client = this.#client;
     const watched = new AbortController();
     const watching = this.#follow(watched.signal);
@@ -52,13 +46,16 @@ export class Loads {
       cooldownDuration: 0,
     });
     await Promise.all([
-      this.#repeat('signatures, one by one', 8, async () => this.#isSigned(await client.sign(signing()))),
-      this.#repeat('signatures, on a stream', 16, async () => this.#isSigned(await stream.sign(signing()))),
+      this.#repeat('signatures, one by one', 8, async (counted) =>
+        this.#isSigned(await client.sign(signing(), counted)),
+      ),
+      this.#repeat('signatures, on a stream', 16, async (counted) =>
+        this.#isSigned(await stream.sign(signing(), counted)),
+      ),
       ...MINTING.map((key) =>
-        this.#repeat(`JWTs of ${key}, read by jose`, 2, async (row) => {
+        this.#repeat(`JWTs of ${key}, read by jose`, 2, async (counted) => {
           const mint = async (): Promise<boolean> => {
-            const claims = { iss: this.#issuer, aud: AUDIENCE };
-            const { jwt } = await client.signJwt({ key, claims, lifetimeSeconds: 60 });
+            const jwt = await this.#mint(key, counted);
             const { payload } = await jwtVerify(jwt, keys, { issuer: this.#issuer, audience: AUDIENCE });
             return payload.aud === AUDIENCE;
           };
@@ -66,19 +63,32 @@ export class Loads {
             return await mint();
           } catch (error) {
             if (!(error instanceof errors.JWKSNoMatchingKey)) throw error;
-            row.again++;
+            counted.onRetry(1, error);
             return mint();
           }
         }),
       ),
-      this.#repeat('encryptions, and what was encrypted before', 4, async () => {
-        const { ciphertext } = await client.encrypt({ key: ENCRYPTING, plaintext: MESSAGE });
-        this.#ciphertexts.push(ciphertext);
-        return this.#isRead(this.#ciphertexts[Math.floor(Math.random() * this.#ciphertexts.length)]!);
+      ...MINTING.map(
+        (key) =>
+          python &&
+          this.#repeat(`JWTs of ${key}, read by PyJWT`, 1, async (counted) => {
+            const { aud } = await python.verify(await this.#mint(key, counted));
+            return aud === AUDIENCE;
+          }),
+      ),
+      this.#repeat('encryptions, and what was encrypted before', 4, async (counted) => {
+        const made = await client.encrypt({ key: ENCRYPTING, plaintext: MESSAGE }, counted);
+        this.#ciphertexts.push(this.#answers.keep(ENCRYPTING, 'encrypt', made).ciphertext);
+        return this.#isRead(
+          this.#ciphertexts[Math.floor(Math.random() * this.#ciphertexts.length)]!,
+          counted,
+        );
       }),
-      this.#repeat('MACs', 4, async () => {
-        const { mac, version } = await client.mac({ key: MAC, message: MESSAGE });
-        return (await client.verifyMac({ key: MAC, version, message: MESSAGE, mac })).valid;
+      this.#repeat('MACs', 4, async (counted) => {
+        const asked = { key: MAC, message: MESSAGE };
+        const { mac, version } = this.#answers.keep(MAC, 'mac', await client.mac(asked, counted));
+        const verified = await client.verifyMac({ ...asked, version, mac }, counted);
+        return this.#answers.keep(MAC, 'verify-mac', verified).valid;
       }),
     ]);
     stream.end();
@@ -99,16 +109,15 @@ export class Loads {
 
   /** As a job does that moves an archive. Whoever read a file before has it open still: those come to their end. */
   async reEncryptAll(): Promise<void> {
-    const row = this.#row('ciphertexts that were encrypted anew');
     await Promise.all(this.#underWay);
     // What is made from here on is under the active version.
     const left = this.#ciphertexts.keys();
     const move = async (): Promise<void> => {
       for (const at of left)
-        await this.#count(row, async () => {
+        await this.table.count('ciphertexts that were encrypted anew', async (counted) => {
           const ciphertext = this.#ciphertexts[at]!;
-          const moved = await this.#client.reEncrypt({ key: ENCRYPTING, ciphertext });
-          this.#ciphertexts[at] = moved.ciphertext;
+          const moved = await this.#client.reEncrypt({ key: ENCRYPTING, ciphertext }, counted);
+          this.#ciphertexts[at] = this.#answers.keep(ENCRYPTING, 're-encrypt', moved).ciphertext;
           return true;
         });
     };
@@ -118,15 +127,21 @@ export class Loads {
 
   /** Everything that was encrypted, with whatever version. */
   async readAll(): Promise<void> {
-    const row = this.#row('all ciphertexts, in the end');
-    for (const ciphertext of this.#ciphertexts) await this.#count(row, () => this.#isRead(ciphertext));
+    for (const ciphertext of this.#ciphertexts)
+      await this.table.count('all ciphertexts, in the end', (counted) => this.#isRead(ciphertext, counted));
   }
 
-  async #repeat(item: string, atOnce: number, run: (row: Row) => Promise<boolean>): Promise<void> {
-    const row = this.#row(item);
+  /** After `run`: all that was made still holds, whichever version made it, and the log tells of all of it. */
+  async checkAll(admin: ControlClient): Promise<void> {
+    await this.readAll();
+    await this.#answers.verify(this.table, this.#client);
+    await this.#answers.findInLog(this.table, admin);
+  }
+
+  async #repeat(item: string, atOnce: number, run: Request): Promise<void> {
     const repeat = async (): Promise<void> => {
       while (!this.#isOver) {
-        const request = this.#count(row, () => run(row));
+        const request = this.table.count(item, run);
         this.#underWay.add(request);
         await request;
         this.#underWay.delete(request);
@@ -135,37 +150,27 @@ export class Loads {
     await Promise.all(Array.from({ length: atOnce }, repeat));
   }
 
-  #row(item: string): Row {
-    const known = this.rows.find((row) => row.item === item);
-    if (known !== undefined) return known;
-    const row = { item, requests: 0, again: 0, failed: new Map<string, number>(), wrong: 0 };
-    this.rows.push(row);
-    return row;
+  async #mint(key: string, counted: CallOptions): Promise<string> {
+    const claims = { iss: this.#issuer, aud: AUDIENCE };
+    // PyJWT knows Ed25519 by its old name alone.
+    const algorithm = key === 'minted/ed25519' ? 'EdDSA' : '';
+    const minted = await this.#client.signJwt({ key, algorithm, claims, lifetimeSeconds: 60 }, counted);
+    return this.#answers.keep(key, 'sign-jwt', minted).jwt;
   }
 
-  async #count(row: Row, run: () => Promise<boolean>): Promise<void> {
-    row.requests++;
-    try {
-      if (!(await run())) row.wrong++;
-    } catch (error) {
-      const why = error instanceof Error ? error.message : String(error);
-      row.failed.set(why, (row.failed.get(why) ?? 0) + 1);
-    }
+  async #isRead(ciphertext: Uint8Array, counted: CallOptions): Promise<boolean> {
+    const opened = await this.#client.decrypt({ key: ENCRYPTING, ciphertext }, counted);
+    return MESSAGE.equals(this.#answers.keep(ENCRYPTING, 'decrypt', opened).plaintext);
   }
 
-  async #isRead(ciphertext: Uint8Array): Promise<boolean> {
-    const { plaintext } = await this.#client.decrypt({ key: ENCRYPTING, ciphertext });
-    return MESSAGE.equals(plaintext);
-  }
-
-  async #isSigned(signed: { readonly signature: Uint8Array; readonly version: number }): Promise<boolean> {
-    const { version, signature } = signed;
+  async #isSigned(signed: Signed): Promise<boolean> {
+    const { version, signature } = this.#answers.keep(SIGNING, 'sign', signed);
     let key = this.#publicKeys.get(version);
     if (key === undefined) {
       key = this.#client.getPublicKey({ key: SIGNING, version }).then(({ pem }) => createPublicKey(pem));
       this.#publicKeys.set(version, key);
     }
-    return verify('sha256', MESSAGE, { key: await key, dsaEncoding: 'ieee-p1363' }, signature);
+    return isSignedBy(await key, MESSAGE, signature);
   }
 }
 

@@ -1,12 +1,12 @@
 /**
  * `npm run rotate-all`: minutes of load while every kind of key is replaced, and given up, again and again. `npm run
- * drill:incident`: an SVID and keys are stolen, against the clock. Both end with exit code 1 when a request failed or an answer
- * was wrong.
+ * drill:incident`: an SVID and keys are stolen, against the clock. Both end with exit code 1 when a request failed or needed
+ * more than one retry, or an answer was wrong.
  */
 import { parseArgs } from 'node:util';
 import { incident } from './incident.ts';
-import type { Row } from './loads.ts';
 import { rotateAll } from './rotate-all.ts';
+import { faultsOf, type Row } from './table.ts';
 
 const { values } = parseArgs({
   options: { rounds: { type: 'string', default: '6' }, incident: { type: 'boolean', default: false } },
@@ -39,10 +39,10 @@ function table(rows: readonly Row[]): boolean {
           .map((cell) => String(cell).padStart(10))
           .join(''),
     );
-  line(['item', 'requests', 'again', 'failed', 'wrong']);
-  for (const { item, requests, again, failed, wrong } of rows)
-    line([item, requests, again, [...failed.values()].reduce((sum, times) => sum + times, 0), wrong]);
-  for (const { item, failed } of rows)
-    for (const [why, times] of failed) print(`failed: ${item}: ${times} × ${why}`);
-  return rows.every(({ failed, wrong }) => failed.size === 0 && wrong === 0);
+  line(['item', 'requests', 'retries', 'failed', 'wrong']);
+  for (const { item, requests, retries, failed, wrong } of rows)
+    line([item, requests, retries, [...failed.values()].reduce((sum, times) => sum + times, 0), wrong]);
+  const faults = faultsOf(rows);
+  for (const fault of faults) print(fault);
+  return faults.length === 0;
 }

@@ -4,8 +4,10 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { ControlClient } from '../../broker/client/control-client.ts';
 import { operator, workload } from '../fakes/instance-clients.ts';
 import { startPublishingInstance, trustInstance } from '../fakes/publishing-instance.ts';
+import { startPythonVerifier } from '../fakes/python-verifier.ts';
 import { verifyAudit } from '../fault/broker/harness.ts';
-import { ENCRYPTING, Loads, MAC, MINTING, type Row, SIGNING } from './loads.ts';
+import { AUDIENCE, ENCRYPTING, Loads, MAC, MINTING, SIGNING } from './loads.ts';
+import type { Row } from './table.ts';
 
 export interface RotateAllReport {
   readonly rows: readonly Row[];
@@ -25,7 +27,8 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
   const admin = await operator(instance);
   try {
     const loads = new Loads(client, `${instance.origin}/payments`);
-    const running = loads.run();
+    await using python = startPythonVerifier(instance, AUDIENCE);
+    const running = loads.run(python);
     const versions = new Map<string, number>();
     for (let round = 0; round < rounds; round++) {
       await replaceEach(admin, versions);
@@ -34,7 +37,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
     }
     loads.end();
     await running;
-    await loads.readAll();
+    await loads.checkAll(admin);
     const { isSound } = JSON.parse(await verifyAudit(instance)) as { isSound: boolean };
     return { rows: loads.rows, versions: Object.fromEntries(versions), isLogSound: isSound };
   } finally {

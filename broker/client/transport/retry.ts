@@ -8,6 +8,7 @@ export interface Patience {
   /** `performance.now()` after which the result is of no use. */
   readonly deadlineAt: number;
   readonly signal: AbortSignal | undefined;
+  readonly onRetry?: ((retry: number, error: unknown) => void) | undefined;
 }
 
 export interface RetryPolicy {
@@ -64,6 +65,7 @@ export async function withRetries<T>(
       const waitMs = (retryAfter ?? 0) + policy.backoff(n);
       if (performance.now() + waitMs >= patience.deadlineAt) throw worst;
       mayHaveRun ||= error instanceof LastmileError && error.performed !== 'no';
+      patience.onRetry?.(n + 1, error);
       await pause(waitMs, patience.signal, mayHaveRun ? 'unknown' : 'no');
     }
   }

@@ -22,8 +22,15 @@ describe('retries', () => {
       if (++calls < 4) throw refusal(['BUSY', 'TOKEN_UNREACHABLE', 'AUDIT_UNAVAILABLE'][calls - 1]!, 'no');
       return OK;
     });
-    await expect(random(await fixture.open())).resolves.toMatchObject({ random: OK.random });
+    const retries: unknown[] = [];
+    const answer = random(await fixture.open(), { onRetry: (...told: unknown[]) => void retries.push(told) });
+    await expect(answer).resolves.toMatchObject({ random: OK.random });
     expect(calls).toBe(4);
+    expect(retries).toMatchObject([
+      [1, { reason: 'BUSY' }],
+      [2, {}],
+      [3, {}],
+    ]);
   });
 
   it.each([

@@ -45,6 +45,8 @@ export interface CallOptions {
    * guards, approvals. Kept with what was asked for before it is sent, it survives whoever asks.
    */
   readonly requestId?: Uint8Array;
+  /** For metrics and logs: called before each retry with its number, from 1, and the error that caused it. Must not throw. */
+  readonly onRetry?: (retry: number, error: unknown) => void;
 }
 
 const REQUEST_ID_BYTES = 16;
@@ -174,6 +176,7 @@ export class Transport {
     return {
       deadlineAt: performance.now() + Math.min(options.deadlineMs ?? this.#deadlineMs, MAX_DEADLINE_MS),
       signal: options.signal,
+      onRetry: options.onRetry,
     };
   }
 

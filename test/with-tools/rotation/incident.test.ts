@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { incident } from '../../rotation/incident.ts';
+import { faultsOf } from '../../rotation/table.ts';
 
 /** `npm run drill:incident` prints it with its times. */
 it('a thief is shut out, the keys replaced and verifiers told, and nobody else notices', async () => {
@@ -11,8 +12,6 @@ it('a thief is shut out, the keys replaced and verifiers told, and nobody else n
     'it is known what was made with the stolen SVID',
   ]);
   expect(told).toBe(stolen);
-  for (const { item, requests, failed, wrong } of rows) {
-    expect([item, [...failed], wrong]).toEqual([item, [], 0]);
-    expect(requests).toBeGreaterThan(10);
-  }
+  expect(faultsOf(rows)).toEqual([]);
+  for (const { item, requests } of rows) expect(requests, item).toBeGreaterThan(10);
 }, 240_000);
