@@ -122,7 +122,7 @@ export class Steps {
 
   /** Who asks for what, and the moment at which it is decided. */
   use(caller: Caller, call: Call, intent: Intent): Use {
-    const { operation, request, content, bytes, typed, recordedAs, stands } = intent;
+    const { operation, request, content, bytes, typed, recordedAs, stands, expiresAt } = intent;
     const { clock } = this.#options;
     const { peer } = caller;
     return {
@@ -131,6 +131,7 @@ export class Steps {
       operation,
       recordedAs,
       stands,
+      expiresAt,
       key: request.key,
       algorithm: request.algorithm,
       circumstances: {

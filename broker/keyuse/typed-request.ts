@@ -38,6 +38,8 @@ export interface TypedRequest {
   readonly bytes: number;
   /** What a policy sees as `request.jwt`, `request.x509` or `request.dsse`. Holds everything that is signed but random values. */
   readonly facts: Facts;
+  /** Milliseconds of the Unix epoch at which what is signed expires; absent: it has no expiry. */
+  readonly expiresAt?: number;
   /** Whether the policy in force says of its making what it said then; absent: it says nothing of it. */
   stands?(): boolean;
   /**

@@ -113,6 +113,8 @@ export function digestIn({ sha256 }: DigestedContent): Buffer {
 export function seen(use: Use & Partial<Pick<Permitted, 'version'>>): ReturnType<typeof encodeInputs> {
   const inputs = encodeInputs(use.circumstances);
   if (use.operation === 'sign' && use.version?.rawSigning === true) return { ...inputs, raw: true };
+  // Beside the facts, which are left out where they are large.
+  if (use.expiresAt !== undefined) return { ...inputs, expires: use.expiresAt };
   const reading = use.opened ?? use.version;
   return reading !== undefined && isCompromised(reading.state) ? { ...inputs, compromised: true } : inputs;
 }

@@ -28,12 +28,14 @@ export interface Intent {
   /** Of the content. */
   readonly bytes: number;
   readonly typed?: Circumstances['typed'];
+  /** Milliseconds of the Unix epoch at which the result expires, where the broker builds it. */
+  readonly expiresAt?: number | undefined;
   /** Whether what is to be built is still what the policy in force makes of the request. */
   readonly stands?: (() => boolean) | undefined;
 }
 
 /** What every step of one request needs. */
-export interface Use extends Pick<Intent, 'operation' | 'recordedAs' | 'stands'> {
+export interface Use extends Pick<Intent, 'operation' | 'recordedAs' | 'stands' | 'expiresAt'> {
   readonly caller: Caller;
   readonly call: Call;
   readonly key: string;

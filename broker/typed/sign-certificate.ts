@@ -148,6 +148,7 @@ export function certificateRequest(
     type: 'x509',
     bytes: bytesOf(input.applicant, subject, names),
     facts,
+    expiresAt: validity.notAfter,
     atMoment: (at) => certificateRequest(input, profile, at),
     ...(applied.kid === '' ? {} : { forPeople: { ...facts, kid: applied.kid } }),
     signers,

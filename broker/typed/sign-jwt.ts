@@ -98,6 +98,7 @@ export function jwtRequest(
     type: 'jwt',
     bytes: input.claims.length,
     facts,
+    expiresAt: exp * 1000,
     forPeople,
     atMoment: (at) => jwtRequest(input, at, usualNotBefore),
     build,

@@ -4,7 +4,8 @@
  *
  * The form is JSON without nulls and fractions, at most 3 KiB as UTF-8. `inputs` of an entry may hold more than this
  * (what limits were charged, what guards reserved): the names used here are `at`, `doubt`, `bytes`, `content`, `pinned`,
- * `evidence`, `peer` and `typed`. Key use adds `raw`: the key's catalog entry lets it sign bare bytes.
+ * `evidence`, `peer` and `typed`. Key use adds `raw`: the key's catalog entry lets it sign bare bytes; and
+ * `expires`: when a JWT or a certificate does, in milliseconds of the Unix epoch.
  */
 
 import { type Circumstances, CONTENTS, type Facts, type FactValue } from '../decision.ts';

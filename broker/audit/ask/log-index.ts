@@ -3,6 +3,8 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { clearDamaged, type OwnDatabase } from '../../files/own-database.ts';
 import { openPrivateDatabase } from '../../files/private-database.ts';
+import type { VersionUse } from '../entry/version-use.ts';
+import { UseSums } from './use-sums.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
 import type { EntryRow, SubjectHead } from '../write/batch.ts';
 
@@ -21,7 +23,7 @@ export interface IndexFilter {
   readonly until?: string | undefined;
 }
 
-const FORMAT = 2;
+const FORMAT = 3;
 /** `LMix`. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d6978, tables: ['state', 'heads', 'bundles', 'terms'] };
 const SCHEMA = `
@@ -29,6 +31,11 @@ const SCHEMA = `
   CREATE TABLE IF NOT EXISTS heads (subject TEXT PRIMARY KEY, seq INTEGER NOT NULL, prev TEXT NOT NULL) WITHOUT ROWID;
   CREATE TABLE IF NOT EXISTS bundles (bundle INTEGER PRIMARY KEY, first_time TEXT NOT NULL, last_time TEXT NOT NULL);
   CREATE TABLE IF NOT EXISTS terms (term TEXT NOT NULL, bundle INTEGER NOT NULL, PRIMARY KEY (term, bundle)) WITHOUT ROWID;
+  CREATE TABLE IF NOT EXISTS uses (
+    key TEXT NOT NULL, version INTEGER NOT NULL, operation TEXT NOT NULL, generation INTEGER NOT NULL, token TEXT NOT NULL,
+    uses INTEGER NOT NULL, unexpiring INTEGER NOT NULL, expiresAt INTEGER NOT NULL, pinnedAt TEXT NOT NULL,
+    PRIMARY KEY (key, version, operation, generation, token)
+  ) WITHOUT ROWID;
   INSERT OR IGNORE INTO state VALUES (1, 0, '');
   PRAGMA user_version = ${FORMAT};`;
 
@@ -46,6 +53,7 @@ export class LogIndex {
   readonly #putHead: StatementSync;
   readonly #putBundle: StatementSync;
   readonly #putTerm: StatementSync;
+  readonly #putUse: StatementSync;
   readonly #putState: StatementSync;
 
   /**
@@ -63,6 +71,11 @@ export class LogIndex {
        SET first_time = min(first_time, excluded.first_time), last_time = max(last_time, excluded.last_time)`,
     );
     this.#putTerm = this.#db.prepare('INSERT OR IGNORE INTO terms VALUES (?, ?)');
+    this.#putUse = this.#db.prepare(
+      `INSERT INTO uses VALUES (:key, :version, :operation, :generation, :token, :uses, :unexpiring, :expiresAt, :pinnedAt)
+       ON CONFLICT DO UPDATE SET uses = uses + :uses, unexpiring = unexpiring + :unexpiring,
+         expiresAt = max(expiresAt, :expiresAt), pinnedAt = max(pinnedAt, :pinnedAt)`,
+    );
     this.#putState = this.#db.prepare('UPDATE state SET size = ?, last_hash = ?');
   }
 
@@ -84,13 +97,20 @@ export class LogIndex {
     return heads;
   }
 
+  /** Of the entries that it covers. */
+  versionUses(key: string): VersionUse[] {
+    return this.#db.prepare('SELECT * FROM uses WHERE key = ?').all(key) as unknown as VersionUse[];
+  }
+
   /** Adds the entries from leaf index `size` on, in one transaction. */
   add(rows: readonly EntryRow[]): void {
     const last = rows.at(-1);
     if (last === undefined) return;
     const heads = new Map<string, EntryRow>();
     const bundles = new Map<number, { firstTime: string; lastTime: string; terms: Set<string> }>();
+    const uses = new UseSums();
     for (const row of rows) {
+      uses.add(row);
       heads.set(row.subject, row);
       const index = Math.floor(row.leaf / TILE_WIDTH);
       let bundle = bundles.get(index);
@@ -110,6 +130,7 @@ export class LogIndex {
         this.#putBundle.run(index, firstTime, lastTime);
         for (const term of terms) this.#putTerm.run(term, index);
       }
+      for (const use of uses.all()) this.#putUse.run({ ...use });
       this.#putState.run(last.leaf + 1, last.hash);
       this.#db.exec('COMMIT');
     } catch (error) {
@@ -123,7 +144,7 @@ export class LogIndex {
   /** Empties it, to be built again. */
   clear(): void {
     this.#db.exec(
-      "DELETE FROM heads; DELETE FROM bundles; DELETE FROM terms; UPDATE state SET size = 0, last_hash = ''",
+      "DELETE FROM heads; DELETE FROM bundles; DELETE FROM terms; DELETE FROM uses; UPDATE state SET size = 0, last_hash = ''",
     );
     this.#size = 0;
     this.#lastHash = '';
@@ -185,7 +206,7 @@ function prepareDatabase(path: string): DatabaseSync {
     db.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;');
     const { user_version: found } = db.prepare('PRAGMA user_version').get() ?? {};
     if (found !== 0 && found !== FORMAT)
-      db.exec('DROP TABLE state; DROP TABLE heads; DROP TABLE bundles; DROP TABLE terms');
+      db.exec('DROP TABLE state; DROP TABLE heads; DROP TABLE bundles; DROP TABLE terms; DROP TABLE IF EXISTS uses');
     db.exec(`BEGIN IMMEDIATE; ${SCHEMA} COMMIT`);
     return db;
   } catch (error) {

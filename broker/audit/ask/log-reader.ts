@@ -8,6 +8,9 @@ import { consistencyProof, inclusionProof } from '../tlog/proof.ts';
 import { MissingError } from '../tlog/published.ts';
 import { nodesFromTiles, TILE_WIDTH } from '../tlog/tile.ts';
 import { formatTlogProof } from '../tlog/tlog-proof.ts';
+import type { VersionUse, VersionUses } from '../entry/version-use.ts';
+import { rowOf } from '../write/batch.ts';
+import { UseSums } from './use-sums.ts';
 import type { LogIndex } from './log-index.ts';
 import {
   type EntryFilter,
@@ -21,7 +24,7 @@ import {
 const MAX_BUNDLES_PER_PAGE = 1000;
 
 /** All that read reject with AUDIT_INCONSISTENT when a file that they need was taken away. */
-export class LogReader {
+export class LogReader implements VersionUses {
   readonly #publisher: Publisher;
   readonly #index: LogIndex;
   readonly #schedule: Pick<PublishSchedule, 'checkpointCovering'>;
@@ -109,6 +112,22 @@ export class LogReader {
   /** Durable entries from a leaf index on, oldest first. @throws when a bundle cannot be read */
   read(fromLeaf: number): AsyncIterable<LoggedEntry> {
     return readEntriesFrom(this.#publisher, fromLeaf);
+  }
+
+  versionUses(key: string): Promise<readonly VersionUse[]> {
+    return reading(this.#versionUses(key));
+  }
+
+  async #versionUses(key: string): Promise<readonly VersionUse[]> {
+    // The index and the place where it ends are read in one turn of the event loop: no entry counts twice, or not at all.
+    const indexed = this.#index.versionUses(key);
+    const later = new UseSums();
+    if (this.#index.size === this.#publisher.treeSize) {
+      for (const row of this.#publisher.unpublishedRows()) if (row.key === key) later.add(row);
+    } else {
+      for await (const { entry } of this.read(this.#index.size)) if (entry.key === key) later.add(rowOf(entry, ''));
+    }
+    return [...indexed, ...later.all()];
   }
 
   #has(leafIndex: number): boolean {

@@ -335,6 +335,10 @@ export class Publisher {
     return { firstLeaf: this.treeSize, entries: this.#waiting.flatMap(entriesOf) };
   }
 
+  unpublishedRows(): readonly EntryRow[] {
+    return this.#waiting.flatMap(({ rows }) => rows);
+  }
+
   unpublishedEntry(leafIndex: number): Uint8Array | undefined {
     const batch = this.#waiting.findLast(({ firstLeaf }) => firstLeaf <= leafIndex);
     return batch === undefined ? undefined : entriesOf(batch)[leafIndex - batch.firstLeaf];

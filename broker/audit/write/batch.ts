@@ -1,7 +1,7 @@
 /** Gives entries their place in the log and collects them into batches that become durable together. */
 
 import { hash, randomFillSync } from 'node:crypto';
-import type { Appended, AuditError, EntryDraft } from '../entry/entry.ts';
+import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.ts';
 import { BOUNDS, boundString, type Entry, formatEntry } from '../entry/entry-format.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
 
@@ -26,6 +26,18 @@ export interface EntryRow {
   readonly kind: string;
   readonly operation: string;
   readonly decision: string;
+  /** Undefined: no token was asked to use a key. */
+  readonly use: UseRow | undefined;
+}
+
+/** The fields of a `key-use` entry that `VersionUse` sums up. */
+interface UseRow {
+  readonly version: number;
+  readonly generation: number;
+  readonly attempts: readonly Attempt[];
+  /** Milliseconds of the Unix epoch; 0: nothing was released; undefined: the result has no known expiry. */
+  readonly expiresAt: number | undefined;
+  readonly isPinned: boolean;
 }
 
 export interface Waiter {
@@ -107,7 +119,8 @@ export class BatchBuilder {
     this.#heads.set(subject, { seq, prev: leafHash });
     const { kind, operation, decision, credential } = draft;
     const key = draft.key === undefined ? undefined : boundString(draft.key, BOUNDS.key);
-    this.#rows.push({ leaf, time, subject, seq, hash: leafHash, credential, key, kind, operation, decision });
+    const use = useRowOf(draft);
+    this.#rows.push({ leaf, time, subject, seq, hash: leafHash, credential, key, kind, operation, decision, use });
     this.#waiters.push({ leafIndex: leaf, resolve, reject });
     return 2 + written;
   }
@@ -157,5 +170,12 @@ export class BatchBuilder {
 
 export function rowOf(entry: Entry, hash: string): EntryRow {
   const { leaf, time, subject, seq, credential, key, kind, operation, decision } = entry;
-  return { leaf, time, subject, seq, hash, credential, key, kind, operation, decision };
+  return { leaf, time, subject, seq, hash, credential, key, kind, operation, decision, use: useRowOf(entry) };
+}
+
+function useRowOf({ kind, version, generation = 0, attempts, inputs, output }: EntryDraft): UseRow | undefined {
+  if (kind !== 'key-use' || version === undefined || !Array.isArray(attempts)) return undefined;
+  const expires = output === undefined ? 0 : inputs?.['expires'];
+  const expiresAt = typeof expires === 'number' ? expires : undefined;
+  return { version, generation, attempts, expiresAt, isPinned: inputs?.['pinned'] === version };
 }

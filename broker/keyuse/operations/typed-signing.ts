@@ -125,6 +125,7 @@ export class TypedSigning {
       content: 'typed',
       bytes: request.bytes,
       typed: { type, facts },
+      expiresAt: request.expiresAt,
       stands: () => request.stands?.() !== false,
     });
     this.#steps.wellFormed(use, () => undefined);

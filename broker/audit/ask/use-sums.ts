@@ -1,0 +1,36 @@
+/** Sums entries up by key version, for the index and for entries that the index does not have yet. */
+
+import type { VersionUse } from '../entry/version-use.ts';
+import type { EntryRow } from '../write/batch.ts';
+
+type Sum = { -readonly [Field in keyof VersionUse]: VersionUse[Field] };
+
+export class UseSums {
+  /** By key. Every entry of a use passes here, so a key's few sums are searched rather than named by a string made for each. */
+  readonly #sums = new Map<string, Sum[]>();
+
+  add({ key, operation, time, use }: EntryRow): void {
+    if (key === undefined || use === undefined) return;
+    const { version, generation, expiresAt } = use;
+    const sums = this.#sums.get(key) ?? [];
+    if (sums.length === 0) this.#sums.set(key, sums);
+    for (const { token, performed } of use.attempts) {
+      if (performed === 'no') continue;
+      let sum = sums.findLast(
+        (one) => one.version === version && one.token === token && one.operation === operation && one.generation === generation,
+      );
+      if (sum === undefined) {
+        sum = { key, version, operation, generation, token, uses: 0, unexpiring: 0, expiresAt: 0, pinnedAt: '' };
+        sums.push(sum);
+      }
+      sum.uses++;
+      if (expiresAt === undefined) sum.unexpiring++;
+      else sum.expiresAt = Math.max(sum.expiresAt, expiresAt);
+      if (use.isPinned && time > sum.pinnedAt) sum.pinnedAt = time;
+    }
+  }
+
+  all(): VersionUse[] {
+    return [...this.#sums.values()].flat();
+  }
+}
