@@ -209,6 +209,10 @@ export interface KeyTerms {
 /** How versions of a key are replaced: milliseconds. Undefined: the policy does not say. */
 export interface RotationTerms {
   readonly everyMs: number | undefined;
+  /** A count, of what a version has made. */
+  readonly afterUses?: number | undefined;
+  /** When automatic rotations may act. Undefined: always. */
+  readonly windows?: { readonly text: string; isOpen(now: number, doubtMs: number): boolean } | undefined;
   readonly overlapMs: number | undefined;
   readonly keepMs: number | undefined;
   /** After the overlap, for workloads that do not know the next version. */

@@ -8,6 +8,7 @@ import { type DestructionServices, serveKeyDestruction } from './control/keys/ke
 import { serveKeyLifecycle } from './control/keys/key-lifecycle-service.ts';
 import { serveKeyRotations } from './control/keys/key-rotation-service.ts';
 import { type KeyServices, serveKeys } from './control/keys/key-service.ts';
+import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
 import { type PolicyVersions, servePolicies } from './control/policy-service.ts';
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
@@ -23,6 +24,7 @@ export interface OperatorServices
   readonly destructions: DestructionServices['destructions'];
   /** GetStatusResponse, but for what is known here. */
   readonly status: () => Promise<object>;
+  readonly plans: PlanServices['plans'];
   readonly policies: () => PolicyVersions;
   readonly clock: OperatorClock;
 }
@@ -43,6 +45,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveKeys(methods, services);
   serveKeyLifecycle(methods, services);
   serveKeyRotations(methods, services);
+  servePlans(methods, services);
   serveKeyDestruction(methods, services);
   serveCertificates(methods, services);
   serveTokens(methods, services);

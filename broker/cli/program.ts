@@ -14,6 +14,7 @@ import { addFreeze } from './operator/freeze.ts';
 import { addPolicy } from './operator/policy.ts';
 import { addStatus } from './operator/status.ts';
 import { addTokens } from './operator/tokens.ts';
+import { addRotate } from './rotate/rotate.ts';
 import { type CliContext, EXIT, VERSION } from './shared/context.ts';
 import { formatReport, reportJson, reportOf } from './shared/failure.ts';
 import { json, write } from './shared/output.ts';
@@ -74,7 +75,7 @@ export function buildProgram(context: CliContext): Command {
     add(program, context);
   }
   program.commandsGroup('Operators and auditors:');
-  for (const add of [addStatus, addKeys, addTokens, addFreeze, addPolicy, addClock, addAudit])
+  for (const add of [addStatus, addKeys, addRotate, addTokens, addFreeze, addPolicy, addClock, addAudit])
     add(program, context);
   program.commandsGroup('Approvers:');
   addApprovals(program, context);

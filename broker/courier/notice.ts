@@ -9,6 +9,7 @@ export const NOTICE_TYPES = [
   'approval.expired',
   'emergency.used',
   'rotation.stopped',
+  'rotation.late',
 ] as const;
 export type NoticeType = (typeof NOTICE_TYPES)[number];
 

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { planOfKeys } from '../../test/conformance/state/rotation-store.ts';
 import { AuditLogFixture } from '../../test/fakes/audit-log-fixture.ts';
 import { FakeClock } from '../../test/fakes/fake-clock.ts';
 import { encryptionsIn, freezesIn, ledgerIn } from '../../test/fakes/stores.ts';
@@ -17,6 +18,7 @@ import { KeyRows } from '../state/key-rows.ts';
 import { LogRows } from '../state/log-rows.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
+import { PlanRows } from '../state/rotation/plan-rows.ts';
 import { RotationRows } from '../state/rotation/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../state/token-rows.ts';
 import { TokenJournal } from '../tokens/token-journal.ts';
@@ -505,11 +507,27 @@ describe('A2: a state that is older than the log', () => {
     expect(planned()).toEqual(['kept', 'refused', 'seen']);
   });
 
+  it('goes on with no bulk plan that was cancelled or paused since', async () => {
+    for (const id of ['cancelled', 'paused', 'resumed']) new PlanRows(store).add(...planOfKeys(id, [id]));
+    await copyState();
+    for (const [method, plan] of [
+      ['Cancel', 'cancelled'],
+      ['Resume', 'cancelled'],
+      ['Pause', 'paused'],
+      ['Pause', 'resumed'],
+      ['Resume', 'resumed'],
+    ] as const)
+      await operatorChange(`Admin.${method}RotationPlan`, { plan });
+    await putBackTheCopy();
+    expect(new RotationRows(store).all().map(({ key }) => key)).toEqual(['paused', 'resumed']);
+    expect(new PlanRows(store).all().map(({ isPaused }) => isPaused)).toEqual([false, true, false]);
+  });
+
   it('goes on with no rotation that was rolled back or paused since', async () => {
     const rows = new RotationRows(store);
     const rotation = (key: string, since = 1_700_000_000_000) => ({
       ...{ key, version: 2, step: 'activate', since, overlapMs: 5, keepMs: undefined, waitMs: undefined },
-      ...{ isPaused: false, by: OPERATOR, reason: '', algorithm: '' },
+      ...{ isPaused: false, by: OPERATOR, reason: '', algorithm: '', plan: '' },
     });
     for (const key of ['back', 'paused', 'begun', 'resumed', 'refused']) rows.begin(rotation(key));
     // Begun after the one that was rolled back.

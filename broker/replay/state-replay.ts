@@ -16,11 +16,13 @@ import { KeyRows } from '../state/key-rows.ts';
 import { LogRows } from '../state/log-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
+import { PlanRows } from '../state/rotation/plan-rows.ts';
 import { RotationRows } from '../state/rotation/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../state/token-rows.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 import { DestructionReplay, EncryptionReplay, KeySettingsReplay, RotationReplay } from './keys.ts';
+import { PlanReplay } from './rotation-plans.ts';
 import { KnownTokenReplay, LoginReplay, ReplicaReplay, TokenReplay } from './tokens.ts';
 
 /** By which the state's own mark of the log is found. */
@@ -89,6 +91,7 @@ function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): re
     new DestructionReplay(keys, new DestructionRows(store)),
     new KeySettingsReplay(keys),
     new RotationReplay(new RotationRows(store)),
+    new PlanReplay(new PlanRows(store)),
     new EncryptionReplay(keys, new EncryptionRows(store)),
   ];
 }

@@ -75,6 +75,23 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     by: harmless('is for people'),
     reason: harmless('is for people'),
     algorithm: harmless('is one that verifiers know, as is that of the version before'),
+    plan: held('rotations'),
+  },
+  rotation_plan: {
+    id: key,
+    selectors: harmless('never change'),
+    started_at: harmless('never changes'),
+    deadline: harmless('is for a warning'),
+    at_most: harmless('never changes'),
+    paused: held('rotations'),
+    by: harmless('is for people'),
+    reason: harmless('is for people'),
+  },
+  rotation_plan_key: { plan: key, key, version: harmless('never changes'), place: harmless('never changes') },
+  key_set_age: {
+    path: key,
+    max_age_ms: harmless('only has a version go into use sooner or later'),
+    cached_until: harmless('only has a version go into use sooner or later'),
   },
   key_destruction: {
     key,

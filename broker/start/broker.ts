@@ -21,7 +21,6 @@ import { Destructions } from '../keys/destruction/destructions.ts';
 import type { KeyAdministration } from '../keys/key-administration.ts';
 import { KeyCatalog } from '../keys/key-catalog.ts';
 import { isOnToken, severalKeysIn } from '../keys/public-keys.ts';
-import { Rotations } from '../keys/rotation/rotations.ts';
 import { PROVE_AGAIN_MS, type TokenKeys } from '../keys/token-keys.ts';
 import { PolicyHistory } from '../policy-in-force/history.ts';
 import { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
@@ -35,7 +34,6 @@ import { asPort } from '../state/port.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { ConsumerRows } from '../state/rotation/consumer-rows.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
-import { RotationRows } from '../state/rotation/rotation-rows.ts';
 import { SqliteWriter } from '../state/writes.ts';
 import { RefusalNotes } from '../status/refusal-notes.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
@@ -45,6 +43,7 @@ import { RequestCounter } from '../telemetry/request-counter.ts';
 import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
+import { openRotating } from './keys/rotating.ts';
 import { keysOnTokens } from './keys-on-tokens.ts';
 import type { Listenable } from './listening.ts';
 import { metricsOf } from './metrics-of.ts';
@@ -200,7 +199,7 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     }),
     (open) => open.close(),
   );
-  const keyUse = new KeyUse({
+  const keyUse: KeyUse = new KeyUse({
     policy: () => policy.current,
     administrators: new Set(config.administrators),
     catalog,
@@ -236,19 +235,22 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
   );
   opened.defer(() => probe.close());
   await signedLog.connectSigner(keys);
-  const rotations = await Rotations.open({
-    ...onTokens,
-    store: asPort(new RotationRows(store)),
-    catalog,
-    terms: (key) => policy.current.keyTerms(key),
-    consumers,
-    onChange: (key) => keyUse.watch.changed(key),
-    onStopped: (rotation) => pagesAndCourier.rotationStopped(rotation, audit.origin),
-    audit,
-    clock: consumption.clock,
-    log,
-  });
-  opened.defer(() => rotations.close());
+  const { rotations, plans } = opened.use(
+    await openRotating({
+      ...onTokens,
+      store,
+      catalog,
+      policy,
+      consumers,
+      onChange: (key) => keyUse.watch.changed(key),
+      tell: (type, data) => pagesAndCourier.tell(type, { origin: audit.origin, ...data }),
+      audit,
+      reader: audit.reader,
+      generation: () => generation.current,
+      clock: consumption.clock,
+      log,
+    }),
+  );
   const destructions = await Destructions.open({
     ...onTokens,
     store: asPort(new DestructionRows(store)),
@@ -287,6 +289,7 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     approvals,
     keyUse,
     rotations,
+    plans,
     destructions,
     consumers,
     pagesAndCourier,

@@ -37,7 +37,7 @@ export interface PagesAndCourier {
   /** Undefined: nobody is told. */
   readonly notify: ((notice: ApprovalNotice) => Promise<void>) | undefined;
   /** Never fails: `status` says it as well. */
-  rotationStopped(rotation: { readonly key: string; readonly version: number }, origin: string): void;
+  tell(type: Notice['type'], data: Notice['data']): void;
   readonly courier: Courier | undefined;
   pages(needs: PagesNeeds): PagesWiring | undefined;
   /** The pages listen on this port: their origin is known, and passkeys count from now on. */
@@ -69,17 +69,17 @@ export function openPagesAndCourier(
     party,
     courier,
     notify: courier && ((notice) => courier.tell(toNotice(notice, origins[0]))),
-    rotationStopped: ({ key, version }, origin) => {
+    tell: (type, data) => {
       courier
         ?.tell({
           // The same after a restart: receivers drop what they know.
-          id: sha256Text(Buffer.from(JSON.stringify([origin, key, version]))),
-          type: 'rotation.stopped',
+          id: sha256Text(Buffer.from(JSON.stringify([type, data]))),
+          type,
           timestamp: new Date().toISOString(),
-          data: { origin, key, version },
+          data,
         })
         .catch((error: unknown) =>
-          log('warn', 'nobody was told that a rotation waits', { key, error: String(error) }),
+          log('warn', 'a notice reaches nobody', { type, ...data, error: String(error) }),
         );
     },
     pages: (needs) => {

@@ -2,6 +2,7 @@
 
 import type { KeyUse } from '../api/workload/key-use.ts';
 import type { ApprovalService } from '../approvals/approval-service.ts';
+import type { RotationPlans } from '../bulk/rotation-plans.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ProcessUsers } from '../config/process-users.ts';
 import type { OpenConsumption } from '../consumption/open-consumption.ts';
@@ -38,6 +39,7 @@ export interface Parts extends KeysOnTokens {
   readonly approvals: ApprovalService;
   readonly keyUse: KeyUse;
   readonly rotations: Rotations;
+  readonly plans: RotationPlans;
   readonly destructions: Destructions;
   readonly consumers: KeyConsumers;
   readonly pagesAndCourier: PagesAndCourier;

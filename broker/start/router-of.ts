@@ -46,6 +46,7 @@ export function routerOf(
         administration: parts.administration,
         lifecycle: parts.lifecycle,
         rotations: parts.rotations,
+        plans: () => parts.plans,
         destructions: parts.destructions,
         consumers: parts.consumers,
         keys: parts.keys,

@@ -63,7 +63,7 @@ export class StatusReport {
       found.push(
         `approvals are stopped: ${stopped}; look into it, then ${lastmile`approvals accept-state --reason '…'`}`,
       );
-    found.push(...rotationWarnings(this.#parts.rotations));
+    found.push(...rotationWarnings(this.#parts.rotations), ...this.#parts.plans.warnings());
     for (const { key, version, problem } of this.#parts.destructions.list())
       if (problem !== '') found.push(`${key}#${version} is not destroyed yet: ${problem}`);
     found.push(...courierWarnings(pagesAndCourier.courier?.status()), ...this.#parts.publication.warnings());

@@ -178,6 +178,19 @@ const MIGRATIONS: readonly string[] = [
     done TEXT NOT NULL, by TEXT NOT NULL, reason TEXT NOT NULL, PRIMARY KEY (key, version)
   ) STRICT, WITHOUT ROWID;
   `,
+  `
+  ALTER TABLE rotation ADD COLUMN plan TEXT NOT NULL DEFAULT '';
+  CREATE TABLE rotation_plan (
+    id TEXT PRIMARY KEY, selectors TEXT NOT NULL, started_at INTEGER NOT NULL, deadline INTEGER NOT NULL,
+    at_most INTEGER NOT NULL, paused INTEGER NOT NULL, by TEXT NOT NULL, reason TEXT NOT NULL
+  ) STRICT, WITHOUT ROWID;
+  CREATE TABLE rotation_plan_key (
+    plan TEXT NOT NULL, key TEXT NOT NULL, version INTEGER NOT NULL, place INTEGER NOT NULL, PRIMARY KEY (plan, key)
+  ) STRICT, WITHOUT ROWID;
+  CREATE TABLE key_set_age (
+    path TEXT PRIMARY KEY, max_age_ms INTEGER NOT NULL, cached_until INTEGER NOT NULL
+  ) STRICT, WITHOUT ROWID;
+  `,
 ];
 
 /** `LMst`. */

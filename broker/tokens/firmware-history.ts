@@ -1,4 +1,4 @@
-/** Which firmware a version of a key was made on, by what the log has of its tokens. */
+/** Which firmware and module a version of a key was made on and used on, by what the log has of its tokens. */
 
 import type { Entry } from '../audit/entry/entry-format.ts';
 import { everyObject, type KeyVersion } from '../keys/key-catalog.ts';
@@ -19,10 +19,19 @@ interface LoggedGenerations {
   }>;
 }
 
-interface Saying {
+/** A token as a software generation has it. Empty text: not known. */
+export interface TokenFacts {
+  readonly serial: string;
+  readonly firmware: string;
+  /** SHA-256 of the PKCS#11 module, hex. */
+  readonly module: string;
+}
+
+interface Saying extends TokenFacts {
+  /** Leaf index of the software generation. */
+  readonly generation: number;
   /** Milliseconds since the epoch. */
   readonly since: number;
-  readonly firmware: string;
 }
 
 const PAGE = 1000;
@@ -46,9 +55,10 @@ export class FirmwareHistory {
     do {
       const page = await log.queryPage({ kind: 'software-generation', limit: PAGE, before }, signal);
       for (const { entry } of page.entries) {
-        for (const { serial, firmware } of tokensOf(entry)) {
+        for (const facts of tokensOf(entry)) {
+          const { serial } = facts;
           const known = sayings.get(serial) ?? [];
-          known.push({ since: Date.parse(entry.time), firmware });
+          known.push({ ...facts, generation: entry.leaf, since: Date.parse(entry.time) });
           sayings.set(serial, known);
         }
       }
@@ -61,22 +71,45 @@ export class FirmwareHistory {
    * Of each of its tokens, for a key that is on several may be from any of them. Empty text: not known. So it is of a key that was
    * there before it was bound or imported.
    */
-  madeOn(version: KeyVersion): readonly string[] {
-    if (version.provenance !== 'created' && version.provenance !== 'replicated') return [''];
+  bornOn(version: KeyVersion): readonly TokenFacts[] {
+    if (version.provenance !== 'created' && version.provenance !== 'replicated') return [unknown('')];
     const at = Date.parse(version.createdAt);
-    const firmwares = everyObject(version).map(
-      ({ tokenSerial }) => this.#sayings.get(tokenSerial)?.find(({ since }) => since <= at)?.firmware ?? '',
+    return everyObject(version).map(
+      ({ tokenSerial }) =>
+        this.#sayings.get(tokenSerial)?.find(({ since }) => since <= at) ?? unknown(tokenSerial),
     );
-    return [...new Set(firmwares)];
+  }
+
+  /** The firmware of `bornOn`, each once. */
+  madeOn(version: KeyVersion): readonly string[] {
+    return [...new Set(this.bornOn(version).map(({ firmware }) => firmware))];
+  }
+
+  /** By the generation that an entry cites. A token that was away in that one has come back as the next one says. */
+  usedOn(serial: string, generation: number): TokenFacts {
+    return (
+      this.#sayings.get(serial)?.findLast((saying) => saying.generation >= generation) ?? unknown(serial)
+    );
+  }
+
+  /** What a version that is made now will have been born on. Undefined: the log does not know the token yet. */
+  latest(serial: string): TokenFacts | undefined {
+    return this.#sayings.get(serial)?.[0];
   }
 }
 
-function tokensOf({ detail }: Entry): readonly { readonly serial: string; readonly firmware: string }[] {
+function unknown(serial: string): TokenFacts {
+  return { serial, firmware: '', module: '' };
+}
+
+function tokensOf({ detail }: Entry): readonly TokenFacts[] {
   const tokens = detail?.['tokens'];
   if (!Array.isArray(tokens)) return [];
   return tokens.flatMap((token: unknown) => {
-    const { serial, firmware } = (token ?? {}) as { readonly serial?: unknown; readonly firmware?: unknown };
+    const { serial, firmware, module } = (token ?? {}) as Partial<Record<keyof TokenFacts, unknown>>;
     // One that was away has neither.
-    return typeof serial === 'string' && typeof firmware === 'string' ? [{ serial, firmware }] : [];
+    return typeof serial === 'string' && typeof firmware === 'string'
+      ? [{ serial, firmware, module: typeof module === 'string' ? module : '' }]
+      : [];
   });
 }

@@ -97,6 +97,11 @@ describe('keys', () => {
       'it needs `publish`, `rotation` or `destroyAfter`',
     ],
     [
+      'windows for no rotation',
+      [{ ...ROTATING, rotation: { windows: [{ from: '02:00', to: '04:00', zone: 'UTC' }] } }],
+      'there is neither',
+    ],
+    [
       'a rotation without end',
       [{ ...ROTATING, rotation: { every: '1d' } }],
       'longer than 1d, and than `overlap`',

@@ -6,12 +6,16 @@ import { parseDuration } from '../names/duration.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { type Pattern, parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
+import { isSurelyOpen, MAX_CLOCK_DOUBT_MS, type Window } from '../rule/windows.ts';
 import type { KeyTermsDocument } from '../schema/key-schema.ts';
 import type { Report } from '../source/report.ts';
-import { loadPatterns } from './load-rule.ts';
+import { loadPatterns, type RuleContext } from './load-rule.ts';
+import { loadWindow } from './load-schedule.ts';
 
 export interface LoadedKeyTerms extends KeyTerms {
   readonly keys: readonly Pattern[];
+  /** As plain data, which crosses threads: `termsByKey` makes `rotation.windows` of them. */
+  readonly windows: readonly Window[];
 }
 
 /** The broker vouches for what is served every few seconds: less could not be kept to. */
@@ -21,7 +25,8 @@ const LONGEST_WAIT_MS = 3650 * DAY_MS;
 /** As long as the broker remembers who has looked at a key. */
 const MAX_LOOKBACK_MS = 90 * DAY_MS;
 
-export function loadKeyTerms(documents: readonly KeyTermsDocument[], report: Report): LoadedKeyTerms[] {
+export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: RuleContext): LoadedKeyTerms[] {
+  const { report } = context;
   const all = documents.map(({ id, keys, publish, rotation, destroyAfter }, i): LoadedKeyTerms => {
     if (publish === undefined && rotation === undefined && destroyAfter === undefined)
       report.refuse(
@@ -37,6 +42,9 @@ export function loadKeyTerms(documents: readonly KeyTermsDocument[], report: Rep
       keys: loadPatterns(keys, parseKeyPattern, ['keys', i, 'keys'], report),
       publication,
       rotation: loadRotation(rotation ?? {}, publication?.maxAgeMs ?? 0, i, report),
+      windows: (rotation?.windows ?? []).map((one, j) =>
+        loadWindow(one, ['keys', i, 'rotation', 'windows', j], context),
+      ),
       destroyAfterMs,
     };
   });
@@ -89,7 +97,16 @@ function loadPublication(
 
 /** @param shortestMs how long verifiers may go on without the next version */
 function loadRotation(
-  { every, overlap, keep, waitLimit, lookback, afterLimit }: NonNullable<KeyTermsDocument['rotation']>,
+  {
+    every,
+    afterUses,
+    windows,
+    overlap,
+    keep,
+    waitLimit,
+    lookback,
+    afterLimit,
+  }: NonNullable<KeyTermsDocument['rotation']>,
   shortestMs: number,
   i: number,
   report: Report,
@@ -108,7 +125,20 @@ function loadRotation(
   const lookbackMs = milliseconds(lookback);
   if (lookbackMs !== undefined && lookbackMs > MAX_LOOKBACK_MS)
     report.refuse(path('lookback'), '`lookback` is longer than workloads are remembered: at most 90d');
-  return { everyMs, overlapMs, keepMs, waitLimitMs: milliseconds(waitLimit), lookbackMs, afterLimit };
+  if (windows !== undefined && every === undefined && afterUses === undefined)
+    report.refuse(
+      path('windows'),
+      '`windows` are for rotations by `every` or `afterUses`, and there is neither',
+    );
+  return {
+    everyMs,
+    afterUses,
+    overlapMs,
+    keepMs,
+    waitLimitMs: milliseconds(waitLimit),
+    lookbackMs,
+    afterLimit,
+  };
 }
 
 function milliseconds(text: string | undefined): number | undefined {
@@ -119,9 +149,19 @@ function milliseconds(text: string | undefined): number | undefined {
 export function termsByKey(all: readonly LoadedKeyTerms[]): PolicySet['keyTerms'] {
   const index = new PatternIndex();
   for (const [i, { keys }] of all.entries()) for (const pattern of keys) index.add(pattern, i);
+  const terms = all.map(withWindows);
   return (key) => {
     if (!isKeyName(key) || isReservedKeyName(key)) return undefined;
     const [only = -1] = index.find(key.split('/'));
-    return all[only];
+    return terms[only];
   };
+}
+
+function withWindows({ windows, ...terms }: LoadedKeyTerms): KeyTerms {
+  if (windows.length === 0) return terms;
+  const schedule = { windows, notBefore: undefined, notAfter: undefined };
+  const isOpen = (now: number, doubtMs: number): boolean =>
+    isSurelyOpen(schedule, now, doubtMs, MAX_CLOCK_DOUBT_MS);
+  const text = windows.map((window) => window.text).join(' or ');
+  return { ...terms, rotation: { ...terms.rotation, windows: { text, isOpen } } };
 }

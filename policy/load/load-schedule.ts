@@ -51,7 +51,7 @@ export function loadInstant(text: string | undefined, path: YamlPath, report: Re
   return instant;
 }
 
-function loadWindow(
+export function loadWindow(
   window: NonNullable<RuleDocument['windows']>[number],
   path: YamlPath,
   { calendars, report }: RuleContext,

@@ -131,7 +131,7 @@ export function loadPolicySource(parsed: ParsedYaml, options: PolicyOptions = {}
       methods.some((pattern) => roleMethodMatches(pattern, method)) ? members : [],
     );
   const lifecycle = loadLifecycle(document.lifecycle, people, callers, report);
-  const keys = loadKeyTerms(document.keys, report);
+  const keys = loadKeyTerms(document.keys, context);
   const governance = loadGovernance(document, people, callers, report);
   checkIds(document, report);
   checkProfileIds(document, report);

@@ -2,6 +2,7 @@
 
 import { z } from 'zod';
 import { SIGNATURE_ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
+import { window } from './rule-schema.ts';
 import { duration, id, keyPatterns } from './schema-parts.ts';
 
 export const MAX_KEY_TERMS = 1024;
@@ -47,6 +48,23 @@ const rotation = z
       .describe(
         'The version in use is replaced by itself when it is so old: more than `1d`, and than `overlap` and `keep` together. Left out: when an operator says so.',
       ),
+    afterUses: z
+      .number()
+      .int()
+      .min(1)
+      .max(2 ** 31)
+      .optional()
+      .describe(
+        'It is also replaced by itself once it has made so many signatures, ciphertexts, data keys or MACs; looked at every minute. At most 2^31, half of what AES-GCM allows.',
+      ),
+    windows: z
+      .array(window)
+      .min(1)
+      .max(32)
+      .optional()
+      .describe(
+        'Rotations by `every` and `afterUses` begin, and put the next version into use, only within one of these. Those of operators do not wait for them.',
+      ),
     overlap: duration
       .optional()
       .describe(
@@ -55,7 +73,7 @@ const rotation = z
     keep: duration
       .optional()
       .describe(
-        'How long the one before stays active then, for who names it. Left out: until an operator deactivates it.',
+        'How long the one before stays active then, for who names it. Left out: until its last JWT or certificate has expired; where it made anything else, until an operator deactivates it.',
       ),
     waitLimit: duration
       .optional()

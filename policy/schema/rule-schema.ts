@@ -14,7 +14,7 @@ const texts = (what: string) =>
 
 export const dates: z.ZodArray<z.ZodString> = z.array(z.string().min(1).max(32)).min(1).max(512);
 
-const window = z.strictObject({
+export const window = z.strictObject({
   days: z
     .string()
     .min(1)

@@ -200,6 +200,21 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: any,
   },
+  // Chooses keys by what tokens and the log know of them, and gives their rotations turns: above all three.
+  'broker/bulk/': {
+    local: [
+      'broker/keys/',
+      'broker/tokens/',
+      'broker/state/',
+      'broker/audit/',
+      FAILURE,
+      'policy/',
+      ...ADAPTER,
+      ...CONTRACT,
+    ],
+    packages: [],
+    builtins: [],
+  },
   'broker/keyuse/': {
     local: [
       'broker/keyuse/',
@@ -258,6 +273,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/api/': {
     local: [
       'broker/api/',
+      'broker/bulk/',
       'broker/keyuse/',
       'broker/consumption/repeat/',
       'broker/keys/',

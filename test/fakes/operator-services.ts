@@ -64,6 +64,9 @@ export function operatorServicesOf(
     },
     undrainToken: async (name) => named(name).undrain(),
     tokenLoad: (token) => fixture.pool.load(token),
+    plans: () => {
+      throw new Error('not asked here');
+    },
     policies: () => {
       throw new Error('not asked here');
     },

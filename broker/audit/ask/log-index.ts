@@ -4,9 +4,9 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { clearDamaged, type OwnDatabase } from '../../files/own-database.ts';
 import { openPrivateDatabase } from '../../files/private-database.ts';
 import type { VersionUse } from '../entry/version-use.ts';
-import { UseSums } from './use-sums.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
 import type { EntryRow, SubjectHead } from '../write/batch.ts';
+import { UseSums } from './use-sums.ts';
 
 /** What to look for; all of it must hold. */
 export interface IndexFilter {
@@ -206,7 +206,9 @@ function prepareDatabase(path: string): DatabaseSync {
     db.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;');
     const { user_version: found } = db.prepare('PRAGMA user_version').get() ?? {};
     if (found !== 0 && found !== FORMAT)
-      db.exec('DROP TABLE state; DROP TABLE heads; DROP TABLE bundles; DROP TABLE terms; DROP TABLE IF EXISTS uses');
+      db.exec(
+        'DROP TABLE state; DROP TABLE heads; DROP TABLE bundles; DROP TABLE terms; DROP TABLE IF EXISTS uses',
+      );
     db.exec(`BEGIN IMMEDIATE; ${SCHEMA} COMMIT`);
     return db;
   } catch (error) {

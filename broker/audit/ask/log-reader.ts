@@ -1,6 +1,7 @@
 // The log's reading side: entries by place or by question, and the receipts, proofs and files that prove them.
 
 import { AuditError } from '../entry/entry.ts';
+import type { VersionUse, VersionUses } from '../entry/version-use.ts';
 import type { PublishSchedule } from '../publish/publish-schedule.ts';
 import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
 import { TlogError } from '../tlog/hash.ts';
@@ -8,9 +9,7 @@ import { consistencyProof, inclusionProof } from '../tlog/proof.ts';
 import { MissingError } from '../tlog/published.ts';
 import { nodesFromTiles, TILE_WIDTH } from '../tlog/tile.ts';
 import { formatTlogProof } from '../tlog/tlog-proof.ts';
-import type { VersionUse, VersionUses } from '../entry/version-use.ts';
 import { rowOf } from '../write/batch.ts';
-import { UseSums } from './use-sums.ts';
 import type { LogIndex } from './log-index.ts';
 import {
   type EntryFilter,
@@ -19,6 +18,7 @@ import {
   queryEntries,
   readEntriesFrom,
 } from './query.ts';
+import { UseSums } from './use-sums.ts';
 
 // A quarter of a million entries: a second or two, of which no turn of the event loop has more than one bundle.
 const MAX_BUNDLES_PER_PAGE = 1000;
@@ -125,7 +125,8 @@ export class LogReader implements VersionUses {
     if (this.#index.size === this.#publisher.treeSize) {
       for (const row of this.#publisher.unpublishedRows()) if (row.key === key) later.add(row);
     } else {
-      for await (const { entry } of this.read(this.#index.size)) if (entry.key === key) later.add(rowOf(entry, ''));
+      for await (const { entry } of this.read(this.#index.size))
+        if (entry.key === key) later.add(rowOf(entry, ''));
     }
     return [...indexed, ...later.all()];
   }

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import type { Attempt, EntryDraft } from '../entry/entry.ts';
+import type { Sequencer } from '../sequencer.ts';
 import { LogIndex } from './log-index.ts';
 
 let fixture: AuditLogFixture;
@@ -12,9 +13,20 @@ afterEach(async () => {
   await fixture.close();
 });
 
-const at = (token: string, performed: Attempt['performed'] = 'yes'): Attempt => ({ token, performed, outcome: 'ok', micros: 1 });
+const at = (token: string, performed: Attempt['performed'] = 'yes'): Attempt => ({
+  token,
+  performed,
+  outcome: 'ok',
+  micros: 1,
+});
 const use = (more: Partial<EntryDraft>): EntryDraft =>
-  draftOf('api', { version: 1, generation: 3, attempts: [at('01')], output: { kind: 'signature', bytes: 64 }, ...more });
+  draftOf('api', {
+    version: 1,
+    generation: 3,
+    attempts: [at('01')],
+    output: { kind: 'signature', bytes: 64 },
+    ...more,
+  });
 const DRAFTS = [
   use({ inputs: { expires: 9000 } }),
   use({ inputs: { expires: 5000, pinned: 1 }, attempts: [at('02', 'no'), at('01')] }),
@@ -25,17 +37,32 @@ const DRAFTS = [
   use({ decision: 'deny', attempts: undefined }),
 ];
 const sums = (times: number) => [
-  { version: 1, token: '01', generation: 3, uses: 3 * times, unexpiring: 0, expiresAt: 9000, pinnedAt: expect.stringMatching(/Z$/) },
+  {
+    version: 1,
+    token: '01',
+    generation: 3,
+    uses: 3 * times,
+    unexpiring: 0,
+    expiresAt: 9000,
+    pinnedAt: expect.stringMatching(/Z$/),
+  },
   { version: 2, uses: times, unexpiring: times, expiresAt: 0, pinnedAt: '' },
 ];
+
+async function published(log: Sequencer): Promise<void> {
+  const checkpoint = log.reader.getCheckpoint({ fresh: true });
+  await new Promise(setImmediate);
+  fixture.clock.advance(60_000);
+  await checkpoint;
+}
 
 it('uses of versions are the same before they are indexed, after that, and in an index that is built again', async () => {
   const log = await fixture.open();
   for (const draft of DRAFTS) await log.append(draft);
   expect(await log.reader.versionUses('payments/jwt')).toMatchObject(sums(1));
-  await log.reader.getCheckpoint({ fresh: true });
+  await published(log);
   for (const draft of DRAFTS) await log.append(draft);
-  await log.reader.getCheckpoint({ fresh: true });
+  await published(log);
   expect(await log.reader.versionUses('payments/jwt')).toMatchObject(sums(2));
   await log.close();
   expect(await (await fixture.open()).reader.versionUses('payments/jwt')).toMatchObject(sums(2));
@@ -47,6 +74,6 @@ it('they are read from the log where the index cannot be written', async () => {
     throw new Error('the disk is full');
   });
   for (const draft of DRAFTS) await log.append(draft);
-  await log.reader.getCheckpoint({ fresh: true });
+  await published(log);
   expect(await log.reader.versionUses('payments/jwt')).toMatchObject(sums(1));
 });

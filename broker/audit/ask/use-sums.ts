@@ -17,10 +17,24 @@ export class UseSums {
     for (const { token, performed } of use.attempts) {
       if (performed === 'no') continue;
       let sum = sums.findLast(
-        (one) => one.version === version && one.token === token && one.operation === operation && one.generation === generation,
+        (one) =>
+          one.version === version &&
+          one.token === token &&
+          one.operation === operation &&
+          one.generation === generation,
       );
       if (sum === undefined) {
-        sum = { key, version, operation, generation, token, uses: 0, unexpiring: 0, expiresAt: 0, pinnedAt: '' };
+        sum = {
+          key,
+          version,
+          operation,
+          generation,
+          token,
+          uses: 0,
+          unexpiring: 0,
+          expiresAt: 0,
+          pinnedAt: '',
+        };
         sums.push(sum);
       }
       sum.uses++;

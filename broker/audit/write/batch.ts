@@ -120,7 +120,19 @@ export class BatchBuilder {
     const { kind, operation, decision, credential } = draft;
     const key = draft.key === undefined ? undefined : boundString(draft.key, BOUNDS.key);
     const use = useRowOf(draft);
-    this.#rows.push({ leaf, time, subject, seq, hash: leafHash, credential, key, kind, operation, decision, use });
+    this.#rows.push({
+      leaf,
+      time,
+      subject,
+      seq,
+      hash: leafHash,
+      credential,
+      key,
+      kind,
+      operation,
+      decision,
+      use,
+    });
     this.#waiters.push({ leafIndex: leaf, resolve, reject });
     return 2 + written;
   }
@@ -173,7 +185,14 @@ export function rowOf(entry: Entry, hash: string): EntryRow {
   return { leaf, time, subject, seq, hash, credential, key, kind, operation, decision, use: useRowOf(entry) };
 }
 
-function useRowOf({ kind, version, generation = 0, attempts, inputs, output }: EntryDraft): UseRow | undefined {
+function useRowOf({
+  kind,
+  version,
+  generation = 0,
+  attempts,
+  inputs,
+  output,
+}: EntryDraft): UseRow | undefined {
   if (kind !== 'key-use' || version === undefined || !Array.isArray(attempts)) return undefined;
   const expires = output === undefined ? 0 : inputs?.['expires'];
   const expiresAt = typeof expires === 'number' ? expires : undefined;

@@ -192,64 +192,6 @@ describe('keys', () => {
       expect([code, out.includes('it is paused')]).toEqual([0, verb === 'pause']);
     }
   });
-
-  it('keys rotate takes all that its options select, and none that rotates already', async () => {
-    const one = (key: string, more: object = {}) => ({ ...KEY, key, ...more });
-    shell.answers('ListKeyVersions', {
-      keys: [
-        one('app/new', { createdAt: '2026-12-02T00:00:00.000Z' }),
-        one('app/old'),
-        one('app/replaced'),
-        one('app/replaced', { version: 2, createdAt: '2026-12-02T00:00:00.000Z' }),
-        one('app/rotating'),
-        one('app/elsewhere', { tokens: ['a'] }),
-        one('app/gone', { state: 'compromised' }),
-        one('app/frozen', { state: 'active, frozen' }),
-        one('lastmile/log'),
-      ],
-    });
-    shell.answers('ListRotations', { rotations: [{ key: 'app/rotating' }] });
-    const seen: unknown[] = [];
-    shell.broker.answers.set('RotateKey', (request) => {
-      seen.push(request['key']);
-      return { rotation: { key: request['key'], version: 2, step: 'activate' }, log: LOG };
-    });
-    const rotate = ['keys', 'rotate', '--reason', 'advisory'];
-    expect((await shell.run(rotate)).code).toBe(2);
-    const which = ['--on-token', 'b', '--made-before', '2026-12-01T00:00:00Z', '--of-algorithm', 'ES256'];
-    expect((await shell.run([...rotate, ...which, '--dry-run'])).out).toBe('app/old\napp/frozen\n');
-    expect(seen).toEqual([]);
-    expect((await shell.run([...rotate, ...which])).code).toBe(0);
-    expect(seen).toEqual(['app/old', 'app/frozen']);
-    expect((await shell.run([...rotate, 'app/new', ...which])).out).toBe('no key is selected\n');
-  });
-
-  it('keys rotate selects by the firmware that keys were made on, and names those of which nobody can tell', async () => {
-    const madeOn = (key: string, ...madeOnFirmware: string[]) => ({ ...KEY, key, madeOnFirmware });
-    shell.broker.answers.set('ListRotations', () => ({ rotations: [] }));
-    shell.answers('ListKeyVersions', {
-      keys: [
-        madeOn('app/old', '7.7'),
-        madeOn('app/either', '7.9', '7.7'),
-        madeOn('app/new', '7.9'),
-        madeOn('app/near', '7.8'),
-        madeOn('app/bound', ''),
-        // Of a broker that does not know the field.
-        madeOn('app/silent'),
-        { ...madeOn('app/replaced', '7.7'), version: 1 },
-        { ...madeOn('app/replaced', '7.9'), version: 2 },
-      ],
-    });
-    const rotate = ['keys', 'rotate', '--reason', 'advisory', '--dry-run', '--made-on-firmware'];
-    const { out, err } = await shell.run([...rotate, '<7.8.4']);
-    expect(shell.seen).toMatchObject({ withFirmware: true });
-    expect(out).toBe('app/old\napp/either\n');
-    expect(err).toContain(
-      'firmware was <7.8.4: app/near (7.8), app/bound (not known), app/silent (not known); name',
-    );
-    expect(err).toContain('still used by who names them: app/replaced@1;');
-    expect((await shell.run([...rotate, '7.8.4'])).code).toBe(2);
-  });
 });
 
 describe('freeze', () => {

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
 import { asPort } from '../../state/port.ts';
 import { ConsumerRows } from '../../state/rotation/consumer-rows.ts';
 import { RotationRows } from '../../state/rotation/rotation-rows.ts';
@@ -34,7 +35,7 @@ beforeEach(async () => {
   const after = () => () => undefined;
   consumers = new KeyConsumers({ store: asPort(new ConsumerRows(store)), now: clock.now, after, log });
   const lifecycle = new KeyLifecycle(catalog, keys);
-  const plans = { store: asPort(new RotationRows(store)), terms: () => terms };
+  const plans = { ...withoutUses(fixture), store: asPort(new RotationRows(store)), terms: () => terms };
   const onStopped = (rotation: object): void => void stopped.push(rotation);
   options = { ...plans, catalog, consumers, administration, lifecycle, audit, clock, log, onStopped };
   await fixture.create(KEY, 'ES256');

@@ -9,7 +9,7 @@ import type { KeyCatalog } from '../key-catalog.ts';
 import { dueAt } from './step.ts';
 
 /** Where the policy says nothing else. */
-const LOOKBACK_MS = 7 * 86_400_000;
+export const LOOKBACK_MS = 7 * 86_400_000;
 const NAMED = 3;
 
 interface AwarenessOptions {

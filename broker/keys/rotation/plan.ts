@@ -12,6 +12,9 @@ const WAIT_LIMIT_MS = 24 * 3_600_000;
 /** Verifiers read keys anew once a day or more often, as a rule. */
 const OVERLAP_OF_SIGNATURES_MS = 24 * 3_600_000;
 
+/** `by` of the rotations that the policy wants. */
+export const AUTOMATIC = 'lastmile';
+
 /** A version that was given up, by whom, and why. */
 export interface LostVersion extends Pick<RotationRow, 'key' | 'version' | 'by' | 'reason'> {
   /** Until then: what was out of use before is not brought into use by this. */
@@ -21,7 +24,7 @@ export interface LostVersion extends Pick<RotationRow, 'key' | 'version' | 'by' 
 export interface RotationRequest extends Pick<RotationRow, 'key' | 'by' | 'reason'> {
   /** Undefined: as the policy says; a day for keys that sign, no time for others. */
   readonly overlapMs?: number | undefined;
-  /** Undefined: as the policy says; until an operator deactivates the one before. */
+  /** Undefined: as the policy says; as long as what the one before has made lives. */
   readonly keepMs?: number | undefined;
   /** Of the next version; undefined or empty: the same. */
   readonly algorithm?: string;
@@ -34,8 +37,16 @@ interface PlanOptions {
   readonly terms: (key: string) => KeyTerms | undefined;
 }
 
-/** @throws Failure REQUEST_INVALID when there is no such key, or verifiers may not have its next version by then */
-export function planOf(request: RotationRequest, now: number, options: PlanOptions): RotationRow {
+/**
+ * @param before the rotation that this one takes over from, whose `keepMs` is not forgotten
+ * @throws Failure REQUEST_INVALID when there is no such key, or verifiers may not have its next version by then
+ */
+export function planOf(
+  request: RotationRequest,
+  now: number,
+  options: PlanOptions,
+  before?: RotationRow,
+): RotationRow {
   const { key, by, reason, algorithm = '', isUrgent = false } = request;
   const { keepMs, waitLimitMs = WAIT_LIMIT_MS } = options.terms(key)?.rotation ?? {};
   return {
@@ -43,12 +54,13 @@ export function planOf(request: RotationRequest, now: number, options: PlanOptio
     by,
     reason,
     algorithm,
+    plan: '',
     version: 0,
     step: 'prepare',
     since: now,
     isPaused: false,
     overlapMs: overlapOf(request, options),
-    keepMs: request.keepMs ?? keepMs,
+    keepMs: request.keepMs ?? keepMs ?? before?.keepMs,
     waitMs: isUrgent ? undefined : waitLimitMs,
   };
 }
@@ -60,6 +72,7 @@ export const URGENT = {
   waitMs: undefined,
   isPaused: false,
   algorithm: '',
+  plan: '',
 } as const;
 
 /** Milliseconds. @throws Failure REQUEST_INVALID */

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { awkward } from '../../../test/fakes/awkward-store.ts';
 import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
 import { asPort } from '../../state/port.ts';
 import { ConsumerRows } from '../../state/rotation/consumer-rows.ts';
 import { RotationRows, type RotationStore } from '../../state/rotation/rotation-rows.ts';
@@ -38,6 +39,7 @@ beforeEach(async () => {
   });
   const { catalog, administration, keys, log: audit, store } = fixture;
   options = {
+    ...withoutUses(fixture),
     store: asPort(new RotationRows(store)),
     catalog,
     terms: () => terms,

@@ -3,45 +3,34 @@
  * any moment.
  */
 
-import type { KeyTerms } from '../../../policy/decision.ts';
-import { formatDuration } from '../../../policy/names/duration.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { AuditError, type AuditLog, type EntryValue } from '../../audit/entry/entry.ts';
+import { lastmile } from '../../advice/command.ts';
+import { AuditError } from '../../audit/entry/entry.ts';
 import { Failure } from '../../failure/failure.ts';
-import { recordedOwnChange } from '../../failure/recorded-change.ts';
 import { SerialWork } from '../../state/restriction-writes.ts';
-import type { RotationRow, RotationStore } from '../../state/rotation/rotation-rows.ts';
+import { givesWay, type RotationRow, type RotationStore } from '../../state/rotation/rotation-rows.ts';
 import type { Log } from '../../telemetry/log.ts';
-import type { KeyConsumers } from '../consumers/key-consumers.ts';
-import type { KeyAdministration } from '../key-administration.ts';
-import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
-import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
-import { pausedOrResumed, Unaware, waitForConsumers } from './awareness.ts';
-import { type LostVersion, planOf, type RotationRequest, URGENT } from './plan.ts';
-import { dueAt, type Rotation, replacedBy, type Step } from './step.ts';
+import { whyDue } from './automatic.ts';
+import { pausedOrResumed, Unaware } from './awareness.ts';
+import { bring, DEEDS, type DeedOptions, prepareNext, type Wait } from './deeds.ts';
+import { AUTOMATIC, type LostVersion, planOf, type RotationRequest, URGENT } from './plan.ts';
+import { dueAt, type Rotation, rotatesAlready, type Step } from './step.ts';
 
-export interface RotationsOptions {
+export interface RotationsOptions extends DeedOptions {
   readonly store: RotationStore;
-  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'awaitNext'>;
-  /** `keys` of the policy in force. */
-  readonly terms: (key: string) => KeyTerms | undefined;
-  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'follow'>;
-  /** What is planned for this key may be something else now. */
+  /** What is planned for this key, or what it waits for, may be something else now. */
   readonly onChange?: ((key: string) => void) | undefined;
   /** It waits for an operator. Told again after a restart. */
   readonly onStopped?: (rotation: Pick<RotationRow, 'key' | 'version'>) => void;
-  readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
-  readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
-  readonly audit: Pick<AuditLog, 'append'>;
-  /** The broker's own: it does not follow when somebody sets the machine's. */
-  readonly clock: { readonly now: () => number; readonly doubtMs: () => number };
+  /** By the id of a bulk plan. */
+  readonly isPlanPaused?: (plan: string) => boolean;
   readonly log: Log;
 }
 
 /** A token that was away is back, or a log can be written again, without anybody who would tell. */
 const RETRY_MS = 15_000;
-/** How often it is looked whether a version is as old as the policy lets it be. */
-const AGES_MS = 600_000;
+/** How often it is looked whether the policy wants a key replaced: windows are whole minutes. */
+const POLICY_MS = 55_000;
 /** Timers of Node hold 2^31 ms at the most. */
 const LONGEST_WAIT_MS = 24 * 3_600_000;
 
@@ -49,12 +38,15 @@ export class Rotations {
   readonly #options: RotationsOptions;
   readonly #rows = new Map<string, RotationRow>();
   readonly #problems = new Map<string, string>();
+  readonly #waits = new WeakMap<RotationRow, Wait>();
   /** Of which somebody was told. */
   readonly #stopped = new WeakSet<RotationRow>();
   readonly #timers = new Map<string, NodeJS.Timeout>();
   /** One step of a key at a time. */
   readonly #work = new SerialWork();
-  #ages: NodeJS.Timeout | undefined;
+  /** Next versions that nobody waits for, one at a time: the successor of a compromised key stands behind one, not hundreds. */
+  readonly #background = new SerialWork();
+  #policyTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   private constructor(options: RotationsOptions) {
@@ -65,20 +57,54 @@ export class Rotations {
   static async open(options: RotationsOptions): Promise<Rotations> {
     const rotations = new Rotations(options);
     await rotations.#takeOver();
-    rotations.#lookAtAges(0);
+    rotations.#lookAtPolicy(0);
     options.consumers.follow((key) => {
       if (rotations.#problems.has(key)) rotations.#wake(key, 0);
     });
     return rotations;
   }
 
-  /** Those that the store has and nobody here knows of. */
-  async #takeOver(): Promise<void> {
-    for (const row of await this.#options.store.all()) {
-      if (this.#rows.has(row.key)) continue;
-      this.#rows.set(row.key, row);
-      this.#wake(row.key, 0);
+  /** Goes on as the store says, with these keys or with all that it has. */
+  async #takeOver(keys?: readonly string[]): Promise<void> {
+    const stored = new Map((await this.#options.store.all()).map((row) => [row.key, row]));
+    for (const key of keys ?? stored.keys()) {
+      this.#remember(key, stored.get(key));
+      this.#wake(key, 0);
     }
+  }
+
+  /** Runs a change that a bulk plan makes in the store to the rotations of these keys, while none of them takes a step. */
+  async changedInStore<T>(keys: readonly string[], change: () => Promise<T>): Promise<T> {
+    const { promise: changed, resolve: release } = Promise.withResolvers<void>();
+    const hold = (key: string) =>
+      new Promise<void>((isHeld) => {
+        void this.#work.inTurn(key, () => {
+          isHeld();
+          return changed;
+        });
+      });
+    await Promise.all([...new Set(keys)].map(hold));
+    try {
+      return await change();
+    } finally {
+      // Also after a failure: the answer may have got lost after the deed.
+      await this.#takeOver(keys).finally(release);
+    }
+  }
+
+  /** Gives a queued key its turn. Resolves when its next version is made, or what it waits for is known. */
+  async release(key: string): Promise<void> {
+    await this.#work.inTurn(key, async () => {
+      const row = this.#rows.get(key);
+      if (row?.step === 'queued')
+        await this.#change({ ...row, step: 'prepare', since: this.#options.clock.now() });
+    });
+    await this.#goOn(key);
+  }
+
+  of(key: string): Rotation | undefined {
+    const row = this.#rows.get(key);
+    return row && this.#described(row);
   }
 
   list(): readonly Rotation[] {
@@ -93,43 +119,51 @@ export class Rotations {
    */
   async begin(request: RotationRequest): Promise<Rotation> {
     const { store, clock } = this.#options;
-    const row = planOf(request, clock.now(), this.#options);
-    let isBegun = false;
-    try {
-      isBegun = await store.begin(row);
-    } finally {
-      // The answer may have got lost after the deed.
-      if (!isBegun) await this.#takeOver();
-    }
-    if (!isBegun)
-      throw new Failure('CONFLICT', `${request.key} rotates already: see what it waits for, or roll it back`);
-    this.#rows.set(row.key, row);
+    const { key } = request;
+    const row = planOf(request, clock.now(), this.#options, this.#rows.get(key));
+    this.#requireFree(key);
+    await this.#work.inTurn(key, async () => {
+      let isBegun = false;
+      try {
+        isBegun = await store.begin(row);
+      } finally {
+        // The answer may have got lost after the deed.
+        if (!isBegun) await this.#takeOver([key]);
+      }
+      if (!isBegun) throw rotatesAlready(this.#rows.get(key) ?? row);
+      this.#remember(key, row);
+    });
     await this.#goOn(row.key);
     // Where nothing had to be waited for, it is over.
     const version = this.#options.catalog.find(row.key, 0)?.version ?? 0;
     return this.#described(this.#rows.get(row.key) ?? { ...row, version });
   }
 
-  #lookAtAges(afterMs: number): void {
+  #requireFree(key: string): void {
+    const rotation = this.of(key);
+    if (rotation !== undefined && !givesWay(rotation)) throw rotatesAlready(rotation);
+  }
+
+  #lookAtPolicy(afterMs: number): void {
     if (this.#isClosed) return;
-    this.#ages = setTimeout(() => {
-      void this.#beginOld().then(() => this.#lookAtAges(AGES_MS));
+    this.#policyTimer = setTimeout(() => {
+      void this.#beginDue().then(() => this.#lookAtPolicy(POLICY_MS));
     }, afterMs).unref();
   }
 
   /** Rotations that the policy wants by now. Never rejects: what cannot begin is tried again. */
-  async #beginOld(): Promise<void> {
-    const { catalog, clock, terms, log } = this.#options;
+  async #beginDue(): Promise<void> {
+    const { catalog, log } = this.#options;
     for (const key of catalog.names()) {
-      const everyMs = terms(key)?.rotation.everyMs;
-      const inUse = catalog.find(key, 0);
-      if (everyMs === undefined || inUse === undefined || this.#rows.has(key)) continue;
-      const isOld = clock.now() >= Date.parse(inUse.createdAt) + everyMs;
-      if (!isOld || this.#isClosed || !Number.isFinite(clock.doubtMs())) continue;
+      if (this.#isClosed) return;
+      const before = this.of(key);
+      // A `keep` runs to its end: taken over again and again, it would never deactivate anything.
+      if (before !== undefined && !(givesWay(before) && before.keepMs === undefined)) continue;
       try {
-        await this.begin({ key, by: 'lastmile', reason: `older than ${formatDuration(everyMs)}` });
+        const reason = await whyDue(key, this.#options);
+        if (reason !== undefined) await this.begin({ key, by: AUTOMATIC, reason });
       } catch (error) {
-        log('error', 'a key that is old does not rotate', { key, error: String(error) });
+        log('error', 'a key that is due does not rotate', { key, error: String(error) });
       }
     }
   }
@@ -154,7 +188,7 @@ export class Rotations {
     const endWait = catalog.awaitNext(key);
     const made = this.#work
       .inTurn(key, async () => {
-        if (isLast()) await this.#prepare(lost);
+        if (isLast()) await prepareNext(lost, this.#options);
       })
       .catch((error: unknown) => log('warn', 'a key has no next version yet', { key, error: told(error) }))
       .finally(endWait);
@@ -182,7 +216,7 @@ export class Rotations {
         const again = { version: 0, step: 'prepare', since: clock.now() };
         const row: RotationRow =
           isUrgent || planned === undefined ? { ...lost, ...again, ...URGENT } : { ...planned, ...again };
-        if (await store.begin(row)) this.#rows.set(key, row);
+        if (await store.begin(row)) this.#remember(key, row);
         else await this.#change(row);
         return true;
       });
@@ -221,7 +255,7 @@ export class Rotations {
             'CONFLICT',
             `no earlier version of ${key} is active: there is nothing to go back to`,
           );
-        await this.#bring('suspend', next, row, before.version);
+        await bring('suspend', next, row, this.#options, before.version);
       }
       await this.#end(key);
       return this.#described(row);
@@ -231,31 +265,44 @@ export class Rotations {
   /** Steps that are under way come to their end. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    clearTimeout(this.#ages);
+    clearTimeout(this.#policyTimer);
     for (const timer of this.#timers.values()) clearTimeout(timer);
     await this.#work.settled();
   }
 
   #rowOf(key: string): RotationRow {
     const row = this.#rows.get(key);
-    if (row === undefined) throw new Failure('CONFLICT', `${key} does not rotate`);
+    if (row === undefined)
+      throw new Failure('CONFLICT', `${key} does not rotate; ${lastmile`keys show ${key}`} has its versions`);
     return row;
   }
 
   #described(row: RotationRow): Rotation {
+    const wait = this.#waits.get(row);
     return {
       ...row,
+      isPaused: this.#isPaused(row),
+      awaited: wait?.awaited ?? '',
       step: row.step as Step,
-      dueAt: dueAt(row),
+      dueAt: wait?.until ?? dueAt(row),
       problem: this.#problems.get(row.key) ?? '',
       isOver: !this.#rows.has(row.key),
     };
   }
 
+  #isPaused({ isPaused, plan }: RotationRow): boolean {
+    return isPaused || this.#options.isPlanPaused?.(plan) === true;
+  }
+
   #wake(key: string, afterMs: number): void {
     clearTimeout(this.#timers.get(key));
     if (this.#isClosed) return;
-    const timer = setTimeout(() => void this.#goOn(key), Math.min(Math.max(0, afterMs), LONGEST_WAIT_MS));
+    const goOn = (): void => {
+      const canWait =
+        this.#rows.get(key)?.step === 'prepare' && this.#options.catalog.find(key, 0) !== undefined;
+      void (canWait ? this.#background.inTurn('', () => this.#goOn(key)) : this.#goOn(key));
+    };
+    const timer = setTimeout(goOn, Math.min(Math.max(0, afterMs), LONGEST_WAIT_MS));
     this.#timers.set(key, timer.unref());
   }
 
@@ -264,7 +311,9 @@ export class Rotations {
     return this.#work.inTurn(key, async () => {
       for (;;) {
         const row = this.#rows.get(key);
-        if (row === undefined || row.isPaused || this.#isClosed) return;
+        if (row === undefined || this.#isPaused(row) || this.#isClosed) return;
+        const step = row.step as Step;
+        if (step === 'queued') return;
         const { clock, log } = this.#options;
         const isTimed = dueAt(row) > row.since;
         const waitMs = isTimed ? dueAt(row) - clock.now() : 0;
@@ -276,8 +325,10 @@ export class Rotations {
           // Nobody knows whether the time has passed that was to be waited for.
           if (isTimed && !Number.isFinite(clock.doubtMs()))
             throw new Failure('CONFLICT', 'the clock is in doubt');
-          await this.#do(row);
-          this.#problems.delete(key);
+          const outcome = await DEEDS[step](row, this.#options);
+          if (outcome === 'over') await this.#end(key);
+          else if ('step' in outcome) await this.#change(outcome);
+          else return this.#wait(row, outcome);
         } catch (error) {
           const isSayable = error instanceof Failure || error instanceof AuditError;
           const problem = isSayable ? error.message : 'internal error';
@@ -288,6 +339,7 @@ export class Rotations {
             this.#options.onStopped?.(row);
           }
           this.#problems.set(key, problem);
+          if (isNew) this.#options.onChange?.(key);
           this.#wake(key, RETRY_MS);
           return;
         }
@@ -295,94 +347,27 @@ export class Rotations {
     });
   }
 
-  async #do(row: RotationRow): Promise<void> {
-    const { catalog, clock } = this.#options;
-    const { key, version } = row;
-    const step = row.step as Step;
-    switch (step) {
-      case 'prepare': {
-        const next = await this.#prepare(row);
-        await this.#change({ ...row, version: next.version, step: 'activate', since: clock.now() });
-        return;
-      }
-      case 'activate': {
-        const next = catalog.find(key, version);
-        if (next !== undefined && next.state !== 'active') {
-          waitForConsumers(row, this.#options);
-          await this.#bring('activate', next, row);
-        }
-        const isLeft = replacedBy(version, catalog.versions(key)).length > 0;
-        if (row.keepMs === undefined || !isLeft) await this.#end(key);
-        else await this.#change({ ...row, step: 'deactivate', since: clock.now() });
-        return;
-      }
-      case 'deactivate':
-        // Never the last one: the next may be given up meanwhile.
-        for (const earlier of replacedBy(version, catalog.versions(key)))
-          await this.#bring('deactivate', earlier, row, version);
-        await this.#end(key);
-        return;
-      default:
-        return step satisfies never;
-    }
-  }
-
-  /** One that is prepared already, by an operator or by this very plan, is the next one. */
-  async #prepare(row: RotationRequest): Promise<KeyVersion> {
-    const { catalog, administration } = this.#options;
-    const { key, algorithm } = row;
-    try {
-      administration.checkNext(key, [], algorithm);
-      return await this.#recorded('Admin.PrepareKeyVersion', row, {}, () =>
-        administration.prepareNext(key, [], algorithm),
-      );
-    } catch (error) {
-      const newest = catalog.versions(key).at(-1);
-      if (newest?.state !== 'pre-activation') throw error;
-      return newest;
-    }
-  }
-
-  async #bring(
-    transition: Transition,
-    { name, version }: KeyVersion,
-    row: RotationRow,
-    remaining = 0,
-  ): Promise<void> {
-    const method = `${transition[0]!.toUpperCase()}${transition.slice(1)}`;
-    const { to: state } = TRANSITIONS[transition];
-    const { lifecycle } = this.#options;
-    // What is not tried is not on record: it would be as often as it is looked at.
-    lifecycle.check(transition, name, version, remaining);
-    await this.#recorded(`Admin.${method}KeyVersion`, row, { version, state }, () =>
-      lifecycle.change(transition, name, version, remaining),
-    );
-  }
-
-  /** On record as when an operator does it: of the broker itself, for whoever began the rotation. */
-  #recorded(
-    operation: string,
-    row: Pick<RotationRow, 'key' | 'by' | 'reason'>,
-    more: { readonly [name: string]: EntryValue },
-    change: () => Promise<KeyVersion>,
-  ): Promise<KeyVersion> {
-    return recordedOwnChange(this.#options.audit, operation, row, more, async (note) => {
-      const changed = await change();
-      note({ settings: settingsOf(changed) });
-      return changed;
-    });
+  #wait(row: RotationRow, wait: Wait): void {
+    this.#problems.delete(row.key);
+    this.#waits.set(row, wait);
+    const leftMs = (wait.until ?? 0) - this.#options.clock.now();
+    this.#wake(row.key, leftMs > 0 ? leftMs : RETRY_MS);
   }
 
   async #change(row: RotationRow): Promise<void> {
     if (!(await this.#options.store.change(row)))
       throw new Failure('CONFLICT', `the rotation of ${row.key} has ended`);
-    this.#rows.set(row.key, row);
-    this.#options.onChange?.(row.key);
+    this.#remember(row.key, row);
   }
 
   async #end(key: string): Promise<void> {
     await this.#options.store.end(key);
-    this.#rows.delete(key);
+    this.#remember(key, undefined);
+  }
+
+  #remember(key: string, row: RotationRow | undefined): void {
+    if (row === undefined) this.#rows.delete(key);
+    else this.#rows.set(key, row);
     this.#problems.delete(key);
     this.#options.onChange?.(key);
   }

@@ -10,6 +10,8 @@ import type { ActivateKeyVersionResponse as _lastmile_v1_ActivateKeyVersionRespo
 import type { ActivatePolicyRequest as _lastmile_v1_ActivatePolicyRequest, ActivatePolicyRequest__Output as _lastmile_v1_ActivatePolicyRequest__Output } from './lastmile/v1/ActivatePolicyRequest.ts';
 import type { ActivatePolicyResponse as _lastmile_v1_ActivatePolicyResponse, ActivatePolicyResponse__Output as _lastmile_v1_ActivatePolicyResponse__Output } from './lastmile/v1/ActivatePolicyResponse.ts';
 import type { AdminClient as _lastmile_v1_AdminClient, AdminDefinition as _lastmile_v1_AdminDefinition } from './lastmile/v1/Admin.ts';
+import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from './lastmile/v1/CancelRotationPlanRequest.ts';
+import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from './lastmile/v1/CancelRotationPlanResponse.ts';
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from './lastmile/v1/CheckPolicyRequest.ts';
 import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPolicyResponse__Output as _lastmile_v1_CheckPolicyResponse__Output } from './lastmile/v1/CheckPolicyResponse.ts';
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from './lastmile/v1/ClockStatus.ts';
@@ -52,14 +54,21 @@ import type { ListKeyVersionsRequest as _lastmile_v1_ListKeyVersionsRequest, Lis
 import type { ListKeyVersionsResponse as _lastmile_v1_ListKeyVersionsResponse, ListKeyVersionsResponse__Output as _lastmile_v1_ListKeyVersionsResponse__Output } from './lastmile/v1/ListKeyVersionsResponse.ts';
 import type { ListPoliciesRequest as _lastmile_v1_ListPoliciesRequest, ListPoliciesRequest__Output as _lastmile_v1_ListPoliciesRequest__Output } from './lastmile/v1/ListPoliciesRequest.ts';
 import type { ListPoliciesResponse as _lastmile_v1_ListPoliciesResponse, ListPoliciesResponse__Output as _lastmile_v1_ListPoliciesResponse__Output } from './lastmile/v1/ListPoliciesResponse.ts';
+import type { ListRotationPlansRequest as _lastmile_v1_ListRotationPlansRequest, ListRotationPlansRequest__Output as _lastmile_v1_ListRotationPlansRequest__Output } from './lastmile/v1/ListRotationPlansRequest.ts';
+import type { ListRotationPlansResponse as _lastmile_v1_ListRotationPlansResponse, ListRotationPlansResponse__Output as _lastmile_v1_ListRotationPlansResponse__Output } from './lastmile/v1/ListRotationPlansResponse.ts';
 import type { ListRotationsRequest as _lastmile_v1_ListRotationsRequest, ListRotationsRequest__Output as _lastmile_v1_ListRotationsRequest__Output } from './lastmile/v1/ListRotationsRequest.ts';
 import type { ListRotationsResponse as _lastmile_v1_ListRotationsResponse, ListRotationsResponse__Output as _lastmile_v1_ListRotationsResponse__Output } from './lastmile/v1/ListRotationsResponse.ts';
 import type { ListTokensRequest as _lastmile_v1_ListTokensRequest, ListTokensRequest__Output as _lastmile_v1_ListTokensRequest__Output } from './lastmile/v1/ListTokensRequest.ts';
 import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensResponse__Output as _lastmile_v1_ListTokensResponse__Output } from './lastmile/v1/ListTokensResponse.ts';
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
 import type { Outstanding as _lastmile_v1_Outstanding, Outstanding__Output as _lastmile_v1_Outstanding__Output } from './lastmile/v1/Outstanding.ts';
+import type { PauseRotationPlanRequest as _lastmile_v1_PauseRotationPlanRequest, PauseRotationPlanRequest__Output as _lastmile_v1_PauseRotationPlanRequest__Output } from './lastmile/v1/PauseRotationPlanRequest.ts';
+import type { PauseRotationPlanResponse as _lastmile_v1_PauseRotationPlanResponse, PauseRotationPlanResponse__Output as _lastmile_v1_PauseRotationPlanResponse__Output } from './lastmile/v1/PauseRotationPlanResponse.ts';
 import type { PauseRotationRequest as _lastmile_v1_PauseRotationRequest, PauseRotationRequest__Output as _lastmile_v1_PauseRotationRequest__Output } from './lastmile/v1/PauseRotationRequest.ts';
 import type { PauseRotationResponse as _lastmile_v1_PauseRotationResponse, PauseRotationResponse__Output as _lastmile_v1_PauseRotationResponse__Output } from './lastmile/v1/PauseRotationResponse.ts';
+import type { PlanRotationsRequest as _lastmile_v1_PlanRotationsRequest, PlanRotationsRequest__Output as _lastmile_v1_PlanRotationsRequest__Output } from './lastmile/v1/PlanRotationsRequest.ts';
+import type { PlanRotationsResponse as _lastmile_v1_PlanRotationsResponse, PlanRotationsResponse__Output as _lastmile_v1_PlanRotationsResponse__Output } from './lastmile/v1/PlanRotationsResponse.ts';
+import type { PlannedKeys as _lastmile_v1_PlannedKeys, PlannedKeys__Output as _lastmile_v1_PlannedKeys__Output } from './lastmile/v1/PlannedKeys.ts';
 import type { PolicyActivation as _lastmile_v1_PolicyActivation, PolicyActivation__Output as _lastmile_v1_PolicyActivation__Output } from './lastmile/v1/PolicyActivation.ts';
 import type { PolicyFinding as _lastmile_v1_PolicyFinding, PolicyFinding__Output as _lastmile_v1_PolicyFinding__Output } from './lastmile/v1/PolicyFinding.ts';
 import type { PrepareKeyVersionRequest as _lastmile_v1_PrepareKeyVersionRequest, PrepareKeyVersionRequest__Output as _lastmile_v1_PrepareKeyVersionRequest__Output } from './lastmile/v1/PrepareKeyVersionRequest.ts';
@@ -74,6 +83,8 @@ import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadP
 import type { Replica as _lastmile_v1_Replica, Replica__Output as _lastmile_v1_Replica__Output } from './lastmile/v1/Replica.ts';
 import type { ResumeKeyVersionRequest as _lastmile_v1_ResumeKeyVersionRequest, ResumeKeyVersionRequest__Output as _lastmile_v1_ResumeKeyVersionRequest__Output } from './lastmile/v1/ResumeKeyVersionRequest.ts';
 import type { ResumeKeyVersionResponse as _lastmile_v1_ResumeKeyVersionResponse, ResumeKeyVersionResponse__Output as _lastmile_v1_ResumeKeyVersionResponse__Output } from './lastmile/v1/ResumeKeyVersionResponse.ts';
+import type { ResumeRotationPlanRequest as _lastmile_v1_ResumeRotationPlanRequest, ResumeRotationPlanRequest__Output as _lastmile_v1_ResumeRotationPlanRequest__Output } from './lastmile/v1/ResumeRotationPlanRequest.ts';
+import type { ResumeRotationPlanResponse as _lastmile_v1_ResumeRotationPlanResponse, ResumeRotationPlanResponse__Output as _lastmile_v1_ResumeRotationPlanResponse__Output } from './lastmile/v1/ResumeRotationPlanResponse.ts';
 import type { ResumeRotationRequest as _lastmile_v1_ResumeRotationRequest, ResumeRotationRequest__Output as _lastmile_v1_ResumeRotationRequest__Output } from './lastmile/v1/ResumeRotationRequest.ts';
 import type { ResumeRotationResponse as _lastmile_v1_ResumeRotationResponse, ResumeRotationResponse__Output as _lastmile_v1_ResumeRotationResponse__Output } from './lastmile/v1/ResumeRotationResponse.ts';
 import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, RollBackRotationRequest__Output as _lastmile_v1_RollBackRotationRequest__Output } from './lastmile/v1/RollBackRotationRequest.ts';
@@ -81,11 +92,17 @@ import type { RollBackRotationResponse as _lastmile_v1_RollBackRotationResponse,
 import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyRequest__Output as _lastmile_v1_RotateKeyRequest__Output } from './lastmile/v1/RotateKeyRequest.ts';
 import type { RotateKeyResponse as _lastmile_v1_RotateKeyResponse, RotateKeyResponse__Output as _lastmile_v1_RotateKeyResponse__Output } from './lastmile/v1/RotateKeyResponse.ts';
 import type { Rotation as _lastmile_v1_Rotation, Rotation__Output as _lastmile_v1_Rotation__Output } from './lastmile/v1/Rotation.ts';
+import type { RotationForecast as _lastmile_v1_RotationForecast, RotationForecast__Output as _lastmile_v1_RotationForecast__Output } from './lastmile/v1/RotationForecast.ts';
+import type { RotationPlan as _lastmile_v1_RotationPlan, RotationPlan__Output as _lastmile_v1_RotationPlan__Output } from './lastmile/v1/RotationPlan.ts';
+import type { RotationPlanSettings as _lastmile_v1_RotationPlanSettings, RotationPlanSettings__Output as _lastmile_v1_RotationPlanSettings__Output } from './lastmile/v1/RotationPlanSettings.ts';
 import type { RuleExplanation as _lastmile_v1_RuleExplanation, RuleExplanation__Output as _lastmile_v1_RuleExplanation__Output } from './lastmile/v1/RuleExplanation.ts';
+import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest, StartRotationPlanRequest__Output as _lastmile_v1_StartRotationPlanRequest__Output } from './lastmile/v1/StartRotationPlanRequest.ts';
+import type { StartRotationPlanResponse as _lastmile_v1_StartRotationPlanResponse, StartRotationPlanResponse__Output as _lastmile_v1_StartRotationPlanResponse__Output } from './lastmile/v1/StartRotationPlanResponse.ts';
 import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest, SuspendKeyVersionRequest__Output as _lastmile_v1_SuspendKeyVersionRequest__Output } from './lastmile/v1/SuspendKeyVersionRequest.ts';
 import type { SuspendKeyVersionResponse as _lastmile_v1_SuspendKeyVersionResponse, SuspendKeyVersionResponse__Output as _lastmile_v1_SuspendKeyVersionResponse__Output } from './lastmile/v1/SuspendKeyVersionResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from './lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from './lastmile/v1/TakeOffReplicasResponse.ts';
+import type { TokenOutage as _lastmile_v1_TokenOutage, TokenOutage__Output as _lastmile_v1_TokenOutage__Output } from './lastmile/v1/TokenOutage.ts';
 import type { TokenStatus as _lastmile_v1_TokenStatus, TokenStatus__Output as _lastmile_v1_TokenStatus__Output } from './lastmile/v1/TokenStatus.ts';
 import type { UnblockTokenRequest as _lastmile_v1_UnblockTokenRequest, UnblockTokenRequest__Output as _lastmile_v1_UnblockTokenRequest__Output } from './lastmile/v1/UnblockTokenRequest.ts';
 import type { UnblockTokenResponse as _lastmile_v1_UnblockTokenResponse, UnblockTokenResponse__Output as _lastmile_v1_UnblockTokenResponse__Output } from './lastmile/v1/UnblockTokenResponse.ts';
@@ -111,6 +128,8 @@ export interface ProtoGrpcType {
       ActivatePolicyRequest: MessageTypeDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyRequest__Output>
       ActivatePolicyResponse: MessageTypeDefinition<_lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyResponse__Output>
       Admin: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AdminClient> & { service: _lastmile_v1_AdminDefinition }
+      CancelRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanRequest__Output>
+      CancelRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanResponse__Output>
       CheckPolicyRequest: MessageTypeDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyRequest__Output>
       CheckPolicyResponse: MessageTypeDefinition<_lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyResponse__Output>
       ClockStatus: MessageTypeDefinition<_lastmile_v1_ClockStatus, _lastmile_v1_ClockStatus__Output>
@@ -153,14 +172,21 @@ export interface ProtoGrpcType {
       ListKeyVersionsResponse: MessageTypeDefinition<_lastmile_v1_ListKeyVersionsResponse, _lastmile_v1_ListKeyVersionsResponse__Output>
       ListPoliciesRequest: MessageTypeDefinition<_lastmile_v1_ListPoliciesRequest, _lastmile_v1_ListPoliciesRequest__Output>
       ListPoliciesResponse: MessageTypeDefinition<_lastmile_v1_ListPoliciesResponse, _lastmile_v1_ListPoliciesResponse__Output>
+      ListRotationPlansRequest: MessageTypeDefinition<_lastmile_v1_ListRotationPlansRequest, _lastmile_v1_ListRotationPlansRequest__Output>
+      ListRotationPlansResponse: MessageTypeDefinition<_lastmile_v1_ListRotationPlansResponse, _lastmile_v1_ListRotationPlansResponse__Output>
       ListRotationsRequest: MessageTypeDefinition<_lastmile_v1_ListRotationsRequest, _lastmile_v1_ListRotationsRequest__Output>
       ListRotationsResponse: MessageTypeDefinition<_lastmile_v1_ListRotationsResponse, _lastmile_v1_ListRotationsResponse__Output>
       ListTokensRequest: MessageTypeDefinition<_lastmile_v1_ListTokensRequest, _lastmile_v1_ListTokensRequest__Output>
       ListTokensResponse: MessageTypeDefinition<_lastmile_v1_ListTokensResponse, _lastmile_v1_ListTokensResponse__Output>
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
       Outstanding: MessageTypeDefinition<_lastmile_v1_Outstanding, _lastmile_v1_Outstanding__Output>
+      PauseRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_PauseRotationPlanRequest, _lastmile_v1_PauseRotationPlanRequest__Output>
+      PauseRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_PauseRotationPlanResponse, _lastmile_v1_PauseRotationPlanResponse__Output>
       PauseRotationRequest: MessageTypeDefinition<_lastmile_v1_PauseRotationRequest, _lastmile_v1_PauseRotationRequest__Output>
       PauseRotationResponse: MessageTypeDefinition<_lastmile_v1_PauseRotationResponse, _lastmile_v1_PauseRotationResponse__Output>
+      PlanRotationsRequest: MessageTypeDefinition<_lastmile_v1_PlanRotationsRequest, _lastmile_v1_PlanRotationsRequest__Output>
+      PlanRotationsResponse: MessageTypeDefinition<_lastmile_v1_PlanRotationsResponse, _lastmile_v1_PlanRotationsResponse__Output>
+      PlannedKeys: MessageTypeDefinition<_lastmile_v1_PlannedKeys, _lastmile_v1_PlannedKeys__Output>
       PolicyActivation: MessageTypeDefinition<_lastmile_v1_PolicyActivation, _lastmile_v1_PolicyActivation__Output>
       PolicyFinding: MessageTypeDefinition<_lastmile_v1_PolicyFinding, _lastmile_v1_PolicyFinding__Output>
       PrepareKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_PrepareKeyVersionRequest, _lastmile_v1_PrepareKeyVersionRequest__Output>
@@ -175,6 +201,8 @@ export interface ProtoGrpcType {
       Replica: MessageTypeDefinition<_lastmile_v1_Replica, _lastmile_v1_Replica__Output>
       ResumeKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionRequest__Output>
       ResumeKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionResponse__Output>
+      ResumeRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_ResumeRotationPlanRequest, _lastmile_v1_ResumeRotationPlanRequest__Output>
+      ResumeRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_ResumeRotationPlanResponse, _lastmile_v1_ResumeRotationPlanResponse__Output>
       ResumeRotationRequest: MessageTypeDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationRequest__Output>
       ResumeRotationResponse: MessageTypeDefinition<_lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationResponse__Output>
       RollBackRotationRequest: MessageTypeDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationRequest__Output>
@@ -182,11 +210,17 @@ export interface ProtoGrpcType {
       RotateKeyRequest: MessageTypeDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyRequest__Output>
       RotateKeyResponse: MessageTypeDefinition<_lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyResponse__Output>
       Rotation: MessageTypeDefinition<_lastmile_v1_Rotation, _lastmile_v1_Rotation__Output>
+      RotationForecast: MessageTypeDefinition<_lastmile_v1_RotationForecast, _lastmile_v1_RotationForecast__Output>
+      RotationPlan: MessageTypeDefinition<_lastmile_v1_RotationPlan, _lastmile_v1_RotationPlan__Output>
+      RotationPlanSettings: MessageTypeDefinition<_lastmile_v1_RotationPlanSettings, _lastmile_v1_RotationPlanSettings__Output>
       RuleExplanation: MessageTypeDefinition<_lastmile_v1_RuleExplanation, _lastmile_v1_RuleExplanation__Output>
+      StartRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanRequest__Output>
+      StartRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanResponse__Output>
       SuspendKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionRequest__Output>
       SuspendKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionResponse__Output>
       TakeOffReplicasRequest: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasRequest__Output>
       TakeOffReplicasResponse: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasResponse__Output>
+      TokenOutage: MessageTypeDefinition<_lastmile_v1_TokenOutage, _lastmile_v1_TokenOutage__Output>
       TokenStatus: MessageTypeDefinition<_lastmile_v1_TokenStatus, _lastmile_v1_TokenStatus__Output>
       UnblockTokenRequest: MessageTypeDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenRequest__Output>
       UnblockTokenResponse: MessageTypeDefinition<_lastmile_v1_UnblockTokenResponse, _lastmile_v1_UnblockTokenResponse__Output>

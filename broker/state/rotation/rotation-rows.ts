@@ -13,7 +13,7 @@ export interface RotationRow {
   readonly since: number;
   /** Milliseconds between the making of the next version and its use. */
   readonly overlapMs: number;
-  /** Milliseconds for which the one before stays active then; undefined: until an operator deactivates it. */
+  /** Milliseconds for which the one before stays active then; undefined: as long as what it made lives. */
   readonly keepMs: number | undefined;
   /** Milliseconds that it waits after that for workloads that do not know the next version; undefined: for nobody. */
   readonly waitMs: number | undefined;
@@ -23,10 +23,51 @@ export interface RotationRow {
   readonly reason: string;
   /** Of the next version; empty: the same. */
   readonly algorithm: string;
+  /** Id of the bulk plan that it belongs to; empty: none. */
+  readonly plan: string;
 }
 
 /** A key rotates once at a time, whichever broker began it. */
 export type RotationStore = Port<RotationRows>;
+
+/** The next version is in use, and only the one before is left to deactivate, perhaps in months: another rotation takes that over. */
+export function givesWay({ step, isPaused }: RotationRow): boolean {
+  return step === 'deactivate' && !isPaused;
+}
+
+const COLUMNS = 'version, step, since, overlap_ms, keep_ms, wait_ms, paused, by, reason, algorithm, plan';
+const VALUES =
+  ':version, :step, :since, :overlapMs, :keepMs, :waitMs, :paused, :by, :reason, :algorithm, :plan';
+
+function valuesOf(row: RotationRow): Record<string, string | number | null> {
+  const {
+    key,
+    version,
+    step,
+    since,
+    overlapMs,
+    keepMs = null,
+    waitMs = null,
+    by,
+    reason,
+    algorithm,
+    plan,
+  } = row;
+  return {
+    key,
+    version,
+    step,
+    since,
+    overlapMs,
+    keepMs,
+    waitMs,
+    paused: Number(row.isPaused),
+    by,
+    reason,
+    algorithm,
+    plan,
+  };
+}
 
 export class RotationRows {
   readonly #store: StateStore;
@@ -39,7 +80,7 @@ export class RotationRows {
     const rows = this.#store
       .sql(
         `SELECT key, version, step, since, overlap_ms AS overlapMs, keep_ms AS keepMs, wait_ms AS waitMs, paused, by, reason,
-           algorithm
+           algorithm, plan
          FROM rotation ORDER BY key`,
       )
       .all() as unknown as readonly (Omit<RotationRow, 'keepMs' | 'waitMs' | 'isPaused'> & {
@@ -55,50 +96,23 @@ export class RotationRows {
     }));
   }
 
-  /** False: the key rotates already. */
+  /** False: the key rotates already. A rotation that `givesWay` is replaced. */
   begin(row: RotationRow): boolean {
     const { changes } = this.#store
       .sql(
-        `INSERT INTO rotation (key, version, step, since, overlap_ms, keep_ms, wait_ms, paused, by, reason, algorithm)
-         VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`,
+        `INSERT INTO rotation (key, ${COLUMNS}) VALUES (:key, ${VALUES})
+         ON CONFLICT DO UPDATE SET (${COLUMNS}) = (${VALUES}) WHERE step = 'deactivate' AND paused = 0`,
       )
-      .run(
-        row.key,
-        row.version,
-        row.step,
-        row.since,
-        row.overlapMs,
-        row.keepMs ?? null,
-        row.waitMs ?? null,
-        row.isPaused ? 1 : 0,
-        row.by,
-        row.reason,
-        row.algorithm,
-      );
+      .run(valuesOf(row));
     return changes === 1;
   }
 
   /** False: there is none any more. */
   change(row: RotationRow): boolean {
-    const { changes } = this.#store
-      .sql(
-        `UPDATE rotation SET version = ?, step = ?, since = ?, overlap_ms = ?, keep_ms = ?, wait_ms = ?, paused = ?, by = ?,
-           reason = ?, algorithm = ? WHERE key = ?`,
-      )
-      .run(
-        row.version,
-        row.step,
-        row.since,
-        row.overlapMs,
-        row.keepMs ?? null,
-        row.waitMs ?? null,
-        row.isPaused ? 1 : 0,
-        row.by,
-        row.reason,
-        row.algorithm,
-        row.key,
-      );
-    return changes === 1;
+    return (
+      this.#store.sql(`UPDATE rotation SET (${COLUMNS}) = (${VALUES}) WHERE key = :key`).run(valuesOf(row))
+        .changes === 1
+    );
   }
 
   end(key: string): void {

@@ -1,6 +1,8 @@
 /** What every store of rotations does: a key rotates once at a time, whoever began it. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
+import type { KeySetAgeStore } from '../../../broker/state/rotation/key-set-age-rows.ts';
+import type { PlanStore } from '../../../broker/state/rotation/plan-rows.ts';
 import type { RotationRow, RotationStore } from '../../../broker/state/rotation/rotation-rows.ts';
 
 const row = (key: string, more: Partial<RotationRow> = {}): RotationRow => ({
@@ -15,6 +17,7 @@ const row = (key: string, more: Partial<RotationRow> = {}): RotationRow => ({
   by: 'spiffe://example.org/human/alice',
   reason: 'a year old',
   algorithm: '',
+  plan: '',
   ...more,
 });
 
@@ -43,10 +46,65 @@ export function describeRotationStore(name: string, make: () => RotationStore): 
       expect(await store.change(changed)).toBe(false);
     });
 
+    it('begins one in place of another that has only a version left to deactivate, unless that is paused', async () => {
+      await store.begin(row('a', { step: 'deactivate' }));
+      await store.begin(row('b', { step: 'deactivate', isPaused: true }));
+      expect([await store.begin(row('a')), await store.begin(row('b'))]).toEqual([true, false]);
+      expect(await store.all()).toMatchObject([row('a'), { step: 'deactivate' }]);
+    });
+
     it('begins one of two at once', async () => {
       const begun = await Promise.all(['x', 'y'].map((by) => store.begin(row('a', { by }))));
       expect(begun.toSorted()).toEqual([false, true]);
       expect(await store.all()).toMatchObject([{ by: begun[0] ? 'x' : 'y' }]);
     });
+  });
+}
+
+export function planOfKeys(id: string, keys: readonly string[]): Parameters<PlanStore['add']> {
+  return [
+    {
+      id,
+      selectors: ['**'],
+      startedAt: 5,
+      deadline: 6,
+      atMost: 7,
+      isPaused: false,
+      by: 'alice',
+      reason: 'advisory',
+    },
+    keys.map((key, i) => ({ key, version: 1, place: -i, rotation: row(key, { plan: id, step: 'queued' }) })),
+  ];
+}
+
+export function describePlanStore(name: string, make: () => PlanStore): void {
+  describe(`bulk plans in ${name}`, () => {
+    it('gives a key to one of two plans, and keeps no plan that has none', async () => {
+      const store = make();
+      const taken = await Promise.all(['x', 'y'].map((id) => store.add(...planOfKeys(id, ['a', 'b']))));
+      expect(taken.flat()).toEqual(['a', 'b']);
+      const [terms] = planOfKeys(taken[0]!.length > 0 ? 'x' : 'y', []);
+      expect(await store.all()).toMatchObject([{ ...terms, keys: [{ key: 'b' }, { key: 'a' }] }]);
+    });
+
+    it('pauses and cancels one plan and no other', async () => {
+      const store = make();
+      for (const id of ['x', 'y']) await store.add(...planOfKeys(id, [id]));
+      await store.pause('y', true);
+      expect((await store.all()).map(({ isPaused }) => isPaused)).toEqual([false, true]);
+      expect([await store.cancel('x'), await store.cancel('x')]).toEqual([1, 0]);
+      expect(await store.add(...planOfKeys('z', ['x', 'y']))).toEqual(['x']);
+    });
+  });
+}
+
+export function describeKeySetAgeStore(name: string, make: () => KeySetAgeStore): void {
+  it(`ages of key sets in ${name}: a longer one counts until the last copy with it has run out`, async () => {
+    const store = make();
+    expect(await store.handOut('a', 100, 1000)).toBe(1100);
+    expect(await store.handOut('a', 10, 5000)).toBe(5100);
+    expect(await store.handOut('b', 10, 5000)).toBe(5010);
+    expect(await store.handOut('a', 10, 5050)).toBe(5100);
+    expect(await store.handOut('a', 10, 5100)).toBe(5110);
   });
 }

@@ -13,6 +13,8 @@ import { asPort, type Port } from '../../../broker/state/port.ts';
 import { RequestRows } from '../../../broker/state/request-rows.ts';
 import { ConsumerRows } from '../../../broker/state/rotation/consumer-rows.ts';
 import { DestructionRows } from '../../../broker/state/rotation/destruction-rows.ts';
+import { KeySetAgeRows } from '../../../broker/state/rotation/key-set-age-rows.ts';
+import { PlanRows } from '../../../broker/state/rotation/plan-rows.ts';
 import { RotationRows } from '../../../broker/state/rotation/rotation-rows.ts';
 import { TokenRows } from '../../../broker/state/token-rows.ts';
 import { SqliteWriter } from '../../../broker/state/writes.ts';
@@ -27,7 +29,7 @@ import { describeGuardStore } from './guard-store.ts';
 import { describeKeyStore } from './key-store.ts';
 import { describePolicyHistory, describePolicyStore } from './policy-store.ts';
 import { describeRequestStore } from './request-store.ts';
-import { describeRotationStore } from './rotation-store.ts';
+import { describeKeySetAgeStore, describePlanStore, describeRotationStore } from './rotation-store.ts';
 import { describeTokenStore } from './token-store.ts';
 
 /** How a port is reached. */
@@ -70,6 +72,8 @@ function holdTaken<T extends object>(
 
 hold(ApprovalRows, describeApprovalStore);
 hold(RotationRows, describeRotationStore);
+hold(PlanRows, describePlanStore);
+hold(KeySetAgeRows, describeKeySetAgeStore);
 hold(ConsumerRows, describeConsumerStore);
 hold(DestructionRows, describeDestructionStore);
 hold(KeyRows, describeKeyStore);

@@ -15,49 +15,38 @@ afterAll(async () => {
 });
 
 /** All that there are: another one is missed here by the compiler. */
-const STEPS = Object.keys({ prepare: '', activate: '', deactivate: '' } satisfies Record<Step, string>);
+const STEPS = Object.keys({ queued: '', prepare: '', activate: '', deactivate: '' } satisfies Record<
+  Step,
+  string
+>);
 
-const rotate = (admin: ControlClient, key: string): Promise<unknown> =>
-  admin.admin('RotateKey', { key, reason: 'a year old', overlapSeconds: 0, keepSeconds: 0 });
 const statesOf = async (admin: ControlClient, key: string): Promise<readonly string[]> =>
   (await admin.admin('GetKey', { key })).versions.map(({ state }) => state);
 
 it.each(STEPS)(
-  'rotations of which one has to %s when the broker is killed come to their end',
+  'a plan comes to its end when the broker is killed while a key is at the step %s',
   async (step) => {
-    const keys = ['a', 'b', 'c'].map((name) => `payments/${step}-${name}`);
-    const before = await operator(instance);
+    const keys = ['a', 'b', 'c'].map((name) => `${step}/${name}`);
+    await using before = await operator(instance);
     for (const key of keys) await before.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
-    let isOver = false;
-    const asked = Promise.allSettled(keys.map((key) => rotate(before, key))).then(() => {
-      isOver = true;
+    // Long enough for the step to be seen.
+    const times = { overlapSeconds: step === 'activate' ? 2 : 0, keepSeconds: step === 'deactivate' ? 2 : 0 };
+    const { plan } = await before.admin('StartRotationPlan', {
+      settings: { selectors: keys, ...times },
+      reason: 'advisory',
     });
-    await until(`one has to ${step}`, async () => {
+    await until(`one is at ${step}`, async () => {
       const { rotations } = await before.admin('ListRotations', {});
-      return rotations.some((rotation) => rotation.step === step) || (isOver && rotations.length === 0);
+      return rotations.some((rotation) => rotation.step === step);
     });
     await instance.end('SIGKILL');
-    await asked;
-    before.close();
     instance = await instance.serveAgain();
-    const after = await operator(instance);
-    try {
-      await until(
-        'none is left',
-        async () => (await after.admin('ListRotations', {})).rotations.length === 0,
-      );
-      for (const key of keys) {
-        // Of one that was asked for at the very end the plan was perhaps not made: then nothing was done.
-        if ((await statesOf(after, key)).length === 1) await rotate(after, key);
-      }
-      await until(
-        'none is left',
-        async () => (await after.admin('ListRotations', {})).rotations.length === 0,
-      );
-      for (const key of keys) expect(await statesOf(after, key), key).toEqual(['deactivated', 'active']);
-      expect(JSON.parse(await verifyAudit(instance))).toMatchObject({ isSound: true });
-    } finally {
-      after.close();
-    }
+    await using after = await operator(instance);
+    await until('none is left', async () => (await after.admin('ListRotations', {})).rotations.length === 0);
+    for (const key of keys) expect(await statesOf(after, key), key).toEqual(['deactivated', 'active']);
+    expect((await after.admin('ListRotationPlans', { plan })).plans).toMatchObject([
+      { replaced: 3, open: 0 },
+    ]);
+    expect(JSON.parse(await verifyAudit(instance))).toMatchObject({ isSound: true });
   },
 );

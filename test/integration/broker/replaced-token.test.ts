@@ -179,8 +179,8 @@ describe('a token with other firmware than lastmile.yaml requires', () => {
         text.replace('label: lastmile-b\n', `label: lastmile-b\n    require: { firmware: "${condition}" }\n`),
       );
     const madeOn = (condition: string): Promise<string> =>
-      lastmile('keys', 'rotate', '--made-on-firmware', condition, '--dry-run', '--reason', 'advisory');
-    expect(await madeOn(`<=${firmware}`)).toMatch(/^payments\/jwt$/m);
+      lastmile('rotate', 'plan', 'payments/jwt', `born-on:firmware${condition}`);
+    expect(await madeOn(`<=${firmware}`)).toMatch(/^order: +payments\/jwt@/m);
     expect(await madeOn(`<${firmware}`)).toBe('no key is selected\n');
     await restart(requiring(`>${firmware}`));
     const { tokens, warnings } = await status(client);

@@ -1,8 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { People } from '../../../../test/fakes/agreeing-people.ts';
 import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
 import { ALICE, callAdmin, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
-import type { ApprovalUse, Petition } from '../../../approvals/act/petition.ts';
-import { canonicalize } from '../../../audit/entry/canonical.ts';
 import { Failure } from '../../../failure/failure.ts';
 import type { OperatorServices } from '../../operator-service.ts';
 
@@ -22,40 +21,6 @@ roles:
     members: ["${ALICE}"]
     allow: { methods: [Admin.*] }
 `;
-
-/** Agrees to exactly what was asked for. */
-class People {
-  readonly asked: Petition[] = [];
-  readonly #approved = new Map<string, number>();
-
-  async take(petition: Petition): Promise<ApprovalUse> {
-    const act = canonicalize(JSON.parse(JSON.stringify(petition)));
-    const uses = this.#approved.get(act) ?? 0;
-    if (uses === 0) {
-      this.asked.push(petition);
-      throw new Failure('APPROVAL_REQUIRED', 'missing', { metadata: { approval: `a-${this.asked.length}` } });
-    }
-    this.#approved.set(act, uses - 1);
-    return {
-      id: 'a-1',
-      use: 1,
-      votes: [4],
-      isEmergency: false,
-      record: { id: 'a-1', votes: [4] },
-      objection: () => undefined,
-      keep: () => undefined,
-      giveBack: async () => void this.#approved.set(act, uses),
-    };
-  }
-
-  approve(petition: Petition | undefined): void {
-    this.#approved.set(canonicalize(JSON.parse(JSON.stringify(petition))), 1);
-  }
-
-  get left(): number {
-    return [...this.#approved.values()].reduce((sum, uses) => sum + uses, 0);
-  }
-}
 
 let fixture: KeyUseFixture;
 let people: People;

@@ -34,6 +34,7 @@ export interface AgreementServices {
 /** Methods that do by themselves what others do step by step: whoever has to agree to those has to agree to this. */
 const STEPS_OF: Readonly<Record<string, readonly string[]>> = {
   'Admin.RotateKey': ['Admin.ActivateKeyVersion', 'Admin.PrepareKeyVersion'],
+  'Admin.StartRotationPlan': ['Admin.RotateKey'],
 };
 
 /** The rules under which people have to agree; none: nobody has to. More than one where steps of the method are for different people. */
@@ -44,7 +45,7 @@ export function agreementsNeeded(
 ): readonly NonNullable<ReturnType<PolicySet['lifecycleQuorum']>>[] {
   const whole = policy.lifecycleQuorum(method, key);
   if (whole !== undefined) return [whole];
-  const ofSteps = (STEPS_OF[method] ?? []).flatMap((step) => policy.lifecycleQuorum(step, key) ?? []);
+  const ofSteps = (STEPS_OF[method] ?? []).flatMap((step) => agreementsNeeded(policy, step, key));
   return [...new Map(ofSteps.map((one) => [one.rule, one])).values()];
 }
 

@@ -14,6 +14,7 @@ import {
   OPERATORS_POLICY,
   operatorServicesOf,
 } from '../../../../test/fakes/operator-services.ts';
+import { withoutUses } from '../../../../test/fakes/rotating-fixture.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
 import { Rotations } from '../../../keys/rotation/rotations.ts';
 import { asPort } from '../../../state/port.ts';
@@ -83,6 +84,7 @@ describe('a version of a key', () => {
     await fixture.create('app/k', 'ES256');
     const rotations = await Rotations.open({
       ...operatorServicesOf(fixture),
+      ...withoutUses(fixture),
       administration: fixture.administration,
       lifecycle: new KeyLifecycle(fixture.catalog, fixture.keys),
       terms: (key) => fixture.policy.keyTerms(key),

@@ -33,10 +33,7 @@ export function serveKeyRotations(
     const { key, reason, noWait } = request;
     requireReason(reason);
     const other = nextAlgorithm(services, request);
-    // What was not sent reads as 0: only the name of the field says that it was.
-    const overlapMs =
-      request._overlapSeconds === undefined ? undefined : milliseconds(request.overlapSeconds);
-    const keepMs = request._keepSeconds === undefined ? undefined : milliseconds(request.keepSeconds);
+    const { overlapMs, keepMs } = timesOf(request);
     const { value, leafIndex } = await change(
       permission,
       {
@@ -98,6 +95,20 @@ export function serveKeyRotations(
   }
 }
 
+/** Undefined: as the policy says. @throws Failure REQUEST_INVALID */
+export function timesOf(
+  request: Pick<
+    RotateKeyRequest__Output,
+    'overlapSeconds' | '_overlapSeconds' | 'keepSeconds' | '_keepSeconds'
+  >,
+): { readonly overlapMs: number | undefined; readonly keepMs: number | undefined } {
+  // What was not sent reads as 0: only the name of the field says that it was.
+  return {
+    overlapMs: request._overlapSeconds === undefined ? undefined : milliseconds(request.overlapSeconds),
+    keepMs: request._keepSeconds === undefined ? undefined : milliseconds(request.keepSeconds),
+  };
+}
+
 function milliseconds(seconds = 0): number {
   if (seconds > MAX_SECONDS) throw new Failure('REQUEST_INVALID', 'a rotation takes ten years at the most');
   return seconds * 1000;
@@ -112,6 +123,8 @@ function describeRotation({
   problem,
   by,
   reason,
+  plan,
+  awaited,
   isOver,
 }: Rotation): object {
   return {
@@ -123,5 +136,7 @@ function describeRotation({
     problem,
     by,
     reason,
+    plan,
+    awaited,
   };
 }

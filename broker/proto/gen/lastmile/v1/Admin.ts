@@ -10,6 +10,8 @@ import type { ActivateKeyVersionRequest as _lastmile_v1_ActivateKeyVersionReques
 import type { ActivateKeyVersionResponse as _lastmile_v1_ActivateKeyVersionResponse, ActivateKeyVersionResponse__Output as _lastmile_v1_ActivateKeyVersionResponse__Output } from '../../lastmile/v1/ActivateKeyVersionResponse.ts';
 import type { ActivatePolicyRequest as _lastmile_v1_ActivatePolicyRequest, ActivatePolicyRequest__Output as _lastmile_v1_ActivatePolicyRequest__Output } from '../../lastmile/v1/ActivatePolicyRequest.ts';
 import type { ActivatePolicyResponse as _lastmile_v1_ActivatePolicyResponse, ActivatePolicyResponse__Output as _lastmile_v1_ActivatePolicyResponse__Output } from '../../lastmile/v1/ActivatePolicyResponse.ts';
+import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from '../../lastmile/v1/CancelRotationPlanRequest.ts';
+import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from '../../lastmile/v1/CancelRotationPlanResponse.ts';
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from '../../lastmile/v1/CheckPolicyRequest.ts';
 import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPolicyResponse__Output as _lastmile_v1_CheckPolicyResponse__Output } from '../../lastmile/v1/CheckPolicyResponse.ts';
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from '../../lastmile/v1/CompromiseKeyVersionRequest.ts';
@@ -46,12 +48,18 @@ import type { ListKeyVersionsRequest as _lastmile_v1_ListKeyVersionsRequest, Lis
 import type { ListKeyVersionsResponse as _lastmile_v1_ListKeyVersionsResponse, ListKeyVersionsResponse__Output as _lastmile_v1_ListKeyVersionsResponse__Output } from '../../lastmile/v1/ListKeyVersionsResponse.ts';
 import type { ListPoliciesRequest as _lastmile_v1_ListPoliciesRequest, ListPoliciesRequest__Output as _lastmile_v1_ListPoliciesRequest__Output } from '../../lastmile/v1/ListPoliciesRequest.ts';
 import type { ListPoliciesResponse as _lastmile_v1_ListPoliciesResponse, ListPoliciesResponse__Output as _lastmile_v1_ListPoliciesResponse__Output } from '../../lastmile/v1/ListPoliciesResponse.ts';
+import type { ListRotationPlansRequest as _lastmile_v1_ListRotationPlansRequest, ListRotationPlansRequest__Output as _lastmile_v1_ListRotationPlansRequest__Output } from '../../lastmile/v1/ListRotationPlansRequest.ts';
+import type { ListRotationPlansResponse as _lastmile_v1_ListRotationPlansResponse, ListRotationPlansResponse__Output as _lastmile_v1_ListRotationPlansResponse__Output } from '../../lastmile/v1/ListRotationPlansResponse.ts';
 import type { ListRotationsRequest as _lastmile_v1_ListRotationsRequest, ListRotationsRequest__Output as _lastmile_v1_ListRotationsRequest__Output } from '../../lastmile/v1/ListRotationsRequest.ts';
 import type { ListRotationsResponse as _lastmile_v1_ListRotationsResponse, ListRotationsResponse__Output as _lastmile_v1_ListRotationsResponse__Output } from '../../lastmile/v1/ListRotationsResponse.ts';
 import type { ListTokensRequest as _lastmile_v1_ListTokensRequest, ListTokensRequest__Output as _lastmile_v1_ListTokensRequest__Output } from '../../lastmile/v1/ListTokensRequest.ts';
 import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensResponse__Output as _lastmile_v1_ListTokensResponse__Output } from '../../lastmile/v1/ListTokensResponse.ts';
+import type { PauseRotationPlanRequest as _lastmile_v1_PauseRotationPlanRequest, PauseRotationPlanRequest__Output as _lastmile_v1_PauseRotationPlanRequest__Output } from '../../lastmile/v1/PauseRotationPlanRequest.ts';
+import type { PauseRotationPlanResponse as _lastmile_v1_PauseRotationPlanResponse, PauseRotationPlanResponse__Output as _lastmile_v1_PauseRotationPlanResponse__Output } from '../../lastmile/v1/PauseRotationPlanResponse.ts';
 import type { PauseRotationRequest as _lastmile_v1_PauseRotationRequest, PauseRotationRequest__Output as _lastmile_v1_PauseRotationRequest__Output } from '../../lastmile/v1/PauseRotationRequest.ts';
 import type { PauseRotationResponse as _lastmile_v1_PauseRotationResponse, PauseRotationResponse__Output as _lastmile_v1_PauseRotationResponse__Output } from '../../lastmile/v1/PauseRotationResponse.ts';
+import type { PlanRotationsRequest as _lastmile_v1_PlanRotationsRequest, PlanRotationsRequest__Output as _lastmile_v1_PlanRotationsRequest__Output } from '../../lastmile/v1/PlanRotationsRequest.ts';
+import type { PlanRotationsResponse as _lastmile_v1_PlanRotationsResponse, PlanRotationsResponse__Output as _lastmile_v1_PlanRotationsResponse__Output } from '../../lastmile/v1/PlanRotationsResponse.ts';
 import type { PrepareKeyVersionRequest as _lastmile_v1_PrepareKeyVersionRequest, PrepareKeyVersionRequest__Output as _lastmile_v1_PrepareKeyVersionRequest__Output } from '../../lastmile/v1/PrepareKeyVersionRequest.ts';
 import type { PrepareKeyVersionResponse as _lastmile_v1_PrepareKeyVersionResponse, PrepareKeyVersionResponse__Output as _lastmile_v1_PrepareKeyVersionResponse__Output } from '../../lastmile/v1/PrepareKeyVersionResponse.ts';
 import type { ProposePolicyRequest as _lastmile_v1_ProposePolicyRequest, ProposePolicyRequest__Output as _lastmile_v1_ProposePolicyRequest__Output } from '../../lastmile/v1/ProposePolicyRequest.ts';
@@ -60,12 +68,16 @@ import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPol
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from '../../lastmile/v1/ReloadPolicyResponse.ts';
 import type { ResumeKeyVersionRequest as _lastmile_v1_ResumeKeyVersionRequest, ResumeKeyVersionRequest__Output as _lastmile_v1_ResumeKeyVersionRequest__Output } from '../../lastmile/v1/ResumeKeyVersionRequest.ts';
 import type { ResumeKeyVersionResponse as _lastmile_v1_ResumeKeyVersionResponse, ResumeKeyVersionResponse__Output as _lastmile_v1_ResumeKeyVersionResponse__Output } from '../../lastmile/v1/ResumeKeyVersionResponse.ts';
+import type { ResumeRotationPlanRequest as _lastmile_v1_ResumeRotationPlanRequest, ResumeRotationPlanRequest__Output as _lastmile_v1_ResumeRotationPlanRequest__Output } from '../../lastmile/v1/ResumeRotationPlanRequest.ts';
+import type { ResumeRotationPlanResponse as _lastmile_v1_ResumeRotationPlanResponse, ResumeRotationPlanResponse__Output as _lastmile_v1_ResumeRotationPlanResponse__Output } from '../../lastmile/v1/ResumeRotationPlanResponse.ts';
 import type { ResumeRotationRequest as _lastmile_v1_ResumeRotationRequest, ResumeRotationRequest__Output as _lastmile_v1_ResumeRotationRequest__Output } from '../../lastmile/v1/ResumeRotationRequest.ts';
 import type { ResumeRotationResponse as _lastmile_v1_ResumeRotationResponse, ResumeRotationResponse__Output as _lastmile_v1_ResumeRotationResponse__Output } from '../../lastmile/v1/ResumeRotationResponse.ts';
 import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, RollBackRotationRequest__Output as _lastmile_v1_RollBackRotationRequest__Output } from '../../lastmile/v1/RollBackRotationRequest.ts';
 import type { RollBackRotationResponse as _lastmile_v1_RollBackRotationResponse, RollBackRotationResponse__Output as _lastmile_v1_RollBackRotationResponse__Output } from '../../lastmile/v1/RollBackRotationResponse.ts';
 import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyRequest__Output as _lastmile_v1_RotateKeyRequest__Output } from '../../lastmile/v1/RotateKeyRequest.ts';
 import type { RotateKeyResponse as _lastmile_v1_RotateKeyResponse, RotateKeyResponse__Output as _lastmile_v1_RotateKeyResponse__Output } from '../../lastmile/v1/RotateKeyResponse.ts';
+import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest, StartRotationPlanRequest__Output as _lastmile_v1_StartRotationPlanRequest__Output } from '../../lastmile/v1/StartRotationPlanRequest.ts';
+import type { StartRotationPlanResponse as _lastmile_v1_StartRotationPlanResponse, StartRotationPlanResponse__Output as _lastmile_v1_StartRotationPlanResponse__Output } from '../../lastmile/v1/StartRotationPlanResponse.ts';
 import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest, SuspendKeyVersionRequest__Output as _lastmile_v1_SuspendKeyVersionRequest__Output } from '../../lastmile/v1/SuspendKeyVersionRequest.ts';
 import type { SuspendKeyVersionResponse as _lastmile_v1_SuspendKeyVersionResponse, SuspendKeyVersionResponse__Output as _lastmile_v1_SuspendKeyVersionResponse__Output } from '../../lastmile/v1/SuspendKeyVersionResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from '../../lastmile/v1/TakeOffReplicasRequest.ts';
@@ -113,6 +125,15 @@ export interface AdminClient extends grpc.Client {
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
+  
+  CancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  CancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  CancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  CancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  cancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  cancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  cancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  cancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   
   CheckPolicy(argument: _lastmile_v1_CheckPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CheckPolicyResponse__Output>): grpc.ClientUnaryCall;
   CheckPolicy(argument: _lastmile_v1_CheckPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CheckPolicyResponse__Output>): grpc.ClientUnaryCall;
@@ -276,6 +297,15 @@ export interface AdminClient extends grpc.Client {
   listPolicies(argument: _lastmile_v1_ListPoliciesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListPoliciesResponse__Output>): grpc.ClientUnaryCall;
   listPolicies(argument: _lastmile_v1_ListPoliciesRequest, callback: grpc.requestCallback<_lastmile_v1_ListPoliciesResponse__Output>): grpc.ClientUnaryCall;
   
+  ListRotationPlans(argument: _lastmile_v1_ListRotationPlansRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListRotationPlansResponse__Output>): grpc.ClientUnaryCall;
+  ListRotationPlans(argument: _lastmile_v1_ListRotationPlansRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListRotationPlansResponse__Output>): grpc.ClientUnaryCall;
+  ListRotationPlans(argument: _lastmile_v1_ListRotationPlansRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListRotationPlansResponse__Output>): grpc.ClientUnaryCall;
+  ListRotationPlans(argument: _lastmile_v1_ListRotationPlansRequest, callback: grpc.requestCallback<_lastmile_v1_ListRotationPlansResponse__Output>): grpc.ClientUnaryCall;
+  listRotationPlans(argument: _lastmile_v1_ListRotationPlansRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListRotationPlansResponse__Output>): grpc.ClientUnaryCall;
+  listRotationPlans(argument: _lastmile_v1_ListRotationPlansRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListRotationPlansResponse__Output>): grpc.ClientUnaryCall;
+  listRotationPlans(argument: _lastmile_v1_ListRotationPlansRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListRotationPlansResponse__Output>): grpc.ClientUnaryCall;
+  listRotationPlans(argument: _lastmile_v1_ListRotationPlansRequest, callback: grpc.requestCallback<_lastmile_v1_ListRotationPlansResponse__Output>): grpc.ClientUnaryCall;
+  
   ListRotations(argument: _lastmile_v1_ListRotationsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListRotationsResponse__Output>): grpc.ClientUnaryCall;
   ListRotations(argument: _lastmile_v1_ListRotationsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListRotationsResponse__Output>): grpc.ClientUnaryCall;
   ListRotations(argument: _lastmile_v1_ListRotationsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListRotationsResponse__Output>): grpc.ClientUnaryCall;
@@ -302,6 +332,24 @@ export interface AdminClient extends grpc.Client {
   pauseRotation(argument: _lastmile_v1_PauseRotationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_PauseRotationResponse__Output>): grpc.ClientUnaryCall;
   pauseRotation(argument: _lastmile_v1_PauseRotationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PauseRotationResponse__Output>): grpc.ClientUnaryCall;
   pauseRotation(argument: _lastmile_v1_PauseRotationRequest, callback: grpc.requestCallback<_lastmile_v1_PauseRotationResponse__Output>): grpc.ClientUnaryCall;
+  
+  PauseRotationPlan(argument: _lastmile_v1_PauseRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PauseRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  PauseRotationPlan(argument: _lastmile_v1_PauseRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_PauseRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  PauseRotationPlan(argument: _lastmile_v1_PauseRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PauseRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  PauseRotationPlan(argument: _lastmile_v1_PauseRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_PauseRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  pauseRotationPlan(argument: _lastmile_v1_PauseRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PauseRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  pauseRotationPlan(argument: _lastmile_v1_PauseRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_PauseRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  pauseRotationPlan(argument: _lastmile_v1_PauseRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PauseRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  pauseRotationPlan(argument: _lastmile_v1_PauseRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_PauseRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  
+  PlanRotations(argument: _lastmile_v1_PlanRotationsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PlanRotationsResponse__Output>): grpc.ClientUnaryCall;
+  PlanRotations(argument: _lastmile_v1_PlanRotationsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_PlanRotationsResponse__Output>): grpc.ClientUnaryCall;
+  PlanRotations(argument: _lastmile_v1_PlanRotationsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PlanRotationsResponse__Output>): grpc.ClientUnaryCall;
+  PlanRotations(argument: _lastmile_v1_PlanRotationsRequest, callback: grpc.requestCallback<_lastmile_v1_PlanRotationsResponse__Output>): grpc.ClientUnaryCall;
+  planRotations(argument: _lastmile_v1_PlanRotationsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PlanRotationsResponse__Output>): grpc.ClientUnaryCall;
+  planRotations(argument: _lastmile_v1_PlanRotationsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_PlanRotationsResponse__Output>): grpc.ClientUnaryCall;
+  planRotations(argument: _lastmile_v1_PlanRotationsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PlanRotationsResponse__Output>): grpc.ClientUnaryCall;
+  planRotations(argument: _lastmile_v1_PlanRotationsRequest, callback: grpc.requestCallback<_lastmile_v1_PlanRotationsResponse__Output>): grpc.ClientUnaryCall;
   
   PrepareKeyVersion(argument: _lastmile_v1_PrepareKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PrepareKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   PrepareKeyVersion(argument: _lastmile_v1_PrepareKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_PrepareKeyVersionResponse__Output>): grpc.ClientUnaryCall;
@@ -348,6 +396,15 @@ export interface AdminClient extends grpc.Client {
   resumeRotation(argument: _lastmile_v1_ResumeRotationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationResponse__Output>): grpc.ClientUnaryCall;
   resumeRotation(argument: _lastmile_v1_ResumeRotationRequest, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationResponse__Output>): grpc.ClientUnaryCall;
   
+  ResumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  ResumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  ResumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  ResumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  resumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  resumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  resumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  resumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
@@ -365,6 +422,15 @@ export interface AdminClient extends grpc.Client {
   rotateKey(argument: _lastmile_v1_RotateKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RotateKeyResponse__Output>): grpc.ClientUnaryCall;
   rotateKey(argument: _lastmile_v1_RotateKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RotateKeyResponse__Output>): grpc.ClientUnaryCall;
   rotateKey(argument: _lastmile_v1_RotateKeyRequest, callback: grpc.requestCallback<_lastmile_v1_RotateKeyResponse__Output>): grpc.ClientUnaryCall;
+  
+  StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  startRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  startRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  startRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  startRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   
   SuspendKeyVersion(argument: _lastmile_v1_SuspendKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SuspendKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   SuspendKeyVersion(argument: _lastmile_v1_SuspendKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SuspendKeyVersionResponse__Output>): grpc.ClientUnaryCall;
@@ -422,6 +488,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ActivatePolicy: grpc.handleUnaryCall<_lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse>;
   
+  CancelRotationPlan: grpc.handleUnaryCall<_lastmile_v1_CancelRotationPlanRequest__Output, _lastmile_v1_CancelRotationPlanResponse>;
+  
   CheckPolicy: grpc.handleUnaryCall<_lastmile_v1_CheckPolicyRequest__Output, _lastmile_v1_CheckPolicyResponse>;
   
   CompromiseKeyVersion: grpc.handleUnaryCall<_lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse>;
@@ -458,11 +526,17 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ListPolicies: grpc.handleUnaryCall<_lastmile_v1_ListPoliciesRequest__Output, _lastmile_v1_ListPoliciesResponse>;
   
+  ListRotationPlans: grpc.handleUnaryCall<_lastmile_v1_ListRotationPlansRequest__Output, _lastmile_v1_ListRotationPlansResponse>;
+  
   ListRotations: grpc.handleUnaryCall<_lastmile_v1_ListRotationsRequest__Output, _lastmile_v1_ListRotationsResponse>;
   
   ListTokens: grpc.handleUnaryCall<_lastmile_v1_ListTokensRequest__Output, _lastmile_v1_ListTokensResponse>;
   
   PauseRotation: grpc.handleUnaryCall<_lastmile_v1_PauseRotationRequest__Output, _lastmile_v1_PauseRotationResponse>;
+  
+  PauseRotationPlan: grpc.handleUnaryCall<_lastmile_v1_PauseRotationPlanRequest__Output, _lastmile_v1_PauseRotationPlanResponse>;
+  
+  PlanRotations: grpc.handleUnaryCall<_lastmile_v1_PlanRotationsRequest__Output, _lastmile_v1_PlanRotationsResponse>;
   
   PrepareKeyVersion: grpc.handleUnaryCall<_lastmile_v1_PrepareKeyVersionRequest__Output, _lastmile_v1_PrepareKeyVersionResponse>;
   
@@ -474,9 +548,13 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ResumeRotation: grpc.handleUnaryCall<_lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse>;
   
+  ResumeRotationPlan: grpc.handleUnaryCall<_lastmile_v1_ResumeRotationPlanRequest__Output, _lastmile_v1_ResumeRotationPlanResponse>;
+  
   RollBackRotation: grpc.handleUnaryCall<_lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse>;
   
   RotateKey: grpc.handleUnaryCall<_lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse>;
+  
+  StartRotationPlan: grpc.handleUnaryCall<_lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse>;
   
   SuspendKeyVersion: grpc.handleUnaryCall<_lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse>;
   
@@ -495,6 +573,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   AcceptToken: MethodDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse__Output>
   ActivateKeyVersion: MethodDefinition<_lastmile_v1_ActivateKeyVersionRequest, _lastmile_v1_ActivateKeyVersionResponse, _lastmile_v1_ActivateKeyVersionRequest__Output, _lastmile_v1_ActivateKeyVersionResponse__Output>
   ActivatePolicy: MethodDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse__Output>
+  CancelRotationPlan: MethodDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanRequest__Output, _lastmile_v1_CancelRotationPlanResponse__Output>
   CheckPolicy: MethodDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyRequest__Output, _lastmile_v1_CheckPolicyResponse__Output>
   CompromiseKeyVersion: MethodDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse__Output>
   CreateCsr: MethodDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrRequest__Output, _lastmile_v1_CreateCsrResponse__Output>
@@ -513,16 +592,21 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ListKeyConsumers: MethodDefinition<_lastmile_v1_ListKeyConsumersRequest, _lastmile_v1_ListKeyConsumersResponse, _lastmile_v1_ListKeyConsumersRequest__Output, _lastmile_v1_ListKeyConsumersResponse__Output>
   ListKeyVersions: MethodDefinition<_lastmile_v1_ListKeyVersionsRequest, _lastmile_v1_ListKeyVersionsResponse, _lastmile_v1_ListKeyVersionsRequest__Output, _lastmile_v1_ListKeyVersionsResponse__Output>
   ListPolicies: MethodDefinition<_lastmile_v1_ListPoliciesRequest, _lastmile_v1_ListPoliciesResponse, _lastmile_v1_ListPoliciesRequest__Output, _lastmile_v1_ListPoliciesResponse__Output>
+  ListRotationPlans: MethodDefinition<_lastmile_v1_ListRotationPlansRequest, _lastmile_v1_ListRotationPlansResponse, _lastmile_v1_ListRotationPlansRequest__Output, _lastmile_v1_ListRotationPlansResponse__Output>
   ListRotations: MethodDefinition<_lastmile_v1_ListRotationsRequest, _lastmile_v1_ListRotationsResponse, _lastmile_v1_ListRotationsRequest__Output, _lastmile_v1_ListRotationsResponse__Output>
   ListTokens: MethodDefinition<_lastmile_v1_ListTokensRequest, _lastmile_v1_ListTokensResponse, _lastmile_v1_ListTokensRequest__Output, _lastmile_v1_ListTokensResponse__Output>
   PauseRotation: MethodDefinition<_lastmile_v1_PauseRotationRequest, _lastmile_v1_PauseRotationResponse, _lastmile_v1_PauseRotationRequest__Output, _lastmile_v1_PauseRotationResponse__Output>
+  PauseRotationPlan: MethodDefinition<_lastmile_v1_PauseRotationPlanRequest, _lastmile_v1_PauseRotationPlanResponse, _lastmile_v1_PauseRotationPlanRequest__Output, _lastmile_v1_PauseRotationPlanResponse__Output>
+  PlanRotations: MethodDefinition<_lastmile_v1_PlanRotationsRequest, _lastmile_v1_PlanRotationsResponse, _lastmile_v1_PlanRotationsRequest__Output, _lastmile_v1_PlanRotationsResponse__Output>
   PrepareKeyVersion: MethodDefinition<_lastmile_v1_PrepareKeyVersionRequest, _lastmile_v1_PrepareKeyVersionResponse, _lastmile_v1_PrepareKeyVersionRequest__Output, _lastmile_v1_PrepareKeyVersionResponse__Output>
   ProposePolicy: MethodDefinition<_lastmile_v1_ProposePolicyRequest, _lastmile_v1_ProposePolicyResponse, _lastmile_v1_ProposePolicyRequest__Output, _lastmile_v1_ProposePolicyResponse__Output>
   ReloadPolicy: MethodDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse__Output>
   ResumeKeyVersion: MethodDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse__Output>
   ResumeRotation: MethodDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse__Output>
+  ResumeRotationPlan: MethodDefinition<_lastmile_v1_ResumeRotationPlanRequest, _lastmile_v1_ResumeRotationPlanResponse, _lastmile_v1_ResumeRotationPlanRequest__Output, _lastmile_v1_ResumeRotationPlanResponse__Output>
   RollBackRotation: MethodDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse__Output>
   RotateKey: MethodDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse__Output>
+  StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>
   SuspendKeyVersion: MethodDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse__Output>
   TakeOffReplicas: MethodDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasRequest__Output, _lastmile_v1_TakeOffReplicasResponse__Output>
   UnblockToken: MethodDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenResponse, _lastmile_v1_UnblockTokenRequest__Output, _lastmile_v1_UnblockTokenResponse__Output>

@@ -10,6 +10,8 @@ export interface Rotation {
   'problem'?: (string);
   'by'?: (string);
   'reason'?: (string);
+  'plan'?: (string);
+  'awaited'?: (string);
 }
 
 export interface Rotation__Output {
@@ -21,4 +23,6 @@ export interface Rotation__Output {
   'problem': (string);
   'by': (string);
   'reason': (string);
+  'plan': (string);
+  'awaited': (string);
 }

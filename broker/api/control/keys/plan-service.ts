@@ -1,0 +1,220 @@
+/** Admin's methods on bulk plans: rotations of all keys that selectors name. */
+
+import { randomBytes } from 'node:crypto';
+import type { PolicySet } from '../../../../policy/decision.ts';
+import { parseInstant } from '../../../../policy/names/instant.ts';
+import { commandName } from '../../../advice/command.ts';
+import type { Foreseen, Question } from '../../../bulk/forecast.ts';
+import type { RotationPlans } from '../../../bulk/rotation-plans.ts';
+import { Selection } from '../../../bulk/selectors.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { PauseRotationPlanRequest__Output } from '../../../proto/gen/lastmile/v1/PauseRotationPlanRequest.ts';
+import type { RotationPlanSettings__Output } from '../../../proto/gen/lastmile/v1/RotationPlanSettings.ts';
+import type { StartRotationPlanRequest__Output } from '../../../proto/gen/lastmile/v1/StartRotationPlanRequest.ts';
+import type { OperatorClock } from '../clock-service.ts';
+import {
+  bounded,
+  type OperatorMethods,
+  operatorOf,
+  requireReason,
+  whileWanted,
+} from '../operator-methods.ts';
+import type { TokenServices } from '../token-service.ts';
+import { agreementsNeeded, withAgreement } from './key-agreement.ts';
+import { type RotationServices, timesOf } from './key-rotation-service.ts';
+import { nextAlgorithm } from './next-algorithm.ts';
+import { describeForecast, describePlan } from './plan-description.ts';
+
+export interface PlanServices
+  extends RotationServices,
+    Pick<TokenServices, 'keys' | 'freezes' | 'tokenLoad'> {
+  readonly plans: () => RotationPlans;
+  readonly clock: OperatorClock;
+}
+
+type Member = Parameters<RotationPlans['add']>[1][number];
+
+const START = 'Admin.StartRotationPlan';
+/** Of the names in one entry, and in one act that approvers read. */
+const BATCH_BYTES = 12 * 1024;
+
+export function servePlans({ serve, change, position }: OperatorMethods, services: PlanServices): void {
+  const { plans, clock } = services;
+
+  serve<Pick<StartRotationPlanRequest__Output, 'settings'>>(
+    'Admin',
+    'PlanRotations',
+    async (request, permission, call) => {
+      const { question, settings } = read(
+        request.settings,
+        { by: operatorOf(permission), reason: '' },
+        services,
+      );
+      const found = await whileWanted(call, (signal) => plans().forecast(question, signal));
+      return { forecast: describeForecast(found, settings.atMost, services) };
+    },
+  );
+
+  serve<StartRotationPlanRequest__Output>('Admin', 'StartRotationPlan', async (request, permission, call) => {
+    requireReason(request.reason);
+    const who = { by: operatorOf(permission), reason: bounded(request.reason) };
+    const { question, settings, deadline, wanted } = read(request.settings, who, services);
+    const found = await whileWanted(call, (signal) => plans().forecast(question, signal));
+    const { atMost } = settings;
+    const { texts: selectors } = question.selection;
+    const plan = {
+      ...who,
+      id: randomBytes(4).toString('hex'),
+      selectors,
+      startedAt: clock.now(),
+      deadline,
+      atMost,
+      isPaused: false,
+    };
+    const policy = services.policy();
+    const notBegun = new Map<string, Failure>();
+    let leafIndex: number | undefined;
+    for (const batch of batches(found.keys, policy)) {
+      const { key } = batch[0]!;
+      const act = { ...wanted, keys: batch.map((one) => `${one.key}@${one.version}`) };
+      const add = async (): Promise<readonly string[]> => {
+        // The batch was agreed to, or needed nobody, by the rule of its first key: that has to be the rule of all.
+        if (services.policy() !== policy)
+          throw new Failure('CONFLICT', 'the policy has changed meanwhile: start the plan again');
+        const taken = await plans().add(plan, batch);
+        if (taken.length === 0) throw takenMeanwhile();
+        return taken;
+      };
+      try {
+        const done = await change(
+          permission,
+          { ...act, plan: plan.id, selectors, why: who.reason },
+          (note) => withAgreement(services, permission, { method: START, key, wanted: act }, note, add),
+          { key },
+        );
+        leafIndex = done.leafIndex;
+        for (const one of batch) if (!done.value.includes(one.key)) notBegun.set(one.key, takenMeanwhile());
+      } catch (error) {
+        // One batch that is refused stops none of the others.
+        if (!(error instanceof Failure) || error.performed !== 'no') throw error;
+        for (const one of batch) notBegun.set(one.key, error);
+      }
+    }
+    if (leafIndex === undefined) throw notBegun.values().next().value ?? nothingSelected(found.keys);
+    const keys = found.keys.map((one): Foreseen => {
+      const failure = one.rotation && notBegun.get(one.version.name);
+      return failure === undefined
+        ? one
+        : { version: one.version, outlook: 'left-out', why: whyNotBegun(failure) };
+    });
+    const forecast = describeForecast({ ...found, keys }, atMost, services);
+    return { plan: plan.id, forecast, notBegun: notBegun.size, log: position(leafIndex) };
+  });
+
+  serve<{ readonly plan: string }>('Admin', 'ListRotationPlans', ({ plan }) => ({
+    plans: (plan === '' ? plans().ids() : [plan]).map((id) =>
+      describePlan(plans().progress(id), plan === '' ? 'in short' : 'with its keys'),
+    ),
+  }));
+
+  for (const [method, verb] of [
+    ['PauseRotationPlan', 'pause'],
+    ['ResumeRotationPlan', 'resume'],
+    ['CancelRotationPlan', 'cancel'],
+  ] as const) {
+    serve<PauseRotationPlanRequest__Output>('Admin', method, async ({ plan, reason }, permission) => {
+      requireReason(reason);
+      const { leafIndex } = await change(permission, { plan: bounded(plan), why: bounded(reason) }, () =>
+        plans()[verb](plan),
+      );
+      return { plan: describePlan(plans().progress(plan), 'in short'), log: position(leafIndex) };
+    });
+  }
+}
+
+/** @throws Failure REQUEST_INVALID */
+function read(
+  settings: RotationPlanSettings__Output | null,
+  who: { readonly by: string; readonly reason: string },
+  services: PlanServices,
+) {
+  if (settings === null) throw new Failure('REQUEST_INVALID', 'a plan needs selectors');
+  const { selectors, algorithm, verifiersChecked, noWait, withUnknown, again } = settings;
+  const now = services.clock.now();
+  const deadline = settings.deadline === '' ? 0 : parseInstant(settings.deadline);
+  if (deadline === undefined) throw new Failure('REQUEST_INVALID', 'the deadline is no time of RFC 3339');
+  const times = timesOf(settings);
+  const question: Question = {
+    selection: new Selection(
+      selectors,
+      now,
+      new Map(services.keys.tokens.map(({ name, knownSerial }) => [name, knownSerial])),
+    ),
+    withUnknown,
+    isAgain: again,
+    requestFor: (key) => {
+      const rules = rulesOf(key, services.policy());
+      if (rules.length > 1)
+        throw new Failure(
+          'POLICY_DENIED',
+          'its steps are for different people: name Admin.RotateKey in a lifecycle rule',
+        );
+      const agreement =
+        rules.length === 0 ? undefined : `people have to agree, by the lifecycle rule ${rules[0]}`;
+      return {
+        ...who,
+        ...times,
+        ...nextAlgorithm(services, { key, algorithm, verifiersChecked }),
+        key,
+        isUrgent: noWait,
+        agreement,
+      };
+    },
+  };
+  const other =
+    algorithm === '' ? {} : { algorithm: bounded(algorithm), verifiersChecked: bounded(verifiersChecked) };
+  return { question, settings, deadline, wanted: { ...times, noWait, ...other } };
+}
+
+function rulesOf(key: string, policy: PolicySet): readonly string[] {
+  return agreementsNeeded(policy, START, key).map(({ rule }) => rule);
+}
+
+/** Keys that the same people have to agree to, or nobody: one approval for hundreds. By name, so that asking again is the same act. */
+function* batches(keys: readonly Foreseen[], policy: PolicySet): Generator<readonly Member[]> {
+  const members = keys.flatMap(({ version: { name, version }, rotation }, place) =>
+    rotation === undefined ? [] : { key: name, version, place, rotation },
+  );
+  for (const group of Map.groupBy(members, ({ key }) => rulesOf(key, policy).join(' ')).values()) {
+    let [batch, bytes] = [[] as Member[], 0];
+    for (const member of group.sort((a, b) => (a.key < b.key ? -1 : 1))) {
+      if (bytes > BATCH_BYTES) {
+        yield batch;
+        [batch, bytes] = [[], 0];
+      }
+      batch.push(member);
+      bytes += `\\"${member.key}@${member.version}\\",`.length;
+    }
+    yield batch;
+  }
+}
+
+function takenMeanwhile(): Failure {
+  return new Failure('CONFLICT', 'another rotation has begun meanwhile');
+}
+
+function whyNotBegun({ reason, metadata, message }: Failure): string {
+  return reason === 'APPROVAL_REQUIRED'
+    ? `approval ${metadata['approval']} is asked for: once it is given, the same command starts these`
+    : message;
+}
+
+function nothingSelected(leftOut: readonly Foreseen[]): Failure {
+  const [first] = leftOut;
+  if (first === undefined)
+    return new Failure('CONFLICT', 'no key is selected: no version in use is as the selectors say');
+  return new Failure(
+    'CONFLICT',
+    `no key is selected: ${commandName('rotate plan')} lists the ${leftOut.length} that are left out, such as ${first.version.name}: ${first.why}`,
+  );
+}

@@ -1,0 +1,51 @@
+/** What bulk plans ask: the catalog, the tokens, the policy and the log. They change keys through `Rotations` alone. */
+
+import type { KeyTerms } from '../../policy/decision.ts';
+import type { LogReader } from '../audit/ask/log-reader.ts';
+import { Failure } from '../failure/failure.ts';
+import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
+import type { KeyAdministration } from '../keys/key-administration.ts';
+import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
+import type { Rotations } from '../keys/rotation/rotations.ts';
+import type { TokenKeys } from '../keys/token-keys.ts';
+import type { RotationRow } from '../state/rotation/rotation-rows.ts';
+import type { FirmwareHistory } from '../tokens/firmware-history.ts';
+import type { affectedToken } from './selectors.ts';
+
+export interface PlanSources {
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
+  readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'bindings' | 'report'>;
+  readonly administration: Pick<KeyAdministration, 'checkNext'>;
+  readonly rotations: () => Pick<Rotations, 'of' | 'list' | 'release' | 'changedInStore'>;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf'>;
+  readonly terms: (key: string) => KeyTerms | undefined;
+  /** Whether a certificate profile issues with this version. */
+  readonly isIssuer: (version: KeyVersion) => boolean;
+  readonly reader: Pick<LogReader, 'queryPage' | 'versionUses'>;
+  readonly clock: { readonly now: () => number };
+}
+
+/** Why the next version cannot be made now, or would be as affected as the one that it replaces; undefined: it can. */
+export function obstacleTo(
+  { key, algorithm }: Pick<RotationRow, 'key' | 'algorithm'>,
+  isAffected: ReturnType<typeof affectedToken>,
+  history: FirmwareHistory,
+  { catalog, administration }: PlanSources,
+): string | undefined {
+  if (catalog.versions(key).at(-1)?.state === 'pre-activation') return undefined;
+  try {
+    const { holders } = administration.checkNext(key, [], algorithm);
+    if (isAffected === undefined) return undefined;
+    // By the log, and not by what the token says: that is what the next plan will go by.
+    const unfit = holders.filter(({ knownSerial = '' }) => {
+      const facts = history.latest(knownSerial);
+      return facts === undefined || isAffected(facts);
+    });
+    if (unfit.length === 0) return undefined;
+    const names = unfit.map(({ name }) => `token ${name}`).sort();
+    return `${names.join(' and ')} to be updated or replaced: a version that is made there now is affected too`;
+  } catch (error) {
+    if (error instanceof Failure) return error.message;
+    throw error;
+  }
+}

@@ -1,0 +1,130 @@
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+
+const KEY = 'app/jwt';
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+
+let broker: RotatingFixture;
+beforeEach(async () => {
+  broker = new RotatingFixture();
+  await broker.keys.create(KEY, 'ES256');
+  await broker.start();
+});
+afterEach(() => broker.close());
+
+const rotate = (more: object = {}) =>
+  broker.admin('RotateKey', { key: KEY, reason: 'old', overlapSeconds: 0, ...more });
+const mint = (livesMs: number, more: object = {}) =>
+  broker.used(KEY, { operation: 'sign-jwt', inputs: { expires: Date.now() + livesMs }, ...more });
+const terms = (yaml: string) => broker.policyIs(`keys: [{ id: k, keys: [${KEY}], ${yaml} }]`);
+
+describe('the version before', () => {
+  it('is active until its last JWT has expired, also one that is made meanwhile, and over a restart', async () => {
+    mint(HOUR);
+    mint(MINUTE);
+    expect(await rotate()).toMatchObject({
+      rotation: {
+        step: 'deactivate',
+        dueAt: '2030-01-07T13:00:00.000Z',
+        problem: '',
+        awaited: expect.stringContaining('version 1'),
+      },
+    });
+    mint(2 * HOUR, { version: 1 });
+    await broker.start();
+    await broker.pass(2 * HOUR - MINUTE);
+    expect(broker.states(KEY)).toEqual(['active', 'active']);
+    await broker.pass(MINUTE);
+    expect([broker.states(KEY), broker.rotating.rotations.list()]).toEqual([['deactivated', 'active'], []]);
+  });
+
+  it('is left to an operator where it has made one thing without an expiry', async () => {
+    mint(MINUTE);
+    broker.used(KEY);
+    await rotate();
+    await broker.pass(HOUR);
+    expect([broker.states(KEY), broker.rotating.rotations.list()]).toEqual([['active', 'active'], []]);
+  });
+
+  it('keeps no further rotation from beginning, which ends each version in its own time', async () => {
+    for (const lives of [2 * HOUR, HOUR]) {
+      mint(lives);
+      await rotate();
+    }
+    await broker.pass(HOUR);
+    expect(broker.states(KEY)).toEqual(['active', 'deactivated', 'active']);
+    await broker.pass(HOUR);
+    expect(broker.states(KEY)).toEqual(['deactivated', 'deactivated', 'active']);
+  });
+
+  it('is not forgotten by a rotation that takes over from one with a time to keep it', async () => {
+    await rotate({ keepSeconds: 3600 });
+    await rotate();
+    await broker.pass(HOUR);
+    expect(broker.states(KEY)).toEqual(['deactivated', 'deactivated', 'active']);
+  });
+});
+
+it('the overlap outlasts copies of a key set that were handed out before its maxAge was shortened', async () => {
+  terms('publish: { as: app, maxAge: 1h }');
+  await broker.pass(5 * HOUR);
+  terms('publish: { as: app, maxAge: 10s }');
+  await broker.start();
+  await rotate({ overlapSeconds: 10 });
+  await broker.pass(HOUR - MINUTE);
+  expect(broker.inUse(KEY)).toBe(1);
+  await broker.pass(MINUTE);
+  expect(broker.inUse(KEY)).toBe(2);
+});
+
+describe('the policy', () => {
+  it('has a version replaced after so many uses that made something, once', async () => {
+    terms('rotation: { afterUses: 2, overlap: 1s }');
+    broker.used(KEY);
+    broker.used(KEY, { operation: 'decrypt' });
+    await broker.pass(MINUTE);
+    expect(broker.states(KEY)).toEqual(['active']);
+    broker.used(KEY);
+    for (let minute = 0; minute < 4; minute++) await broker.pass(MINUTE);
+    expect(broker.states(KEY)).toEqual(['active', 'active']);
+  });
+
+  it('has it made and put into use inside its windows alone, which an operator does not wait for', async () => {
+    terms(
+      'rotation: { afterUses: 1, overlap: 90m, windows: [{ from: "13:00", to: "14:00", zone: UTC }, { from: "16:00", to: "17:00", zone: UTC }] }',
+    );
+    broker.used(KEY);
+    await broker.pass(59 * MINUTE);
+    expect(broker.states(KEY)).toEqual(['active']);
+    await broker.pass(2 * MINUTE);
+    await broker.pass(178 * MINUTE);
+    expect(broker.rotating.rotations.list()).toMatchObject([
+      { step: 'activate', problem: '', awaited: expect.stringContaining('16:00-17:00 UTC') },
+    ]);
+    await broker.pass(2 * MINUTE);
+    expect(broker.inUse(KEY)).toBe(2);
+    await broker.pass(2 * HOUR);
+    await rotate();
+    expect(broker.inUse(KEY)).toBe(3);
+  });
+});
+
+it('the successor of a compromised key is made before those of all the keys that waited for a token', async () => {
+  const others = ['a', 'b', 'c', 'd'];
+  for (const key of others) await broker.keys.create(key, 'ES256');
+  broker.keys.tokens[1]!.setState('down');
+  for (const key of others) await rotate({ key });
+  broker.keys.tokens[1]!.setState('ready');
+  const held = broker.keys.token.hold('generate-replicated');
+  await broker.pass(20_000);
+  const given = broker.admin('CompromiseKeyVersion', { key: 'd', version: 1, reason: 'stolen' });
+  await broker.pass(0);
+  held.release();
+  await given;
+  await broker.pass(0);
+  const made = broker.entries.filter(
+    ({ operation, performed }) => operation === 'Admin.PrepareKeyVersion' && performed === 'yes',
+  );
+  expect(made.map(({ key }) => key)).toEqual(['a', 'd', 'b', 'c']);
+});

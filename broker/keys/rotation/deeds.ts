@@ -1,0 +1,146 @@
+/** What each step of a rotation does to the key. `Rotations` says when, and keeps the row. */
+
+import type { KeyTerms } from '../../../policy/decision.ts';
+import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
+import type { VersionUses } from '../../audit/entry/version-use.ts';
+import { recordedOwnChange } from '../../failure/recorded-change.ts';
+import type { KeySetAgeStore } from '../../state/rotation/key-set-age-rows.ts';
+import type { RotationRow } from '../../state/rotation/rotation-rows.ts';
+import type { KeyConsumers } from '../consumers/key-consumers.ts';
+import type { KeyAdministration } from '../key-administration.ts';
+import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
+import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
+import { waitForConsumers } from './awareness.ts';
+import { madeWith } from './made-with.ts';
+import { AUTOMATIC, type RotationRequest } from './plan.ts';
+import { replacedBy, type Step } from './step.ts';
+
+export interface DeedOptions {
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'awaitNext'>;
+  /** `keys` of the policy in force. */
+  readonly terms: (key: string) => KeyTerms | undefined;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'follow'>;
+  readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
+  readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
+  readonly keySetAges: KeySetAgeStore;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly reader: VersionUses;
+  /** The broker's own: it does not follow when somebody sets the machine's. */
+  readonly clock: { readonly now: () => number; readonly doubtMs: () => number };
+}
+
+/** A wait that is part of the plan. */
+export interface Wait {
+  readonly awaited: string;
+  /** Milliseconds of the Unix epoch; absent: not known. */
+  readonly until?: number;
+}
+
+/** The row with its next step, a wait, or the end of the rotation. */
+type Outcome = RotationRow | Wait | 'over';
+
+/** Each can be done again, and throws what keeps it from being done. */
+export const DEEDS: Record<
+  Exclude<Step, 'queued'>,
+  (row: RotationRow, options: DeedOptions) => Promise<Outcome>
+> = {
+  async prepare(row, options) {
+    const { catalog, clock, terms, keySetAges } = options;
+    const { version } = await prepareNext(row, options);
+    const since = clock.now();
+    // Nobody has to get used to what takes the place of none.
+    const published = catalog.find(row.key, 0) === undefined ? undefined : terms(row.key)?.publication;
+    const cachedUntil =
+      published === undefined ? 0 : await keySetAges.handOut(published.as, published.maxAgeMs, since);
+    return {
+      ...row,
+      version,
+      step: 'activate',
+      since,
+      overlapMs: Math.max(row.overlapMs, Math.ceil(cachedUntil - since)),
+    };
+  },
+
+  async activate(row, options) {
+    const { catalog, clock, terms } = options;
+    const next = catalog.find(row.key, row.version);
+    if (next !== undefined && next.state !== 'active') {
+      waitForConsumers(row, options);
+      const windows = row.by === AUTOMATIC ? terms(row.key)?.rotation.windows : undefined;
+      if (windows?.isOpen(clock.now(), clock.doubtMs()) === false)
+        return { awaited: `the window ${windows.text}` };
+      await bring('activate', next, row, options);
+    }
+    const isLeft = replacedBy(row.version, catalog.versions(row.key)).length > 0;
+    return isLeft ? { ...row, step: 'deactivate', since: clock.now() } : 'over';
+  },
+
+  async deactivate(row, options) {
+    const { catalog, clock, reader } = options;
+    const uses = row.keepMs === undefined ? await reader.versionUses(row.key) : undefined;
+    let first: Required<Wait> | undefined;
+    for (const earlier of replacedBy(row.version, catalog.versions(row.key))) {
+      const made = uses && madeWith(earlier, uses);
+      // Nobody knows how long what it made lives: an operator ends it.
+      if (made?.isAllExpiring === false) continue;
+      if (made === undefined || made.expiresAt <= clock.now() - clock.doubtMs())
+        // Never the last one: the next may be given up meanwhile.
+        await bring('deactivate', earlier, row, options, row.version);
+      else if (first === undefined || made.expiresAt < first.until)
+        first = {
+          awaited: `the last JWT or certificate of version ${earlier.version} to expire`,
+          until: made.expiresAt,
+        };
+    }
+    return first ?? 'over';
+  },
+};
+
+/** One that is prepared already, by an operator or by this very plan, is the next one. */
+export async function prepareNext(row: RotationRequest, options: DeedOptions): Promise<KeyVersion> {
+  const { catalog, administration } = options;
+  const { key, algorithm } = row;
+  try {
+    administration.checkNext(key, [], algorithm);
+    return await recorded('Admin.PrepareKeyVersion', row, {}, options, () =>
+      administration.prepareNext(key, [], algorithm),
+    );
+  } catch (error) {
+    const newest = catalog.versions(key).at(-1);
+    if (newest?.state !== 'pre-activation') throw error;
+    return newest;
+  }
+}
+
+/** @param remaining a version that has to stay active; 0: none */
+export async function bring(
+  transition: Transition,
+  { name, version }: KeyVersion,
+  row: RotationRow,
+  options: DeedOptions,
+  remaining = 0,
+): Promise<void> {
+  const method = `${transition[0]!.toUpperCase()}${transition.slice(1)}`;
+  const { to: state } = TRANSITIONS[transition];
+  const { lifecycle } = options;
+  // What is not tried is not on record: it would be as often as it is looked at.
+  lifecycle.check(transition, name, version, remaining);
+  await recorded(`Admin.${method}KeyVersion`, row, { version, state }, options, () =>
+    lifecycle.change(transition, name, version, remaining),
+  );
+}
+
+/** On record as when an operator does it: of the broker itself, for whoever began the rotation. */
+function recorded(
+  operation: string,
+  row: Pick<RotationRow, 'key' | 'by' | 'reason'>,
+  more: { readonly [name: string]: EntryValue },
+  { audit }: DeedOptions,
+  change: () => Promise<KeyVersion>,
+): Promise<KeyVersion> {
+  return recordedOwnChange(audit, operation, row, more, async (note) => {
+    const changed = await change();
+    note({ settings: settingsOf(changed) });
+    return changed;
+  });
+}

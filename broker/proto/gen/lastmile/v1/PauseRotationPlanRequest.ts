@@ -1,0 +1,12 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+
+export interface PauseRotationPlanRequest {
+  'plan'?: (string);
+  'reason'?: (string);
+}
+
+export interface PauseRotationPlanRequest__Output {
+  'plan': (string);
+  'reason': (string);
+}

@@ -1,0 +1,76 @@
+/** Joins rotations and bulk plans, which know of each other, to the state, the policy and the courier. */
+
+import { RotationPlans, type RotationPlansOptions } from '../../bulk/rotation-plans.ts';
+import type { Notice } from '../../courier/notice.ts';
+import { distinctPublicKeys } from '../../keys/public-keys.ts';
+import { Rotations, type RotationsOptions } from '../../keys/rotation/rotations.ts';
+import { issuerObjection } from '../../policy-in-force/issuer-terms.ts';
+import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
+import type { StateStore } from '../../state/database.ts';
+import { asPort } from '../../state/port.ts';
+import { KeySetAgeRows } from '../../state/rotation/key-set-age-rows.ts';
+import { PlanRows } from '../../state/rotation/plan-rows.ts';
+import { RotationRows } from '../../state/rotation/rotation-rows.ts';
+
+type Needs = Pick<
+  RotationsOptions,
+  'catalog' | 'consumers' | 'administration' | 'lifecycle' | 'audit' | 'clock' | 'onChange' | 'log'
+> &
+  Pick<RotationPlansOptions, 'keys' | 'reader' | 'generation'> & {
+    readonly store: StateStore;
+    readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
+    /** Never fails. */
+    readonly tell: (type: Notice['type'], data: Notice['data']) => void;
+  };
+
+export interface Rotating extends AsyncDisposable {
+  readonly rotations: Rotations;
+  readonly plans: RotationPlans;
+}
+
+/** Both go on with what is under way. */
+export async function openRotating({ store, policy, tell, ...needs }: Needs): Promise<Rotating> {
+  const keySetAges = asPort(new KeySetAgeRows(store));
+  const noteAges = (): void => {
+    for (const { as, maxAgeMs } of policy.current.publications)
+      keySetAges.handOut(as, maxAgeMs, needs.clock.now()).catch((error: unknown) =>
+        needs.log('warn', 'how long a key set may be kept is not written', {
+          path: as,
+          error: String(error),
+        }),
+      );
+  };
+  noteAges();
+  policy.follow(noteAges);
+  const common = { ...needs, terms: (key: string) => policy.current.keyTerms(key) };
+  const plans: RotationPlans = await RotationPlans.open({
+    ...common,
+    store: asPort(new PlanRows(store)),
+    rotations: () => rotations,
+    // What a successor without any certificate would be refused for.
+    isIssuer: (version) =>
+      issuerObjection(
+        policy.current.certificateProfiles,
+        { id: version.id, publicKeys: [] },
+        distinctPublicKeys(version),
+      ) !== undefined,
+    onLate: ({ id, deadline }) =>
+      tell('rotation.late', { plan: id, deadline: new Date(deadline).toISOString() }),
+  });
+  const rotations = await Rotations.open({
+    ...common,
+    store: asPort(new RotationRows(store)),
+    keySetAges,
+    isPlanPaused: (id) => plans.isPaused(id),
+    onStopped: ({ key, version }) => tell('rotation.stopped', { key, version }),
+    onChange: (key) => {
+      needs.onChange?.(key);
+      plans.wake();
+    },
+  });
+  return {
+    rotations,
+    plans,
+    [Symbol.asyncDispose]: async () => void (await Promise.all([plans.close(), rotations.close()])),
+  };
+}

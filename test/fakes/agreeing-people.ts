@@ -1,0 +1,37 @@
+import type { ApprovalUse, Petition } from '../../broker/approvals/act/petition.ts';
+import { canonicalize } from '../../broker/audit/entry/canonical.ts';
+import { Failure } from '../../broker/failure/failure.ts';
+
+/** Agrees to exactly what was asked for. */
+export class People {
+  readonly asked: Petition[] = [];
+  readonly #approved = new Map<string, number>();
+
+  async take(petition: Petition): Promise<ApprovalUse> {
+    const act = canonicalize(JSON.parse(JSON.stringify(petition)));
+    const uses = this.#approved.get(act) ?? 0;
+    if (uses === 0) {
+      this.asked.push(petition);
+      throw new Failure('APPROVAL_REQUIRED', 'missing', { metadata: { approval: `a-${this.asked.length}` } });
+    }
+    this.#approved.set(act, uses - 1);
+    return {
+      id: 'a-1',
+      use: 1,
+      votes: [4],
+      isEmergency: false,
+      record: { id: 'a-1', votes: [4] },
+      objection: () => undefined,
+      keep: () => undefined,
+      giveBack: async () => void this.#approved.set(act, uses),
+    };
+  }
+
+  approve(petition: Petition | undefined): void {
+    this.#approved.set(canonicalize(JSON.parse(JSON.stringify(petition))), 1);
+  }
+
+  get left(): number {
+    return [...this.#approved.values()].reduce((sum, uses) => sum + uses, 0);
+  }
+}
