@@ -72,6 +72,7 @@ describe('help', () => {
       'keys resume',
       'keys deactivate',
       'keys compromise',
+      'keys uses',
       'keys outstanding',
       'keys destroy',
       'keys csr',

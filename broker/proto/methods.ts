@@ -81,7 +81,7 @@ const ADMIN = [
   'ProposePolicy',
   'ActivatePolicy',
 ] as const;
-const AUDIT = ['Query', 'GetEntry', 'GetCheckpoint', 'GetProof', 'ReadTile'] as const;
+const AUDIT = ['Query', 'CountUses', 'GetEntry', 'GetCheckpoint', 'GetProof', 'ReadTile'] as const;
 
 const APPROVALS = [
   'List',

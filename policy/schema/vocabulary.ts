@@ -108,6 +108,7 @@ const ADMIN_METHODS = [
 ] as const;
 const AUDIT_METHODS = [
   'Audit.Query',
+  'Audit.CountUses',
   'Audit.GetEntry',
   'Audit.GetCheckpoint',
   'Audit.GetProof',

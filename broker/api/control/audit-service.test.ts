@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
 import {
   callerOf,
   callFor,
@@ -77,4 +78,45 @@ describe('a look into the log', () => {
     call.cancel();
     expect(await answer).toMatchObject({ reason: 'CANCELLED' });
   });
+});
+
+it('uses of a version are counted and listed within the scope of the role, on record', async () => {
+  await fixture.create('app/k', 'ES256');
+  const logged = new AuditLogFixture();
+  const log = await logged.open();
+  const use = {
+    kind: 'key-use',
+    operation: 'sign',
+    key: 'app/k',
+    decision: 'allow',
+    performed: 'yes',
+  } as const;
+  for (const subject of ['spiffe://example.org/a', 'spiffe://other.example/b'])
+    for (const version of [1, 2]) await log.append({ ...use, subject, version });
+  const ask = async (method: string, request: object) => {
+    const handler = operatorHandlers({ ...services, reader: log.reader }).get(
+      `/lastmile.v1.Audit/${method}`,
+    )!;
+    const bytes = codec<object, object>(`lastmile.v1.${method}Request`).encode({ key: 'app/k', ...request });
+    return codec<object, object>(`lastmile.v1.${method}Response`).decode(
+      await handler(callerOf(ALICE), callFor(), bytes),
+    );
+  };
+  expect(await ask('CountUses', { version: 1 })).toMatchObject({
+    totals: [{ released: 1 }, { released: 1 }],
+    scoped: false,
+  });
+  expect(fixture.log.of('method')).toMatchObject([
+    { operation: 'Audit.CountUses', detail: { key: 'app/k' } },
+  ]);
+  expect(await failureOf(ask('CountUses', { version: 9 }))).toMatchObject({ reason: 'REQUEST_INVALID' });
+  fixture.policy = policyOf(
+    OPERATORS_POLICY.replace('[Admin.*, Audit.*]', '[Audit.*], scope: { trustDomains: [example.org] }'),
+  );
+  expect(await ask('CountUses', { version: 1 })).toMatchObject({
+    totals: [{ workload: 'spiffe://example.org/a' }],
+    scoped: true,
+  });
+  expect(await ask('Query', { keyVersion: 1 })).toMatchObject({ entries: { length: 1 } });
+  await logged.close();
 });

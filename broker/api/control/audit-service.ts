@@ -5,10 +5,13 @@ import { isKeyName } from '../../../policy/names/key-name.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { compileScope } from '../../../policy/rule/scope.ts';
 import { DEFAULT_LIMIT, type EntryFilter, type EntryPage, MAX_LIMIT } from '../../audit/ask/query.ts';
+import { isOfVersion, useTotals } from '../../audit/ask/use-totals.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { ENTRY_KINDS } from '../../audit/entry/entry-format.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { Failure } from '../../failure/failure.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { CountUsesRequest__Output } from '../../proto/gen/lastmile/v1/CountUsesRequest.ts';
 import type { GetCheckpointRequest__Output } from '../../proto/gen/lastmile/v1/GetCheckpointRequest.ts';
 import type { GetEntryRequest__Output } from '../../proto/gen/lastmile/v1/GetEntryRequest.ts';
 import type { GetProofRequest__Output } from '../../proto/gen/lastmile/v1/GetProofRequest.ts';
@@ -19,7 +22,7 @@ import { bounded, type OperatorMethods, whileWanted } from './operator-methods.t
 /** The log as auditors read it. */
 interface PublishedLog {
   readonly size: number;
-  queryPage(filter: EntryFilter, signal: AbortSignal): Promise<EntryPage>;
+  queryPage(filter: EntryFilter, signal: AbortSignal, maxBundles?: number): Promise<EntryPage>;
   getEntry(leafIndex: number): Promise<Uint8Array | undefined>;
   getReceipt(leafIndex: number): Promise<string | undefined>;
   getCheckpoint(options: { fresh?: boolean }): Promise<{ readonly note: string } | undefined>;
@@ -32,6 +35,7 @@ interface PublishedLog {
 
 export interface AuditServices {
   readonly reader: PublishedLog;
+  readonly catalog: KeyCatalog;
   /** C2SP vkeys of the keys that sign now. */
   readonly verifierKeys: () => readonly string[];
 }
@@ -62,7 +66,8 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
       ...(until === undefined ? {} : { until }),
       ...(request.before === 0 ? {} : { before: request.before }),
       limit: request.limit === 0 ? DEFAULT_LIMIT : request.limit,
-      isVisible: inScope,
+      isVisible: (entry) =>
+        inScope(entry) && (request.keyVersion === 0 || isOfVersion(entry, request.keyVersion)),
     } as EntryFilter;
     const { entries, continueBefore } = await whileWanted(call, (signal) =>
       services.reader.queryPage(filter, signal),
@@ -72,6 +77,31 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
       logSize: services.reader.size,
       continueBefore: continueBefore ?? 0,
     };
+  });
+  serve<CountUsesRequest__Output>('Audit', 'CountUses', async (request, permission, call) => {
+    const { key, version } = request;
+    const { scope } = permission.decision;
+    // A mistyped name must not read as a key that nobody used. A role with a scope is not told which keys exist.
+    if (
+      !isKeyName(key) ||
+      version === 0 ||
+      (scope === undefined && services.catalog.find(key, version) === undefined)
+    )
+      throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
+    const since = request.since === '' ? undefined : instant(request.since);
+    await look(permission, { key, version });
+    const question = {
+      key,
+      version,
+      since,
+      before: request.before || undefined,
+      isVisible: compileScope(scope),
+    };
+    const halfTime = (performance.now() + call.answerBy) / 2;
+    const { totals, continueBefore = 0 } = await whileWanted(call, (signal) =>
+      useTotals(services.reader, question, halfTime, signal),
+    );
+    return { totals, continueBefore, scoped: scope !== undefined };
   });
   serve<GetEntryRequest__Output>('Audit', 'GetEntry', async ({ leafIndex }, permission) => {
     await look(permission, { leaf: leafIndex });

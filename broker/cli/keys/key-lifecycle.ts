@@ -8,6 +8,7 @@ import { atControl, type ConnectionFlags, withConnection } from '../shared/conne
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { eachOf } from '../shared/each-of.ts';
 import { json, printable, write } from '../shared/output.ts';
+import { usesOf, usesText } from './key-uses.ts';
 import { type NextAlgorithmFlags, withNextAlgorithm } from './next-algorithm.ts';
 
 interface Verb {
@@ -59,22 +60,52 @@ const VERBS: Readonly<Record<string, Verb>> = {
   compromise: {
     method: 'CompromiseKeyVersion',
     description:
-      'Uses a version for nothing more, at once and for good: somebody else may have it. What is waiting is refused too.',
-    example: `payments/jwt@1 billing/invoices@1 --reason 'incident 12'`,
+      'Uses a version for nothing more, at once and for good: somebody else may have it. What is waiting is refused too. Then prints what it was used for.',
+    example: `payments/jwt@1 billing/invoices@1 --since 30d --reason 'incident 12'`,
     stillDecrypt: 'go on decrypting what it has encrypted, until that is encrypted anew',
     outcome: (id, stillDecrypts) =>
-      `${id} ${stillDecrypts ? 'decrypts what it has encrypted, and is used for nothing else' : 'is used for nothing more'}; what it has made: ${lastmile`audit list --key ${id.split('@')[0]!}`}`,
+      `${id} ${stillDecrypts ? 'decrypts what it has encrypted, and is used for nothing else' : 'is used for nothing more'}`,
   },
 };
 
 interface VerbFlags extends ConnectionFlags {
   readonly reason: string;
   readonly stillDecrypt?: boolean;
+  readonly since?: string;
 }
+
+const SINCE = [
+  '--since <time>',
+  'count its uses from then on: RFC 3339, or how long ago (2h, 7d); default since its activation',
+] as const;
 
 export function addKeyLifecycle(keys: Command, context: CliContext): void {
   addPrepare(keys, context);
   for (const [name, verb] of Object.entries(VERBS)) addVerb(keys, context, name, verb);
+  addUses(keys, context);
+}
+
+function addUses(keys: Command, context: CliContext): void {
+  const command = keys
+    .command('uses')
+    .description(
+      'What a version was used for: totals by workload and operation, counted from the log. For auditors.',
+    )
+    .argument('<key@version...>', 'one or several, such as payments/jwt@1')
+    .option(...SINCE)
+    .addHelpText('after', '\nExample:\n  lastmile keys uses payments/jwt@1 --since 30d\n')
+    .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly since?: string }) => {
+      await atControl(context, flags, (client) =>
+        eachOf(
+          context,
+          flags.json === true,
+          ids,
+          (id) => usesOf(client, versionOfKey(id), flags.since),
+          usesText,
+        ),
+      );
+    });
+  withConnection(command, context);
 }
 
 function addPrepare(keys: Command, context: CliContext): void {
@@ -150,9 +181,18 @@ function addVerb(keys: Command, context: CliContext, name: string, verb: Verb): 
             }),
           ({ version, active }, id) =>
             `${verb.outcome(id.replace('#', '@'), stillDecrypt, version?.state ?? '')}${successor(wanted.get(id)!, active)}`,
+          name === 'compromise'
+            ? {
+                name: 'uses',
+                ask: (_outcome, id) => usesOf(client, wanted.get(id)!, flags.since),
+                textOf: usesText,
+                later: (id) => lastmile`keys uses ${id}`,
+              }
+            : undefined,
         ),
       );
     });
+  if (name === 'compromise') command.option(...SINCE);
   if (verb.stillDecrypt !== undefined) command.option('--still-decrypt', verb.stillDecrypt);
   withConnection(command, context);
 }

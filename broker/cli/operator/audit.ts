@@ -25,6 +25,7 @@ interface ListFlags extends ConnectionFlags {
   readonly workload?: string;
   readonly credential?: string;
   readonly key?: string;
+  readonly keyVersion?: number;
   readonly decision?: string;
   readonly operation?: string;
   readonly kind?: string;
@@ -73,6 +74,7 @@ function addList(audit: Command, context: CliContext): void {
     .option('--workload <spiffe-id>', 'of one subject, exactly')
     .option('--credential <sha256>', 'of one certificate, by its SHA-256 in hex')
     .option('--key <name>', 'about one key, exactly')
+    .option('--key-version <n>', 'uses of this version of it', positiveInteger)
     .addOption(new Option('--decision <name>', 'only these').choices(['allow', 'deny']))
     .option('--operation <name>', 'such as sign, or Admin.CreateKey')
     .option('--kind <name>', 'such as key-use, policy, freeze')
@@ -88,6 +90,7 @@ function addList(audit: Command, context: CliContext): void {
           workload: flags.workload ?? '',
           credential: flags.credential ?? '',
           key: flags.key ?? '',
+          keyVersion: flags.keyVersion ?? 0,
           decision: flags.decision ?? '',
           operation: flags.operation ?? '',
           kind: flags.kind ?? '',

@@ -2,6 +2,8 @@ import type * as grpc from '@grpc/grpc-js';
 import type { MessageTypeDefinition } from '@grpc/proto-loader';
 
 import type { AuditClient as _lastmile_v1_AuditClient, AuditDefinition as _lastmile_v1_AuditDefinition } from './lastmile/v1/Audit.ts';
+import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from './lastmile/v1/CountUsesRequest.ts';
+import type { CountUsesResponse as _lastmile_v1_CountUsesResponse, CountUsesResponse__Output as _lastmile_v1_CountUsesResponse__Output } from './lastmile/v1/CountUsesResponse.ts';
 import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetCheckpointRequest__Output as _lastmile_v1_GetCheckpointRequest__Output } from './lastmile/v1/GetCheckpointRequest.ts';
 import type { GetCheckpointResponse as _lastmile_v1_GetCheckpointResponse, GetCheckpointResponse__Output as _lastmile_v1_GetCheckpointResponse__Output } from './lastmile/v1/GetCheckpointResponse.ts';
 import type { GetEntryRequest as _lastmile_v1_GetEntryRequest, GetEntryRequest__Output as _lastmile_v1_GetEntryRequest__Output } from './lastmile/v1/GetEntryRequest.ts';
@@ -13,6 +15,7 @@ import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as
 import type { QueryResponse as _lastmile_v1_QueryResponse, QueryResponse__Output as _lastmile_v1_QueryResponse__Output } from './lastmile/v1/QueryResponse.ts';
 import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__Output as _lastmile_v1_ReadTileRequest__Output } from './lastmile/v1/ReadTileRequest.ts';
 import type { ReadTileResponse as _lastmile_v1_ReadTileResponse, ReadTileResponse__Output as _lastmile_v1_ReadTileResponse__Output } from './lastmile/v1/ReadTileResponse.ts';
+import type { UseTotal as _lastmile_v1_UseTotal, UseTotal__Output as _lastmile_v1_UseTotal__Output } from './lastmile/v1/UseTotal.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
   new(...args: ConstructorParameters<Constructor>): Subtype;
@@ -22,6 +25,8 @@ export interface ProtoGrpcType {
   lastmile: {
     v1: {
       Audit: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AuditClient> & { service: _lastmile_v1_AuditDefinition }
+      CountUsesRequest: MessageTypeDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesRequest__Output>
+      CountUsesResponse: MessageTypeDefinition<_lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesResponse__Output>
       GetCheckpointRequest: MessageTypeDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointRequest__Output>
       GetCheckpointResponse: MessageTypeDefinition<_lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointResponse__Output>
       GetEntryRequest: MessageTypeDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryRequest__Output>
@@ -33,6 +38,7 @@ export interface ProtoGrpcType {
       QueryResponse: MessageTypeDefinition<_lastmile_v1_QueryResponse, _lastmile_v1_QueryResponse__Output>
       ReadTileRequest: MessageTypeDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileRequest__Output>
       ReadTileResponse: MessageTypeDefinition<_lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileResponse__Output>
+      UseTotal: MessageTypeDefinition<_lastmile_v1_UseTotal, _lastmile_v1_UseTotal__Output>
     }
   }
 }

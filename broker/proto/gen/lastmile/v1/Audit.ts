@@ -2,6 +2,8 @@
 
 import type * as grpc from '@grpc/grpc-js'
 import type { MethodDefinition } from '@grpc/proto-loader'
+import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from '../../lastmile/v1/CountUsesRequest.ts';
+import type { CountUsesResponse as _lastmile_v1_CountUsesResponse, CountUsesResponse__Output as _lastmile_v1_CountUsesResponse__Output } from '../../lastmile/v1/CountUsesResponse.ts';
 import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetCheckpointRequest__Output as _lastmile_v1_GetCheckpointRequest__Output } from '../../lastmile/v1/GetCheckpointRequest.ts';
 import type { GetCheckpointResponse as _lastmile_v1_GetCheckpointResponse, GetCheckpointResponse__Output as _lastmile_v1_GetCheckpointResponse__Output } from '../../lastmile/v1/GetCheckpointResponse.ts';
 import type { GetEntryRequest as _lastmile_v1_GetEntryRequest, GetEntryRequest__Output as _lastmile_v1_GetEntryRequest__Output } from '../../lastmile/v1/GetEntryRequest.ts';
@@ -14,6 +16,15 @@ import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__
 import type { ReadTileResponse as _lastmile_v1_ReadTileResponse, ReadTileResponse__Output as _lastmile_v1_ReadTileResponse__Output } from '../../lastmile/v1/ReadTileResponse.ts';
 
 export interface AuditClient extends grpc.Client {
+  CountUses(argument: _lastmile_v1_CountUsesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  CountUses(argument: _lastmile_v1_CountUsesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  CountUses(argument: _lastmile_v1_CountUsesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  CountUses(argument: _lastmile_v1_CountUsesRequest, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  countUses(argument: _lastmile_v1_CountUsesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  countUses(argument: _lastmile_v1_CountUsesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  countUses(argument: _lastmile_v1_CountUsesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  countUses(argument: _lastmile_v1_CountUsesRequest, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  
   GetCheckpoint(argument: _lastmile_v1_GetCheckpointRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetCheckpointResponse__Output>): grpc.ClientUnaryCall;
   GetCheckpoint(argument: _lastmile_v1_GetCheckpointRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetCheckpointResponse__Output>): grpc.ClientUnaryCall;
   GetCheckpoint(argument: _lastmile_v1_GetCheckpointRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetCheckpointResponse__Output>): grpc.ClientUnaryCall;
@@ -62,6 +73,8 @@ export interface AuditClient extends grpc.Client {
 }
 
 export interface AuditHandlers extends grpc.UntypedServiceImplementation {
+  CountUses: grpc.handleUnaryCall<_lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse>;
+  
   GetCheckpoint: grpc.handleUnaryCall<_lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse>;
   
   GetEntry: grpc.handleUnaryCall<_lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse>;
@@ -75,6 +88,7 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
 }
 
 export interface AuditDefinition extends grpc.ServiceDefinition {
+  CountUses: MethodDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse__Output>
   GetCheckpoint: MethodDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse__Output>
   GetEntry: MethodDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryResponse, _lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse__Output>
   GetProof: MethodDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofResponse, _lastmile_v1_GetProofRequest__Output, _lastmile_v1_GetProofResponse__Output>

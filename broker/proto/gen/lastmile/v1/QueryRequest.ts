@@ -13,6 +13,7 @@ export interface QueryRequest {
   'before'?: (number | string | Long);
   'kind'?: (string);
   'credential'?: (string);
+  'keyVersion'?: (number);
 }
 
 export interface QueryRequest__Output {
@@ -26,4 +27,5 @@ export interface QueryRequest__Output {
   'before': (number);
   'kind': (string);
   'credential': (string);
+  'keyVersion': (number);
 }

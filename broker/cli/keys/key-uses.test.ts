@@ -1,0 +1,53 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { refusal } from '../../../test/fakes/fake-broker.ts';
+
+let shell: CommandLine;
+let calls: string[];
+beforeEach(async () => {
+  shell = await CommandLine.start();
+  calls = [];
+  shell.broker.answers.set('CompromiseKeyVersion', ({ key }) => {
+    calls.push(`compromise ${key}`);
+    return { active: 2 };
+  });
+  shell.broker.answers.set('CountUses', ({ key, before, since }) => {
+    calls.push(`count ${key} ${since}`);
+    if (key === 'app/hidden') throw refusal('POLICY_DENIED', 'no');
+    const at = before === 7 ? '2026-01' : '2026-02';
+    const total = { workload: 'api', operation: 'sign', released: 5, failed: 1, firstAt: at, lastAt: at };
+    return { totals: [total], continueBefore: before === 7 ? 0 : 7, scoped: true };
+  });
+});
+afterEach(() => shell.stop());
+const compromise = (...args: readonly string[]) =>
+  shell.run(['keys', 'compromise', ...args, '--reason', 'x']);
+
+it('keys compromise counts only when all versions are given up, and adds up all pages', async () => {
+  const since = '2026-01-01T00:00:00.000Z';
+  const { code, out, err } = await compromise('app/hidden@1', 'app/a@1', '--since', since);
+  expect(code).toBe(0);
+  expect(calls.slice(0, 3)).toEqual([
+    'compromise app/hidden',
+    'compromise app/a',
+    `count app/hidden ${since}`,
+  ]);
+  expect(out).toContain(`app/a@1: 12 uses since ${since}, in the part of the log that your role sees`);
+  expect(out).toMatch(
+    /\napi +sign +10 +2 +2026-01 +2026-02\n.*audit list --key app\/a --key-version 1 .*--since 2026/,
+  );
+  expect(err).toMatch(/^app\/hidden@1: done, but .*POLICY_DENIED.*keys uses app\/hidden@1/);
+  expect(JSON.parse((await compromise('app/hidden@1', 'app/a@1', '--json')).out)).toMatchObject([
+    { active: 2, uses: { error: { reason: 'POLICY_DENIED' } } },
+    { active: 2, uses: { totals: [{ released: 10 }] } },
+  ]);
+});
+
+it('a mistyped --since keeps no key in use, and is a usage error of keys uses', async () => {
+  expect(await compromise('app/a@1', '--since', 'monday')).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('--since: Give a time'),
+  });
+  expect(calls).toEqual(['compromise app/a']);
+  expect((await shell.run(['keys', 'uses', 'app/a@1', '--since', 'monday'])).code).toBe(2);
+});

@@ -1,0 +1,83 @@
+/** What a version of a key was used for, as `keys uses` and `keys compromise` print it. */
+
+import { InvalidArgumentError } from 'commander';
+import { lastmile } from '../../advice/command.ts';
+import type { ControlClient } from '../../client/control-client.ts';
+import type { UseTotal__Output } from '../../proto/gen/lastmile/v1/UseTotal.ts';
+import { moment } from '../input/moment.ts';
+import { CliError, EXIT } from '../shared/context.ts';
+import { table } from '../shared/output.ts';
+
+interface Uses {
+  readonly key: string;
+  readonly version: number;
+  /** RFC 3339; empty: since its activation. */
+  readonly since: string;
+  /** The most first. */
+  readonly totals: readonly UseTotal__Output[];
+  /** The role of the asker sees a part of the log. */
+  readonly scoped: boolean;
+}
+
+/**
+ * All pages of `Audit.CountUses`, added up.
+ *
+ * @param typedSince `--since` as it was typed. It is parsed only here, so that a mistake in it keeps no compromised key in use.
+ */
+export async function usesOf(
+  client: ControlClient,
+  of: Pick<Uses, 'key' | 'version'>,
+  typedSince: string | undefined,
+): Promise<Uses> {
+  const since = typedSince === undefined ? '' : parseSince(typedSince);
+  const sums = new Map<string, UseTotal__Output>();
+  let scoped = false;
+  let before = 0;
+  do {
+    const page = await client.audit('CountUses', { ...of, since, before });
+    for (const { workload, operation, released, failed, firstAt, lastAt } of page.totals) {
+      const id = `${workload} ${operation}`;
+      const sum = sums.get(id) ?? { workload, operation, released: 0, failed: 0, firstAt, lastAt };
+      sums.set(id, sum);
+      sum.released += released;
+      sum.failed += failed;
+      if (firstAt < sum.firstAt) sum.firstAt = firstAt;
+      if (lastAt > sum.lastAt) sum.lastAt = lastAt;
+    }
+    scoped ||= page.scoped;
+    before = page.continueBefore;
+  } while (before !== 0);
+  return {
+    ...of,
+    since,
+    scoped,
+    totals: [...sums.values()].sort((one, other) => other.released - one.released),
+  };
+}
+
+function parseSince(text: string): string {
+  try {
+    return moment(text);
+  } catch (cause) {
+    if (!(cause instanceof InvalidArgumentError)) throw cause;
+    throw new CliError(EXIT.usage, `--since: ${cause.message}`, { cause });
+  }
+}
+
+export function usesText({ key, version, since, totals, scoped }: Uses): string {
+  const count = totals.reduce((sum, { released, failed }) => sum + released + failed, 0);
+  const part = scoped ? ', in the part of the log that your role sees' : '';
+  const head = `${key}@${version}: ${count} ${count === 1 ? 'use' : 'uses'} since ${since || 'its activation'}${part}`;
+  if (count === 0) return head;
+  const rows = totals.map((one) => [
+    one.workload,
+    one.operation,
+    one.released,
+    one.failed,
+    one.firstAt,
+    one.lastAt,
+  ]);
+  const all = lastmile`audit list --key ${key} --key-version ${String(version)} --kind key-use`;
+  const entries = since === '' ? all : `${all} --since ${since}`;
+  return `${head}\n${table(['WORKLOAD', 'OPERATION', 'RESULTS', 'FAILED', 'FIRST', 'LAST'], rows)}The entries: ${entries}`;
+}

@@ -1,0 +1,16 @@
+// Original file: broker/proto/lastmile/v1/audit.proto
+
+import type { UseTotal as _lastmile_v1_UseTotal, UseTotal__Output as _lastmile_v1_UseTotal__Output } from '../../lastmile/v1/UseTotal.ts';
+import type { Long } from '@grpc/proto-loader';
+
+export interface CountUsesResponse {
+  'totals'?: (_lastmile_v1_UseTotal)[];
+  'continueBefore'?: (number | string | Long);
+  'scoped'?: (boolean);
+}
+
+export interface CountUsesResponse__Output {
+  'totals': (_lastmile_v1_UseTotal__Output)[];
+  'continueBefore': (number);
+  'scoped': (boolean);
+}
