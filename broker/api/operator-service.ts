@@ -8,6 +8,7 @@ import { type DestructionServices, serveKeyDestruction } from './control/keys/ke
 import { serveKeyLifecycle } from './control/keys/key-lifecycle-service.ts';
 import { serveKeyRotations } from './control/keys/key-rotation-service.ts';
 import { type KeyServices, serveKeys } from './control/keys/key-service.ts';
+import { serveMinDecrypt } from './control/keys/min-decrypt-service.ts';
 import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
 import { type PolicyVersions, servePolicies } from './control/policy-service.ts';
@@ -46,6 +47,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveKeyLifecycle(methods, services);
   serveKeyRotations(methods, services);
   servePlans(methods, services);
+  serveMinDecrypt(methods, services);
   serveKeyDestruction(methods, services);
   serveCertificates(methods, services);
   serveTokens(methods, services);

@@ -75,6 +75,7 @@ describe('help', () => {
       'keys uses',
       'keys outstanding',
       'keys destroy',
+      'keys min-decrypt-version',
       'keys csr',
       'keys take-off',
       'tokens list',

@@ -37,6 +37,7 @@ import type { Caller } from '../identity/caller.ts';
 import type { Standing } from '../identity/standing.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { catalogEntryOf, type KeyCatalog } from '../keys/key-catalog.ts';
+import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Binding, TokenKeys } from '../keys/token-keys.ts';
 import type { Freezes } from '../state/freezes.ts';
 import type { Log } from '../telemetry/log.ts';
@@ -67,6 +68,7 @@ export interface StepsOptions {
   readonly policy: () => PolicySet;
   readonly standing: Standing;
   readonly catalog: KeyCatalog;
+  readonly minDecrypt: Pick<MinDecryptVersions, 'objection'>;
   readonly keys: TokenKeys;
   readonly pool: TokenPool;
   readonly freezes: Freezes;
@@ -177,7 +179,7 @@ export class Steps {
   permit(use: Use, wanted: number): KeyPermitted;
   permit(use: Use, wanted: number, object: Objecting): KeyPermitted | undefined;
   permit(use: Use, wanted: number, object: Objecting = endWith): KeyPermitted | undefined {
-    const { catalog, freezes } = this.#options;
+    const { catalog, freezes, minDecrypt } = this.#options;
     const { key, operation } = use;
     const decision = this.decide(this.withOnlyAlgorithm(use, wanted), object);
     const isReserved = isReservedKeyName(key);
@@ -194,6 +196,8 @@ export class Steps {
       return undefined;
     }
     if (freezes.isFrozen('key', key)) object(new Refused(use, keyFrozen(), decision));
+    const tooOld = minDecrypt.objection(version);
+    if (tooOld !== undefined) object(new Refused(use, tooOld, decision));
     const jose = fittingAlgorithm(use, version, decision, object);
     if (jose === undefined) return undefined;
     const algorithm = isOpening(use) ? use.algorithm : jose;
@@ -317,14 +321,17 @@ export class Steps {
     stage: Parameters<typeof stateObjection>[2] = 'before',
   ): Failure | Decision | undefined {
     const { caller, call, key } = permitted;
-    const { audit, catalog, clock, freezes, policy, standing } = this.#options;
+    const { audit, catalog, clock, freezes, minDecrypt, policy, standing } = this.#options;
     if (call.aborted) return new Failure('CANCELLED', 'the caller went away');
     if (performance.now() >= call.deadline) return new Failure('DEADLINE_EXCEEDED', 'the deadline passed');
     if (audit.failure !== undefined) return auditFailure(audit.failure, 'no');
     const identity = standing.objection(caller);
     if (identity !== undefined) return identity;
     if (key !== '' && freezes.isFrozen('key', key)) return keyFrozen();
-    const state = stateObjection(permitted, catalog, stage);
+    const state =
+      stateObjection(permitted, catalog, stage) ??
+      minDecrypt.objection(permitted.version) ??
+      minDecrypt.objection(permitted.opened);
     if (state !== undefined) return state;
     const now = clock.now();
     const clockDoubtMs = clock.doubtMs();

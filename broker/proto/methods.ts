@@ -62,6 +62,8 @@ const ADMIN = [
   'DeactivateKeyVersion',
   'CompromiseKeyVersion',
   'GetOutstanding',
+  'RaiseMinDecryptVersion',
+  'LowerMinDecryptVersion',
   'DestroyKeyVersion',
   'CreateCsr',
   'ListTokens',

@@ -18,6 +18,7 @@ import { KeyRows } from '../state/key-rows.ts';
 import { LogRows } from '../state/log-rows.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
+import { MinDecryptRows } from '../state/rotation/min-decrypt-rows.ts';
 import { PlanRows } from '../state/rotation/plan-rows.ts';
 import { RotationRows } from '../state/rotation/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../state/token-rows.ts';
@@ -451,6 +452,36 @@ describe('A2: a state that is older than the log', () => {
       'destroying',
       'destroying',
     ]);
+  });
+
+  it('has min_decrypt_version as high as the log may have it, and is never lowered', async () => {
+    new MinDecryptRows(store).change('lifted', 1, 3);
+    await copyState();
+    const change = async (
+      way: string,
+      key: string,
+      minDecryptVersion: number,
+      performed?: 'yes' | 'no' | 'unknown',
+    ) => {
+      const operation = `Admin.${way}MinDecryptVersion`;
+      await operatorChange(operation, { minDecryptVersion, stage: 'begun' }, { key, performed: 'unknown' });
+      if (performed)
+        await operatorChange(operation, { minDecryptVersion, begun: log.size - 1 }, { key, performed });
+    };
+    for (const key of ['raised', 'refused', 'unapproved']) await change('Raise', key, 3, 'yes');
+    for (const key of ['begun', 'lowered']) await change('Raise', key, 4);
+    await change('Raise', 'unknown', 4, 'unknown');
+    await change('Raise', 'refused', 4, 'no');
+    for (const end of ['no', 'unknown', undefined] as const) await change('Lower', 'unapproved', 1, end);
+    for (const key of ['lowered', 'lifted']) await change('Lower', key, 2, 'yes');
+    const differences = await putBackTheCopy();
+    expect(
+      new MinDecryptRows(store)
+        .all()
+        .map(({ key, version }) => `${key} ${version}`)
+        .join(', '),
+    ).toBe('begun 4, lifted 3, lowered 2, raised 3, refused 3, unapproved 3, unknown 4');
+    expect(differences.detail()).toMatchObject({ 'key-settings': { count: 6 }, lifted: { count: 1 } });
   });
 
   it('destroys nothing by a plan that is older than the last scheduling', async () => {

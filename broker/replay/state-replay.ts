@@ -16,12 +16,14 @@ import { KeyRows } from '../state/key-rows.ts';
 import { LogRows } from '../state/log-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
+import { MinDecryptRows } from '../state/rotation/min-decrypt-rows.ts';
 import { PlanRows } from '../state/rotation/plan-rows.ts';
 import { RotationRows } from '../state/rotation/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../state/token-rows.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 import { DestructionReplay, EncryptionReplay, KeySettingsReplay, RotationReplay } from './keys.ts';
+import { MinDecryptReplay } from './min-decrypt.ts';
 import { PlanReplay } from './rotation-plans.ts';
 import { KnownTokenReplay, LoginReplay, ReplicaReplay, TokenReplay } from './tokens.ts';
 
@@ -90,6 +92,7 @@ function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): re
     // By since when the state has them as they are: before that is put right.
     new DestructionReplay(keys, new DestructionRows(store)),
     new KeySettingsReplay(keys),
+    new MinDecryptReplay(new MinDecryptRows(store)),
     new RotationReplay(new RotationRows(store)),
     new PlanReplay(new PlanRows(store)),
     new EncryptionReplay(keys, new EncryptionRows(store)),

@@ -14,6 +14,7 @@ const HOLDERS: Readonly<Record<HeldBy, { readonly file: string; readonly says: s
   'known-tokens': { file: 'replay/state-replay.ts', says: 'new KnownTokenReplay(' },
   replicas: { file: 'replay/state-replay.ts', says: 'new ReplicaReplay(' },
   'key-settings': { file: 'replay/state-replay.ts', says: 'new KeySettingsReplay(' },
+  'min-decrypt': { file: 'replay/state-replay.ts', says: 'new MinDecryptReplay(' },
   rotations: { file: 'replay/state-replay.ts', says: 'new RotationReplay(' },
   destructions: { file: 'replay/state-replay.ts', says: 'new DestructionReplay(' },
   encryptions: { file: 'replay/state-replay.ts', says: 'new EncryptionReplay(' },

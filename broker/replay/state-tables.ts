@@ -10,6 +10,7 @@ export type HeldBy =
   | 'known-tokens'
   | 'replicas'
   | 'key-settings'
+  | 'min-decrypt'
   | 'rotations'
   | 'destructions'
   | 'encryptions'
@@ -62,6 +63,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     decrypt_only: held('key-settings'),
     raw_signing: held('key-settings'),
   },
+  key_min_decrypt: { key, version: held('min-decrypt') },
   key_lost: { name: key, version: held('key-settings') },
   rotation: {
     key: held('rotations'),

@@ -20,6 +20,7 @@ import { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { Destructions } from '../keys/destruction/destructions.ts';
 import type { KeyAdministration } from '../keys/key-administration.ts';
 import { KeyCatalog } from '../keys/key-catalog.ts';
+import { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import { isOnToken, severalKeysIn } from '../keys/public-keys.ts';
 import { PROVE_AGAIN_MS, type TokenKeys } from '../keys/token-keys.ts';
 import { PolicyHistory } from '../policy-in-force/history.ts';
@@ -34,6 +35,7 @@ import { asPort } from '../state/port.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { ConsumerRows } from '../state/rotation/consumer-rows.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
+import { MinDecryptRows } from '../state/rotation/min-decrypt-rows.ts';
 import { SqliteWriter } from '../state/writes.ts';
 import { RefusalNotes } from '../status/refusal-notes.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
@@ -199,10 +201,12 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     }),
     (open) => open.close(),
   );
+  const minDecrypt = await MinDecryptVersions.open(asPort(new MinDecryptRows(store)), catalog);
   const keyUse: KeyUse = new KeyUse({
     policy: () => policy.current,
     administrators: new Set(config.administrators),
     catalog,
+    minDecrypt,
     keys,
     pool,
     freezes,
@@ -283,6 +287,7 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     signedLog,
     state,
     catalog,
+    minDecrypt,
     freezes,
     policy,
     consumption,

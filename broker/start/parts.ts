@@ -11,6 +11,7 @@ import type { TlsInForce } from '../in-force/tls-in-force.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import type { Destructions } from '../keys/destruction/destructions.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
+import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Rotations } from '../keys/rotation/rotations.ts';
 import type { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import type { Freezes } from '../state/freezes.ts';
@@ -41,6 +42,7 @@ export interface Parts extends KeysOnTokens {
   readonly rotations: Rotations;
   readonly plans: RotationPlans;
   readonly destructions: Destructions;
+  readonly minDecrypt: MinDecryptVersions;
   readonly consumers: KeyConsumers;
   readonly pagesAndCourier: PagesAndCourier;
   readonly publication: PublicationService;

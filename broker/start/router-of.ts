@@ -48,6 +48,7 @@ export function routerOf(
         rotations: parts.rotations,
         plans: () => parts.plans,
         destructions: parts.destructions,
+        minDecrypt: parts.minDecrypt,
         consumers: parts.consumers,
         keys: parts.keys,
         freezes: parts.freezes,

@@ -191,6 +191,9 @@ const MIGRATIONS: readonly string[] = [
     path TEXT PRIMARY KEY, max_age_ms INTEGER NOT NULL, cached_until INTEGER NOT NULL
   ) STRICT, WITHOUT ROWID;
   `,
+  `
+  CREATE TABLE key_min_decrypt (key TEXT PRIMARY KEY, version INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+  `,
 ];
 
 /** `LMst`. */

@@ -17,6 +17,7 @@ const LIFECYCLE_METHODS = [
   'Admin.PrepareKeyVersion',
   'Admin.ActivateKeyVersion',
   'Admin.ResumeKeyVersion',
+  'Admin.LowerMinDecryptVersion',
   'Admin.DestroyKeyVersion',
 ] as const;
 export type LifecycleMethod = (typeof LIFECYCLE_METHODS)[number];

@@ -87,6 +87,8 @@ const ADMIN_METHODS = [
   'Admin.DeactivateKeyVersion',
   'Admin.CompromiseKeyVersion',
   'Admin.GetOutstanding',
+  'Admin.RaiseMinDecryptVersion',
+  'Admin.LowerMinDecryptVersion',
   'Admin.DestroyKeyVersion',
   'Admin.CreateCsr',
   'Admin.ListTokens',

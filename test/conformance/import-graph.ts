@@ -152,7 +152,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: [],
   },
   'broker/keys/lifecycle/': {
-    local: ['broker/keys/', 'policy/names/', FAILURE],
+    local: ['broker/keys/', 'policy/names/', FAILURE, 'broker/state/', ...CONTRACT],
     packages: [],
     builtins: [],
   },

@@ -8,6 +8,7 @@ import type { KeyConsumers } from '../../broker/keys/consumers/key-consumers.ts'
 import type { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../broker/keys/key-catalog.ts';
+import type { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
 import { StateStore } from '../../broker/state/database.ts';
 import type { Freezes } from '../../broker/state/freezes.ts';
@@ -23,7 +24,7 @@ import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { FakeLog } from './fake-log.ts';
 import { FakeToken } from './fake-token.ts';
 import { rejectionOf } from './rejection.ts';
-import { catalogIn, consumersIn, encryptionsIn, freezesIn } from './stores.ts';
+import { catalogIn, consumersIn, encryptionsIn, freezesIn, minDecryptIn } from './stores.ts';
 
 export const API = 'spiffe://example.org/ns/payments/sa/api';
 export const OTHER = 'spiffe://example.org/ns/treasury/sa/settle';
@@ -96,6 +97,7 @@ export class KeyUseFixture {
   readonly tokens: readonly FakeToken[];
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;
+  readonly minDecrypt: MinDecryptVersions;
   readonly consumers: KeyConsumers;
   readonly keys: TokenKeys;
   readonly pool: TokenPool;
@@ -112,6 +114,7 @@ export class KeyUseFixture {
     this.tokens = tokenNames.map((name) => new FakeToken(name));
     this.catalog = catalogIn(this.store);
     this.freezes = freezesIn(this.store);
+    this.minDecrypt = minDecryptIn(this.store, this.catalog);
     this.consumers = consumersIn(this.store);
     const log: Log = (level, message, fields) => {
       this.lines.push({ level, message, fields });
@@ -154,6 +157,7 @@ export class KeyUseFixture {
       clock: { now: () => Date.now(), doubtMs: () => 0 },
       generation: () => 7,
       rotations: () => this.rotations,
+      minDecrypt: this.minDecrypt,
       consumers: this.consumers,
       isSampled: () => this.isSampled,
       log,

@@ -28,7 +28,7 @@ import { Person, SETTLE } from './approval-fixture.ts';
 import { FakeLog } from './fake-log.ts';
 import { FakeToken } from './fake-token.ts';
 import { callerOf, policyOf } from './key-use-fixture.ts';
-import { catalogIn, consumersIn, encryptionsIn, freezesIn } from './stores.ts';
+import { catalogIn, consumersIn, encryptionsIn, freezesIn, minDecryptIn } from './stores.ts';
 
 /** A moment at which a broker may die: what is durable then, and what a token had been asked to sign. */
 export interface CrashPoint {
@@ -197,6 +197,7 @@ export class RepeatFixture {
       clock: { now: () => Date.now(), doubtMs: () => 0 },
       generation: () => 0,
       rotations: () => [],
+      minDecrypt: minDecryptIn(this.store, this.catalog),
       consumers: consumersIn(this.store),
       log: () => undefined,
     });

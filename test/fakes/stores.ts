@@ -2,6 +2,7 @@
 import { KeyConsumers } from '../../broker/keys/consumers/key-consumers.ts';
 import { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
 import { KeyCatalog } from '../../broker/keys/key-catalog.ts';
+import { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
 import type { StateStore } from '../../broker/state/database.ts';
 import { EncryptionRows } from '../../broker/state/encryption-rows.ts';
 import { FreezeRows } from '../../broker/state/freeze-rows.ts';
@@ -10,6 +11,7 @@ import { KeyRows } from '../../broker/state/key-rows.ts';
 import { asPort } from '../../broker/state/port.ts';
 import { RestrictionWrites } from '../../broker/state/restriction-writes.ts';
 import { ConsumerRows } from '../../broker/state/rotation/consumer-rows.ts';
+import { MinDecryptRows } from '../../broker/state/rotation/min-decrypt-rows.ts';
 import { KnownTokenRows, TokenRows, type TokenStore } from '../../broker/state/token-rows.ts';
 import { StoredLedger } from '../../broker/tokens/login-ledger.ts';
 
@@ -21,6 +23,11 @@ export function freezesIn(store: StateStore, writes: RestrictionWrites = new Res
 export function catalogIn(store: StateStore): KeyCatalog {
   const rows = new KeyRows(store);
   return new KeyCatalog(asPort(rows), rows.all());
+}
+
+export function minDecryptIn(store: StateStore, catalog: KeyCatalog): MinDecryptVersions {
+  const rows = new MinDecryptRows(store);
+  return new MinDecryptVersions(asPort(rows), catalog, rows.all());
 }
 
 /** Written when it is closed: no test is surprised by that. */

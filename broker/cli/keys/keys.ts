@@ -17,6 +17,7 @@ import { addKeyDestruction } from './key-destruction.ts';
 import { addKeyLifecycle } from './key-lifecycle.ts';
 import { addKeyRotation } from './key-rotation.ts';
 import { addKeyWatch } from './key-watch.ts';
+import { addMinDecryptVersion } from './min-decrypt-version.ts';
 
 interface CreateFlags extends ConnectionFlags {
   readonly purpose: string;
@@ -60,6 +61,7 @@ export function addKeys(program: Command, context: CliContext): void {
   addKeyRotation(keys, context);
   addKeyLifecycle(keys, context);
   addKeyDestruction(keys, context);
+  addMinDecryptVersion(keys, context);
   addKeyCsr(keys, context);
   addTakeOff(keys, context);
 }
@@ -354,6 +356,10 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
     ['published at', v.publishedAt],
     ['destroyed from', v.destroyAt],
     ['encryptions', v.encryptionsReserved === 0 ? '' : `${v.encryptionsReserved} of 4294967296 reserved`],
+    [
+      'min decrypt version',
+      `${v.minDecryptVersion || ''}${v.version < v.minDecryptVersion ? ': this one decrypts nothing' : ''}`,
+    ],
     ['decrypt only', v.decryptOnly ? 'yes' : ''],
     ['raw signing', v.rawSigning ? 'yes, whatever rules of typed signing say' : ''],
   ]);

@@ -26,7 +26,7 @@ import {
   requestsIn,
   withoutLimits,
 } from '../../fakes/key-use-fixture.ts';
-import { catalogIn, consumersIn, encryptionsIn, freezesIn } from '../../fakes/stores.ts';
+import { catalogIn, consumersIn, encryptionsIn, freezesIn, minDecryptIn } from '../../fakes/stores.ts';
 import { MODULE, makeDirectory, makeToken, type SoftToken } from '../../integration/pkcs11/soft-token.ts';
 
 export interface FaultySettings {
@@ -122,6 +122,7 @@ export class KeyUseUnderLoad {
       generation: () => 0,
       rotations: () => [],
       consumers: consumersIn(store),
+      minDecrypt: minDecryptIn(store, this.#catalog),
       log,
     });
   }

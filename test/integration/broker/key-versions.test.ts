@@ -2,7 +2,7 @@ import { createPublicKey, verify } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { entries, operator, refusal, workload } from '../../fakes/instance-clients.ts';
 import { until } from '../../fault/broker/harness.ts';
 
@@ -137,12 +137,32 @@ test('what was encrypted is read with a version that encrypts nothing more', asy
     expect(Buffer.from((await client.decrypt({ key, ciphertext })).plaintext)).toEqual(plaintext);
 });
 
+test('min_decrypt_version holds for data keys and repeated requests, and says what is outstanding', async () => {
+  const key = 'payments/data';
+  const lastmile = (...args: readonly string[]) =>
+    runLastmile(['keys', ...args, '--instance', instance.directory]);
+  const { wrapped } = await client.generateDataKey({ key });
+  await admin.admin('PrepareKeyVersion', { key, reason });
+  await admin.admin('ActivateKeyVersion', { key, version: 3, reason });
+  await admin.admin('DeactivateKeyVersion', { key, version: 2, reason });
+  const open = (id: number) =>
+    client.decrypt({ key, ciphertext: wrapped }, { requestId: Buffer.alloc(16, id) });
+  await open(1);
+  expect(await lastmile('min-decrypt-version', `${key}@3`, '--reason', reason)).toMatch(
+    /is 3; it was 1\n.*\n1 +spiffe\S+ +1 .*\n2 +spiffe\S+ +2 .*data@1 --lower/s,
+  );
+  for (const id of [1, 2]) expect(await refusal(open(id))).toMatchObject({ reason: 'KEY_UNUSABLE' });
+  expect(await lastmile('show', key)).toMatch(/min decrypt version:? +3: this one decrypts nothing/);
+});
+
 test('what was given up stays so when the broker is killed', async () => {
   await instance.end('SIGKILL');
   instance = await instance.serveAgain();
   client.close();
   client = await workload(instance, 'payments');
   expect((await client.sign({ key: KEY, algorithm: 'ES256', message: MESSAGE })).version).toBe(4);
+  await using again = await operator(instance);
+  expect((await again.admin('GetKey', { key: 'payments/data' })).versions[0]?.minDecryptVersion).toBe(3);
   for (const [key, version] of [
     [KEY, 2],
     ['payments/data', 1],

@@ -2,6 +2,7 @@
 
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import { type KeyVersion, publishKey } from '../../../keys/key-catalog.ts';
+import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
 import { distinctPublicKeys } from '../../../keys/public-keys.ts';
 import { replicasOf } from '../../../keys/replicas.ts';
 import type { TokenKeys } from '../../../keys/token-keys.ts';
@@ -9,6 +10,7 @@ import type { Freezes } from '../../../state/freezes.ts';
 
 export interface DescribingServices {
   readonly keys: TokenKeys;
+  readonly minDecrypt: MinDecryptVersions;
   readonly freezes: Freezes;
   readonly encryptionsReserved: (name: string, version: number) => Promise<number>;
   /** Where verifiers who are no clients find the public half of this key; empty: nowhere. */
@@ -53,6 +55,7 @@ export async function describeVersion(
     kid,
     encryptionsReserved: await services.encryptionsReserved(version.name, version.version),
     decryptOnly: version.decryptOnly,
+    minDecryptVersion: version.purpose === 'encrypt' ? services.minDecrypt.of(version.name) : 0,
     rawSigning: version.rawSigning,
     madeWith: version.madeWith,
     replicas: replicasOf(version, services.keys).map(({ serial, publicKey, token, state, why }) => {

@@ -54,6 +54,8 @@ import type { ListRotationsRequest as _lastmile_v1_ListRotationsRequest, ListRot
 import type { ListRotationsResponse as _lastmile_v1_ListRotationsResponse, ListRotationsResponse__Output as _lastmile_v1_ListRotationsResponse__Output } from '../../lastmile/v1/ListRotationsResponse.ts';
 import type { ListTokensRequest as _lastmile_v1_ListTokensRequest, ListTokensRequest__Output as _lastmile_v1_ListTokensRequest__Output } from '../../lastmile/v1/ListTokensRequest.ts';
 import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensResponse__Output as _lastmile_v1_ListTokensResponse__Output } from '../../lastmile/v1/ListTokensResponse.ts';
+import type { LowerMinDecryptVersionRequest as _lastmile_v1_LowerMinDecryptVersionRequest, LowerMinDecryptVersionRequest__Output as _lastmile_v1_LowerMinDecryptVersionRequest__Output } from '../../lastmile/v1/LowerMinDecryptVersionRequest.ts';
+import type { LowerMinDecryptVersionResponse as _lastmile_v1_LowerMinDecryptVersionResponse, LowerMinDecryptVersionResponse__Output as _lastmile_v1_LowerMinDecryptVersionResponse__Output } from '../../lastmile/v1/LowerMinDecryptVersionResponse.ts';
 import type { PauseRotationPlanRequest as _lastmile_v1_PauseRotationPlanRequest, PauseRotationPlanRequest__Output as _lastmile_v1_PauseRotationPlanRequest__Output } from '../../lastmile/v1/PauseRotationPlanRequest.ts';
 import type { PauseRotationPlanResponse as _lastmile_v1_PauseRotationPlanResponse, PauseRotationPlanResponse__Output as _lastmile_v1_PauseRotationPlanResponse__Output } from '../../lastmile/v1/PauseRotationPlanResponse.ts';
 import type { PauseRotationRequest as _lastmile_v1_PauseRotationRequest, PauseRotationRequest__Output as _lastmile_v1_PauseRotationRequest__Output } from '../../lastmile/v1/PauseRotationRequest.ts';
@@ -64,6 +66,8 @@ import type { PrepareKeyVersionRequest as _lastmile_v1_PrepareKeyVersionRequest,
 import type { PrepareKeyVersionResponse as _lastmile_v1_PrepareKeyVersionResponse, PrepareKeyVersionResponse__Output as _lastmile_v1_PrepareKeyVersionResponse__Output } from '../../lastmile/v1/PrepareKeyVersionResponse.ts';
 import type { ProposePolicyRequest as _lastmile_v1_ProposePolicyRequest, ProposePolicyRequest__Output as _lastmile_v1_ProposePolicyRequest__Output } from '../../lastmile/v1/ProposePolicyRequest.ts';
 import type { ProposePolicyResponse as _lastmile_v1_ProposePolicyResponse, ProposePolicyResponse__Output as _lastmile_v1_ProposePolicyResponse__Output } from '../../lastmile/v1/ProposePolicyResponse.ts';
+import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersionRequest, RaiseMinDecryptVersionRequest__Output as _lastmile_v1_RaiseMinDecryptVersionRequest__Output } from '../../lastmile/v1/RaiseMinDecryptVersionRequest.ts';
+import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from '../../lastmile/v1/RaiseMinDecryptVersionResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from '../../lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from '../../lastmile/v1/ReloadPolicyResponse.ts';
 import type { ResumeKeyVersionRequest as _lastmile_v1_ResumeKeyVersionRequest, ResumeKeyVersionRequest__Output as _lastmile_v1_ResumeKeyVersionRequest__Output } from '../../lastmile/v1/ResumeKeyVersionRequest.ts';
@@ -324,6 +328,15 @@ export interface AdminClient extends grpc.Client {
   listTokens(argument: _lastmile_v1_ListTokensRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokensResponse__Output>): grpc.ClientUnaryCall;
   listTokens(argument: _lastmile_v1_ListTokensRequest, callback: grpc.requestCallback<_lastmile_v1_ListTokensResponse__Output>): grpc.ClientUnaryCall;
   
+  LowerMinDecryptVersion(argument: _lastmile_v1_LowerMinDecryptVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_LowerMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  LowerMinDecryptVersion(argument: _lastmile_v1_LowerMinDecryptVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_LowerMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  LowerMinDecryptVersion(argument: _lastmile_v1_LowerMinDecryptVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_LowerMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  LowerMinDecryptVersion(argument: _lastmile_v1_LowerMinDecryptVersionRequest, callback: grpc.requestCallback<_lastmile_v1_LowerMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  lowerMinDecryptVersion(argument: _lastmile_v1_LowerMinDecryptVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_LowerMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  lowerMinDecryptVersion(argument: _lastmile_v1_LowerMinDecryptVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_LowerMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  lowerMinDecryptVersion(argument: _lastmile_v1_LowerMinDecryptVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_LowerMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  lowerMinDecryptVersion(argument: _lastmile_v1_LowerMinDecryptVersionRequest, callback: grpc.requestCallback<_lastmile_v1_LowerMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  
   PauseRotation(argument: _lastmile_v1_PauseRotationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PauseRotationResponse__Output>): grpc.ClientUnaryCall;
   PauseRotation(argument: _lastmile_v1_PauseRotationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_PauseRotationResponse__Output>): grpc.ClientUnaryCall;
   PauseRotation(argument: _lastmile_v1_PauseRotationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_PauseRotationResponse__Output>): grpc.ClientUnaryCall;
@@ -368,6 +381,15 @@ export interface AdminClient extends grpc.Client {
   proposePolicy(argument: _lastmile_v1_ProposePolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ProposePolicyResponse__Output>): grpc.ClientUnaryCall;
   proposePolicy(argument: _lastmile_v1_ProposePolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ProposePolicyResponse__Output>): grpc.ClientUnaryCall;
   proposePolicy(argument: _lastmile_v1_ProposePolicyRequest, callback: grpc.requestCallback<_lastmile_v1_ProposePolicyResponse__Output>): grpc.ClientUnaryCall;
+  
+  RaiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  RaiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  RaiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  RaiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  raiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  raiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  raiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
+  raiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
   
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
@@ -532,6 +554,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ListTokens: grpc.handleUnaryCall<_lastmile_v1_ListTokensRequest__Output, _lastmile_v1_ListTokensResponse>;
   
+  LowerMinDecryptVersion: grpc.handleUnaryCall<_lastmile_v1_LowerMinDecryptVersionRequest__Output, _lastmile_v1_LowerMinDecryptVersionResponse>;
+  
   PauseRotation: grpc.handleUnaryCall<_lastmile_v1_PauseRotationRequest__Output, _lastmile_v1_PauseRotationResponse>;
   
   PauseRotationPlan: grpc.handleUnaryCall<_lastmile_v1_PauseRotationPlanRequest__Output, _lastmile_v1_PauseRotationPlanResponse>;
@@ -541,6 +565,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   PrepareKeyVersion: grpc.handleUnaryCall<_lastmile_v1_PrepareKeyVersionRequest__Output, _lastmile_v1_PrepareKeyVersionResponse>;
   
   ProposePolicy: grpc.handleUnaryCall<_lastmile_v1_ProposePolicyRequest__Output, _lastmile_v1_ProposePolicyResponse>;
+  
+  RaiseMinDecryptVersion: grpc.handleUnaryCall<_lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse>;
   
   ReloadPolicy: grpc.handleUnaryCall<_lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse>;
   
@@ -595,11 +621,13 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ListRotationPlans: MethodDefinition<_lastmile_v1_ListRotationPlansRequest, _lastmile_v1_ListRotationPlansResponse, _lastmile_v1_ListRotationPlansRequest__Output, _lastmile_v1_ListRotationPlansResponse__Output>
   ListRotations: MethodDefinition<_lastmile_v1_ListRotationsRequest, _lastmile_v1_ListRotationsResponse, _lastmile_v1_ListRotationsRequest__Output, _lastmile_v1_ListRotationsResponse__Output>
   ListTokens: MethodDefinition<_lastmile_v1_ListTokensRequest, _lastmile_v1_ListTokensResponse, _lastmile_v1_ListTokensRequest__Output, _lastmile_v1_ListTokensResponse__Output>
+  LowerMinDecryptVersion: MethodDefinition<_lastmile_v1_LowerMinDecryptVersionRequest, _lastmile_v1_LowerMinDecryptVersionResponse, _lastmile_v1_LowerMinDecryptVersionRequest__Output, _lastmile_v1_LowerMinDecryptVersionResponse__Output>
   PauseRotation: MethodDefinition<_lastmile_v1_PauseRotationRequest, _lastmile_v1_PauseRotationResponse, _lastmile_v1_PauseRotationRequest__Output, _lastmile_v1_PauseRotationResponse__Output>
   PauseRotationPlan: MethodDefinition<_lastmile_v1_PauseRotationPlanRequest, _lastmile_v1_PauseRotationPlanResponse, _lastmile_v1_PauseRotationPlanRequest__Output, _lastmile_v1_PauseRotationPlanResponse__Output>
   PlanRotations: MethodDefinition<_lastmile_v1_PlanRotationsRequest, _lastmile_v1_PlanRotationsResponse, _lastmile_v1_PlanRotationsRequest__Output, _lastmile_v1_PlanRotationsResponse__Output>
   PrepareKeyVersion: MethodDefinition<_lastmile_v1_PrepareKeyVersionRequest, _lastmile_v1_PrepareKeyVersionResponse, _lastmile_v1_PrepareKeyVersionRequest__Output, _lastmile_v1_PrepareKeyVersionResponse__Output>
   ProposePolicy: MethodDefinition<_lastmile_v1_ProposePolicyRequest, _lastmile_v1_ProposePolicyResponse, _lastmile_v1_ProposePolicyRequest__Output, _lastmile_v1_ProposePolicyResponse__Output>
+  RaiseMinDecryptVersion: MethodDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
   ReloadPolicy: MethodDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse__Output>
   ResumeKeyVersion: MethodDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse__Output>
   ResumeRotation: MethodDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse__Output>

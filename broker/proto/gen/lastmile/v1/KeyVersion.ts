@@ -25,6 +25,7 @@ export interface KeyVersion {
   'publishedAt'?: (string);
   'destroyAt'?: (string);
   'madeOnFirmware'?: (string)[];
+  'minDecryptVersion'?: (number);
 }
 
 export interface KeyVersion__Output {
@@ -49,4 +50,5 @@ export interface KeyVersion__Output {
   'publishedAt': (string);
   'destroyAt': (string);
   'madeOnFirmware': (string)[];
+  'minDecryptVersion': (number);
 }

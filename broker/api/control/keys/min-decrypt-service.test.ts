@@ -1,0 +1,135 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { awkward } from '../../../../test/fakes/awkward-store.ts';
+import {
+  API,
+  everyUse,
+  failureOf,
+  KEYS,
+  KeyUseFixture,
+  policyOf,
+} from '../../../../test/fakes/key-use-fixture.ts';
+import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import type { KeyState } from '../../../keys/key-state.ts';
+import { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
+import { asPort } from '../../../state/port.ts';
+import { MinDecryptRows } from '../../../state/rotation/min-decrypt-rows.ts';
+
+const key = KEYS.encrypt;
+const BELOW = {
+  reason: 'KEY_UNUSABLE',
+  performed: 'no',
+  message: expect.stringContaining('min_decrypt_version, 2'),
+};
+let fixture: KeyUseFixture;
+/** What they decrypt is of version 1. */
+let uses: Awaited<ReturnType<typeof everyUse>>;
+let policy: string;
+
+const bring = (version: number, state: KeyState) =>
+  fixture.catalog.changeStates([fixture.catalog.find(key, version)!], state);
+const admin = (method: string, request: object) =>
+  callAdmin(operatorServicesOf(fixture, { policy: () => policyOf(policy) }), method, {
+    key,
+    reason: 'x',
+    ...request,
+  });
+const raise = (version: number) => admin('RaiseMinDecryptVersion', { version });
+const lower = (version: number) => admin('LowerMinDecryptVersion', { version });
+
+beforeEach(async () => {
+  fixture = new KeyUseFixture(['one']);
+  policy = OPERATORS_POLICY;
+  uses = await everyUse(fixture);
+  await fixture.administration.prepareNext(key, []);
+  await bring(2, 'active');
+  await bring(1, 'deactivated');
+});
+afterEach(() => fixture.close());
+
+it('nothing below the minimum is opened until it is lowered, and explain, GetKey and the log say so', async () => {
+  expect(await raise(2)).toMatchObject({ previous: 1, versionsBelow: [1] });
+  expect(fixture.log.of('method').at(-1)).toMatchObject({
+    key,
+    performed: 'yes',
+    detail: { minDecryptVersion: 2 },
+  });
+  for (const operation of ['decrypt', 're-encrypt'] as const) {
+    expect(await failureOf(uses[operation]())).toMatchObject(BELOW);
+    expect(await admin('ExplainPolicy', { workload: API, operation, version: 1 })).toMatchObject({
+      refusals: [{ reason: BELOW.reason, text: BELOW.message }],
+    });
+  }
+  expect(await uses.encrypt()).toMatchObject({ version: 2 });
+  expect(await admin('GetKey', {})).toMatchObject({
+    versions: [{ minDecryptVersion: 2 }, { minDecryptVersion: 2 }],
+  });
+  await lower(1);
+  expect(await uses.decrypt()).toMatchObject({ version: 1 });
+});
+
+it('holds for what waits for a token, and for what was opened and is not yet encrypted anew', async () => {
+  const held = fixture.token.hold('decrypt');
+  const opened = failureOf(uses['re-encrypt']());
+  const first = Promise.allSettled(Array.from({ length: 20 }, () => uses.decrypt()));
+  await held.reached;
+  const waiting = failureOf(uses.decrypt());
+  await raise(2);
+  held.release();
+  expect(await waiting).toMatchObject(BELOW);
+  expect(await opened).toMatchObject({ ...BELOW, performed: 'yes' });
+  await first;
+});
+
+it('a version below it that comes back into use makes nothing that could not be decrypted', async () => {
+  await raise(2);
+  await bring(1, 'active');
+  await bring(2, 'deactivated');
+  for (const use of ['encrypt', 'data-key'] as const)
+    expect(await failureOf(uses[use]())).toMatchObject(BELOW);
+});
+
+it('is raised to no version that is not there, nor past one that encrypts', async () => {
+  for (const asked of [
+    { version: 0 },
+    { version: 3 },
+    { version: 1, key: KEYS.sign },
+    { version: 2, reason: '' },
+  ])
+    expect(await failureOf(admin('RaiseMinDecryptVersion', asked))).toMatchObject({
+      reason: 'REQUEST_INVALID',
+    });
+  await fixture.administration.prepareNext(key, []);
+  expect((await failureOf(raise(3))).message).toContain(`keys deactivate ${key}@2`);
+  expect(await failureOf(lower(2))).toMatchObject({ reason: 'CONFLICT' });
+  expect(fixture.minDecrypt.of(key)).toBe(1);
+});
+
+it('is lowered neither without the people that the policy names, nor by the method that raises it', async () => {
+  policy += `
+approvers:
+  - { id: bob, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJl3dIeudNqd0DPMRD6OIh65tjkxFNOtwGcWB2gCgPhk" }] }
+groups: { owners: [bob] }
+lifecycle:
+  - { id: old-data, methods: [Admin.LowerMinDecryptVersion], quorum: { approvals: 1, of: owners, within: 15m } }
+`;
+  await fixture.administration.prepareNext(key, []);
+  await bring(2, 'deactivated');
+  // Both find it at 1: the second must not set it back.
+  expect(await Promise.allSettled([raise(3), raise(2)])).toMatchObject([
+    { status: 'fulfilled' },
+    { reason: { reason: 'CONFLICT' } },
+  ]);
+  expect((await failureOf(lower(1))).message).toBe('approvals cannot be looked up now');
+  expect((await failureOf(raise(1))).message).toContain('--lower');
+  expect(fixture.minDecrypt.of(key)).toBe(3);
+});
+
+it('is the stricter of the two when the answer of the store is lost', async () => {
+  const store = awkward(asPort(new MinDecryptRows(fixture.store)), {
+    isLost: (method) => method === 'change',
+  });
+  const minimums = new MinDecryptVersions(store, fixture.catalog, []);
+  await expect(minimums.change(key, 1, 2)).rejects.toThrow();
+  await expect(minimums.change(key, 2, 1)).rejects.toThrow();
+  expect(minimums.of(key)).toBe(2);
+});

@@ -1,0 +1,46 @@
+/** Admin's methods on `min_decrypt_version`. They are two, because raising it takes away and lowering it grants. */
+
+import type { KeyCatalog } from '../../../keys/key-catalog.ts';
+import { isGivenUp } from '../../../keys/key-state.ts';
+import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
+import type { RaiseMinDecryptVersionRequest__Output } from '../../../proto/gen/lastmile/v1/RaiseMinDecryptVersionRequest.ts';
+import { bounded, type OperatorMethods, requireReason } from '../operator-methods.ts';
+import { type AgreementServices, withAgreement } from './key-agreement.ts';
+
+interface MinDecryptServices extends AgreementServices {
+  readonly catalog: Pick<KeyCatalog, 'versions'>;
+  readonly minDecrypt: MinDecryptVersions;
+}
+
+export function serveMinDecrypt(
+  { serve, change, position }: OperatorMethods,
+  services: MinDecryptServices,
+): void {
+  const { catalog, minDecrypt } = services;
+  for (const [method, way] of [
+    ['RaiseMinDecryptVersion', 'raise'],
+    ['LowerMinDecryptVersion', 'lower'],
+  ] as const) {
+    serve<RaiseMinDecryptVersionRequest__Output>(
+      'Admin',
+      method,
+      async ({ key, version, reason }, permission) => {
+        requireReason(reason);
+        // Before the first entry: a raise that was begun holds after a crash.
+        const previous = minDecrypt.check(way, key, version);
+        const wanted = { minDecryptVersion: version, previous };
+        const { leafIndex } = await change(
+          permission,
+          { ...wanted, why: bounded(reason) },
+          (note) =>
+            withAgreement(services, permission, { method: `Admin.${method}`, key, wanted }, note, () =>
+              minDecrypt.change(key, previous, version),
+            ),
+          { key },
+        );
+        const below = catalog.versions(key).filter((one) => one.version < version && !isGivenUp(one.state));
+        return { previous, versionsBelow: below.map((one) => one.version), log: position(leafIndex) };
+      },
+    );
+  }
+}

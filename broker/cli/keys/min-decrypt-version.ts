@@ -1,0 +1,72 @@
+/** `lastmile keys min-decrypt-version`: stops old versions of keys from decrypting, and says what they still protect. */
+
+import type { Command } from 'commander';
+import { lastmile } from '../../advice/command.ts';
+import type { ControlClient } from '../../client/control-client.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { eachOf } from '../shared/each-of.ts';
+import { printable, table } from '../shared/output.ts';
+import { versionOfKey } from './key-lifecycle.ts';
+
+export function addMinDecryptVersion(keys: Command, context: CliContext): void {
+  const command = keys
+    .command('min-decrypt-version')
+    .description(
+      'Sets the oldest version of a key that still decrypts, and prints what is still encrypted with older ones. Nothing is destroyed. For operators.',
+    )
+    .argument('<key@version...>', 'one or several, such as payments/data@2')
+    .option('--lower', 'let older versions decrypt again; without it the minimum is only raised')
+    .requiredOption('--reason <text>', 'goes into the log')
+    .addHelpText(
+      'after',
+      `\nExamples:\n  lastmile keys min-decrypt-version payments/data@2 --reason 'the archive is encrypted anew'\n  lastmile keys min-decrypt-version payments/data@1 --lower --reason 'a backup is restored'\n`,
+    )
+    .action(
+      async (
+        ids: readonly string[],
+        flags: ConnectionFlags & { readonly reason: string; readonly lower?: boolean },
+      ) => {
+        const wanted = new Map(ids.map((id) => [id, versionOfKey(id)]));
+        const method = flags.lower === true ? 'LowerMinDecryptVersion' : 'RaiseMinDecryptVersion';
+        await atControl(context, flags, (client) =>
+          eachOf(
+            context,
+            flags.json === true,
+            [...wanted.keys()],
+            async (id) => {
+              const asked = wanted.get(id)!;
+              return { ...asked, ...(await client.admin(method, { ...asked, reason: flags.reason })) };
+            },
+            ({ key, version, previous }) => `min_decrypt_version of ${key} is ${version}; it was ${previous}`,
+            {
+              name: 'outstanding',
+              ask: ({ key, versionsBelow }) => outstanding(client, key, versionsBelow),
+              textOf: outstandingText,
+              later: () => lastmile`keys outstanding KEY@VERSION --timeout 30`,
+            },
+          ),
+        );
+      },
+    );
+  withConnection(command, context);
+}
+
+async function outstanding(client: ControlClient, key: string, below: readonly number[]) {
+  const versions = [];
+  for (const version of below)
+    versions.push({ version, ...(await client.admin('GetOutstanding', { key, version })) });
+  return { key, versions };
+}
+
+function outstandingText({ key, versions }: Awaited<ReturnType<typeof outstanding>>): string {
+  const unseen = versions.find((one) => one.unseen !== '')?.unseen;
+  const more = unseen === undefined ? '' : `\nThere may be more: ${printable(unseen)}.`;
+  const oldest = versions.find(({ total }) => total > 0);
+  if (oldest === undefined) return `${key}: the log knows no ciphertext below the minimum${more}`;
+  const rows = versions.flatMap(({ version, workloads }) =>
+    workloads.map((one) => [version, one.workload || '(others)', one.ciphertexts, one.lastAt]),
+  );
+  const id = `${key}@${oldest.version}`;
+  return `${key}: these can be neither decrypted nor encrypted anew now\n${table(['VERSION', 'WORKLOAD', 'CIPHERTEXTS', 'LAST MADE'], rows)}If they are needed: ${lastmile`keys min-decrypt-version ${id} --lower --reason '…'`}${more}`;
+}

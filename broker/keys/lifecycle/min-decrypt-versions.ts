@@ -1,0 +1,95 @@
+/** `min_decrypt_version`: versions of a key below it decrypt nothing, whatever their state, until an operator lowers it. */
+
+import { lastmile } from '../../advice/command.ts';
+import { Failure } from '../../failure/failure.ts';
+import { SerialWork } from '../../state/restriction-writes.ts';
+import type { MinDecryptRow, MinDecryptStore } from '../../state/rotation/min-decrypt-rows.ts';
+import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
+
+/** Durable in the store and asked in memory, as the catalog is. */
+export class MinDecryptVersions {
+  readonly #store: MinDecryptStore;
+  readonly #catalog: Pick<KeyCatalog, 'versions'>;
+  readonly #byKey: Map<string, number>;
+  readonly #work = new SerialWork();
+
+  /** @param rows what the store has */
+  constructor(store: MinDecryptStore, catalog: Pick<KeyCatalog, 'versions'>, rows: readonly MinDecryptRow[]) {
+    this.#store = store;
+    this.#catalog = catalog;
+    this.#byKey = new Map(rows.map(({ key, version }) => [key, version]));
+  }
+
+  static async open(store: MinDecryptStore, catalog: KeyCatalog): Promise<MinDecryptVersions> {
+    return new MinDecryptVersions(store, catalog, await store.all());
+  }
+
+  of(key: string): number {
+    return this.#byKey.get(key) ?? 1;
+  }
+
+  /** Against every use of a version below the minimum: what it encrypted could not be decrypted. */
+  objection(used: KeyVersion | undefined): Failure | undefined {
+    if (used?.purpose !== 'encrypt' || used.version >= this.of(used.name)) return undefined;
+    const { name, version } = used;
+    return new Failure(
+      'KEY_UNUSABLE',
+      `version ${version} is below the key's min_decrypt_version, ${this.of(name)}; an operator can allow it with ${lowering(name, version)}`,
+    );
+  }
+
+  /**
+   * Whether it can be moved to `to` now. Staying where it is counts as either way, so that a command can be run again.
+   *
+   * @returns what it is now
+   * @throws Failure REQUEST_INVALID when there is no such version of a key that encrypts; CONFLICT when `to` lies the other way, or a
+   *   version below it is active
+   */
+  check(way: 'raise' | 'lower', key: string, to: number): number {
+    const versions = this.#catalog.versions(key);
+    if (versions.find(({ version }) => version === to)?.purpose !== 'encrypt')
+      throw new Failure('REQUEST_INVALID', `there is no version ${to} of such a key that encrypts`);
+    const now = this.of(key);
+    if (way === 'raise' ? to < now : to > now) {
+      const id = `${key}@${to}`;
+      const other =
+        way === 'raise'
+          ? `${lowering(key, to)} lowers`
+          : `${lastmile`keys min-decrypt-version ${id} --reason '…'`} raises`;
+      throw new Failure('CONFLICT', `min_decrypt_version of ${key} is ${now}: ${other} it`);
+    }
+    // That also keeps a rotation from being rolled back to a version that could not be used.
+    const active = versions.find(({ version, state }) => version < to && state === 'active');
+    if (way === 'raise' && active !== undefined) {
+      const id = `${key}@${active.version}`;
+      throw new Failure(
+        'CONFLICT',
+        `${id} still encrypts: once a later version is active, ${lastmile`keys deactivate ${id} --reason '…'`}`,
+      );
+    }
+    return now;
+  }
+
+  /** Durable, and in force for waiting requests too, when it resolves. @throws Failure CONFLICT when it is above `from` by now */
+  change(key: string, from: number, to: number): Promise<void> {
+    return this.#work.inTurn(key, async () => {
+      // Until the store has answered, and if it never does, the stricter of the two holds.
+      if (to > from) this.#byKey.set(key, Math.max(this.of(key), to));
+      const stored = await this.#store.of(key);
+      // Less than `from` is stored after a raise that could not be written.
+      const isChanged = stored <= from && (await this.#store.change(key, stored, to));
+      const now = isChanged ? to : await this.#store.of(key);
+      this.#byKey.set(key, now);
+      if (now !== to)
+        throw new Failure(
+          'CONFLICT',
+          `min_decrypt_version of ${key} is ${now} by now: run the command again`,
+        );
+    });
+  }
+}
+
+function lowering(key: string, version: number): string {
+  const id = `${key}@${version}`;
+  return lastmile`keys min-decrypt-version ${id} --lower --reason '…'`;
+}

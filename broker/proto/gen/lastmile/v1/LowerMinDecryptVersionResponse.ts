@@ -1,0 +1,15 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from '../../lastmile/v1/LogPosition.ts';
+
+export interface LowerMinDecryptVersionResponse {
+  'previous'?: (number);
+  'versionsBelow'?: (number)[];
+  'log'?: (_lastmile_v1_LogPosition | null);
+}
+
+export interface LowerMinDecryptVersionResponse__Output {
+  'previous': (number);
+  'versionsBelow': (number)[];
+  'log': (_lastmile_v1_LogPosition__Output | null);
+}
