@@ -97,6 +97,9 @@ export interface TokenInfo {
   readonly namesakes: readonly string[];
 }
 
+/** What a token says of itself before it gets a PIN, and is recognised by. `firmware` empty: only the serial was recorded. */
+export type Device = Pick<TokenInfo, 'serial' | 'firmware' | 'mode'>;
+
 /** What an operation needs of an AbortSignal; a hot path may bring something lighter. */
 export interface CancelSignal {
   readonly aborted: boolean;
@@ -257,7 +260,9 @@ export interface TokenAdapter {
    * the first login. Undefined: none was ever logged into. Known while the token itself is away.
    */
   readonly knownSerial: string | undefined;
-  /** Another serial stands where the known one did, and is not logged into until `accept`. */
+  /** Every device that this name has stood for, the one of `knownSerial` included, each as it was last let in. */
+  readonly devices: readonly Device[];
+  /** The serial of a device that gets no login until `accept`: not `knownSerial`, or back from a drain with other firmware or mode. */
   readonly stranger: string | undefined;
   /** What an operator should do, in words; undefined when nothing. */
   readonly advice: string | undefined;
@@ -302,6 +307,11 @@ export interface TokenAdapter {
    * @throws AdapterError REQUEST_INVALID when it is not the one that is there
    */
   accept(serial: string): Promise<void>;
+  /**
+   * Replaces the worker once it has answered what it was asked, so that the device is read and compared again. Lifts no block: a
+   * refused PIN and a finding need `unblock`. Does nothing while a worker is being started anyway.
+   */
+  reconnect(): Promise<void>;
   /**
    * Gets no more work: it is `draining` whenever it would serve, over restarts of its worker, until `undrain`. What
    * it has is finished, and whoever asks it all the same (checkpoints, proofs of keys) is answered.
@@ -349,6 +359,10 @@ export interface LoginLedger {
    * whether it is the first: then no login happens.
    */
   rememberSerial(name: string, label: string, tokenSerial: string): void;
+  /** The devices that the token of this name has been, one for each serial. */
+  devices(name: string): readonly Device[];
+  /** Before a login to a device that is new or has changed. Throws if it is not durable: then no login happens. */
+  rememberDevice(name: string, device: Device): void;
 }
 
 export type PinReference =

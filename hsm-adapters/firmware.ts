@@ -3,7 +3,7 @@
  * vendor's advisory often three: then the token may be on either side, and whoever asks has to be told so.
  */
 
-import type { TokenConfig, TokenInfo } from './adapter.ts';
+import type { Device, TokenConfig, TokenInfo } from './adapter.ts';
 
 const CONDITION = /^(<=|>=|<|>|=) ?(\d{1,5}(?:\.\d{1,5}){0,3})$/;
 
@@ -54,6 +54,11 @@ export function unmetBy(
       `lastmile.yaml requires the mode ${require.mode}, and the token does not say that it is in it`,
     );
   return found;
+}
+
+/** `SERIAL/FIRMWARE/MODE`: how operators are shown a device, and name the one that they accept. */
+export function deviceText({ serial, firmware, mode }: Device): string {
+  return `${serial}/${firmware}/${mode}`;
 }
 
 function ordersOf(said: readonly number[], asked: readonly number[]): readonly Order[] {

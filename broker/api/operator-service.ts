@@ -10,6 +10,7 @@ import { serveKeyRotations } from './control/keys/key-rotation-service.ts';
 import { type KeyServices, serveKeys } from './control/keys/key-service.ts';
 import { serveMinDecrypt } from './control/keys/min-decrypt-service.ts';
 import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
+import { serveReadmission } from './control/keys/readmission-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
 import { type PolicyVersions, servePolicies } from './control/policy-service.ts';
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
@@ -51,6 +52,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveKeyDestruction(methods, services);
   serveCertificates(methods, services);
   serveTokens(methods, services);
+  serveReadmission(methods, services);
   serveFreezes(methods, services);
   servePolicies(methods, services.policies, services);
   serveClock(methods, services.clock);

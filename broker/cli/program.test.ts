@@ -77,6 +77,7 @@ describe('help', () => {
       'keys destroy',
       'keys min-decrypt-version',
       'keys csr',
+      'keys bind',
       'keys take-off',
       'tokens list',
       'tokens status',
@@ -84,6 +85,7 @@ describe('help', () => {
       'tokens undrain',
       'tokens unblock',
       'tokens accept',
+      'tokens readmit',
       'freeze',
       'unfreeze',
       'freezes',
@@ -166,7 +168,7 @@ describe('help', () => {
         keys                                    list, show, create, import and replace keys, and take
                                                 tokens that are gone off them
         tokens                                  look at tokens, take them out of service, unblock and
-                                                accept them
+                                                readmit them
         freeze [options] <kind> <subject...>    the kill switch
         unfreeze [options] <kind> <subject...>  lift a freeze
         freezes [options]                       what is frozen

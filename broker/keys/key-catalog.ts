@@ -17,6 +17,8 @@ export interface TokenObject {
   readonly publicKey: Uint8Array;
   /** What proves a secret key by use: a canary ciphertext or a MAC. */
   readonly proof: Uint8Array;
+  /** A copy of another of the version's objects, bound after the version was made. */
+  readonly isRestored?: true;
 }
 
 export interface KeyVersion {
@@ -215,9 +217,23 @@ export class KeyCatalog {
       await this.reload();
       return undefined;
     }
-    for (const version of now) this.#remember(version);
+    for (const version of now) {
+      // A replica may have been bound or taken off while the store was asked.
+      const { objects, takenOff } = this.find(version.name, version.version) ?? version;
+      this.#remember({ ...version, objects, takenOff });
+    }
     this.#changed(first.name);
     return now;
+  }
+
+  /** The token with this serial has a copy of `original`. Durable when it resolves, unless the store refuses: see `KeyRows.addReplica`. */
+  async addReplica({ name, version }: KeyVersion, original: TokenObject, tokenSerial: string): Promise<void> {
+    if (!(await this.#store.addReplica(name, version, original.tokenSerial, tokenSerial)))
+      return this.reload();
+    const now = this.find(name, version)!;
+    const others = now.objects.filter((object) => object.tokenSerial !== tokenSerial);
+    this.#remember({ ...now, objects: [...others, { ...original, tokenSerial, isRestored: true }] });
+    this.#changed(name);
   }
 
   /**
@@ -249,6 +265,11 @@ export interface TakenOff {
 /** Everything that the key ever was on a token: what it has signed verifies with one of them. */
 export function everyObject(version: KeyVersion): readonly TokenObject[] {
   return version.takenOff.length === 0 ? version.objects : [...version.objects, ...version.takenOff];
+}
+
+/** The objects that the version was made with, whatever was taken off or restored since. */
+export function originalObjects(version: KeyVersion): readonly TokenObject[] {
+  return everyObject(version).filter(({ isRestored }) => isRestored !== true);
 }
 
 /**
@@ -286,7 +307,7 @@ function makeCatalogEntry(entry: KeyVersion): string {
     compromisedAt: _lost,
     ...held
   } = others;
-  // The act that people agreed to has become no other, and no wider, when a token is gone: `everyObject`.
+  // The act that people agreed to has become no other, and no wider, when a token is gone or restored: `originalObjects`.
   const { objects: _here, takenOff: _gone, madeWith: _count, ...rest } = held;
   // A setting that is added to keys belongs into what people agree to, or to those: until then this does not compile.
   rest satisfies Record<string, never>;
@@ -303,7 +324,7 @@ function makeCatalogEntry(entry: KeyVersion): string {
     ...(decryptOnly ? { decryptOnly } : {}),
     // In an order of their own: a key that was just made has them in that of its making, and one that was read from the
     // state in another, and a restart must not make another act of what people have agreed to.
-    objects: everyObject(entry)
+    objects: originalObjects(entry)
       .map(({ tokenSerial, ckaId, publicKey }) => ({
         token: tokenSerial,
         id: ckaId,
@@ -327,8 +348,8 @@ function fromRow(row: KeyVersionRow): KeyVersion {
   };
 }
 
-function objectOf({ tokenSerial, ckaId, publicKey, proof }: TokenObjectRow): TokenObject {
-  return { tokenSerial, ckaId, publicKey, proof };
+function objectOf({ takenOffAt: _, ...object }: TokenObjectRow): TokenObject {
+  return object;
 }
 
 export interface PublishedKey {

@@ -90,7 +90,7 @@ export async function makeProof(
   }
 }
 
-interface Proving {
+export interface Proving {
   /** Whose challenge it is. */
   readonly origin: string;
   readonly encryptions: EncryptionCounter;

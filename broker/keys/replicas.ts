@@ -2,7 +2,7 @@
 
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { Failure } from '../failure/failure.ts';
-import type { KeyVersion } from './key-catalog.ts';
+import { everyObject, type KeyVersion } from './key-catalog.ts';
 import { isGivenUp } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';
 
@@ -76,20 +76,46 @@ export function isLost(
   );
 }
 
-function whyAway({ name, state, stranger }: TokenAdapter): string {
-  return stranger === undefined
+function whyAway({ name, state, stranger, knownSerial }: TokenAdapter): string {
+  return stranger === undefined || stranger === knownSerial
     ? `token ${name} is ${state}`
     : `token ${name} is ${state}: another token stands there, with serial ${stranger}`;
 }
 
-/** The names of the tokens that hold it. @throws Failure CONFLICT when one of them is not configured any more */
-export function holdersOf({ id, objects }: KeyVersion, keys: Pick<TokenKeys, 'tokenOf'>): readonly string[] {
-  return objects.map(({ tokenSerial }) => {
-    const holder = keys.tokenOf(tokenSerial);
-    if (holder !== undefined) return holder.name;
-    throw new Failure(
-      'CONFLICT',
-      `${id} has a replica on a token with serial ${tokenSerial}, which is not configured: take that off its keys, or name the tokens`,
-    );
-  });
+type Tokens = Pick<TokenKeys, 'tokenOf' | 'tokens'>;
+
+/** The configured token that has this serial, or that had it before another device took its place. */
+function tokenInPlaceOf(serial: string, keys: Tokens): TokenAdapter | undefined {
+  return (
+    keys.tokenOf(serial) ?? keys.tokens.find(({ devices }) => devices.some((one) => one.serial === serial))
+  );
+}
+
+/** The configured tokens that hold the version, or stand in the place of a device that did. */
+export function placesOf(version: KeyVersion, keys: Tokens): readonly TokenAdapter[] {
+  return [
+    ...new Set(everyObject(version).flatMap(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) ?? [])),
+  ];
+}
+
+/** Those of `placesOf` that are known not to have it: another device is there, or the object is missing or not the key. */
+export function lostOn(
+  version: KeyVersion,
+  keys: Tokens & Pick<TokenKeys, 'isRefuted'>,
+): readonly TokenAdapter[] {
+  return placesOf(version, keys).filter(
+    (token) =>
+      keys.isRefuted(token, version.id) ||
+      !version.objects.some(({ tokenSerial }) => tokenSerial === token.knownSerial),
+  );
+}
+
+/** The names of the tokens on which the next version is made. @throws Failure CONFLICT when one of them is not configured any more */
+export function holdersOf(version: KeyVersion, keys: Tokens): readonly string[] {
+  const gone = version.objects.find(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) === undefined);
+  if (gone === undefined) return placesOf(version, keys).map(({ name }) => name);
+  throw new Failure(
+    'CONFLICT',
+    `${version.id} has a replica on a token with serial ${gone.tokenSerial}, which is not configured: take that off its keys, or name the tokens`,
+  );
 }

@@ -8,10 +8,9 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { Log } from '../telemetry/log.ts';
-import { differenceFrom, kindOf } from './expected-attributes.ts';
+import { type Examined, examineObject } from './examine-object.ts';
 import type { EncryptionCounter } from './gcm-uses.ts';
 import type { KeyCatalog, KeyVersion, TokenObject } from './key-catalog.ts';
-import { isPassing, prove } from './key-proof.ts';
 import { isGivenUp } from './key-state.ts';
 
 /** A key version on one token, proven there since the last login. */
@@ -22,11 +21,18 @@ export interface Binding {
   readonly permitted: PermittedAlgorithms | undefined;
 }
 
+/** Whether it answers the broker's own requests (proofs, checkpoints): a drained one does. */
+export function isLoggedIn(token: TokenAdapter): boolean {
+  return isServing(token) || token.state === 'draining';
+}
+
 interface TokenKeysState {
   /** Login that the references belong to. */
   generation: number;
   /** Serialises binding: a newer login waits for the older one to notice. */
   work: Promise<void>;
+  /** Rounds of `proveAll` that have not ended. */
+  rounds: number;
   readonly refs: Map<string, Omit<Binding, 'token'>>;
   readonly unusable: Map<string, string>;
   /** Of the unusable, those whose proof failed for the token's trouble, not for what was found. */
@@ -48,7 +54,6 @@ interface TokenKeysOptions {
 
 /** How often `proveAgain` is worth its while. */
 export const PROVE_AGAIN_MS = 5000;
-let nextRef = 1;
 
 /**
  * Which key is proven on which token. After every login each object is found again, its attributes compared with
@@ -66,6 +71,7 @@ export class TokenKeys {
       this.#states.set(token, {
         generation: -1,
         work: Promise.resolve(),
+        rounds: 0,
         refs: new Map(),
         unusable: new Map(),
         unproven: new Set(),
@@ -125,6 +131,36 @@ export class TokenKeys {
         }
       });
     }
+  }
+
+  /** Finds and proves every key of a token that is logged into. One that is proven already is used meanwhile. */
+  proveAll(token: TokenAdapter): Promise<void> {
+    const state = this.#states.get(token)!;
+    const { generation } = state;
+    state.rounds++;
+    state.work = state.work.then(() => this.#bindAll(token, state, generation)).finally(() => state.rounds--);
+    return state.work;
+  }
+
+  isProving(token: TokenAdapter): boolean {
+    return this.#states.get(token)!.rounds > 0;
+  }
+
+  /** Finds and proves one object of the catalog now, whatever was known of it. False also where its token does not answer. */
+  async proveNow(version: KeyVersion, object: TokenObject): Promise<boolean> {
+    const token = this.tokenOf(object.tokenSerial);
+    if (token === undefined || !isLoggedIn(token)) return false;
+    const isProven = await this.#bindOne(token, this.#states.get(token)!, version, object);
+    this.#rebuild();
+    return isProven;
+  }
+
+  /** Checks and proves an object that the catalog does not have, on record, and leaves it unused. */
+  async examine(token: TokenAdapter, version: KeyVersion, object: TokenObject): Promise<Examined> {
+    const examined = await examineObject(token, version, object, this.#options);
+    if (examined.finding === undefined) token.administration.release(examined.bound.object);
+    await this.#record(token, version, examined.finding);
+    return examined;
   }
 
   /** Resolves when everything that a login has started is done. */
@@ -208,15 +244,13 @@ export class TokenKeys {
   #changed(token: TokenAdapter): void {
     const state = this.#states.get(token)!;
     // A drained one too: the log's checkpoints are still signed there, and it may come back any moment.
-    const isLoggedIn = isServing(token) || token.state === 'draining';
-    if (isLoggedIn && token.loginGeneration !== state.generation) {
-      const generation = token.loginGeneration;
-      state.generation = generation;
+    if (isLoggedIn(token) && token.loginGeneration !== state.generation) {
+      state.generation = token.loginGeneration;
       state.refs.clear();
       state.unusable.clear();
       state.unproven.clear();
       this.#rebuild();
-      state.work = state.work.then(() => this.#bindAll(token, state, generation));
+      void this.proveAll(token);
       return;
     }
     this.#options.onChange();
@@ -251,49 +285,34 @@ export class TokenKeys {
     state: TokenKeysState,
     version: KeyVersion,
     object: TokenObject,
-  ): Promise<void> {
-    const ref = nextRef++;
-    let finding: string | undefined;
-    let isTrouble = false;
-    let permitted: PermittedAlgorithms | undefined;
-    try {
-      const query = { ckaId: object.ckaId, kind: kindOf(version) };
-      const attributes = await token.administration.bind(
-        ref,
-        query,
-        object.publicKey.length === 0 ? undefined : object.publicKey,
-      );
-      permitted = attributes.permitted;
-      finding =
-        differenceFrom(version, object, attributes) ??
-        (await prove({ token, object: ref, permitted }, version, object, this.#options));
-      if (finding === undefined && (attributes.modifiable || attributes.copyable)) {
-        this.#options.log('warn', 'a bound object can be modified or copied on its token', {
-          token: token.name,
-          key: version.id,
-        });
-      }
-    } catch (error) {
-      isTrouble = isPassing(error);
-      finding =
-        error instanceof AdapterError
-          ? `${error.message}${error.ckr === undefined || error.message.includes(error.ckr) ? '' : ` (${error.ckr})`}`
-          : String(error);
+  ): Promise<boolean> {
+    const { generation } = state;
+    const examined = await examineObject(token, version, object, this.#options);
+    // What was found under an earlier login says nothing of this one.
+    const isCurrent = state.generation === generation;
+    if (isCurrent) this.#note(token, state, version.id, examined);
+    await this.#record(token, version, examined.finding);
+    return isCurrent && examined.finding === undefined;
+  }
+
+  #note(token: TokenAdapter, state: TokenKeysState, key: string, examined: Examined): void {
+    state.unproven.delete(key);
+    if (examined.finding === undefined) {
+      // A reference that this one replaces is not released: requests may be on their way with it. It ends with the login.
+      state.refs.set(key, examined.bound);
+      state.unusable.delete(key);
+      return;
     }
-    if (isTrouble) state.unproven.add(version.id);
-    else state.unproven.delete(version.id);
-    if (finding === undefined) {
-      state.refs.set(version.id, { object: ref, permitted });
-      state.unusable.delete(version.id);
-    } else {
-      state.unusable.set(version.id, finding);
-      this.#options.log('error', 'key cannot be used on a token', {
-        token: token.name,
-        key: version.id,
-        why: finding,
-      });
-    }
-    await this.#record(token, version, finding);
+    // The token's trouble does not undo an earlier proof.
+    if (examined.isTrouble && state.refs.has(key)) return;
+    if (examined.isTrouble) state.unproven.add(key);
+    state.unusable.set(key, examined.finding);
+    this.#options.log('error', 'key cannot be used on a token', {
+      token: token.name,
+      key,
+      why: examined.finding,
+    });
+    if (state.refs.delete(key)) this.#rebuild();
   }
 
   async #record(token: TokenAdapter, version: KeyVersion, finding: string | undefined): Promise<void> {

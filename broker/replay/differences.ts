@@ -12,6 +12,8 @@ const DIFFERENCES = {
   quarantine: ['a finding against a token', 'findings against tokens'],
   login: ['a login that is not to be tried again', 'logins that are not to be tried again'],
   'known-token': ['which token a label stands for', 'which tokens labels stand for'],
+  device: ['firmware and mode of a token', 'firmwares and modes of tokens'],
+  'restored-replica': ['a replica that was bound again', 'replicas that were bound again'],
   replica: ['a replica that was taken off', 'replicas that were taken off'],
   'key-settings': ['a setting of a key', 'settings of keys'],
   rotation: ['a rotation that was paused or rolled back', 'rotations that were paused or rolled back'],

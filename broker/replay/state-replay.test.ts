@@ -628,6 +628,29 @@ describe('A2: a state that is older than the log', () => {
     expect([on('a'), on('b'), on('c')]).toEqual([['cafe'], ['cafe'], ['dead']]);
   });
 
+  it('binds again what was bound, and knows the firmware that was let in', async () => {
+    addKey('a', 'ec');
+    new KnownTokenRows(store).putDevice('hsm-a', { serial: 'f00d', firmware: '7.7', mode: 'unknown' });
+    await copyState();
+    const copy = { version: 1, copyOf: 'dead' };
+    await operatorChange('Admin.BindKeyVersion', { ...copy, serial: 'f00d' }, { key: 'a' });
+    await operatorChange('Admin.BindKeyVersion', { ...copy, serial: 'bad' }, { key: 'a', performed: 'no' });
+    await operatorChange(
+      'device',
+      { name: 'hsm-a', token: 'f00d', firmware: '7.9', mode: 'fips' },
+      { kind: 'token' },
+    );
+    expect((await putBackTheCopy()).warnings()[0]).toContain('a replica that was bound again');
+    expect(new KeyRows(store).all()[0]!.objects.map(({ tokenSerial }) => tokenSerial)).toEqual([
+      'cafe',
+      'dead',
+      'f00d',
+    ]);
+    expect(new KnownTokenRows(store).devices('hsm-a')).toEqual([
+      { serial: 'f00d', firmware: '7.9', mode: 'fips' },
+    ]);
+  });
+
   describe('of encryptions', () => {
     const encrypts = (key: string, attempts: number, operation = 'encrypt') =>
       log.append({

@@ -25,7 +25,14 @@ import { FreezeReplay } from './freezes.ts';
 import { DestructionReplay, EncryptionReplay, KeySettingsReplay, RotationReplay } from './keys.ts';
 import { MinDecryptReplay } from './min-decrypt.ts';
 import { PlanReplay } from './rotation-plans.ts';
-import { KnownTokenReplay, LoginReplay, ReplicaReplay, TokenReplay } from './tokens.ts';
+import {
+  DeviceReplay,
+  KnownTokenReplay,
+  LoginReplay,
+  ReplicaReplay,
+  RestoredReplicaReplay,
+  TokenReplay,
+} from './tokens.ts';
 
 /** By which the state's own mark of the log is found. */
 const PROGRESS = 'state';
@@ -88,6 +95,9 @@ function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): re
     new TokenReplay(tokens),
     new LoginReplay(tokens),
     new KnownTokenReplay(new KnownTokenRows(store), labels),
+    new DeviceReplay(new KnownTokenRows(store)),
+    // First: the last replica of a version is not taken off.
+    new RestoredReplicaReplay(keys),
     new ReplicaReplay(keys),
     // By since when the state has them as they are: before that is put right.
     new DestructionReplay(keys, new DestructionRows(store)),

@@ -44,6 +44,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     number: held('logins'),
     at: harmless('is for people'),
   },
+  token_device: { name: key, serial: key, firmware: held('known-tokens'), mode: held('known-tokens') },
   token_drain: { name: key, at: held('tokens') },
   token_finding: { token_serial: key, finding: held('tokens'), at: harmless('is for people') },
   token_known: { name: key, label: key, serial: held('known-tokens'), at: harmless('is for people') },
@@ -118,6 +119,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     cka_id: harmless('is proven by use before the key is used there'),
     public_key: harmless('is proven by use before the key is used there'),
     proof: harmless('is what a key is proven against: another one fails'),
+    restored: held('replicas'),
     taken_off_at: held('replicas'),
   },
   encryption_count: {

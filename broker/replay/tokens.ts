@@ -2,7 +2,7 @@
 
 import type { Entry } from '../audit/entry/entry-format.ts';
 import type { KeyRows } from '../state/key-rows.ts';
-import type { KnownTokenRows, TokenRows } from '../state/token-rows.ts';
+import type { DeviceRow, KnownTokenRows, TokenRows } from '../state/token-rows.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { type Place, placeOf, Restrictions, stageOf } from './restrictions.ts';
 
@@ -144,6 +144,52 @@ export class KnownTokenReplay implements Replayer {
       if (label === undefined || this.#rows.knownSerial(name, label) === serial) continue;
       this.#rows.putKnownSerial(name, label, serial);
       differences.add('known-token', `${name}: ${serial}`, { leafIndex, time });
+    }
+  }
+}
+
+/** Firmware and mode as they were last let in: an older state would let a drained token come back with the firmware of before. */
+export class DeviceReplay implements Replayer {
+  readonly #rows: KnownTokenRows;
+  readonly #last = new Map<string, Place & { readonly name: string; readonly device: DeviceRow }>();
+
+  constructor(rows: KnownTokenRows) {
+    this.#rows = rows;
+  }
+
+  look(entry: Entry): void {
+    if (entry.kind !== 'token' || entry.operation !== 'device') return;
+    const { name, token: serial, firmware, mode } = entry.detail ?? {};
+    if (typeof name !== 'string' || typeof serial !== 'string') return;
+    if (typeof firmware !== 'string' || typeof mode !== 'string') return;
+    this.#last.set(`${name}: ${serial}`, { name, device: { serial, firmware, mode }, ...placeOf(entry) });
+  }
+
+  settle(differences: Differences): void {
+    for (const [about, { name, device, ...place }] of this.#last)
+      if (this.#rows.putDevice(name, device)) differences.add('device', about, place);
+  }
+}
+
+/** Replicas that `keys bind` added: a state without them would call a version destroyed while a token has it. */
+export class RestoredReplicaReplay implements Replayer {
+  readonly #rows: KeyRows;
+  readonly #bound: Entry[] = [];
+
+  constructor(rows: KeyRows) {
+    this.#rows = rows;
+  }
+
+  look(entry: Entry): void {
+    if (entry.operation === 'Admin.BindKeyVersion' && stageOf(entry) === 'made') this.#bound.push(entry);
+  }
+
+  settle(differences: Differences): void {
+    for (const entry of this.#bound) {
+      const { key = '', detail: { version, copyOf, serial } = {} } = entry;
+      if (typeof version !== 'number' || typeof copyOf !== 'string' || typeof serial !== 'string') continue;
+      if (this.#rows.addReplica(key, version, copyOf, serial))
+        differences.add('restored-replica', `${key}#${version} on ${serial}`, placeOf(entry));
     }
   }
 }

@@ -14,7 +14,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import { Failure } from '../failure/failure.ts';
 import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from '../keys/key-catalog.ts';
 import type { StatementSigner } from '../keys/publication/key-status.ts';
-import type { TokenKeys } from '../keys/token-keys.ts';
+import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
 import type { StateStore } from '../state/database.ts';
 import { SignedTreeMemory } from '../state/log-rows.ts';
 import type { Log } from '../telemetry/log.ts';
@@ -138,9 +138,13 @@ export async function openSignedLog(options: {
         known: verifierKeysIn(catalog, config),
       });
       const sign = async (bytes: Uint8Array): Promise<Uint8Array> => {
+        // By the public key, and as the catalog is now: a restore may have brought it to another serial.
+        const serials = (catalog.find(key, version.version)?.objects ?? [])
+          .filter(({ publicKey }) => Buffer.compare(publicKey, object.publicKey) === 0)
+          .map(({ tokenSerial }) => tokenSerial);
         const binding = keys
           .bindings(version.id)
-          .find(({ token }) => token.info?.serial === object.tokenSerial);
+          .find(({ token }) => isLoggedIn(token) && serials.includes(token.info?.serial ?? ''));
         if (binding === undefined)
           throw new Failure('TOKEN_UNREACHABLE', 'the token with the key of the log cannot be reached');
         return binding.token.sign(

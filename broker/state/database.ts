@@ -194,6 +194,14 @@ const MIGRATIONS: readonly string[] = [
   `
   CREATE TABLE key_min_decrypt (key TEXT PRIMARY KEY, version INTEGER NOT NULL) STRICT, WITHOUT ROWID;
   `,
+  // The devices that a configured token has been, and replicas that a restore brought after their version was made.
+  `
+  CREATE TABLE token_device (
+    name TEXT NOT NULL, serial TEXT NOT NULL, firmware TEXT NOT NULL, mode TEXT NOT NULL, PRIMARY KEY (name, serial)
+  ) STRICT, WITHOUT ROWID;
+  INSERT INTO token_device SELECT DISTINCT name, serial, '', 'unknown' FROM token_known;
+  ALTER TABLE token_object ADD COLUMN restored INTEGER NOT NULL DEFAULT 0;
+  `,
 ];
 
 /** `LMst`. */

@@ -12,6 +12,8 @@ export interface TokenObjectRow {
   readonly proof: Uint8Array;
   /** RFC 3339: an operator said that this token is gone for good. Empty: it is counted on. */
   readonly takenOffAt: string;
+  /** It was bound after its version was made (`addReplica`). */
+  readonly isRestored?: true;
 }
 
 export interface KeyVersionRow {
@@ -57,7 +59,9 @@ interface StateChange {
 }
 
 /** Tokens are shared, and so are the keys on them: a name and an object have one owner, whichever broker made it. */
-export type KeyStore = Port<Pick<KeyRows, 'all' | 'insert' | 'changeStates' | 'takeOff' | 'lostVersion'>>;
+export type KeyStore = Port<
+  Pick<KeyRows, 'all' | 'insert' | 'changeStates' | 'addReplica' | 'takeOff' | 'lostVersion'>
+>;
 
 export class KeyRows {
   readonly #store: StateStore;
@@ -68,7 +72,7 @@ export class KeyRows {
 
   all(): KeyVersionRow[] {
     const objects = this.#store
-      .sql('SELECT * FROM token_object ORDER BY name, version, token_serial')
+      .sql('SELECT * FROM token_object ORDER BY name, version, restored, token_serial')
       .all() as unknown as readonly {
       name: string;
       version: number;
@@ -77,6 +81,7 @@ export class KeyRows {
       public_key: Uint8Array;
       proof: Uint8Array;
       taken_off_at: string;
+      restored: number;
     }[];
     const rows = this.#store
       .sql('SELECT * FROM key_version ORDER BY name, version')
@@ -119,6 +124,7 @@ export class KeyRows {
           publicKey: object.public_key,
           proof: object.proof,
           takenOffAt: object.taken_off_at,
+          ...(object.restored === 1 ? { isRestored: true as const } : {}),
         })),
     }));
   }
@@ -208,6 +214,24 @@ export class KeyRows {
          WHERE name = ?2 AND version = ?3 AND (compromised_at = '' OR compromised_at > ?1)`,
       )
       .run(at, name, version);
+  }
+
+  /**
+   * The token with serial `to` has a copy of the version's object on the token `from`. Durable when it returns.
+   *
+   * @returns false: there is no such object, the version is being destroyed, it has an object on `to` already, or that CKA_ID is
+   *   another key's there
+   */
+  addReplica(name: string, version: number, from: string, to: string): boolean {
+    const { changes } = this.#store
+      .sql(
+        `INSERT INTO token_object (name, version, token_serial, cka_id, public_key, proof, restored)
+         SELECT name, version, ?4, cka_id, public_key, proof, 1 FROM token_object JOIN key_version USING (name, version)
+         WHERE name = ?1 AND version = ?2 AND token_serial = ?3 AND state NOT IN ('destroying', 'destroyed')
+         ON CONFLICT DO NOTHING`,
+      )
+      .run(name, version, from, to);
+    return changes > 0;
   }
 
   /**

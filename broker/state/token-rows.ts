@@ -105,6 +105,13 @@ export class TokenRows {
   }
 }
 
+/** What a token said of itself when it was last let in. */
+export interface DeviceRow {
+  readonly serial: string;
+  readonly firmware: string;
+  readonly mode: string;
+}
+
 /**
  * Which token a label stands for. Local by its nature, and so without a port: what a module shows under a label is a matter of
  * the machine that it runs on.
@@ -114,6 +121,23 @@ export class KnownTokenRows {
 
   constructor(store: StateStore) {
     this.#store = store;
+  }
+
+  /** The devices that the token of this name in lastmile.yaml has been. */
+  devices(name: string): readonly DeviceRow[] {
+    const sql = 'SELECT serial, firmware, mode FROM token_device WHERE name = ?';
+    return this.#store.sql(sql).all(name) as unknown as DeviceRow[];
+  }
+
+  /** Durable when it returns. @returns whether anything has changed */
+  putDevice(name: string, { serial, firmware, mode }: DeviceRow): boolean {
+    const { changes } = this.#store
+      .sql(
+        `INSERT INTO token_device (name, serial, firmware, mode) VALUES (?1, ?2, ?3, ?4)
+         ON CONFLICT DO UPDATE SET firmware = ?3, mode = ?4 WHERE firmware <> ?3 OR mode <> ?4`,
+      )
+      .run(name, serial, firmware, mode);
+    return changes > 0;
   }
 
   /** The serial that the token of this name in lastmile.yaml has had under this label. */

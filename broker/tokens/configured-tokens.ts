@@ -159,6 +159,9 @@ export class ConfiguredTokens {
   undrain(name: string): Promise<void> {
     const token = this.#named(name);
     return this.#writes.inTurn(DRAINS, async () => {
+      // Only the drain has firmware and mode compared: without it the next broker would log in.
+      if (token.stranger !== undefined && token.stranger === token.knownSerial)
+        throw new Failure('CONFLICT', `token ${name} stays drained: ${token.advice}`);
       await this.#store.removeDrain(name);
       token.undrain();
     });

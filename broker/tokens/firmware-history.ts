@@ -1,7 +1,7 @@
 /** Which firmware and module a version of a key was made on and used on, by what the log has of its tokens. */
 
 import type { Entry } from '../audit/entry/entry-format.ts';
-import { everyObject, type KeyVersion } from '../keys/key-catalog.ts';
+import { type KeyVersion, originalObjects } from '../keys/key-catalog.ts';
 
 /** The log, asked newest first. */
 interface LoggedGenerations {
@@ -74,7 +74,7 @@ export class FirmwareHistory {
   bornOn(version: KeyVersion): readonly TokenFacts[] {
     if (version.provenance !== 'created' && version.provenance !== 'replicated') return [unknown('')];
     const at = Date.parse(version.createdAt);
-    return everyObject(version).map(
+    return originalObjects(version).map(
       ({ tokenSerial }) =>
         this.#sayings.get(tokenSerial)?.find(({ since }) => since <= at) ?? unknown(tokenSerial),
     );

@@ -1,6 +1,6 @@
 /** Logins and findings of tokens in the broker's state, durable before anybody goes by them. */
 
-import type { LoginLedger } from '../../hsm-adapters/adapter.ts';
+import type { Device, LoginLedger } from '../../hsm-adapters/adapter.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { KnownTokenRows, TokenStore } from '../state/token-rows.ts';
 
@@ -75,6 +75,14 @@ export class StoredLedger implements LoginLedger {
   clearFinding(tokenSerial: string): Promise<void> {
     const { store, writes } = this.#options;
     return writes.allow(`finding ${tokenSerial}`, () => store.clearFinding(tokenSerial));
+  }
+
+  devices(name: string): readonly Device[] {
+    return this.#options.labels.devices(name) as readonly Device[];
+  }
+
+  rememberDevice(name: string, device: Device): void {
+    this.#options.labels.putDevice(name, device);
   }
 
   knownSerial(name: string, label: string): string | undefined {

@@ -87,6 +87,12 @@ export class TokenJournal {
         await inner.clearFinding(tokenSerial);
         this.#tell('quarantine-cleared', 'allow', { name: cut(name), token: tokenSerial });
       },
+      devices: (token) => inner.devices(token),
+      rememberDevice: (token, device) => {
+        inner.rememberDevice(token, device);
+        const { serial, firmware, mode } = device;
+        this.#tell('device', 'allow', { name: cut(name), token: serial, firmware, mode });
+      },
       knownSerial: (token, label) => inner.knownSerial(token, label),
       rememberSerial: (token, label, tokenSerial) => {
         const before = inner.knownSerial(token, label);

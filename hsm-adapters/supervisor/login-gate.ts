@@ -1,8 +1,8 @@
 /** Decides whether a token may be logged into, and records every attempt before it is made. */
 
 import { lastmile } from '../../broker/advice/command.ts';
-import type { LoginLedger, TokenConfig, TokenInfo } from '../adapter.ts';
-import { unmetBy } from '../firmware.ts';
+import type { Device, LoginLedger, TokenConfig, TokenInfo } from '../adapter.ts';
+import { deviceText, unmetBy } from '../firmware.ts';
 import type { PinSource } from './pin-source.ts';
 
 /** What keeps a token out until `unblock`: a login, a finding, or that it is not what lastmile.yaml requires. */
@@ -20,6 +20,7 @@ interface Refusal {
  *
  *   - a token of another serial than its label has stood for is not logged into until an operator accepts it: whoever
  *     can put a token there is not to be told the PIN
+ *   - nor is a token that was drained, or has just been accepted, and now has another firmware or mode
  *   - an attempt is in the ledger, durable, before Login is sent
  *   - a rejected PIN, or an attempt whose outcome nobody knows, is never tried again without `unblock`; the one
  *     exception is a token whose flags are known to tell a wrong PIN and do not
@@ -36,6 +37,9 @@ export class LoginGate {
   readonly #log: (line: string) => void;
   /** As the ledger has it, which nobody else writes. */
   #known: string | undefined;
+  #devices: readonly Device[];
+  /** An operator has accepted a device, and no login has followed yet. */
+  #isJustAccepted = false;
 
   constructor(
     config: Pick<TokenConfig, 'name' | 'serial' | 'label' | 'require'>,
@@ -52,6 +56,7 @@ export class LoginGate {
     this.#log = log;
     const { name, serial, label } = config;
     this.#known = label === undefined ? serial : ledger.knownSerial(name, label);
+    this.#devices = ledger.devices(name);
   }
 
   /** What an operator does about a token that is not logged into, after what the sentence before it says. */
@@ -64,17 +69,47 @@ export class LoginGate {
     return this.#known;
   }
 
+  get devices(): readonly Device[] {
+    return this.#devices;
+  }
+
+  /** An operator's word for exactly this device. Durable when it returns. Throws otherwise: then nobody logs in. */
+  accept(device: Device): void {
+    this.#rememberDevice(device);
+    this.#remember(device.serial);
+    this.#isJustAccepted = true;
+  }
+
+  #rememberDevice({ serial, firmware, mode }: Device): void {
+    const device = { serial, firmware, mode };
+    if (this.#devices.some((known) => deviceText(known) === deviceText(device))) return;
+    this.#ledger.rememberDevice(this.#name, device);
+    this.#devices = this.#ledger.devices(this.#name);
+  }
+
   /** From now on this is the token that the label stands for. Durable when it returns. Throws otherwise: then nobody logs in. */
-  remember(serial: string): void {
+  #remember(serial: string): void {
     const { label } = this.#configured;
     if (label !== undefined) this.#ledger.rememberSerial(this.#name, label, serial);
     this.#known = serial;
   }
 
-  /** What operators are told of a token that is another than the known one. */
-  adviceForStranger(serial: string, known: string): string {
+  /**
+   * What operators are told of a device that needs their word; undefined: it needs none. The firmware of a token in service may
+   * change, within `require`: providers update theirs without asking, and all tokens would stop on the same day.
+   */
+  adviceForStranger(found: Device, isDrained: boolean): string | undefined {
+    const { serial } = found;
+    const known = this.#known ?? serial;
+    const readmit = lastmile`tokens readmit ${this.#name} --accept ${deviceText(found)} --reason '…'`;
+    if (known === serial) {
+      const was = this.#devices.find((device) => device.serial === serial && device.firmware !== '');
+      const isChanged = was !== undefined && deviceText(was) !== deviceText(found);
+      if (!isChanged || !(isDrained || this.#isJustAccepted)) return undefined;
+      return `it had firmware ${was.firmware} and mode ${was.mode}, and now has firmware ${found.firmware} and mode ${found.mode}: it was not logged into; if you have changed that, ${readmit}; if not, find out who has`;
+    }
     const pair = `${this.#name}=${serial}`;
-    return `the label ${JSON.stringify(this.#configured.label)} stood for the token with serial ${known}, and now another has it, with serial ${serial}: it was not logged into; if it is the one that you have put there, ${lastmile`tokens accept ${pair} --reason '…'`}; if not, find out who has`;
+    return `the label ${JSON.stringify(this.#configured.label)} stood for the token with serial ${known}, and now another has it, with serial ${serial}: it was not logged into; if it is the one that you have put there, ${readmit} brings it and its keys back (${lastmile`tokens accept ${pair} --reason '…'`} only logs in); if not, find out who has`;
   }
 
   /**
@@ -100,7 +135,8 @@ export class LoginGate {
     const isUncounted = this.#arePinFlagsReliable && !info.pinCountLow && !info.pinFinalTry;
     const last = await this.#ledger.lookup(info.serial, this.#pin.reference);
     if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);
-    if (this.#known === undefined) this.remember(info.serial);
+    if (this.#known === undefined) this.#remember(info.serial);
+    this.#rememberDevice(info);
     // Somebody else may have begun one since: the record itself says whether this is an attempt.
     const attempt = await this.#ledger.recordAttempt(info.serial, this.#pin.reference, isUncounted);
     return typeof attempt === 'number' ? undefined : this.#refusalAfter(attempt);
@@ -119,6 +155,7 @@ export class LoginGate {
 
   /** Nobody waits for it: until it is on record the attempt counts as spent, which is safe, and so it does if it never is. */
   recordOutcome(serial: string, outcome: 'accepted' | 'rejected'): void {
+    if (outcome === 'accepted') this.#isJustAccepted = false;
     this.#ledger
       .recordOutcome(serial, this.#pin.reference, outcome)
       .catch((error: unknown) =>

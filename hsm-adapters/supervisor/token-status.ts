@@ -9,6 +9,7 @@ import type { Obstacle } from './token-files.ts';
  * - `idle`: no worker was ever started
  * - `starting`: Start is sent; `logging-in`: an attempt is on record and Login is sent
  * - `serving`: operations are admitted; drained, it serves those alone who do not ask the pool
+ * - `reconnecting`: the worker answers what it has, and is then replaced on purpose
  * - `down`: the worker died, or is about to; a replacement comes after the back-off
  * - `blocked`: only `unblock` helps; of a stranger, only `accept`
  * - `closing`, `closed`: for good
@@ -17,6 +18,7 @@ export type Phase =
   | { readonly kind: 'idle' }
   | { readonly kind: 'starting' }
   | { readonly kind: 'logging-in' }
+  | { readonly kind: 'reconnecting' }
   | { readonly kind: 'serving'; readonly isDegraded: boolean; readonly isDrained: boolean }
   | { readonly kind: 'down'; readonly cause: string }
   | { readonly kind: 'blocked'; readonly by: BlockedBy; readonly advice: string }
@@ -126,6 +128,7 @@ function publicState(phase: Phase): TokenState {
     case 'idle':
     case 'starting':
     case 'logging-in':
+    case 'reconnecting':
       return 'starting';
     case 'serving':
       return phase.isDrained ? 'draining' : phase.isDegraded ? 'degraded' : 'ready';

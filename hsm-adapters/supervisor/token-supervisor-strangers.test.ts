@@ -171,3 +171,55 @@ describe('a token that is not what lastmile.yaml requires', () => {
     expect(supervised.worker.logins).toBe(1);
   });
 });
+
+describe('the same serial with another firmware or mode', () => {
+  test.each([{ firmware: '9.9' }, { mode: 'fips' }] as const)(
+    'gets no PIN after a drain until it is accepted: %o',
+    async (change) => {
+      const { ledger } = await serve(openToken());
+      const supervised = openToken({ ledger, isDrained: true });
+      const { token, worker } = supervised;
+      await find(supervised, change);
+      await token.unblock();
+      await token.reconnect();
+      await find(supervised, change);
+      expect([worker.logins, token.stranger]).toEqual([0, 'cafe0001']);
+      expect(token.advice).toContain('lastmile tokens readmit one --accept cafe0001/');
+      await token.accept('cafe0001');
+      await find(supervised, change);
+      expect(worker.logins).toBe(1);
+    },
+  );
+
+  test('gets no PIN when it takes the place of the one that was just accepted', async () => {
+    const supervised = await replaced();
+    await supervised.token.accept(NEW_SERIAL);
+    await find(supervised, { serial: NEW_SERIAL, firmware: '9.9' });
+    expect([supervised.worker.logins, supervised.token.stranger]).toEqual([0, NEW_SERIAL]);
+  });
+
+  test('is logged into, and remembered as it is, where the token was in service', async () => {
+    const { ledger } = await serve(openToken());
+    const { token } = await serve(openToken({ ledger }), { firmware: '9.9' });
+    expect(token.devices).toEqual([{ serial: 'cafe0001', firmware: '9.9', mode: 'unknown' }]);
+  });
+});
+
+describe('reconnect', () => {
+  test('finds a device that was exchanged under a running worker, and the token is never down', async () => {
+    const supervised = await serve(openToken());
+    await supervised.token.reconnect();
+    await find(supervised, { serial: NEW_SERIAL });
+    expect(supervised.token.stranger).toBe(NEW_SERIAL);
+    expect(supervised.states).not.toContain('down');
+  });
+
+  test('does not lift a finding, also not one that comes meanwhile', async () => {
+    const { token, worker } = await serve(openToken());
+    const reconnecting = token.reconnect();
+    token.quarantine('wrong bytes');
+    await reconnecting;
+    await token.reconnect();
+    expect([token.state, worker.isRunning]).toEqual(['blocked', false]);
+  });
+});

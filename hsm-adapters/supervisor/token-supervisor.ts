@@ -7,6 +7,7 @@
 import {
   AdapterError,
   type DecryptOperation,
+  type Device,
   type EncryptResult,
   type LoginLedger,
   type ObjectRef,
@@ -111,7 +112,7 @@ class TokenSupervisor implements TokenAdapter {
   /** An operator's word: it holds for every worker to come. */
   #isDrained: boolean;
   #cancelStartLimit: (() => void) | undefined;
-  #whenDrained: (() => void) | undefined;
+  readonly #whenAnswered: (() => void)[] = [];
   #closing: Promise<void> | undefined;
 
   constructor(options: TokenAdapterOptions) {
@@ -178,6 +179,10 @@ class TokenSupervisor implements TokenAdapter {
 
   get knownSerial(): string | undefined {
     return this.#gate.knownSerial;
+  }
+
+  get devices(): readonly Device[] {
+    return this.#gate.devices;
   }
 
   get stranger(): string | undefined {
@@ -251,13 +256,27 @@ class TokenSupervisor implements TokenAdapter {
   }
 
   async accept(serial: string): Promise<void> {
-    if (this.stranger === undefined || this.stranger !== serial) {
+    if (this.#info === undefined || this.stranger !== serial) {
       const there = this.stranger === undefined ? '' : `, but one with serial ${this.stranger}`;
       const text = `there is no token with serial ${JSON.stringify(serial)} that waits to be accepted as ${this.name}${there}`;
       throw new AdapterError('REQUEST_INVALID', text, { performed: 'no' });
     }
-    this.#gate.remember(serial);
+    this.#gate.accept(this.#info);
     await this.#leaveBlocked();
+  }
+
+  async reconnect(): Promise<void> {
+    const before = this.#phase;
+    const isOnlyRead = before.kind === 'blocked' && (before.by === 'stranger' || before.by === 'requirement');
+    if (before.kind !== 'serving' && !isOnlyRead) return;
+    const phase = { kind: 'reconnecting' } as const;
+    this.#status.enter(phase);
+    if (this.#isAsked) await this.#untilAnswered();
+    // A finding, `close` or the death of the worker may have come between.
+    if (this.#phase === phase) await this.#stopWorker();
+    if (this.#phase !== phase) return;
+    this.#status.enter({ kind: 'starting' });
+    this.#worker.start();
   }
 
   async #leaveBlocked(): Promise<void> {
@@ -294,17 +313,27 @@ class TokenSupervisor implements TokenAdapter {
   }
 
   async #close(): Promise<void> {
-    if (this.#phase.kind === 'serving' && this.#requests.operations + this.#requests.administrations > 0) {
+    if (this.#phase.kind === 'serving' && this.#isAsked) {
       this.#status.enter({ kind: 'closing' });
-      await new Promise<void>((resolve) => {
-        const cancel = this.#timers.after(DRAIN_LIMIT_MS, resolve);
-        this.#whenDrained = () => {
-          cancel();
-          resolve();
-        };
-      });
+      await this.#untilAnswered();
     }
     this.#status.enter({ kind: 'closed' });
+    await this.#stopWorker();
+  }
+
+  get #isAsked(): boolean {
+    return this.#requests.operations + this.#requests.administrations > 0;
+  }
+
+  /** For `DRAIN_LIMIT_MS` at the most. */
+  #untilAnswered(): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.#timers.after(DRAIN_LIMIT_MS, resolve);
+      this.#whenAnswered.push(cancel, resolve);
+    });
+  }
+
+  async #stopWorker(): Promise<void> {
     await this.#worker.stop({
       farewell: (channel) => {
         channel.send(WorkerFrame.Stop, 0);
@@ -397,9 +426,8 @@ class TokenSupervisor implements TokenAdapter {
       throw new FrameError(`token worker: found token ${info.serial} instead of the configured one`);
     }
     this.#info = { ...info, sessions: Math.min(info.sessions, this.#config.sessions) };
-    const known = this.#gate.knownSerial;
-    if (known !== undefined && known !== info.serial) {
-      const advice = this.#gate.adviceForStranger(info.serial, known);
+    const advice = this.#gate.adviceForStranger(info, this.#isDrained);
+    if (advice !== undefined) {
       this.#enterBlocked({ kind: 'blocked', by: 'stranger', serial: info.serial, advice });
       return;
     }
@@ -481,7 +509,7 @@ class TokenSupervisor implements TokenAdapter {
     this.#channel = undefined;
     this.#cancelStartLimit?.();
     this.#cancelStartLimit = undefined;
-    if (!this.#status.isOver && this.#phase.kind !== 'blocked') {
+    if (this.#mayGoDown) {
       const cause = this.#phase.kind === 'down' ? this.#phase.cause : how;
       this.#log(`the worker is gone: ${cause}${isChain(error) ? `: ${messageOf(error.cause)}` : ''}`);
       this.#status.enter({ kind: 'down', cause });
@@ -490,9 +518,14 @@ class TokenSupervisor implements TokenAdapter {
     this.#answered();
   }
 
+  /** In the other phases the worker is meant to end. */
+  get #mayGoDown(): boolean {
+    return !this.#status.isOver && this.#phase.kind !== 'blocked' && this.#phase.kind !== 'reconnecting';
+  }
+
   /** Not an orderly stop: what is in the module's hands may never come back. */
   #replaceWorker(cause: string): void {
-    if (this.#phase.kind !== 'blocked' && !this.#status.isOver) this.#status.enter({ kind: 'down', cause });
+    if (this.#mayGoDown) this.#status.enter({ kind: 'down', cause });
     this.#worker.kill(new Error(cause));
   }
 
@@ -528,10 +561,8 @@ class TokenSupervisor implements TokenAdapter {
   }
 
   #answered(): void {
-    if (this.#whenDrained === undefined) return;
-    if (this.#requests.operations + this.#requests.administrations > 0) return;
-    this.#whenDrained();
-    this.#whenDrained = undefined;
+    if (this.#whenAnswered.length === 0 || this.#isAsked) return;
+    for (const then of this.#whenAnswered.splice(0)) then();
   }
 }
 

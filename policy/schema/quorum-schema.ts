@@ -13,6 +13,7 @@ const MAX_APPROVALS = 64;
 const LIFECYCLE_METHODS = [
   'Admin.CreateKey',
   'Admin.ImportKey',
+  'Admin.BindKeyVersion',
   'Admin.RotateKey',
   'Admin.PrepareKeyVersion',
   'Admin.ActivateKeyVersion',

@@ -1,5 +1,5 @@
 import { Duplex } from 'node:stream';
-import type { LoginLedger, TokenConfig, TokenInfo } from '../../hsm-adapters/adapter.ts';
+import type { Device, LoginLedger, TokenConfig, TokenInfo } from '../../hsm-adapters/adapter.ts';
 import type {
   ChildExit,
   ChildHandlers,
@@ -95,6 +95,16 @@ export class FakeLedger implements LoginLedger {
 
   async clearFinding(tokenSerial: string): Promise<void> {
     this.findings.delete(tokenSerial);
+  }
+
+  readonly #devices = new Map<string, readonly Device[]>();
+
+  devices(name: string): readonly Device[] {
+    return this.#devices.get(name) ?? [];
+  }
+
+  rememberDevice(name: string, device: Device): void {
+    this.#devices.set(name, [...this.devices(name).filter(({ serial }) => serial !== device.serial), device]);
   }
 
   knownSerial(name: string, label: string): string | undefined {

@@ -5,6 +5,7 @@ import {
   AdapterError,
   type AdapterReason,
   type DecryptOperation,
+  type Device,
   type EncryptResult,
   type NewObject,
   type ObjectAttributes,
@@ -99,6 +100,7 @@ export class FakeToken implements TokenAdapter {
   #info: TokenInfo;
   #stranger: string | undefined;
   knownSerial: string | undefined;
+  readonly devices: Device[] = [];
   #inFlight = 0;
   #loginGeneration = 1;
   readonly #listeners = new Set<(token: TokenAdapter) => void>();
@@ -133,6 +135,7 @@ export class FakeToken implements TokenAdapter {
       ...info,
     };
     this.knownSerial = this.#info.serial;
+    this.devices.push(this.#info);
     this.administration = this.#makeAdministration();
   }
 
@@ -202,6 +205,12 @@ export class FakeToken implements TokenAdapter {
     const token = new FakeToken(this.name, this.#info);
     for (const [ckaId, stored] of this.#objects) token.#objects.set(ckaId, stored);
     return token;
+  }
+
+  /** A vendor's restore: the objects of `backup`, which `seenAnew` has made, are here too. */
+  restore(backup: FakeToken): void {
+    for (const [ckaId, stored] of backup.#objects)
+      this.#objects.set(ckaId, { ...stored, altered: { ...stored.altered } });
   }
 
   /** Reads back otherwise from now on. */
@@ -327,8 +336,13 @@ export class FakeToken implements TokenAdapter {
       throw new AdapterError('REQUEST_INVALID', 'not that one', { performed: 'no' });
     this.#stranger = undefined;
     this.knownSerial = serial;
+    this.devices.push(this.#info);
     this.advice = undefined;
     this.login();
+  }
+
+  async reconnect(): Promise<void> {
+    if (this.#state === 'ready') this.login();
   }
 
   drain(): void {

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, readdir, rename, rm, rmdir, stat } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, rm, rmdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { entryUrl } from '../../hsm-adapters/processes/isolation.ts';
@@ -62,6 +62,18 @@ export async function addToken(
 export async function initialiseAgain(place: TokenPlace): Promise<string> {
   await wipe(place);
   return addToken(place);
+}
+
+/** What a vendor's restore onto a new device leaves: the same objects under another serial, of 16 characters like the one before. */
+export async function restoreElsewhere(
+  { directory, token }: TokenPlace,
+  before: string,
+  serial: string,
+): Promise<void> {
+  const objects = join(directory, 'tokens', token, 'objects');
+  const [name] = await readdir(objects);
+  const file = join(objects, name!, 'token.object');
+  await writeFile(file, (await readFile(file, 'latin1')).replace(before, serial), 'latin1');
 }
 
 const FOREIGN = fileURLToPath(new URL('./foreign-object-program.ts', import.meta.url));

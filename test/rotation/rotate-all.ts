@@ -8,6 +8,7 @@ import { startPythonVerifier } from '../fakes/python-verifier.ts';
 import { verifyAudit } from '../fault/broker/harness.ts';
 import { AUDIENCE, ENCRYPTING, Loads, MAC, MINTING, SIGNING } from './loads.ts';
 import type { Row } from './table.ts';
+import { zeroiseAndReadmit } from './zeroised-token.ts';
 
 export interface RotateAllReport {
   readonly rows: readonly Row[];
@@ -34,6 +35,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
       await replaceEach(admin, versions);
       await giveUp(admin, versions);
       await moveAway(admin, loads);
+      await zeroiseAndReadmit(instance, admin, 'b');
     }
     loads.end();
     await running;

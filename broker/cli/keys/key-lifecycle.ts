@@ -14,7 +14,7 @@ import { type NextAlgorithmFlags, withNextAlgorithm } from './next-algorithm.ts'
 interface Verb {
   readonly method: Exclude<
     Extract<AdminMethod, `${string}KeyVersion`>,
-    'PrepareKeyVersion' | 'DestroyKeyVersion'
+    'PrepareKeyVersion' | 'DestroyKeyVersion' | 'BindKeyVersion'
   >;
   readonly description: string;
   readonly example: string;

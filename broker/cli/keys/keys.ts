@@ -11,6 +11,7 @@ import { asWorkload, atControl, type ConnectionFlags, withConnection } from '../
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { addKeyBind } from './key-bind.ts';
 import { addKeyConsumers } from './key-consumers.ts';
 import { addKeyCsr } from './key-csr.ts';
 import { addKeyDestruction } from './key-destruction.ts';
@@ -63,6 +64,7 @@ export function addKeys(program: Command, context: CliContext): void {
   addKeyDestruction(keys, context);
   addMinDecryptVersion(keys, context);
   addKeyCsr(keys, context);
+  addKeyBind(keys, context);
   addTakeOff(keys, context);
 }
 

@@ -10,6 +10,7 @@ import { atControl, type ConnectionFlags, withConnection } from '../shared/conne
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { eachOf } from '../shared/each-of.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { addReadmit } from './token-readmit.ts';
 
 interface ReasonFlags extends ConnectionFlags {
   readonly reason: string;
@@ -25,7 +26,7 @@ const LOOK_AGAIN_MS = 200;
 export function addTokens(program: Command, context: CliContext): void {
   const tokens = program
     .command('tokens')
-    .summary('look at tokens, take them out of service, unblock and accept them')
+    .summary('look at tokens, take them out of service, unblock and readmit them')
     .description('PKCS#11 tokens. For operators.');
   const list = tokens
     .command('list')
@@ -126,6 +127,7 @@ export function addTokens(program: Command, context: CliContext): void {
     });
   withConnection(unblock, context);
   addAccept(tokens, context);
+  addReadmit(tokens, context);
 }
 
 function addAccept(tokens: Command, context: CliContext): void {

@@ -144,10 +144,31 @@ describe('the next version', () => {
   });
 
   it('is not activated while no token has proven it', async () => {
-    await fixture.administration.prepareNext(KEY, []);
-    const unproven = new KeyLifecycle(fixture.catalog, { bindings: () => [] });
-    expect(await failureOf(unproven.change('activate', KEY, 2))).toMatchObject({ reason: 'CONFLICT' });
+    fixture.keys.forget(await fixture.administration.prepareNext(KEY, []));
+    expect(await failureOf(lifecycle.change('activate', KEY, 2))).toMatchObject({ reason: 'CONFLICT' });
     expect(stateOf(2)).toBe('pre-activation');
+  });
+
+  it('is not activated when one of its objects was replaced since the proof, without a login in between', async () => {
+    const { objects } = await fixture.administration.prepareNext(KEY, []);
+    expect((await failureOf(lifecycle.change('deactivate', KEY, 2))).reason).toBe('CONFLICT');
+    fixture.tokens[1]!.replaceKey(objects[1]!.ckaId);
+    expect(await failureOf(lifecycle.change('activate', KEY, 2))).toMatchObject({
+      reason: 'CONFLICT',
+      message: expect.stringMatching(/on token two, .*it is another key/),
+    });
+    expect(stateOf(2)).toBe('pre-activation');
+    await lifecycle.change('deactivate', KEY, 2);
+    expect((await fixture.administration.prepareNext(KEY, [])).version).toBe(3);
+  });
+
+  it('is not activated while no token answers, and is while one of two hangs', async () => {
+    await fixture.administration.prepareNext(KEY, []);
+    for (const token of fixture.tokens) token.fault = () => ({ reason: 'SESSION_LOST', performed: 'no' });
+    expect((await failureOf(lifecycle.change('activate', KEY, 2))).reason).toBe('TOKEN_UNREACHABLE');
+    fixture.token.fault = () => undefined;
+    fixture.tokens[1]!.hold('bind');
+    expect((await lifecycle.change('activate', KEY, 2)).state).toBe('active');
   });
 
   it('is not activated before what it needs beside the token is there', async () => {

@@ -1,9 +1,11 @@
 /** Brings versions of keys from one state of NIST SP 800-57 to another, as operators say. */
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { lastmile } from '../../advice/command.ts';
 import { Failure } from '../../failure/failure.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import type { KeyState } from '../key-state.ts';
+import { lostOn } from '../replicas.ts';
 import type { TokenKeys } from '../token-keys.ts';
 
 export type Transition =
@@ -15,6 +17,9 @@ export type Transition =
   | 'destroy'
   | 'compromise --still-decrypt'
   | 'resume --still-decrypt';
+
+/** How long an activation waits for the proofs of the other tokens once one has proven the version. */
+const OTHER_PROOFS_MS = 1000;
 
 type NextVersionObjection = (next: KeyVersion, earlier: readonly KeyVersion[]) => string | undefined;
 
@@ -58,20 +63,16 @@ export function stateAfter(
 }
 
 /**
- * One version at a time, and at once: none waits for a key that is being made, for that may wait for a token. Owns nothing;
+ * One version at a time, and at once: only an activation waits for a token, which proves the version once more. Owns nothing;
  * of two operators, or brokers, that change the same version, the store takes one.
  */
 export class KeyLifecycle {
   readonly #catalog: KeyCatalog;
-  readonly #keys: Pick<TokenKeys, 'bindings'>;
+  readonly #keys: TokenKeys;
   readonly #objectionTo: NextVersionObjection;
 
   /** @param objectionTo what else has to be done before a version is used, in words */
-  constructor(
-    catalog: KeyCatalog,
-    keys: Pick<TokenKeys, 'bindings'>,
-    objectionTo: NextVersionObjection = () => undefined,
-  ) {
+  constructor(catalog: KeyCatalog, keys: TokenKeys, objectionTo: NextVersionObjection = () => undefined) {
     this.#objectionTo = objectionTo;
     this.#catalog = catalog;
     this.#keys = keys;
@@ -88,12 +89,41 @@ export class KeyLifecycle {
     version: number,
     remaining: number = 0,
   ): Promise<KeyVersion> {
+    if (transition === 'activate') await this.#proveAgain(this.check(transition, name, version, remaining));
     for (;;) {
       const current = this.check(transition, name, version, remaining);
       const others = this.#catalog.versions(name).filter((one) => one.version === remaining);
       const changed = await this.#catalog.changeStates([current], stateAfter(transition, current), others);
       if (changed !== undefined) return changed[0]!;
     }
+  }
+
+  /**
+   * Its objects may have been replaced since they were proven, without a login in between. `check` sees what is found. A token that
+   * hangs counts as one that is away: it must not keep the successor of a compromised version out of use.
+   *
+   * @throws Failure TOKEN_UNREACHABLE when no token proves it, and none refutes it
+   */
+  async #proveAgain(version: KeyVersion): Promise<void> {
+    const enough = Promise.withResolvers<void>();
+    let timer: NodeJS.Timeout | undefined;
+    const proofs = version.objects.map(async (object) => {
+      if (await this.#keys.proveNow(version, object)) timer ??= setTimeout(enough.resolve, OTHER_PROOFS_MS);
+    });
+    await Promise.race([Promise.all(proofs), enough.promise]);
+    clearTimeout(timer);
+    this.#refuseReplaced(version);
+    if (timer === undefined)
+      throw new Failure('TOKEN_UNREACHABLE', `${version.id} is not activated: no token proves it now`);
+  }
+
+  #refuseReplaced({ id }: KeyVersion): void {
+    const token = this.#keys.tokens.find((one) => this.#keys.isRefuted(one, id));
+    if (token === undefined) return;
+    throw new Failure(
+      'CONFLICT',
+      `${id} is not activated: on token ${token.name}, ${this.#keys.report(token).unusable.get(id)}; find out why, then ${lastmile`tokens readmit ${token.name} --reason '…'`} has its rotation make another; without a rotation, ${lastmile`keys deactivate ${id.replace('#', '@')} --reason '…'`} makes room for one`,
+    );
   }
 
   /**
@@ -109,12 +139,17 @@ export class KeyLifecycle {
     const current = version === 0 ? undefined : this.#catalog.find(name, version);
     if (current === undefined)
       throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
-    if (!isOpenTo(transition, current))
+    // A next version that has lost a replica has to make room for another, and is not compromised.
+    const isDiscarded =
+      transition === 'deactivate' &&
+      current.state === 'pre-activation' &&
+      lostOn(current, this.#keys).length > 0;
+    if (!isDiscarded && !isOpenTo(transition, current))
       throw new Failure('CONFLICT', `${current.id} is ${current.state}${wayOn(current, transition)}`);
     if (remaining !== 0 && this.#catalog.find(name, remaining)?.state !== 'active')
       throw new Failure('CONFLICT', `${name}#${remaining} is not active: ${current.id} is kept in use`);
     if (transition !== 'activate') return current;
-    // It was proven when it was made, and perhaps replaced since: after every login its tokens prove it again.
+    this.#refuseReplaced(current);
     if (this.#keys.bindings(current.id).length === 0)
       throw new Failure(
         'CONFLICT',

@@ -10,6 +10,8 @@ import type { ActivateKeyVersionResponse as _lastmile_v1_ActivateKeyVersionRespo
 import type { ActivatePolicyRequest as _lastmile_v1_ActivatePolicyRequest, ActivatePolicyRequest__Output as _lastmile_v1_ActivatePolicyRequest__Output } from './lastmile/v1/ActivatePolicyRequest.ts';
 import type { ActivatePolicyResponse as _lastmile_v1_ActivatePolicyResponse, ActivatePolicyResponse__Output as _lastmile_v1_ActivatePolicyResponse__Output } from './lastmile/v1/ActivatePolicyResponse.ts';
 import type { AdminClient as _lastmile_v1_AdminClient, AdminDefinition as _lastmile_v1_AdminDefinition } from './lastmile/v1/Admin.ts';
+import type { BindKeyVersionRequest as _lastmile_v1_BindKeyVersionRequest, BindKeyVersionRequest__Output as _lastmile_v1_BindKeyVersionRequest__Output } from './lastmile/v1/BindKeyVersionRequest.ts';
+import type { BindKeyVersionResponse as _lastmile_v1_BindKeyVersionResponse, BindKeyVersionResponse__Output as _lastmile_v1_BindKeyVersionResponse__Output } from './lastmile/v1/BindKeyVersionResponse.ts';
 import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from './lastmile/v1/CancelRotationPlanRequest.ts';
 import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from './lastmile/v1/CancelRotationPlanResponse.ts';
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from './lastmile/v1/CheckPolicyRequest.ts';
@@ -40,6 +42,8 @@ import type { GetOutstandingRequest as _lastmile_v1_GetOutstandingRequest, GetOu
 import type { GetOutstandingResponse as _lastmile_v1_GetOutstandingResponse, GetOutstandingResponse__Output as _lastmile_v1_GetOutstandingResponse__Output } from './lastmile/v1/GetOutstandingResponse.ts';
 import type { GetPolicyRequest as _lastmile_v1_GetPolicyRequest, GetPolicyRequest__Output as _lastmile_v1_GetPolicyRequest__Output } from './lastmile/v1/GetPolicyRequest.ts';
 import type { GetPolicyResponse as _lastmile_v1_GetPolicyResponse, GetPolicyResponse__Output as _lastmile_v1_GetPolicyResponse__Output } from './lastmile/v1/GetPolicyResponse.ts';
+import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetReadmissionRequest__Output as _lastmile_v1_GetReadmissionRequest__Output } from './lastmile/v1/GetReadmissionRequest.ts';
+import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from './lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from './lastmile/v1/GetStatusRequest.ts';
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from './lastmile/v1/GetStatusResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from './lastmile/v1/ImportKeyRequest.ts';
@@ -63,6 +67,7 @@ import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensR
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
 import type { LowerMinDecryptVersionRequest as _lastmile_v1_LowerMinDecryptVersionRequest, LowerMinDecryptVersionRequest__Output as _lastmile_v1_LowerMinDecryptVersionRequest__Output } from './lastmile/v1/LowerMinDecryptVersionRequest.ts';
 import type { LowerMinDecryptVersionResponse as _lastmile_v1_LowerMinDecryptVersionResponse, LowerMinDecryptVersionResponse__Output as _lastmile_v1_LowerMinDecryptVersionResponse__Output } from './lastmile/v1/LowerMinDecryptVersionResponse.ts';
+import type { MissingVersion as _lastmile_v1_MissingVersion, MissingVersion__Output as _lastmile_v1_MissingVersion__Output } from './lastmile/v1/MissingVersion.ts';
 import type { Outstanding as _lastmile_v1_Outstanding, Outstanding__Output as _lastmile_v1_Outstanding__Output } from './lastmile/v1/Outstanding.ts';
 import type { PauseRotationPlanRequest as _lastmile_v1_PauseRotationPlanRequest, PauseRotationPlanRequest__Output as _lastmile_v1_PauseRotationPlanRequest__Output } from './lastmile/v1/PauseRotationPlanRequest.ts';
 import type { PauseRotationPlanResponse as _lastmile_v1_PauseRotationPlanResponse, PauseRotationPlanResponse__Output as _lastmile_v1_PauseRotationPlanResponse__Output } from './lastmile/v1/PauseRotationPlanResponse.ts';
@@ -82,8 +87,12 @@ import type { PublicationStatus as _lastmile_v1_PublicationStatus, PublicationSt
 import type { PublishedKeySet as _lastmile_v1_PublishedKeySet, PublishedKeySet__Output as _lastmile_v1_PublishedKeySet__Output } from './lastmile/v1/PublishedKeySet.ts';
 import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersionRequest, RaiseMinDecryptVersionRequest__Output as _lastmile_v1_RaiseMinDecryptVersionRequest__Output } from './lastmile/v1/RaiseMinDecryptVersionRequest.ts';
 import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from './lastmile/v1/RaiseMinDecryptVersionResponse.ts';
+import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTokenRequest__Output as _lastmile_v1_ReadmitTokenRequest__Output } from './lastmile/v1/ReadmitTokenRequest.ts';
+import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from './lastmile/v1/ReadmitTokenResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from './lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from './lastmile/v1/ReloadPolicyResponse.ts';
+import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from './lastmile/v1/ReplenishKeyRequest.ts';
+import type { ReplenishKeyResponse as _lastmile_v1_ReplenishKeyResponse, ReplenishKeyResponse__Output as _lastmile_v1_ReplenishKeyResponse__Output } from './lastmile/v1/ReplenishKeyResponse.ts';
 import type { Replica as _lastmile_v1_Replica, Replica__Output as _lastmile_v1_Replica__Output } from './lastmile/v1/Replica.ts';
 import type { ResumeKeyVersionRequest as _lastmile_v1_ResumeKeyVersionRequest, ResumeKeyVersionRequest__Output as _lastmile_v1_ResumeKeyVersionRequest__Output } from './lastmile/v1/ResumeKeyVersionRequest.ts';
 import type { ResumeKeyVersionResponse as _lastmile_v1_ResumeKeyVersionResponse, ResumeKeyVersionResponse__Output as _lastmile_v1_ResumeKeyVersionResponse__Output } from './lastmile/v1/ResumeKeyVersionResponse.ts';
@@ -132,6 +141,8 @@ export interface ProtoGrpcType {
       ActivatePolicyRequest: MessageTypeDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyRequest__Output>
       ActivatePolicyResponse: MessageTypeDefinition<_lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyResponse__Output>
       Admin: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AdminClient> & { service: _lastmile_v1_AdminDefinition }
+      BindKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_BindKeyVersionRequest, _lastmile_v1_BindKeyVersionRequest__Output>
+      BindKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionResponse__Output>
       CancelRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanRequest__Output>
       CancelRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanResponse__Output>
       CheckPolicyRequest: MessageTypeDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyRequest__Output>
@@ -162,6 +173,8 @@ export interface ProtoGrpcType {
       GetOutstandingResponse: MessageTypeDefinition<_lastmile_v1_GetOutstandingResponse, _lastmile_v1_GetOutstandingResponse__Output>
       GetPolicyRequest: MessageTypeDefinition<_lastmile_v1_GetPolicyRequest, _lastmile_v1_GetPolicyRequest__Output>
       GetPolicyResponse: MessageTypeDefinition<_lastmile_v1_GetPolicyResponse, _lastmile_v1_GetPolicyResponse__Output>
+      GetReadmissionRequest: MessageTypeDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionRequest__Output>
+      GetReadmissionResponse: MessageTypeDefinition<_lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionResponse__Output>
       GetStatusRequest: MessageTypeDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusRequest__Output>
       GetStatusResponse: MessageTypeDefinition<_lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusResponse__Output>
       ImportKeyRequest: MessageTypeDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyRequest__Output>
@@ -185,6 +198,7 @@ export interface ProtoGrpcType {
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
       LowerMinDecryptVersionRequest: MessageTypeDefinition<_lastmile_v1_LowerMinDecryptVersionRequest, _lastmile_v1_LowerMinDecryptVersionRequest__Output>
       LowerMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_LowerMinDecryptVersionResponse, _lastmile_v1_LowerMinDecryptVersionResponse__Output>
+      MissingVersion: MessageTypeDefinition<_lastmile_v1_MissingVersion, _lastmile_v1_MissingVersion__Output>
       Outstanding: MessageTypeDefinition<_lastmile_v1_Outstanding, _lastmile_v1_Outstanding__Output>
       PauseRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_PauseRotationPlanRequest, _lastmile_v1_PauseRotationPlanRequest__Output>
       PauseRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_PauseRotationPlanResponse, _lastmile_v1_PauseRotationPlanResponse__Output>
@@ -204,8 +218,12 @@ export interface ProtoGrpcType {
       PublishedKeySet: MessageTypeDefinition<_lastmile_v1_PublishedKeySet, _lastmile_v1_PublishedKeySet__Output>
       RaiseMinDecryptVersionRequest: MessageTypeDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionRequest__Output>
       RaiseMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
+      ReadmitTokenRequest: MessageTypeDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenRequest__Output>
+      ReadmitTokenResponse: MessageTypeDefinition<_lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenResponse__Output>
       ReloadPolicyRequest: MessageTypeDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyRequest__Output>
       ReloadPolicyResponse: MessageTypeDefinition<_lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyResponse__Output>
+      ReplenishKeyRequest: MessageTypeDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyRequest__Output>
+      ReplenishKeyResponse: MessageTypeDefinition<_lastmile_v1_ReplenishKeyResponse, _lastmile_v1_ReplenishKeyResponse__Output>
       Replica: MessageTypeDefinition<_lastmile_v1_Replica, _lastmile_v1_Replica__Output>
       ResumeKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionRequest__Output>
       ResumeKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionResponse__Output>

@@ -116,6 +116,16 @@ export function describeKeyStore(name: string, make: () => KeyStore): void {
       expect(await store.all()).toHaveLength(1);
     });
 
+    it('adds a restored replica once, behind the others, and none to what is being destroyed', async () => {
+      await store.insert(key('a'));
+      await store.insert({ ...key('b'), state: 'destroying' });
+      const added = await Promise.all([1, 2].map(() => store.addReplica('a', 1, 'cafe', 'abba')));
+      expect(added.sort()).toEqual([false, true]);
+      expect((await store.all())[0]?.objects[2]).toEqual({ ...object('abba', 'id of a'), isRestored: true });
+      expect(await store.addReplica('a', 1, 'none', 'f00d')).toBe(false);
+      expect(await store.addReplica('b', 1, 'cafe', 'abba')).toBe(false);
+    });
+
     it('takes a token off the keys that are named, as often as somebody asks', async () => {
       for (const name of ['a', 'b']) await store.insert(key(name));
       for (const at of ['2026', '2027']) await store.takeOff('cafe', [key('a')], at);

@@ -33,6 +33,7 @@ export interface AgreementServices {
 
 /** Methods that do by themselves what others do step by step: whoever has to agree to those has to agree to this. */
 const STEPS_OF: Readonly<Record<string, readonly string[]>> = {
+  'Admin.BindKeyVersion': ['Admin.ImportKey'],
   'Admin.RotateKey': ['Admin.ActivateKeyVersion', 'Admin.PrepareKeyVersion'],
   'Admin.StartRotationPlan': ['Admin.RotateKey'],
 };

@@ -141,6 +141,8 @@ await new Promise<void>((finish, fail) => {
       recordFinding: async () => undefined,
       finding: async () => undefined,
       clearFinding: async () => undefined,
+      devices: () => [],
+      rememberDevice: () => undefined,
       knownSerial: () => undefined,
       rememberSerial: () => undefined,
     },

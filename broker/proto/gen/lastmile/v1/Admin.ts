@@ -10,6 +10,8 @@ import type { ActivateKeyVersionRequest as _lastmile_v1_ActivateKeyVersionReques
 import type { ActivateKeyVersionResponse as _lastmile_v1_ActivateKeyVersionResponse, ActivateKeyVersionResponse__Output as _lastmile_v1_ActivateKeyVersionResponse__Output } from '../../lastmile/v1/ActivateKeyVersionResponse.ts';
 import type { ActivatePolicyRequest as _lastmile_v1_ActivatePolicyRequest, ActivatePolicyRequest__Output as _lastmile_v1_ActivatePolicyRequest__Output } from '../../lastmile/v1/ActivatePolicyRequest.ts';
 import type { ActivatePolicyResponse as _lastmile_v1_ActivatePolicyResponse, ActivatePolicyResponse__Output as _lastmile_v1_ActivatePolicyResponse__Output } from '../../lastmile/v1/ActivatePolicyResponse.ts';
+import type { BindKeyVersionRequest as _lastmile_v1_BindKeyVersionRequest, BindKeyVersionRequest__Output as _lastmile_v1_BindKeyVersionRequest__Output } from '../../lastmile/v1/BindKeyVersionRequest.ts';
+import type { BindKeyVersionResponse as _lastmile_v1_BindKeyVersionResponse, BindKeyVersionResponse__Output as _lastmile_v1_BindKeyVersionResponse__Output } from '../../lastmile/v1/BindKeyVersionResponse.ts';
 import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from '../../lastmile/v1/CancelRotationPlanRequest.ts';
 import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from '../../lastmile/v1/CancelRotationPlanResponse.ts';
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from '../../lastmile/v1/CheckPolicyRequest.ts';
@@ -36,6 +38,8 @@ import type { GetOutstandingRequest as _lastmile_v1_GetOutstandingRequest, GetOu
 import type { GetOutstandingResponse as _lastmile_v1_GetOutstandingResponse, GetOutstandingResponse__Output as _lastmile_v1_GetOutstandingResponse__Output } from '../../lastmile/v1/GetOutstandingResponse.ts';
 import type { GetPolicyRequest as _lastmile_v1_GetPolicyRequest, GetPolicyRequest__Output as _lastmile_v1_GetPolicyRequest__Output } from '../../lastmile/v1/GetPolicyRequest.ts';
 import type { GetPolicyResponse as _lastmile_v1_GetPolicyResponse, GetPolicyResponse__Output as _lastmile_v1_GetPolicyResponse__Output } from '../../lastmile/v1/GetPolicyResponse.ts';
+import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetReadmissionRequest__Output as _lastmile_v1_GetReadmissionRequest__Output } from '../../lastmile/v1/GetReadmissionRequest.ts';
+import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from '../../lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from '../../lastmile/v1/GetStatusRequest.ts';
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from '../../lastmile/v1/GetStatusResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from '../../lastmile/v1/ImportKeyRequest.ts';
@@ -68,8 +72,12 @@ import type { ProposePolicyRequest as _lastmile_v1_ProposePolicyRequest, Propose
 import type { ProposePolicyResponse as _lastmile_v1_ProposePolicyResponse, ProposePolicyResponse__Output as _lastmile_v1_ProposePolicyResponse__Output } from '../../lastmile/v1/ProposePolicyResponse.ts';
 import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersionRequest, RaiseMinDecryptVersionRequest__Output as _lastmile_v1_RaiseMinDecryptVersionRequest__Output } from '../../lastmile/v1/RaiseMinDecryptVersionRequest.ts';
 import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from '../../lastmile/v1/RaiseMinDecryptVersionResponse.ts';
+import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTokenRequest__Output as _lastmile_v1_ReadmitTokenRequest__Output } from '../../lastmile/v1/ReadmitTokenRequest.ts';
+import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from '../../lastmile/v1/ReadmitTokenResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from '../../lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from '../../lastmile/v1/ReloadPolicyResponse.ts';
+import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from '../../lastmile/v1/ReplenishKeyRequest.ts';
+import type { ReplenishKeyResponse as _lastmile_v1_ReplenishKeyResponse, ReplenishKeyResponse__Output as _lastmile_v1_ReplenishKeyResponse__Output } from '../../lastmile/v1/ReplenishKeyResponse.ts';
 import type { ResumeKeyVersionRequest as _lastmile_v1_ResumeKeyVersionRequest, ResumeKeyVersionRequest__Output as _lastmile_v1_ResumeKeyVersionRequest__Output } from '../../lastmile/v1/ResumeKeyVersionRequest.ts';
 import type { ResumeKeyVersionResponse as _lastmile_v1_ResumeKeyVersionResponse, ResumeKeyVersionResponse__Output as _lastmile_v1_ResumeKeyVersionResponse__Output } from '../../lastmile/v1/ResumeKeyVersionResponse.ts';
 import type { ResumeRotationPlanRequest as _lastmile_v1_ResumeRotationPlanRequest, ResumeRotationPlanRequest__Output as _lastmile_v1_ResumeRotationPlanRequest__Output } from '../../lastmile/v1/ResumeRotationPlanRequest.ts';
@@ -129,6 +137,15 @@ export interface AdminClient extends grpc.Client {
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
+  
+  BindKeyVersion(argument: _lastmile_v1_BindKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_BindKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  BindKeyVersion(argument: _lastmile_v1_BindKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_BindKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  BindKeyVersion(argument: _lastmile_v1_BindKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_BindKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  BindKeyVersion(argument: _lastmile_v1_BindKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_BindKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  bindKeyVersion(argument: _lastmile_v1_BindKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_BindKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  bindKeyVersion(argument: _lastmile_v1_BindKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_BindKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  bindKeyVersion(argument: _lastmile_v1_BindKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_BindKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  bindKeyVersion(argument: _lastmile_v1_BindKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_BindKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   
   CancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   CancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
@@ -246,6 +263,15 @@ export interface AdminClient extends grpc.Client {
   getPolicy(argument: _lastmile_v1_GetPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetPolicyResponse__Output>): grpc.ClientUnaryCall;
   getPolicy(argument: _lastmile_v1_GetPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetPolicyResponse__Output>): grpc.ClientUnaryCall;
   getPolicy(argument: _lastmile_v1_GetPolicyRequest, callback: grpc.requestCallback<_lastmile_v1_GetPolicyResponse__Output>): grpc.ClientUnaryCall;
+  
+  GetReadmission(argument: _lastmile_v1_GetReadmissionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
+  GetReadmission(argument: _lastmile_v1_GetReadmissionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
+  GetReadmission(argument: _lastmile_v1_GetReadmissionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
+  GetReadmission(argument: _lastmile_v1_GetReadmissionRequest, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
+  getReadmission(argument: _lastmile_v1_GetReadmissionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
+  getReadmission(argument: _lastmile_v1_GetReadmissionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
+  getReadmission(argument: _lastmile_v1_GetReadmissionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
+  getReadmission(argument: _lastmile_v1_GetReadmissionRequest, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
   
   GetStatus(argument: _lastmile_v1_GetStatusRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetStatusResponse__Output>): grpc.ClientUnaryCall;
   GetStatus(argument: _lastmile_v1_GetStatusRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetStatusResponse__Output>): grpc.ClientUnaryCall;
@@ -391,6 +417,15 @@ export interface AdminClient extends grpc.Client {
   raiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
   raiseMinDecryptVersion(argument: _lastmile_v1_RaiseMinDecryptVersionRequest, callback: grpc.requestCallback<_lastmile_v1_RaiseMinDecryptVersionResponse__Output>): grpc.ClientUnaryCall;
   
+  ReadmitToken(argument: _lastmile_v1_ReadmitTokenRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  ReadmitToken(argument: _lastmile_v1_ReadmitTokenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  ReadmitToken(argument: _lastmile_v1_ReadmitTokenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  ReadmitToken(argument: _lastmile_v1_ReadmitTokenRequest, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
@@ -399,6 +434,15 @@ export interface AdminClient extends grpc.Client {
   reloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   reloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   reloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
+  
+  ReplenishKey(argument: _lastmile_v1_ReplenishKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
+  ReplenishKey(argument: _lastmile_v1_ReplenishKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
+  ReplenishKey(argument: _lastmile_v1_ReplenishKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
+  ReplenishKey(argument: _lastmile_v1_ReplenishKeyRequest, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
+  replenishKey(argument: _lastmile_v1_ReplenishKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
+  replenishKey(argument: _lastmile_v1_ReplenishKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
+  replenishKey(argument: _lastmile_v1_ReplenishKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
+  replenishKey(argument: _lastmile_v1_ReplenishKeyRequest, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
   
   ResumeKeyVersion(argument: _lastmile_v1_ResumeKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ResumeKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   ResumeKeyVersion(argument: _lastmile_v1_ResumeKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ResumeKeyVersionResponse__Output>): grpc.ClientUnaryCall;
@@ -510,6 +554,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ActivatePolicy: grpc.handleUnaryCall<_lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse>;
   
+  BindKeyVersion: grpc.handleUnaryCall<_lastmile_v1_BindKeyVersionRequest__Output, _lastmile_v1_BindKeyVersionResponse>;
+  
   CancelRotationPlan: grpc.handleUnaryCall<_lastmile_v1_CancelRotationPlanRequest__Output, _lastmile_v1_CancelRotationPlanResponse>;
   
   CheckPolicy: grpc.handleUnaryCall<_lastmile_v1_CheckPolicyRequest__Output, _lastmile_v1_CheckPolicyResponse>;
@@ -535,6 +581,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   GetOutstanding: grpc.handleUnaryCall<_lastmile_v1_GetOutstandingRequest__Output, _lastmile_v1_GetOutstandingResponse>;
   
   GetPolicy: grpc.handleUnaryCall<_lastmile_v1_GetPolicyRequest__Output, _lastmile_v1_GetPolicyResponse>;
+  
+  GetReadmission: grpc.handleUnaryCall<_lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse>;
   
   GetStatus: grpc.handleUnaryCall<_lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse>;
   
@@ -568,7 +616,11 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   RaiseMinDecryptVersion: grpc.handleUnaryCall<_lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse>;
   
+  ReadmitToken: grpc.handleUnaryCall<_lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse>;
+  
   ReloadPolicy: grpc.handleUnaryCall<_lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse>;
+  
+  ReplenishKey: grpc.handleUnaryCall<_lastmile_v1_ReplenishKeyRequest__Output, _lastmile_v1_ReplenishKeyResponse>;
   
   ResumeKeyVersion: grpc.handleUnaryCall<_lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse>;
   
@@ -599,6 +651,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   AcceptToken: MethodDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse__Output>
   ActivateKeyVersion: MethodDefinition<_lastmile_v1_ActivateKeyVersionRequest, _lastmile_v1_ActivateKeyVersionResponse, _lastmile_v1_ActivateKeyVersionRequest__Output, _lastmile_v1_ActivateKeyVersionResponse__Output>
   ActivatePolicy: MethodDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse__Output>
+  BindKeyVersion: MethodDefinition<_lastmile_v1_BindKeyVersionRequest, _lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionRequest__Output, _lastmile_v1_BindKeyVersionResponse__Output>
   CancelRotationPlan: MethodDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanRequest__Output, _lastmile_v1_CancelRotationPlanResponse__Output>
   CheckPolicy: MethodDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyRequest__Output, _lastmile_v1_CheckPolicyResponse__Output>
   CompromiseKeyVersion: MethodDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse__Output>
@@ -612,6 +665,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   GetKey: MethodDefinition<_lastmile_v1_GetKeyRequest, _lastmile_v1_GetKeyResponse, _lastmile_v1_GetKeyRequest__Output, _lastmile_v1_GetKeyResponse__Output>
   GetOutstanding: MethodDefinition<_lastmile_v1_GetOutstandingRequest, _lastmile_v1_GetOutstandingResponse, _lastmile_v1_GetOutstandingRequest__Output, _lastmile_v1_GetOutstandingResponse__Output>
   GetPolicy: MethodDefinition<_lastmile_v1_GetPolicyRequest, _lastmile_v1_GetPolicyResponse, _lastmile_v1_GetPolicyRequest__Output, _lastmile_v1_GetPolicyResponse__Output>
+  GetReadmission: MethodDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse__Output>
   GetStatus: MethodDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse__Output>
   ImportKey: MethodDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse__Output>
   ListFreezes: MethodDefinition<_lastmile_v1_ListFreezesRequest, _lastmile_v1_ListFreezesResponse, _lastmile_v1_ListFreezesRequest__Output, _lastmile_v1_ListFreezesResponse__Output>
@@ -628,7 +682,9 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   PrepareKeyVersion: MethodDefinition<_lastmile_v1_PrepareKeyVersionRequest, _lastmile_v1_PrepareKeyVersionResponse, _lastmile_v1_PrepareKeyVersionRequest__Output, _lastmile_v1_PrepareKeyVersionResponse__Output>
   ProposePolicy: MethodDefinition<_lastmile_v1_ProposePolicyRequest, _lastmile_v1_ProposePolicyResponse, _lastmile_v1_ProposePolicyRequest__Output, _lastmile_v1_ProposePolicyResponse__Output>
   RaiseMinDecryptVersion: MethodDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
+  ReadmitToken: MethodDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse__Output>
   ReloadPolicy: MethodDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse__Output>
+  ReplenishKey: MethodDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyResponse, _lastmile_v1_ReplenishKeyRequest__Output, _lastmile_v1_ReplenishKeyResponse__Output>
   ResumeKeyVersion: MethodDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse__Output>
   ResumeRotation: MethodDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse__Output>
   ResumeRotationPlan: MethodDefinition<_lastmile_v1_ResumeRotationPlanRequest, _lastmile_v1_ResumeRotationPlanResponse, _lastmile_v1_ResumeRotationPlanRequest__Output, _lastmile_v1_ResumeRotationPlanResponse__Output>

@@ -1,0 +1,209 @@
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { FakeToken } from '../../../../test/fakes/fake-token.ts';
+import { failureOf, KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
+import {
+  ALICE,
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../../test/fakes/operator-services.ts';
+import { withoutUses } from '../../../../test/fakes/rotating-fixture.ts';
+import { Failure } from '../../../failure/failure.ts';
+import { catalogEntryOf } from '../../../keys/key-catalog.ts';
+import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
+import { Rotations } from '../../../keys/rotation/rotations.ts';
+import { asPort } from '../../../state/port.ts';
+import { RotationRows } from '../../../state/rotation/rotation-rows.ts';
+import type { OperatorServices } from '../../operator-service.ts';
+
+const KEY = 'app/key';
+const HOUR = 3_600_000;
+
+let fixture: KeyUseFixture;
+let two: FakeToken;
+let rotations: Rotations;
+let services: OperatorServices;
+
+beforeEach(async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date'] });
+  fixture = new KeyUseFixture();
+  fixture.policy = policyOf(OPERATORS_POLICY);
+  two = fixture.tokens[1]!;
+  rotations = await Rotations.open({
+    ...fixture,
+    ...withoutUses(fixture),
+    store: asPort(new RotationRows(fixture.store)),
+    terms: () => undefined,
+    lifecycle: new KeyLifecycle(fixture.catalog, fixture.keys),
+    audit: fixture.log,
+    clock: { now: () => Date.now(), doubtMs: () => 0 },
+    log: () => undefined,
+  });
+  const take = () => Promise.reject(new Failure('APPROVAL_REQUIRED', 'missing'));
+  services = operatorServicesOf(fixture, { rotations, approvals: () => ({ take }) });
+});
+afterEach(async () => {
+  await rotations.close();
+  vi.useRealTimers();
+  await fixture.close();
+});
+
+const admin = (method: string, request: object = {}) =>
+  callAdmin(services, method, { key: KEY, version: 1, token: 'two', reason: 'flashed', ...request });
+const rotate = (overlapMs: number, keepMs?: number) =>
+  rotations.begin({ key: KEY, by: ALICE, reason: 'old', overlapMs, keepMs });
+/** Of each version: its state, and on how many tokens it is proven. */
+const versions = (): string[] =>
+  fixture.catalog.versions(KEY).map(({ id, state }) => `${state} ${fixture.keys.bindings(id).length}`);
+
+async function exchange({ isRestored = false } = {}): Promise<void> {
+  const backup = two.seenAnew();
+  two.initialiseAgain('new');
+  if (isRestored) two.restore(backup);
+  await admin('ReadmitToken', { accept: 'new/1.0/unknown' });
+  await fixture.keys.settled();
+}
+
+function requireApproval(method: string): void {
+  fixture.policy = policyOf(`${OPERATORS_POLICY}
+approvers:
+  - id: anna
+    keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
+groups: { security: [anna] }
+lifecycle: [{ id: all, methods: [${method}], quorum: { approvals: 1, of: security, within: 1d } }]
+`);
+}
+
+describe('ReadmitToken', () => {
+  it('accepts no other device than the one that is named', async () => {
+    two.initialiseAgain('new');
+    for (const accept of ['new', 'other/1.0/unknown', 'new/1.1/unknown', 'new/1.0/fips'])
+      expect((await failureOf(admin('ReadmitToken', { accept }))).reason).toBe('CONFLICT');
+    expect(await admin('GetReadmission')).toMatchObject({
+      known: 'serial-two/1.0/unknown',
+      found: 'new/1.0/unknown',
+      needsAcceptance: true,
+    });
+  });
+
+  it('is needed where the serial alone does not name what has changed', async () => {
+    two.initialiseAgain('serial-two');
+    expect((await failureOf(admin('AcceptToken', { serial: 'serial-two' }))).reason).toBe('CONFLICT');
+  });
+
+  it('finds what a token in service has lost, without another login', async () => {
+    await fixture.create('app/other', 'ES256');
+    two.remove((await fixture.create(KEY, 'ES256')).objects[1]!.ckaId);
+    await admin('ReadmitToken');
+    expect(two.loginGeneration).toBe(1);
+    expect(await admin('GetReadmission')).toMatchObject({
+      proven: 1,
+      missing: [{ key: KEY, inUse: true, leftOn: ['one'] }],
+      toReplace: [KEY],
+    });
+  });
+});
+
+describe.each(['ES256', 'Ed25519', 'A256GCM', 'HS256'])('BindKeyVersion of %s', (algorithm) => {
+  it('binds a restored copy, as often as asked, and approvals of uses stay valid', async () => {
+    const before = await fixture.create(KEY, algorithm);
+    await exchange({ isRestored: true });
+    await admin('BindKeyVersion');
+    expect(fixture.log.entries.at(-1)?.detail).toMatchObject({
+      version: 1,
+      serial: 'new',
+      copyOf: expect.stringMatching(/^serial-/),
+    });
+    await admin('BindKeyVersion');
+    await admin('ReplenishKey');
+    expect(versions()).toEqual(['active 2']);
+    await fixture.catalog.reload();
+    expect(catalogEntryOf(fixture.catalog.find(KEY, 1)!)).toBe(catalogEntryOf(before));
+  });
+
+  it.each<[string, (ckaId: string) => void]>([
+    ['another key that shows the same attributes', (ckaId) => two.replaceKey(ckaId)],
+    ['a copy that can be extracted', (ckaId) => two.alter(ckaId, { extractable: true })],
+    ['what is not there', (ckaId) => two.remove(ckaId)],
+  ])('refuses %s', async (_, spoil) => {
+    const { objects } = await fixture.create(KEY, algorithm);
+    await exchange({ isRestored: true });
+    spoil(objects[1]!.ckaId);
+    expect((await failureOf(admin('BindKeyVersion'))).reason).toBe('KEY_UNUSABLE');
+    expect(fixture.catalog.find(KEY, 1)?.objects).toEqual(objects);
+    expect(two.boundRefs).toBe(0);
+  });
+});
+
+describe('a key that has lost a replica', () => {
+  beforeEach(async () => void (await fixture.create(KEY, 'ES256')));
+
+  it('gets one new version on all of its tokens, however often that is asked for', async () => {
+    await exchange();
+    for (const _ of [1, 2]) await admin('ReplenishKey', { overlapSeconds: 3600 });
+    expect(versions()).toEqual(['active 1', 'pre-activation 2']);
+  });
+
+  it('has its next version on the new device by any rotation, also after the old serial was taken off', async () => {
+    await exchange();
+    await fixture.administration.takeOff('serial-two', []);
+    await rotate(0);
+    expect(versions()).toEqual(['active 1', 'active 2']);
+  });
+
+  it('goes on with a rotation that has waited for the token', async () => {
+    two.initialiseAgain('new');
+    expect((await rotate(0)).problem).toContain('token two is blocked');
+    await exchange();
+    expect(await admin('GetReadmission')).toMatchObject({ toReplace: [KEY] });
+    await admin('ReplenishKey');
+    expect(versions()).toEqual(['active 1', 'active 2']);
+  });
+
+  it.each([false, true])(
+    'makes a pre-active version again (after a crash half way: %s)',
+    async (isHalfDone) => {
+      await rotate(HOUR);
+      await exchange();
+      if (isHalfDone) await services.lifecycle.change('deactivate', KEY, 2);
+      await admin('ReplenishKey');
+      expect(versions()).toEqual(['active 1', 'deactivated 1', 'pre-activation 2']);
+      await vi.advanceTimersByTimeAsync(HOUR);
+      await vi.waitFor(() => expect(versions().at(-1)).toBe('active 2'));
+    },
+  );
+
+  it('does not wait for the end of a rotation that only keeps the version before', async () => {
+    await rotate(0, HOUR);
+    await exchange();
+    await admin('ReplenishKey', { overlapSeconds: 60 });
+    expect(versions()).toEqual(['active 1', 'active 1', 'pre-activation 2']);
+  });
+
+  it('has no overlap where no token is left to serve it meanwhile', async () => {
+    await fixture.create('app/sole', 'ES256', { tokens: ['two'] });
+    await exchange();
+    await admin('ReplenishKey', { key: 'app/sole' });
+    expect(fixture.catalog.find('app/sole', 0)?.version).toBe(2);
+  });
+
+  it('is not brought into use while it is suspended', async () => {
+    await services.lifecycle.change('suspend', KEY, 1);
+    await exchange();
+    await admin('ReplenishKey');
+    expect(versions()).toEqual(['suspended 1']);
+  });
+
+  it.each([
+    ['BindKeyVersion', 'Admin.BindKeyVersion'],
+    ['BindKeyVersion', 'Admin.ImportKey'],
+    ['ReplenishKey', 'Admin.RotateKey'],
+    ['ReplenishKey', 'Admin.PrepareKeyVersion'],
+  ])('is not changed by %s without the approval of %s', async (method, rule) => {
+    await rotate(HOUR);
+    await exchange({ isRestored: true });
+    requireApproval(rule);
+    expect((await failureOf(admin(method))).reason).toBe('APPROVAL_REQUIRED');
+    expect(versions()).toEqual(['active 1', 'pre-activation 1']);
+  });
+});

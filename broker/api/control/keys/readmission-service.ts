@@ -1,0 +1,148 @@
+/** Admin's methods that bring a token back: each is one short step, for the token or for one key, and may be repeated. */
+
+import { lastmile } from '../../../advice/command.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { Note } from '../../../failure/recorded-change.ts';
+import { settingsOf } from '../../../keys/key-catalog.ts';
+import { isLost, lostOn } from '../../../keys/replicas.ts';
+import type { BindKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/BindKeyVersionRequest.ts';
+import type { GetReadmissionRequest__Output } from '../../../proto/gen/lastmile/v1/GetReadmissionRequest.ts';
+import type { ReadmitTokenRequest__Output } from '../../../proto/gen/lastmile/v1/ReadmitTokenRequest.ts';
+import type { ReplenishKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ReplenishKeyRequest.ts';
+import { acceptToken } from '../../../tokens/accept-token.ts';
+import { describeReadmission, lookAgain, preparedVersion, remedyFor } from '../../../tokens/readmission.ts';
+import { bindCopy, findCopy } from '../../../tokens/restored-replica.ts';
+import {
+  bounded,
+  type OperatorMethods,
+  operatorOf,
+  type Permission,
+  requireReason,
+} from '../operator-methods.ts';
+import { withAgreement } from './key-agreement.ts';
+import { describeVersion } from './key-description.ts';
+import type { LifecycleServices } from './key-lifecycle-service.ts';
+import { timesOf } from './key-rotation-service.ts';
+
+export function serveReadmission(
+  { serve, change, position }: OperatorMethods,
+  services: LifecycleServices,
+): void {
+  const { catalog, keys, freezes, rotations } = services;
+  const named = (name: string) => {
+    const token = keys.tokens.find((candidate) => candidate.name === name);
+    if (token === undefined) throw new Failure('REQUEST_INVALID', 'there is no token of that name');
+    return token;
+  };
+  const unfrozen = (name: string) => {
+    if (!freezes.isFrozen('token', name)) return named(name);
+    throw new Failure(
+      'CONFLICT',
+      `token ${name} is frozen: ${lastmile`unfreeze token ${name} --reason '…'`} first`,
+    );
+  };
+
+  serve<GetReadmissionRequest__Output>('Admin', 'GetReadmission', ({ token }) =>
+    describeReadmission(services, named(token), rotations.list()),
+  );
+
+  serve<ReadmitTokenRequest__Output>(
+    'Admin',
+    'ReadmitToken',
+    async ({ token: name, accept, reason }, permission) => {
+      requireReason(reason);
+      const { leafIndex } = await change(
+        permission,
+        { token: bounded(name), ...(accept === '' ? {} : { accept: bounded(accept) }), why: bounded(reason) },
+        () => {
+          const token = unfrozen(name);
+          return accept === ''
+            ? lookAgain(keys, token)
+            : acceptToken(keys.tokens, name, token.stranger ?? '', accept);
+        },
+        { kind: 'token' },
+      );
+      return { log: position(leafIndex) };
+    },
+  );
+
+  serve<BindKeyVersionRequest__Output>('Admin', 'BindKeyVersion', async (request, permission) => {
+    const { key, version, token, reason } = request;
+    requireReason(reason);
+    const { value, leafIndex } = await change(
+      permission,
+      { version, token: bounded(token), why: bounded(reason) },
+      async (note) => {
+        const known = version === 0 ? undefined : catalog.find(key, version);
+        if (known === undefined)
+          throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
+        // First: nobody is asked to approve what is not there.
+        const copy = await findCopy(keys, unfrozen(token), known);
+        const { serial, original } = copy;
+        note({ serial, copyOf: original.tokenSerial });
+        // The catalog has it there already: it is only proven again.
+        if (original.tokenSerial === serial) return bindCopy(services, copy);
+        const asked = { method: 'Admin.BindKeyVersion', key, wanted: { version, token, serial } } as const;
+        return withAgreement(services, permission, asked, note, () => bindCopy(services, copy));
+      },
+      { key: bounded(key) },
+    );
+    return { version: await describeVersion(value, services), log: position(leafIndex) };
+  });
+
+  serve<ReplenishKeyRequest__Output>('Admin', 'ReplenishKey', async (request, permission) => {
+    requireReason(request.reason);
+    const { leafIndex } = await change(
+      permission,
+      { why: bounded(request.reason) },
+      (note) => replenish(services, permission, request, note),
+      { key: bounded(request.key) },
+    );
+    return { log: position(leafIndex) };
+  });
+}
+
+/** Does what `remedyFor` says. Whoever has to approve a rotation of the key has to approve a version that is made for this. */
+async function replenish(
+  services: LifecycleServices,
+  permission: Permission,
+  request: ReplenishKeyRequest__Output,
+  note: Note,
+): Promise<void> {
+  const { catalog, keys, lifecycle, rotations } = services;
+  const { key } = request;
+  if (catalog.versions(key).length === 0)
+    throw new Failure('REQUEST_INVALID', 'there is no key of that name');
+  const asked = { key, by: operatorOf(permission), reason: bounded(request.reason) };
+  const rotation = rotations.list().find((one) => one.key === key);
+  const prepareAgain = (version: number) => rotations.replaceLost({ ...asked, version, wasActive: false });
+  const remedy = remedyFor(services, key, rotation);
+  note({ remedy });
+  // It has waited for the token, and need not wait for its next try.
+  if (remedy === 'wait' && rotation?.version === 0) await prepareAgain(0);
+  if (remedy === 'wait' || remedy === 'none') return;
+  const terms = remedy === 'begin' ? termsOf(services, request) : undefined;
+  const wanted = terms ?? { inPlaceOf: rotation!.version };
+  note(wanted);
+  await withAgreement(services, permission, { method: 'Admin.RotateKey', key, wanted }, note, async () => {
+    const prepared = preparedVersion(catalog, key);
+    if (prepared !== undefined && lostOn(prepared, keys).length > 0)
+      note({ settings: settingsOf(await lifecycle.change('deactivate', key, prepared.version)) });
+    if (remedy === 'begin') await rotations.begin({ ...asked, ...terms });
+    else await prepareAgain(rotation!.version);
+  });
+}
+
+/** One overlap is given for all keys of a token: a published key gets no less than its verifiers may cache it. */
+function termsOf({ catalog, keys, policy }: LifecycleServices, request: ReplenishKeyRequest__Output) {
+  const { key, noWait } = request;
+  const { overlapMs, keepMs } = timesOf(request);
+  // No token serves the version in use: every moment of waiting fails requests.
+  const isDown = isLost(catalog.find(key, 0)!, keys);
+  const shortestMs = policy().keyTerms(key)?.publication?.maxAgeMs ?? 0;
+  return {
+    ...(overlapMs === undefined && !isDown ? {} : { overlapMs: Math.max(shortestMs, overlapMs ?? 0) }),
+    ...(keepMs === undefined ? {} : { keepMs }),
+    isUrgent: noWait || isDown,
+  };
+}

@@ -1,0 +1,63 @@
+/** Finds the object of a key version on a token, compares its attributes with the catalog, and proves it by use. */
+
+import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import type { Log } from '../telemetry/log.ts';
+import { differenceFrom, kindOf } from './expected-attributes.ts';
+import type { KeyVersion, TokenObject } from './key-catalog.ts';
+import { isPassing, type Proving, prove } from './key-proof.ts';
+import type { Binding } from './token-keys.ts';
+
+export type Examined =
+  | { readonly finding: undefined; readonly bound: Omit<Binding, 'token'> }
+  | {
+      /** What is wrong, in words. */
+      readonly finding: string;
+      /** The token did not answer: nothing was found out about the object. */
+      readonly isTrouble: boolean;
+      /** No object has its CKA_ID. */
+      readonly isMissing: boolean;
+    };
+
+let nextRef = 1;
+
+/** Never rejects. An object that passes stays bound; any other is released. */
+export async function examineObject(
+  token: TokenAdapter,
+  version: KeyVersion,
+  object: TokenObject,
+  options: Proving & { readonly log: Log },
+): Promise<Examined> {
+  const ref = nextRef++;
+  let attributes: ObjectAttributes | undefined;
+  try {
+    attributes = await token.administration.bind(
+      ref,
+      { ckaId: object.ckaId, kind: kindOf(version) },
+      object.publicKey.length === 0 ? undefined : object.publicKey,
+    );
+    const bound = { object: ref, permitted: attributes.permitted };
+    const finding =
+      differenceFrom(version, object, attributes) ??
+      (await prove({ token, ...bound }, version, object, options));
+    if (finding !== undefined) {
+      token.administration.release(ref);
+      return { finding, isTrouble: false, isMissing: false };
+    }
+    if (attributes.modifiable || attributes.copyable)
+      options.log('warn', 'a bound object can be modified or copied on its token', {
+        token: token.name,
+        key: version.id,
+      });
+    return { finding, bound };
+  } catch (error) {
+    if (attributes !== undefined) token.administration.release(ref);
+    if (!(error instanceof AdapterError))
+      return { finding: String(error), isTrouble: false, isMissing: false };
+    const { message, ckr, reason } = error;
+    return {
+      finding: ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`,
+      isTrouble: isPassing(error),
+      isMissing: reason === 'KEY_MISSING_ON_TOKEN',
+    };
+  }
+}

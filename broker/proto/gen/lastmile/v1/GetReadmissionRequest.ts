@@ -1,0 +1,10 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+
+export interface GetReadmissionRequest {
+  'token'?: (string);
+}
+
+export interface GetReadmissionRequest__Output {
+  'token': (string);
+}

@@ -1,0 +1,29 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+import type { MissingVersion as _lastmile_v1_MissingVersion, MissingVersion__Output as _lastmile_v1_MissingVersion__Output } from '../../lastmile/v1/MissingVersion.ts';
+
+export interface GetReadmissionResponse {
+  'state'?: (string);
+  'advice'?: (string);
+  'known'?: (string);
+  'found'?: (string);
+  'needsAcceptance'?: (boolean);
+  'proving'?: (boolean);
+  'proven'?: (number);
+  'missing'?: (_lastmile_v1_MissingVersion)[];
+  'toReplace'?: (string)[];
+  'formerSerials'?: (string)[];
+}
+
+export interface GetReadmissionResponse__Output {
+  'state': (string);
+  'advice': (string);
+  'known': (string);
+  'found': (string);
+  'needsAcceptance': (boolean);
+  'proving': (boolean);
+  'proven': (number);
+  'missing': (_lastmile_v1_MissingVersion__Output)[];
+  'toReplace': (string)[];
+  'formerSerials': (string)[];
+}

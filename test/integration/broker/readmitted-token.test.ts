@@ -1,0 +1,80 @@
+import { readFile } from 'node:fs/promises';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { words } from '../../conformance/lastmile-program.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
+import { entries, operator, status, untilStatus } from '../../fakes/instance-clients.ts';
+import { initialiseAgain, restoreElsewhere } from '../../fakes/instance-tokens.ts';
+import { belowReplicaCount, readmit, zeroise } from '../../rotation/zeroised-token.ts';
+
+/** One instance, whose tokens go through one maintenance after the other while the broker runs. */
+let instance: RunningInstance;
+let admin: ControlClient;
+/** `/FIRMWARE/MODE` of SoftHSM. */
+let rest: string;
+
+beforeAll(async () => {
+  instance = await startInstance();
+  admin = await operator(instance);
+  rest = `/${(await status(admin)).tokens[0]!.firmware}/unknown`;
+});
+afterAll(async () => {
+  admin?.close();
+  await instance?.stop();
+});
+
+const run = (line: string): Promise<string> =>
+  runLastmile([...words(line).slice(1), '--instance', instance.directory, '--as', 'operator']);
+const at = (token: string) => ({ directory: instance.directory, token });
+
+it('runs the commands of the guide on a token that was restored onto another device', async () => {
+  const guide = await readFile(new URL('../../../deploy/rotation.md', import.meta.url), 'utf8');
+  const section = guide.split('\n## ').find((text) => text.startsWith('A token comes back'))!;
+  const [drain, look, accept, bind, ...others] = section.match(/^lastmile .*/gm)!;
+  expect(others).toEqual([]);
+  await run(drain);
+  await restoreElsewhere(at('b'), (await status(admin)).tokens[1]!.serial, '91aa03c4f6b27e58');
+  await expect(run(look!)).rejects.toThrow(`add --accept 91aa03c4f6b27e58${rest}`);
+  await expect(run(accept!)).rejects.toThrow('that is not what token b says of itself');
+  expect(JSON.stringify(await entries(admin, { operation: 'login', limit: 100 }))).not.toContain(
+    '91aa03c4f6b27e58',
+  );
+  const said = await run(accept!.replace('/7.9/fips', rest));
+  expect(said).toMatch(/bound again: .*payments\/data@1/);
+  expect(said).not.toContain('rotated');
+  expect(await belowReplicaCount(admin)).toEqual([]);
+  expect(await run(bind!)).toContain('proven on: a, b');
+});
+
+it('signs the log again with its restored key', async () => {
+  await admin.admin('DrainToken', { token: 'a', reason: 'exchange' });
+  await restoreElsewhere(at('a'), (await status(admin)).tokens[0]!.serial, '00000000000000aa');
+  expect(await readmit(instance, 'a', `00000000000000aa${rest}`)).toMatch(/bound again: .*lastmile\/log@1/);
+  const { logSize } = await status(admin);
+  await untilStatus(admin, ({ checkpointSize }) => checkpointSize >= logSize);
+});
+
+it('replaces what a zeroised token has lost, with a rotation waiting and the broker killed in the middle', async () => {
+  const device = await zeroise(instance, admin, 'b');
+  await admin.admin('RotateKey', { key: 'payments/jwt', overlapSeconds: 0, reason: 'old' });
+  expect(await run(`lastmile tokens readmit b --accept ${device} --no-replace --reason flashed`)).toContain(
+    'still drained',
+  );
+  admin.close();
+  await instance.end('SIGKILL');
+  instance = await instance.serveAgain();
+  admin = await operator(instance);
+  expect(await readmit(instance, 'b', device)).toContain(
+    'decrypting on their other tokens alone: payments/data@1',
+  );
+  expect(await belowReplicaCount(admin)).toEqual([]);
+  expect(await readmit(instance, 'b', device)).not.toContain('rotated');
+});
+
+it('says what is lost with a token that was zeroised in service, and the way on for the log', async () => {
+  const device = `${await initialiseAgain(at('a'))}${rest}`;
+  const said = await readmit(instance, 'a', device).catch(String);
+  expect(said).toMatch(/ended with 1:.*LOST, on no token: .*payments\/data@1/s);
+  await run(/`(lastmile keys create .*?)`/.exec(said)![1]!);
+  expect(await belowReplicaCount(admin)).toEqual([]);
+});
