@@ -148,6 +148,14 @@ export interface PublicKey {
   readonly algorithms: readonly string[];
   /** Asked for `all`: the others, one a token where the key cannot be replicated. Any of them may have signed. */
   readonly otherJwks: readonly Readonly<Record<string, unknown>>[];
+  /** Where no version was named: the one that will be used next, with all its public keys. Undefined: none is prepared. */
+  readonly next: { readonly version: number; readonly jwks: readonly PublicKey['jwk'][] } | undefined;
+}
+
+export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts'> {
+  readonly all?: boolean;
+  /** Promises that you verify with the keys in `next` too: a rotation then waits for you no longer. Not with `version`. */
+  readonly withNext?: boolean;
 }
 
 export interface UsableKey {
@@ -327,10 +335,11 @@ export class LastmileClient implements AsyncDisposable {
    * its public keys are wanted, because a verifier with one of them rejects what the others have signed.
    */
   async getPublicKey(
-    key: KeyRef & { readonly all?: boolean },
+    { accepts = [], ...key }: PublicKeyInput,
     options: CallOptions = {},
   ): Promise<PublicKey> {
-    const response = await this.#transport.unary(GET_PUBLIC_KEY, key, options);
+    const response = await this.#transport.unary(GET_PUBLIC_KEY, { ...key, accepts: [...accepts] }, options);
+    const { nextVersion, nextJwks } = response;
     return {
       pem: response.pem,
       jwk: readJwk(response.jwk),
@@ -338,6 +347,7 @@ export class LastmileClient implements AsyncDisposable {
       version: response.version,
       algorithms: response.algorithms,
       otherJwks: response.otherJwks.map(readJwk),
+      next: nextVersion === 0 ? undefined : { version: nextVersion, jwks: nextJwks.map(readJwk) },
     };
   }
 

@@ -39,6 +39,8 @@ export interface WatchedKeys {
 export interface WatchOptions {
   /** At most 100 names; without them, all keys that the caller may use. */
   readonly keys?: readonly string[];
+  /** JOSE names of the algorithms that your verifier accepts: operators are refused a change of the key to another. */
+  readonly accepts?: readonly string[];
   /** Ends the watch. */
   readonly signal?: AbortSignal;
   /** For the first answer alone. */
@@ -52,7 +54,7 @@ const POLL_MS = 30_000;
 /** @param stopped fires when the watch is to end: then it does, without an error */
 export async function* watchKeys(
   transport: Transport,
-  { keys = [], ...first }: Omit<WatchOptions, 'signal'>,
+  { keys = [], accepts = [], ...first }: Omit<WatchOptions, 'signal'>,
   stopped: AbortSignal,
 ): AsyncGenerator<WatchedKeys, void, undefined> {
   let cursor = '';
@@ -61,7 +63,11 @@ export async function* watchKeys(
     const time = isFirst ? first : { deadlineMs: POLL_MS };
     let answer: WatchKeysResponse__Output;
     try {
-      answer = await transport.unary(WATCH_KEYS, { cursor, keys: [...keys] }, { ...time, signal: stopped });
+      answer = await transport.unary(
+        WATCH_KEYS,
+        { cursor, keys: [...keys], accepts: [...accepts] },
+        { ...time, signal: stopped },
+      );
       failures = 0;
     } catch (error) {
       if (stopped.aborted) return;

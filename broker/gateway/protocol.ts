@@ -11,6 +11,7 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Listening       | ← gateway | 0          | JSON `{ address, port, pagesPort? }` |
  * | ListenFailed    | ← gateway | 0          | JSON `{ code, message, isPages? }` |
  * | Open            | ← gateway | connection | u16be peer length · peer · (u32be length · DER)*, leaf first |
+ * | Client          | ← gateway | connection | ASCII: the first word of `user-agent`, before the first request |
  * | Closed          | ← gateway | connection | – |
  * | Reject          | broker →  | connection | UTF-8 reason: the gateway closes that connection |
  * | Request         | ← gateway | request    | u32be connection · u8 method · u32be milliseconds left · protobuf bytes |
@@ -57,7 +58,13 @@ export const EdgeFrame = {
   Published: 19,
   Answered: 20,
   Vouched: 21,
+  Client: 22,
 } as const;
+
+/** The first product of a `user-agent` (RFC 9110, section 10.1.5), cut to 64 harmless characters; empty: it names none. */
+export function clientOf(userAgent = ''): string {
+  return /^[\w.+/-]{1,64}/.exec(userAgent)?.[0] ?? '';
+}
 
 export interface TlsMaterial {
   /** PEM. */

@@ -6,6 +6,8 @@ export interface Caller {
   readonly identity: WorkloadIdentity;
   /** `address:port`. */
   readonly peer: string;
+  /** Its own claim, such as `lastmile-client/0.1.0`: shown to operators, and decides nothing. */
+  client?: string;
   /** Set once, when the trust bundle that comes into force vouches for it no more. */
   isDistrusted?: true;
 }

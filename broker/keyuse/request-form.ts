@@ -93,3 +93,10 @@ export function describeContent(
     return { kind, bytes: bytes.length, sha256: Buffer.from(data).toString('base64url') };
   return { kind, bytes: bytes.length, sha256: sha256Text(bytes) };
 }
+
+/** Of the algorithms that a verifier says it accepts. */
+export function acceptsProblem(accepts: readonly string[]): string | undefined {
+  return accepts.length > 32 || !accepts.every((name) => /^[\w+-]{1,32}$/.test(name))
+    ? 'accepts is a list of at most 32 algorithms, one name in each item'
+    : undefined;
+}

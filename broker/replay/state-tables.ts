@@ -110,6 +110,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     workload: key,
     version: key,
     used_at: harmless('is for people'),
+    stated: harmless('is a claim that warns operators, and is made again with every look'),
     looked_at: harmless('only has a version go into use sooner or later'),
   },
   token_object: {

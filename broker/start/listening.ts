@@ -99,6 +99,7 @@ export async function listen(core: Listenable, log: Log): Promise<Listening> {
           gateway?.reject(connection, error.reason);
         }
       },
+      onClient: (connection, client) => router.noteClient(connection, client),
       onClosed: (connection) => {
         connections.closed(connection);
         router.closed(connection);

@@ -202,6 +202,9 @@ const MIGRATIONS: readonly string[] = [
   INSERT INTO token_device SELECT DISTINCT name, serial, '', 'unknown' FROM token_known;
   ALTER TABLE token_object ADD COLUMN restored INTEGER NOT NULL DEFAULT 0;
   `,
+  `
+  ALTER TABLE key_consumer ADD COLUMN stated TEXT NOT NULL DEFAULT '';
+  `,
 ];
 
 /** `LMst`. */

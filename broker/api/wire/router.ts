@@ -91,6 +91,11 @@ export class Router {
     this.#callers.set(connection, caller);
   }
 
+  noteClient(connection: number, client: string): void {
+    const caller = this.#callers.get(connection);
+    if (caller !== undefined) caller.client ??= client;
+  }
+
   closed(connection: number): void {
     this.#callers.delete(connection);
   }

@@ -212,8 +212,7 @@ export function keyUseHandlers(
     },
 
     GetPublicKey: async (caller, call, payload) => {
-      const { key, version, all } = publicKeyRequest.decode(payload);
-      const found = await keyUse.lookup.publicKey(caller, call, { key, version, all });
+      const found = await keyUse.lookup.publicKey(caller, call, publicKeyRequest.decode(payload));
       const [first, ...others] = found.keys;
       return publicKeyResponse({
         pem: found.keys.map(({ pem }) => pem).join(''),
@@ -221,6 +220,8 @@ export function keyUseHandlers(
         kid: first.kid,
         version: found.version.version,
         algorithms: found.version.algorithms,
+        nextVersion: found.next?.version ?? 0,
+        nextJwks: found.next?.keys.map(({ jwk }) => JSON.stringify(jwk)) ?? [],
         otherJwks: others.map(({ jwk }) => JSON.stringify(jwk)),
       });
     },

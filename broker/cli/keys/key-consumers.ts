@@ -10,7 +10,7 @@ export function addKeyConsumers(keys: Command, context: CliContext): void {
   const command = keys
     .command('consumers')
     .description(
-      'The workloads that use a key, with which versions, and whether they know the next one. Who signs and names no version needs not know it. For operators.',
+      'The workloads that use a key, with which versions and client software, which algorithms they accept, and whether they know the next one. Who signs and names no version needs not know it. For operators.',
     )
     .argument('<key>', 'key name')
     .addHelpText('after', '\nExample:\n  lastmile keys consumers payments/jwt\n')
@@ -25,10 +25,12 @@ export function addKeyConsumers(keys: Command, context: CliContext): void {
         one.workload,
         one.lastUsedAt,
         one.versions.join(','),
+        one.clients.join(','),
+        one.hasStated ? one.accepts.join(',') || 'none' : '',
         one.lastLookedAt,
         nextVersion === 0 ? 'there is none' : knows(one, nextVersion),
       ]);
-      const head = ['WORKLOAD', 'LAST USE', 'VERSIONS', 'LAST LOOK', 'NEXT VERSION'];
+      const head = ['WORKLOAD', 'LAST USE', 'VERSIONS', 'CLIENT', 'ACCEPTS', 'LAST LOOK', 'NEXT VERSION'];
       const others = hasOthers ? 'There were others, more than are remembered.\n' : '';
       await write(context.stdout, `${table(head, rows)}${others}`);
     });

@@ -124,7 +124,7 @@ function addPrepare(keys: Command, context: CliContext): void {
         flags: ConnectionFlags &
           NextAlgorithmFlags & { readonly token: readonly string[]; readonly reason: string },
       ) => {
-        const { reason, algorithm, verifiersChecked } = flags;
+        const { reason, algorithm, verifiersChecked, overruleWorkloads } = flags;
         const { version, log } = await atControl(context, flags, (client) =>
           client.admin('PrepareKeyVersion', {
             key,
@@ -132,6 +132,7 @@ function addPrepare(keys: Command, context: CliContext): void {
             reason,
             algorithm,
             verifiersChecked,
+            overruleWorkloads,
           }),
         );
         const id = `${key}@${version?.version}`;

@@ -2,10 +2,15 @@
 
 import type { Command } from 'commander';
 import type { WatchedKey, WatchedVersion } from '../../client/client.ts';
-import { positiveInteger } from '../input/arguments.ts';
+import { collect, positiveInteger } from '../input/arguments.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
+
+interface WatchFlags extends ConnectionFlags {
+  readonly count?: number;
+  readonly accepts: readonly string[];
+}
 
 export function addKeyWatch(keys: Command, context: CliContext): void {
   const command = keys
@@ -15,14 +20,21 @@ export function addKeyWatch(keys: Command, context: CliContext): void {
       'The versions of the keys that a workload may use, and then every change, until it is stopped: the next version before it is used. For workloads.',
     )
     .argument('[key...]', 'one or several; default all that you may use')
+    .option(
+      '--accepts <algorithm>',
+      'tell operators that your verifier takes it; repeat for several',
+      collect,
+      [],
+    )
     .option('--count <n>', 'stop after so many lines', positiveInteger)
     .addHelpText('after', '\nExample:\n  lastmile keys watch payments/jwt --as payments\n')
-    .action(async (names: readonly string[], flags: ConnectionFlags & { readonly count?: number }) => {
+    .action(async (names: readonly string[], flags: WatchFlags) => {
       await asWorkload(context, flags, async (client) => {
         let left = flags.count ?? Number.POSITIVE_INFINITY;
         let known: ReadonlyMap<string, WatchedKey> | undefined;
         for await (const { keys: now, leftOff } of client.watchKeys({
           keys: names,
+          accepts: flags.accepts,
           deadlineMs: flags.timeout,
         })) {
           if (leftOff > 0) await write(context.stderr, `${leftOff} more keys are not watched: name them\n`);

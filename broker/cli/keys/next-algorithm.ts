@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 export interface NextAlgorithmFlags {
   readonly algorithm: string;
   readonly verifiersChecked: string;
+  readonly overruleWorkloads: boolean;
 }
 
 export function withNextAlgorithm(command: Command): void {
@@ -14,5 +15,10 @@ export function withNextAlgorithm(command: Command): void {
       '--verifiers-checked <text>',
       'with another algorithm: how you know that whoever verifies takes it; goes into the log',
       '',
+    )
+    .option(
+      '--overrule-workloads',
+      'with --verifiers-checked: also where workloads have stated that they do not take it',
+      false,
     );
 }

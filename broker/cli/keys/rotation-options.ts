@@ -30,10 +30,18 @@ export function withRotationOptions(command: Command): void {
 }
 
 /** As fields of a request. */
-export function rotationSettings({ overlap, keep, wait, algorithm, verifiersChecked }: RotationFlags) {
+export function rotationSettings({
+  overlap,
+  keep,
+  wait,
+  algorithm,
+  verifiersChecked,
+  overruleWorkloads,
+}: RotationFlags) {
   return {
     algorithm,
     verifiersChecked,
+    overruleWorkloads,
     ...(overlap === undefined ? {} : { overlapSeconds: overlap }),
     ...(keep === undefined ? {} : { keepSeconds: keep }),
     noWait: !wait,

@@ -177,9 +177,14 @@ describe('keys', () => {
     expect(shell.seen).not.toHaveProperty('_overlapSeconds');
     await shell.run(['keys', 'rotate', 'app/a', '--reason', 'old', '--keep', '0s', '--overlap', '0']);
     expect(shell.seen).toMatchObject({ keepSeconds: 0, overlapSeconds: 0 });
-    const other = ['--algorithm', 'ES384', '--verifiers-checked', 'they said so'];
+    const other = ['--algorithm', 'ES384', '--verifiers-checked', 'they said so', '--overrule-workloads'];
     expect((await shell.run(['keys', 'rotate', 'app/a', '--reason', 'old', ...other])).code).toBe(0);
-    expect(shell.seen).toMatchObject({ key: 'app/a', algorithm: 'ES384', verifiersChecked: 'they said so' });
+    expect(shell.seen).toMatchObject({
+      key: 'app/a',
+      algorithm: 'ES384',
+      verifiersChecked: 'they said so',
+      overruleWorkloads: true,
+    });
     shell.answers('ListRotations', { rotations: [{ ...rotation, problem: 'token b is down' }] });
     expect((await shell.run(['keys', 'rotation', 'list'])).out).toContain('token b is down');
     for (const [verb, method] of [

@@ -1,7 +1,7 @@
 /** `lastmile public-key`: the public half of a key, as PEM or JWK. */
 
 import { type Command, Option } from 'commander';
-import { pinned, positiveInteger } from '../input/arguments.ts';
+import { collect, pinned, positiveInteger } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
@@ -12,6 +12,8 @@ interface Flags extends ConnectionFlags {
   readonly keyVersion?: number;
   readonly format: 'pem' | 'jwk' | 'jwks';
   readonly all?: boolean;
+  readonly withNext?: boolean;
+  readonly accepts: readonly string[];
   readonly out?: string;
 }
 
@@ -33,28 +35,42 @@ export function addPublicKey(program: Command, context: CliContext): void {
         .default('pem'),
     )
     .option('--all', 'with pem: each of them, one block after the other')
+    .option(
+      '--with-next',
+      'with jwks: also the version that will be used next; a rotation waits until you have it',
+    )
+    .option(
+      '--accepts <algorithm>',
+      'tell operators that your verifier takes it; repeat for several',
+      collect,
+      [],
+    )
     .option('--out <file>', 'where it goes; default standard output')
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile public-key payments/jwt --as payments --out key.pem\n  lastmile public-key payments/jwt --as payments --format jwks\n',
+      '\nExamples:\n  lastmile public-key payments/jwt --as payments --out key.pem\n  lastmile public-key payments/jwt --as payments --format jwks --with-next --accepts ES256 --accepts ES384\n',
     )
     .action(async (key: string, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
         refuseGiven(asGiven, ['format'], '--json prints every form');
+      else if (flags.format !== 'jwks')
+        refuseGiven(asGiven, ['withNext'], 'only --format jwks has room for two versions');
       if (flags.all === true && flags.format === 'jwk')
         throw new CliError(EXIT.usage, '--format jwk has room for one key', {
           advice: '--format jwks is the set of all',
         });
+      const { accepts, withNext = false } = flags;
       const all = flags.all === true || flags.format === 'jwks';
       const publicKey = await asWorkload(context, flags, (client) =>
-        client.getPublicKey({ key, all, ...pinned(flags.keyVersion) }),
+        client.getPublicKey({ key, all, accepts, withNext, ...pinned(flags.keyVersion) }),
       );
       if (flags.json === true && flags.out === undefined) {
         await write(context.stdout, json({ key, ...publicKey }));
         return;
       }
       const { pem, jwk, otherJwks } = publicKey;
-      const forms = { pem: () => pem, jwk: () => json(jwk), jwks: () => json({ keys: [jwk, ...otherJwks] }) };
+      const keys = [jwk, ...otherJwks, ...(withNext ? (publicKey.next?.jwks ?? []) : [])];
+      const forms = { pem: () => pem, jwk: () => json(jwk), jwks: () => json({ keys }) };
       await writeOutput(context, flags.out, [Buffer.from(forms[flags.format]())]);
       if (flags.json === true)
         await write(context.stdout, json({ key, kid: publicKey.kid, version: publicKey.version }));

@@ -10,6 +10,7 @@ const LINGER_MS = 1_000;
 export interface Arrival {
   readonly stream: ServerHttp2Stream;
   readonly headerBytes: number;
+  readonly userAgent?: string | undefined;
 }
 
 /**
@@ -43,7 +44,7 @@ export class Arrivals {
       session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
         if (isBeyond(headers['grpc-timeout'], this.#maxDeadlineMs)) delete headers['grpc-timeout'];
         keepNoNeighbours(stream);
-        this.#current = { stream, headerBytes: sizeOf(headers) };
+        this.#current = { stream, headerBytes: sizeOf(headers), userAgent: headers['user-agent'] };
       });
       session.on('stream', (stream: ServerHttp2Stream) => {
         // Nobody has made a call of it: it was refused for its path or its content type.

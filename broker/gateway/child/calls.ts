@@ -10,6 +10,7 @@ import type { FrameChannel } from '../../../hsm-adapters/processes/frame-channel
 import type { Method } from '../../proto/methods.ts';
 import { FairQueue } from '../../tokens/fair-queue.ts';
 import {
+  clientOf,
   EdgeFrame,
   FAILURE_HEADER_BYTES,
   type GatewayConfiguration,
@@ -229,6 +230,8 @@ export class Calls implements Desk {
       call.sendStatus({ code: status.CANCELLED, details: 'connection is closed' });
       return;
     }
+    const client = connection.hasSpoken ? '' : clientOf(arrival.userAgent);
+    if (client !== '') this.#channel.send(EdgeFrame.Client, connection.number, Buffer.from(client));
     connection.hasSpoken = true;
     const context = { connection, method, arrival, callDeadline: Number(call.getDeadline()) };
     if (!method.streaming) call.start(new UnaryCall(this, call, context));

@@ -6,6 +6,7 @@
 import { gatewayFlags } from '../../../hsm-adapters/processes/isolation.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import {
+  clientOf,
   EdgeFrame,
   FAILURE_HEADER_BYTES,
   type GatewayConfiguration,
@@ -138,6 +139,10 @@ export class GatewayProcess {
         return;
       case EdgeFrame.Open:
         this.#opened(id, payload);
+        return;
+      case EdgeFrame.Client:
+        if (!this.#open.has(id)) throw new ProtocolError('client of a connection that is not open');
+        this.#options.onClient?.(this.#global(id), clientOf(payload.toString('latin1', 0, 64)));
         return;
       case EdgeFrame.Closed:
         if (!this.#open.delete(id)) throw new ProtocolError('closed a connection that is not open');

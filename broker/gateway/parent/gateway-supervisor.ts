@@ -29,6 +29,8 @@ export interface Peer {
 /** Called in the order in which the gateway saw it happen: a connection's `onOpen` comes before its requests. */
 export interface GatewayEvents {
   onOpen(connection: number, peer: Peer): void;
+  /** Which client software the connection says it is: see `clientOf`. */
+  onClient?(connection: number, client: string): void;
   onClosed(connection: number): void;
   /** `request.payload` is a view into a larger buffer: copy what is kept. */
   onRequest(request: EdgeRequest, reply: Responder): void;

@@ -55,7 +55,7 @@ describe('a rotation has to wait', () => {
     consumers.used('signer', {}, KEY, 1, false);
     expect(unaware()).toEqual(NOTHING);
     expect(consumers.of(KEY).consumers).toEqual([
-      { workload: 'signer', usedAt: now, versions: [1], lookedAt: 0, knownVersion: 0 },
+      { workload: 'signer', usedAt: now, versions: [1], lookedAt: 0, knownVersion: 0, clients: [] },
     ]);
   });
 
@@ -189,5 +189,41 @@ describe('somebody with many names or connections', () => {
     pass(HOUR);
     consumers.looked('verifier', {}, KEY, 2);
     expect(names()).toEqual([]);
+  });
+});
+
+describe('what workloads state', () => {
+  const state = (client: string, ...accepts: string[]) => consumers.looked('w', { client }, KEY, 1, accepts);
+  const shown = () => consumers.of(KEY).consumers[0];
+
+  it('is what all replicas of the last hour accept, also after a restart', async () => {
+    state('sdk/1', 'ES256');
+    await consumers.close();
+    pass(1000);
+    state('sdk/2', 'ES384', 'ES256');
+    await consumers.close();
+    consumers = await open();
+    expect(shown()).toMatchObject({ clients: ['sdk/2', 'sdk/1'], accepts: ['ES256'] });
+    pass(DAY);
+    expect(shown()).toMatchObject({ clients: ['sdk/2'], accepts: ['ES256', 'ES384'] });
+    expect([2 * DAY, HOUR].map((ms) => consumers.verifiersOf(KEY, ms).verifiers.length)).toEqual([1, 0]);
+  });
+
+  it('is bounded, and a flood pushes no restriction out', async () => {
+    state('honest', 'ES256');
+    const others = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512'];
+    for (let i = 0; i < 64; i++) {
+      pass(1);
+      state(`sdk/${i}`, 'ES256', 'ES384', `junk${i}`, ...others.filter((_, bit) => (i >> bit) & 1));
+    }
+    await consumers.close();
+    expect(shown()).toMatchObject({ clients: { length: 4 }, accepts: ['ES256'] });
+    expect((await store.latest(1))[0]?.stated.length).toBeLessThan(500);
+  });
+
+  it('has the client of a workload that only signs, which is no verifier', () => {
+    for (const client of ['sdk/1', 'sdk/2']) consumers.used('w', { client }, KEY, 1, false);
+    expect(shown()).toMatchObject({ clients: ['sdk/2', 'sdk/1'], accepts: undefined });
+    expect(consumers.verifiersOf(KEY, DAY)).toEqual({ verifiers: [], hasOthers: false });
   });
 });

@@ -2,9 +2,8 @@
 
 import type { ConsumerRow, ConsumerStore } from '../../state/rotation/consumer-rows.ts';
 import type { Log } from '../../telemetry/log.ts';
+import { LOOK_LASTS_MS, Statements } from './statements.ts';
 
-/** A look that is older says nothing of a connection: it may be gone, or have forgotten. */
-const LOOK_LASTS_MS = 3_600_000;
 /** As far back as a policy may look. */
 const REMEMBERED_MS = 90 * 86_400_000;
 /** What is only a later time is written so seldom, and what is new soon. */
@@ -27,7 +26,9 @@ const LIMITS: ConsumerLimits = { perKey: 1_024, total: 65_536, connections: 64 }
 const MOST_VERSIONS = 16;
 
 /** What is known of a workload and a version: a row of the store that changes in place, as every use of a key touches it. */
-interface Trace extends ConsumerRow {
+interface Trace extends Omit<ConsumerRow, 'stated'> {
+  /** Its workload's. */
+  readonly statements: Statements;
   usedAt: number;
   lookedAt: number;
   /** When it was to be written last. */
@@ -40,11 +41,19 @@ interface Look {
   at: number;
 }
 
+/** Told apart by identity. */
+interface Connection {
+  readonly client?: string;
+}
+
 interface Consumer {
   readonly workload: string;
   /** Milliseconds of the Unix epoch, of any version; 0: never. */
   usedAt: number;
   lookedAt: number;
+  readonly statements: Statements;
+  /** Of its last request. */
+  client?: string | undefined;
   readonly traces: Map<number, Trace>;
   /** By connection; by version where connections are not told apart: those of another life of the broker, or too many. */
   readonly looks: Map<object | number, Look>;
@@ -68,6 +77,9 @@ interface KeyConsumer {
   readonly lookedAt: number;
   /** What all of its connections know that looked within the last hour; 0: none. */
   readonly knownVersion: number;
+  readonly clients: readonly string[];
+  /** Algorithms; undefined: it has stated none. */
+  readonly accepts: readonly string[] | undefined;
 }
 
 interface ConsumersOptions {
@@ -108,10 +120,12 @@ export class KeyConsumers {
     return new KeyConsumers(options, await store.latest(2 * limits.total));
   }
 
-  #restore(row: ConsumerRow): void {
+  #restore({ stated, ...row }: ConsumerRow): void {
     const consumer = this.#consumer(row.key, row.workload, row.lookedAt);
     if (consumer === undefined || consumer.traces.size === MOST_VERSIONS) return;
-    consumer.traces.set(row.version, { ...row, writtenAt: this.#options.now() });
+    const { statements } = consumer;
+    statements.restore(stated);
+    consumer.traces.set(row.version, { ...row, statements, writtenAt: this.#options.now() });
     consumer.usedAt = Math.max(consumer.usedAt, row.usedAt);
     consumer.lookedAt = Math.max(consumer.lookedAt, row.lookedAt);
     // It may have looked again since that was written.
@@ -129,7 +143,7 @@ export class KeyConsumers {
    *
    * @param isNamed the caller named it, for something new: another one would not be used in its place
    */
-  used(workload: string, connection: object, key: string, version: number, isNamed: boolean): void {
+  used(workload: string, connection: Connection, key: string, version: number, isNamed: boolean): void {
     const now = this.#options.now();
     const consumer = this.#consumer(key, workload, isNamed ? now : 0);
     if (consumer === undefined) return;
@@ -137,12 +151,22 @@ export class KeyConsumers {
     const isNew = trace.usedAt === 0;
     trace.usedAt = now;
     consumer.usedAt = now;
-    if (isNew || now - trace.writtenAt > WRITE_AGAIN_MS) this.#write(trace, now);
+    this.#heard(consumer, connection, trace, now, isNew);
     if (isNamed) this.looked(workload, connection, key, version);
   }
 
-  /** The caller was told of the versions of a key, and has public keys of them. `version`: the newest of them. */
-  looked(workload: string, connection: object, key: string, version: number): void {
+  /**
+   * The caller was told of the versions of a key, and has public keys of them. `version`: the newest of them.
+   *
+   * @param accepts the algorithms that its request stated, perhaps none; undefined: such a request cannot state any
+   */
+  looked(
+    workload: string,
+    connection: Connection,
+    key: string,
+    version: number,
+    accepts?: readonly string[],
+  ): void {
     const now = this.#options.now();
     const consumer = this.#consumer(key, workload, now);
     if (consumer === undefined) return;
@@ -159,12 +183,13 @@ export class KeyConsumers {
     const isNew = trace.lookedAt === 0;
     trace.lookedAt = now;
     consumer.lookedAt = now;
-    if (isNew || now - trace.writtenAt > WRITE_AGAIN_MS) this.#write(trace, now);
+    const isNewStatement = accepts !== undefined && consumer.statements.accept(accepts, now);
+    this.#heard(consumer, connection, trace, now, isNew || isNewStatement);
     if (isNews) for (const follower of this.#followers) follower(key);
   }
 
   /** The same of a key without public keys: it matters to who names its versions, and to nobody else. */
-  toldOf(workload: string, connection: object, key: string, version: number): void {
+  toldOf(workload: string, connection: Connection, key: string, version: number): void {
     const consumer = this.#keys.get(key)?.consumers.get(workload);
     if (consumer !== undefined && consumer.lookedAt > 0) this.looked(workload, connection, key, version);
   }
@@ -183,6 +208,8 @@ export class KeyConsumers {
         .sort((one, other) => other - one),
       lookedAt: consumer.lookedAt,
       knownVersion: knownVersion(consumer, now),
+      clients: consumer.statements.clients(now),
+      accepts: consumer.statements.accepted(now),
     }));
     const at = (one: KeyConsumer): number => Math.max(one.usedAt, one.lookedAt);
     consumers.sort((one, other) => at(other) - at(one));
@@ -208,6 +235,21 @@ export class KeyConsumers {
     return { workloads: unaware.map(({ workload }) => workload).sort(), hasOthers };
   }
 
+  /** Who has looked within `lookbackMs`, and which algorithms each has stated. `hasOthers`: as in `unawareOf`. */
+  verifiersOf(key: string, lookbackMs: number) {
+    const now = this.#options.now();
+    const since = now - lookbackMs;
+    const users = this.#keys.get(key);
+    const verifiers = [...(users?.consumers.values() ?? [])]
+      .filter(({ lookedAt }) => lookedAt >= since)
+      .map(({ workload, statements }) => ({
+        workload,
+        accepts: statements.accepted(now, since),
+        hasSilent: statements.hasSilent(now),
+      }));
+    return { verifiers, hasOthers: (users?.othersLookedAt ?? 0) >= since };
+  }
+
   /** What is not written yet is written now. */
   async close(): Promise<void> {
     this.#callOff?.();
@@ -217,11 +259,11 @@ export class KeyConsumers {
   }
 
   #traceOf(consumer: Consumer, key: string, version: number): Trace {
-    const { traces, workload } = consumer;
+    const { traces, workload, statements } = consumer;
     let trace = traces.get(version);
     if (trace === undefined) {
       if (traces.size === MOST_VERSIONS) traces.delete(oldestOf(traces));
-      trace = { key, workload, version, usedAt: 0, lookedAt: 0, writtenAt: 0 };
+      trace = { key, workload, version, statements, usedAt: 0, lookedAt: 0, writtenAt: 0 };
       traces.set(version, trace);
     }
     return trace;
@@ -249,7 +291,14 @@ export class KeyConsumers {
       if (!isOld) return undefined;
       this.#drop(users, last);
     }
-    consumer = { workload, usedAt: 0, lookedAt: 0, traces: new Map(), looks: new Map() };
+    consumer = {
+      workload,
+      usedAt: 0,
+      lookedAt: 0,
+      statements: new Statements(),
+      traces: new Map(),
+      looks: new Map(),
+    };
     consumers.set(workload, consumer);
     this.#count++;
     return consumer;
@@ -271,7 +320,13 @@ export class KeyConsumers {
     }
   }
 
-  #write(trace: Trace, now: number): void {
+  /** Notes the client, and has the trace written where something is new or the last write is old. */
+  #heard(consumer: Consumer, { client }: Connection, trace: Trace, now: number, isNew: boolean): void {
+    const isDue = isNew || now - trace.writtenAt > WRITE_AGAIN_MS;
+    if (!isDue && client === consumer.client) return;
+    consumer.client = client;
+    const isNewClient = client !== undefined && consumer.statements.client(client, now);
+    if (!isDue && !isNewClient) return;
     trace.writtenAt = now;
     this.#unwritten.add(trace);
     this.#callOff ??= this.#options.after(WRITE_SOON_MS, this.#begin);
@@ -291,7 +346,9 @@ export class KeyConsumers {
         batch = [...this.#unwritten].slice(0, BATCH);
         // What is heard of them meanwhile is written once more.
         for (const trace of batch) this.#unwritten.delete(trace);
-        await store.put(batch.map(({ writtenAt: _then, ...row }) => row));
+        await store.put(
+          batch.map(({ writtenAt: _then, statements, ...row }) => ({ ...row, stated: statements.stored })),
+        );
       }
       if (now() - this.#forgottenAt > LOOK_LASTS_MS) await this.#forget(now());
     } catch (error) {

@@ -6,16 +6,29 @@ import type { Call } from '../../consumption/repeat/call.ts';
 import { denied, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
-import { type KeyCatalog, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
-import { distinctPublicKeys, severalKeys } from '../../keys/public-keys.ts';
+import type { KeyCatalog, KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
+import { severalKeys } from '../../keys/public-keys.ts';
 import { PURPOSE_OF } from '../key-fitness.ts';
+import { acceptsProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 import { Refused } from '../use.ts';
+import { publishedKeysOf } from './key-watch.ts';
 
 interface Published {
   readonly version: KeyVersion;
   /** At least one; several where the key is another on each of its tokens. */
   readonly keys: readonly [PublishedKey, ...PublishedKey[]];
+  /** The version in pre-activation, for a caller that named none. */
+  readonly next: { readonly version: number; readonly keys: readonly PublishedKey[] } | undefined;
+}
+
+interface PublicKeyRequest {
+  readonly key: string;
+  readonly version: number;
+  readonly all: boolean;
+  readonly accepts?: readonly string[];
+  /** The caller reads `next`. One that does not say so may be older than that field, and has not seen the next version. */
+  readonly withNext?: boolean;
 }
 
 interface UsableKey {
@@ -41,11 +54,7 @@ export class KeyLookup {
   }
 
   /** `all`: several are taken. Otherwise a key that has several is refused: one verifies only some of its signatures. */
-  publicKey(
-    caller: Caller,
-    call: Call,
-    request: { readonly key: string; readonly version: number; readonly all: boolean },
-  ): Promise<Published> {
+  publicKey(caller: Caller, call: Call, request: PublicKeyRequest): Promise<Published> {
     return this.#steps.recorded(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'verify',
@@ -54,7 +63,12 @@ export class KeyLookup {
         content: 'none',
         bytes: 0,
       });
-      this.#steps.wellFormed(use, () => undefined);
+      const { accepts = [], withNext = false } = request;
+      this.#steps.wellFormed(use, () =>
+        withNext && request.version !== 0
+          ? 'the next version comes with the active one: name no version'
+          : acceptsProblem(accepts),
+      );
       const usable = this.#policy().usableOperations(caller.identity.spiffeId.id, request.key);
       const version = isReservedKeyName(request.key)
         ? undefined
@@ -62,14 +76,19 @@ export class KeyLookup {
       if (usable.length === 0 || version === undefined) {
         throw new Refused(use, denied());
       }
-      const [first, ...rest] = distinctPublicKeys(version);
+      const [first, ...rest] = publishedKeysOf(version);
       if (first === undefined)
         throw new Refused(use, new Failure('REQUEST_INVALID', 'the key has no public half'));
       if (rest.length > 0 && !request.all)
         throw new Refused(use, new Failure('REQUEST_INVALID', severalKeys(version.id, 1 + rest.length)));
-      this.#consumers.looked(caller.identity.spiffeId.id, caller, version.name, version.version);
-      const publish = (spki: Uint8Array): PublishedKey => publishKey(spki, version.algorithms);
-      return { version, keys: [publish(first), ...rest.map(publish)] };
+      const newest = this.#catalog.versions(version.name).at(-1);
+      const next =
+        request.version === 0 && newest?.state === 'pre-activation'
+          ? { version: newest.version, keys: publishedKeysOf(newest) }
+          : undefined;
+      const known = withNext ? (next ?? version) : version;
+      this.#consumers.looked(caller.identity.spiffeId.id, caller, version.name, known.version, accepts);
+      return { version, keys: [first, ...rest], next };
     });
   }
 

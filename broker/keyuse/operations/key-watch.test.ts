@@ -150,3 +150,18 @@ describe('who watches its keys', () => {
     expect(unaware(2)).toEqual([API]);
   });
 });
+
+it('who polls GetPublicKey is given the next version, and has seen it only where it says that it reads it', async () => {
+  await fixture.create('app/k', 'ES256');
+  await fixture.administration.prepareNext('app/k', []);
+  const caller = callerOf();
+  const poll = (withNext: boolean, version = 0) =>
+    fixture.keyUse.lookup.publicKey(caller, callFor(), { key: 'app/k', version, all: false, withNext });
+  for (const withNext of [false, true]) {
+    expect(await poll(withNext)).toMatchObject({ version: { version: 1 }, next: { version: 2, keys: [{}] } });
+    expect(fixture.consumers.unawareOf('app/k', 2, 1).workloads).toEqual(withNext ? [] : [API]);
+  }
+  expect(await failureOf(poll(true, 1))).toMatchObject({ reason: 'REQUEST_INVALID' });
+  await change('app/k', 2, 'compromised');
+  expect((await poll(true)).next).toBeUndefined();
+});

@@ -13,6 +13,7 @@ import { isWithdrawn } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { Rotation } from '../../keys/rotation/step.ts';
 import { PURPOSE_OF } from '../key-fitness.ts';
+import { acceptsProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 
 /** Of one answer: about a megabyte and a half where all are large. */
@@ -96,8 +97,13 @@ export class KeyWatch {
   news(
     caller: Caller,
     call: Call,
-    asked: { readonly cursor: string; readonly keys: readonly string[] },
+    asked: {
+      readonly cursor: string;
+      readonly keys: readonly string[];
+      readonly accepts?: readonly string[];
+    },
   ): Promise<KeyNews> {
+    const { accepts = [] } = asked;
     const { steps } = this.#options;
     return steps.recorded(async () => {
       for (;;) {
@@ -109,12 +115,12 @@ export class KeyWatch {
           bytes: 0,
         });
         // After each wait: who was frozen meanwhile hears nothing more.
-        steps.wellFormed(use, () => objection(asked));
+        steps.wellFormed(use, () => objection(asked) ?? acceptsProblem(accepts));
         const names = this.#namesFor(caller.identity.spiffeId.id, asked.keys);
         const news = this.#look(names);
         const isNew = news.cursor !== asked.cursor;
         if (isNew || call.aborted || performance.now() >= call.answerBy) {
-          if (!call.aborted) this.#told(caller, news);
+          if (!call.aborted) this.#told(caller, news, accepts);
           return isNew ? news : { ...news, keys: [], leftOff: 0 };
         }
         await this.#change(call, names);
@@ -123,12 +129,12 @@ export class KeyWatch {
     });
   }
 
-  #told(caller: Caller, { keys }: KeyNews): void {
+  #told(caller: Caller, { keys }: KeyNews, accepts: readonly string[]): void {
     const { consumers } = this.#options;
     for (const { name, versions } of keys) {
       const { version, publicKeys } = versions.at(-1)!;
       const tell = publicKeys.length > 0 ? 'looked' : 'toldOf';
-      consumers[tell](caller.identity.spiffeId.id, caller, name, version.version);
+      consumers[tell](caller.identity.spiffeId.id, caller, name, version.version, accepts);
     }
   }
 
@@ -231,7 +237,7 @@ function cursorOf(keys: readonly WatchedKey[], leftOff: number): string {
 /** Versions never change: what has changed is another object. */
 const publishedKeys = new WeakMap<KeyVersion, readonly PublishedKey[]>();
 
-function publishedKeysOf(version: KeyVersion): readonly PublishedKey[] {
+export function publishedKeysOf(version: KeyVersion): readonly PublishedKey[] {
   let keys = publishedKeys.get(version);
   if (keys === undefined) {
     keys = distinctPublicKeys(version).map((spki) => publishKey(spki, version.algorithms));

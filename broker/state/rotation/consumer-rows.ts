@@ -12,6 +12,8 @@ export interface ConsumerRow {
   readonly usedAt: number;
   /** When it looked last and this was the newest version that it knew then. 0: never. */
   readonly lookedAt: number;
+  /** Its clients and the algorithms that it accepts, as `Statements.stored` had them then; empty: nothing. */
+  readonly stated: string;
 }
 
 /** A workload is served by several brokers, and each knows of its own connections alone: what is later holds. */
@@ -28,7 +30,7 @@ export class ConsumerRows {
   latest(limit: number): readonly ConsumerRow[] {
     return this.#store
       .sql(
-        `SELECT key, workload, version, used_at AS usedAt, looked_at AS lookedAt FROM key_consumer
+        `SELECT key, workload, version, used_at AS usedAt, looked_at AS lookedAt, stated FROM key_consumer
          ORDER BY max(used_at, looked_at) DESC, key, workload, version LIMIT ?`,
       )
       .all(limit) as unknown as readonly ConsumerRow[];
@@ -37,13 +39,14 @@ export class ConsumerRows {
   /** Nothing is ever set back to an earlier time. All of it, or nothing. */
   put(rows: readonly ConsumerRow[]): void {
     this.#store.transaction(() => {
-      for (const { key, workload, version, usedAt, lookedAt } of rows) {
+      for (const { key, workload, version, usedAt, lookedAt, stated } of rows) {
         this.#store
           .sql(
-            `INSERT INTO key_consumer (key, workload, version, used_at, looked_at) VALUES (?, ?, ?, ?, ?)
-             ON CONFLICT DO UPDATE SET used_at = max(used_at, excluded.used_at), looked_at = max(looked_at, excluded.looked_at)`,
+            `INSERT INTO key_consumer (key, workload, version, used_at, looked_at, stated) VALUES (?, ?, ?, ?, ?, ?)
+             ON CONFLICT DO UPDATE SET used_at = max(used_at, excluded.used_at), looked_at = max(looked_at, excluded.looked_at),
+               stated = iif(max(excluded.used_at, excluded.looked_at) < max(used_at, looked_at), stated, excluded.stated)`,
           )
-          .run(key, workload, version, usedAt, lookedAt);
+          .run(key, workload, version, usedAt, lookedAt, stated);
       }
     });
   }

@@ -9,6 +9,7 @@ const row = (workload: string, more: Partial<ConsumerRow> = {}): ConsumerRow => 
   version: 1,
   usedAt: 0,
   lookedAt: 0,
+  stated: '',
   ...more,
 });
 
@@ -29,6 +30,11 @@ export function describeConsumerStore(name: string, make: () => ConsumerStore): 
         row('x', { usedAt: 5, lookedAt: 4 }),
         row('x', { version: 2, lookedAt: 3 }),
       ]);
+    });
+
+    it('keeps the statement that was heard last', async () => {
+      for (const lookedAt of [1, 3, 2]) await store.put([row('x', { lookedAt, stated: `${lookedAt}` })]);
+      expect(await store.latest(9)).toMatchObject([{ stated: '3' }]);
     });
 
     it('gives the latest first, and as many as are wanted', async () => {

@@ -1,4 +1,5 @@
 import { createPublicKey, verify } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
@@ -31,7 +32,7 @@ afterAll(async () => {
 });
 
 async function follow(verifier: LastmileClient): Promise<void> {
-  for await (const { keys } of verifier.watchKeys({ keys: [KEY] }))
+  for await (const { keys } of verifier.watchKeys({ keys: [KEY], accepts: ['ES256', 'PS256'] }))
     told.push(...keys.flatMap(({ versions }) => versions.map(({ version, state }) => `${version} ${state}`)));
 }
 
@@ -122,6 +123,28 @@ test('a key rotates by itself while it is used, and is replaced at once when its
     const { active } = await admin.admin('CompromiseKeyVersion', { key: KEY, version: 3, reason });
     expect(active).toBe(4);
   }, 4);
+});
+
+test('operators see the client and the algorithms of a workload, and a poller gets the next version', async () => {
+  const lastmile = (...args: readonly string[]) => runLastmile([...args, '--instance', instance.directory]);
+  const manifest = readFileSync(new URL('../../../broker/client/package.json', import.meta.url), 'utf8');
+  const { name, version } = JSON.parse(manifest) as Record<string, string>;
+  const other = { key: KEY, reason, algorithm: 'ES384', verifiersChecked: 'asked' };
+  expect((await refusal(admin.admin('RotateKey', other))).message).toContain('sa/api (ES256, PS256)');
+  for (const overruleWorkloads of [false, true]) {
+    const planned = await admin.admin('PlanRotations', {
+      settings: { ...other, selectors: [KEY], overruleWorkloads },
+    });
+    expect(JSON.stringify(planned).includes('(ES256, PS256)')).toBe(!overruleWorkloads);
+  }
+  await admin.admin('PrepareKeyVersion', { ...other, overruleWorkloads: true });
+  const poll = `public-key ${KEY} --format jwks --with-next --accepts ES256 --accepts ES384 --as payments`;
+  expect(JSON.parse(await lastmile(...poll.split(' ')))).toMatchObject({
+    keys: [{ alg: 'ES256' }, { alg: 'ES384' }],
+  });
+  expect(await lastmile('keys', 'consumers', KEY)).toMatch(
+    new RegExp(` ${name}/${version} +ES256 .* knows 5`),
+  );
 });
 
 test('what was encrypted is read with a version that encrypts nothing more', async () => {

@@ -128,6 +128,7 @@ describe('a gateway that was taken over is ended', () => {
       /in use/,
     ],
     ['when it opens a connection twice', 'workload', 'frame(4, 1, peer); frame(4, 1, peer);', /twice/],
+    ['when it names the client of no connection', 'workload', "frame(22, 7, 'x');", /not open/],
     ['when it closes one that is not open', 'workload', 'frame(5, 7);', /not open/],
     [
       'when it opens too many',

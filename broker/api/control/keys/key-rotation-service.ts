@@ -1,6 +1,7 @@
 /** Admin's methods on rotations: keys whose version is replaced over time. */
 
 import { Failure } from '../../../failure/failure.ts';
+import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { Rotations } from '../../../keys/rotation/rotations.ts';
 import type { Rotation } from '../../../keys/rotation/step.ts';
@@ -12,6 +13,7 @@ import { nextAlgorithm } from './next-algorithm.ts';
 
 export interface RotationServices extends AgreementServices {
   readonly catalog: KeyCatalog;
+  readonly consumers: KeyConsumers;
   readonly rotations: Pick<
     Rotations,
     'begin' | 'list' | 'pause' | 'rollBack' | 'prepareSuccessor' | 'replaceLost'

@@ -52,6 +52,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
     return {
       consumers: consumers.map(({ usedAt, lookedAt, ...consumer }) => ({
         ...consumer,
+        hasStated: consumer.accepts !== undefined,
         lastUsedAt: moment(usedAt),
         lastLookedAt: moment(lookedAt),
       })),

@@ -3,8 +3,10 @@
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { lastmile } from '../../../advice/command.ts';
 import { Failure } from '../../../failure/failure.ts';
+import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import { nextKey } from '../../../keys/new-key-request.ts';
+import { LOOKBACK_MS } from '../../../keys/rotation/awareness.ts';
 import { bounded } from '../operator-methods.ts';
 
 interface Asked {
@@ -13,18 +15,29 @@ interface Asked {
   readonly algorithm: string;
   /** How the operator knows that verifiers take it. */
   readonly verifiersChecked: string;
+  /** What a workload states is a claim, perhaps a hostile one: an operator can always go past it, on record. */
+  readonly overruleWorkloads?: boolean;
 }
+
+interface Services {
+  readonly catalog: Pick<KeyCatalog, 'versions'>;
+  readonly consumers: Pick<KeyConsumers, 'verifiersOf'>;
+  readonly policy: () => PolicySet;
+}
+
+/** Workloads that a refusal names; all are counted. */
+const NAMED = 3;
 
 /**
  * What the entry, and people who have to agree, are told of it; nothing where the algorithm stays.
  *
- * @throws Failure REQUEST_INVALID when it is none for the key, a verifier of its publication does not take it, or nobody has
- *   looked; CONFLICT when the next version is made already, for another one
+ * @throws Failure REQUEST_INVALID when it is none for the key, an audience or a workload has stated other algorithms, or
+ *   somebody has stated none and no operator vouches; CONFLICT when the next version is made already, for another one
  */
 export function nextAlgorithm(
-  { catalog, policy }: { readonly catalog: Pick<KeyCatalog, 'versions'>; readonly policy: () => PolicySet },
-  { key, algorithm, verifiersChecked }: Asked,
-): { readonly algorithm?: string; readonly verifiersChecked?: string } {
+  { catalog, consumers, policy }: Services,
+  { key, algorithm, verifiersChecked, overruleWorkloads = false }: Asked,
+): { readonly algorithm?: string; readonly verifiersChecked?: string; readonly overruleWorkloads?: true } {
   const newest = catalog.versions(key).at(-1);
   if (algorithm === '' || newest === undefined) return {};
   const [next] = nextKey(newest, algorithm).algorithms;
@@ -32,17 +45,42 @@ export function nextAlgorithm(
   if (next === undefined || algorithms.includes(next)) return {};
   if (state === 'pre-activation')
     throw new Failure('CONFLICT', `${id} is prepared already, for ${algorithms.join(', ')}`);
-  for (const { audience, algorithms: taken } of policy().keyTerms(key)?.publication?.verifiers ?? []) {
+  const { publication, rotation } = policy().keyTerms(key) ?? {};
+  for (const { audience, algorithms: taken } of publication?.verifiers ?? []) {
     if (!taken.includes(next))
       throw new Failure(
         'REQUEST_INVALID',
         `${audience} takes ${taken.join(', ')} and not ${next}, as \`verifiers\` of the policy says`,
       );
   }
-  if (verifiersChecked === '')
+  const vouched =
+    verifiersChecked.trim() === ''
+      ? undefined
+      : { algorithm: next, verifiersChecked: bounded(verifiersChecked) };
+  if (vouched !== undefined && overruleWorkloads) return { ...vouched, overruleWorkloads };
+  const { verifiers, hasOthers } = consumers.verifiersOf(key, rotation?.lookbackMs ?? LOOKBACK_MS);
+  const against = verifiers
+    .filter(({ accepts }) => accepts?.includes(next) === false)
+    .map(({ workload, accepts }) => `${workload} (${accepts?.join(', ') || 'none'})`);
+  if (against.length > 0)
     throw new Failure(
       'REQUEST_INVALID',
-      `whoever verifies with ${key} has to know ${next} before it is used: look, and say how you know, as in ${lastmile`keys rotate ${key} --algorithm ${next} --verifiers-checked '…' --reason '…'`}`,
+      `${next} is not among the algorithms stated by ${some(against)}: see ${lastmile`keys consumers ${key}`} and update them, or go on without them: ${lastmile`keys rotate ${key} --algorithm ${next} --overrule-workloads --verifiers-checked '…' --reason '…'`}`,
     );
-  return { algorithm: next, verifiersChecked: bounded(verifiersChecked) };
+  if (vouched !== undefined) return vouched;
+  const silent = [
+    ...(publication === undefined && verifiers.length === 0 ? ['its verifiers'] : []),
+    ...(publication !== undefined && !publication.verifiers?.length ? ['readers of its published keys'] : []),
+    ...verifiers.filter((one) => one.accepts === undefined || one.hasSilent).map(({ workload }) => workload),
+    ...(hasOthers ? ['more workloads than are remembered'] : []),
+  ];
+  if (silent.length === 0) return { algorithm: next };
+  throw new Failure(
+    'REQUEST_INVALID',
+    `whoever verifies with ${key} has to know ${next} before it is used, and no algorithms are stated for ${some(silent)}: look, and say how you know, as in ${lastmile`keys rotate ${key} --algorithm ${next} --verifiers-checked '…' --reason '…'`}`,
+  );
+}
+
+function some(names: readonly string[]): string {
+  return `${names.slice(0, NAMED).join(', ')}${names.length > NAMED ? ` and ${names.length - NAMED} more` : ''}`;
 }

@@ -139,7 +139,7 @@ function read(
   services: PlanServices,
 ) {
   if (settings === null) throw new Failure('REQUEST_INVALID', 'a plan needs selectors');
-  const { selectors, algorithm, verifiersChecked, noWait, withUnknown, again } = settings;
+  const { selectors, algorithm, verifiersChecked, overruleWorkloads, noWait, withUnknown, again } = settings;
   const now = services.clock.now();
   const deadline = settings.deadline === '' ? 0 : parseInstant(settings.deadline);
   if (deadline === undefined) throw new Failure('REQUEST_INVALID', 'the deadline is no time of RFC 3339');
@@ -164,7 +164,7 @@ function read(
       return {
         ...who,
         ...times,
-        ...nextAlgorithm(services, { key, algorithm, verifiersChecked }),
+        ...nextAlgorithm(services, { key, algorithm, verifiersChecked, overruleWorkloads }),
         key,
         isUrgent: noWait,
         agreement,
@@ -172,7 +172,9 @@ function read(
     },
   };
   const other =
-    algorithm === '' ? {} : { algorithm: bounded(algorithm), verifiersChecked: bounded(verifiersChecked) };
+    algorithm === ''
+      ? {}
+      : { algorithm: bounded(algorithm), verifiersChecked: bounded(verifiersChecked), overruleWorkloads };
   return { question, settings, deadline, wanted: { ...times, noWait, ...other } };
 }
 

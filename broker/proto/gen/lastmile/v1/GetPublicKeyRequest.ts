@@ -5,10 +5,14 @@ export interface GetPublicKeyRequest {
   'key'?: (string);
   'version'?: (number);
   'all'?: (boolean);
+  'accepts'?: (string)[];
+  'withNext'?: (boolean);
 }
 
 export interface GetPublicKeyRequest__Output {
   'key': (string);
   'version': (number);
   'all': (boolean);
+  'accepts': (string)[];
+  'withNext': (boolean);
 }

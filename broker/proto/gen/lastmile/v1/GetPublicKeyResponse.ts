@@ -8,6 +8,8 @@ export interface GetPublicKeyResponse {
   'version'?: (number);
   'algorithms'?: (string)[];
   'otherJwks'?: (string)[];
+  'nextVersion'?: (number);
+  'nextJwks'?: (string)[];
 }
 
 export interface GetPublicKeyResponse__Output {
@@ -17,4 +19,6 @@ export interface GetPublicKeyResponse__Output {
   'version': (number);
   'algorithms': (string)[];
   'otherJwks': (string)[];
+  'nextVersion': (number);
+  'nextJwks': (string)[];
 }

@@ -7,6 +7,9 @@ export interface KeyConsumer {
   'versions'?: (number)[];
   'lastLookedAt'?: (string);
   'knownVersion'?: (number);
+  'clients'?: (string)[];
+  'hasStated'?: (boolean);
+  'accepts'?: (string)[];
 }
 
 export interface KeyConsumer__Output {
@@ -15,4 +18,7 @@ export interface KeyConsumer__Output {
   'versions': (number)[];
   'lastLookedAt': (string);
   'knownVersion': (number);
+  'clients': (string)[];
+  'hasStated': (boolean);
+  'accepts': (string)[];
 }

@@ -7,6 +7,7 @@ export interface PrepareKeyVersionRequest {
   'reason'?: (string);
   'algorithm'?: (string);
   'verifiersChecked'?: (string);
+  'overruleWorkloads'?: (boolean);
 }
 
 export interface PrepareKeyVersionRequest__Output {
@@ -15,4 +16,5 @@ export interface PrepareKeyVersionRequest__Output {
   'reason': (string);
   'algorithm': (string);
   'verifiersChecked': (string);
+  'overruleWorkloads': (boolean);
 }

@@ -10,6 +10,7 @@ export interface RotateKeyRequest {
   'algorithm'?: (string);
   'verifiersChecked'?: (string);
   'noWait'?: (boolean);
+  'overruleWorkloads'?: (boolean);
   '_overlapSeconds'?: "overlapSeconds";
   '_keepSeconds'?: "keepSeconds";
 }
@@ -22,6 +23,7 @@ export interface RotateKeyRequest__Output {
   'algorithm': (string);
   'verifiersChecked': (string);
   'noWait': (boolean);
+  'overruleWorkloads': (boolean);
   '_overlapSeconds'?: "overlapSeconds";
   '_keepSeconds'?: "keepSeconds";
 }

@@ -13,6 +13,7 @@ export interface RotationPlanSettings {
   'deadline'?: (string);
   'withUnknown'?: (boolean);
   'again'?: (boolean);
+  'overruleWorkloads'?: (boolean);
   '_overlapSeconds'?: "overlapSeconds";
   '_keepSeconds'?: "keepSeconds";
 }
@@ -28,6 +29,7 @@ export interface RotationPlanSettings__Output {
   'deadline': (string);
   'withUnknown': (boolean);
   'again': (boolean);
+  'overruleWorkloads': (boolean);
   '_overlapSeconds'?: "overlapSeconds";
   '_keepSeconds'?: "keepSeconds";
 }

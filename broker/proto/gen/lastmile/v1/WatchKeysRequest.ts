@@ -4,9 +4,11 @@
 export interface WatchKeysRequest {
   'cursor'?: (string);
   'keys'?: (string)[];
+  'accepts'?: (string)[];
 }
 
 export interface WatchKeysRequest__Output {
   'cursor': (string);
   'keys': (string)[];
+  'accepts': (string)[];
 }
