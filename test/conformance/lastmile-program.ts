@@ -61,12 +61,12 @@ export async function parse(line: string): Promise<string> {
   return await parseWith(program(), line);
 }
 
-/** The same of a line with `{}` for what is filled in: a name, an operation where there is a choice, or a number. */
+/** The same of a line with `{}` for what is filled in: a name, an operation where there is a choice, a number or a time. */
 export async function parseFilled(line: string): Promise<string> {
   if (!line.includes('{}')) return await parse(line);
   return await parse(line.replaceAll('{}', 'sign')).catch((error: unknown) =>
     error instanceof CommanderError && error.code === 'commander.invalidArgument'
-      ? parse(line.replaceAll('{}', '1'))
+      ? parse(line.replace('--since {}', '--since 1h').replaceAll('{}', '1'))
       : Promise.reject(error),
   );
 }

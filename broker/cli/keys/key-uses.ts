@@ -77,7 +77,9 @@ export function usesText({ key, version, since, totals, scoped }: Uses): string 
     one.firstAt,
     one.lastAt,
   ]);
-  const all = lastmile`audit list --key ${key} --key-version ${String(version)} --kind key-use`;
-  const entries = since === '' ? all : `${all} --since ${since}`;
+  const entries =
+    since === ''
+      ? lastmile`audit list --key ${key} --key-version ${String(version)} --kind key-use`
+      : lastmile`audit list --key ${key} --key-version ${String(version)} --kind key-use --since ${since}`;
   return `${head}\n${table(['WORKLOAD', 'OPERATION', 'RESULTS', 'FAILED', 'FIRST', 'LAST'], rows)}The entries: ${entries}`;
 }

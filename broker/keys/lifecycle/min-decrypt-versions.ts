@@ -47,8 +47,11 @@ export class MinDecryptVersions {
    */
   check(way: 'raise' | 'lower', key: string, to: number): number {
     const versions = this.#catalog.versions(key);
-    if (versions.find(({ version }) => version === to)?.purpose !== 'encrypt')
-      throw new Failure('REQUEST_INVALID', `there is no version ${to} of such a key that encrypts`);
+    const purpose = versions.find(({ version }) => version === to)?.purpose;
+    if (purpose === undefined)
+      throw new Failure('REQUEST_INVALID', `there is no version ${to} of such a key`);
+    if (purpose !== 'encrypt')
+      throw new Failure('REQUEST_INVALID', `${key} decrypts nothing: its purpose is ${purpose}`);
     const now = this.of(key);
     if (way === 'raise' ? to < now : to > now) {
       const id = `${key}@${to}`;
