@@ -69,14 +69,21 @@ export function stateObjection(
     // What it opens from now on is marked as that of a key that somebody else may have.
     return stage === 'released' || isCompromised(now.state) === isCompromised(version.state)
       ? undefined
-      : new Failure('BUSY', 'the key was given up a moment ago');
+      : new Failure('BUSY', GIVEN_UP);
   const isAnother = stage === 'released' || call.request?.boundVersion !== undefined;
   return !isReading(permitted) && !isNamed(permitted) && !isAnother
     ? noneInUse(version.name, catalog, now?.state)
     : unusable(now?.state ?? 'destroyed');
 }
 
-export const TAKING_OVER = 'another version of the key is taking the place of the one before';
+const GIVEN_UP = 'the key was given up a moment ago';
+const TAKING_OVER = 'another version of the key is taking the place of the one before';
+
+/** Whether the caller is told to ask again because versions are changing, and will need an active one when it does. */
+export function needsSuccessor({ operation }: Step, { message }: Failure): boolean {
+  return message === TAKING_OVER || (message === GIVEN_UP && operation !== 'decrypt');
+}
+
 /** Longer than it takes to put a version into use that is there. */
 const TAKING_OVER_MS = 10_000;
 

@@ -62,6 +62,19 @@ it('what was encrypted while its version was deactivated is looked at, and hande
   expect(await encrypted).toMatchObject({ version: 1 });
 });
 
+it('an encryption that is at the token while its version is given up needs one retry', async () => {
+  await fixture.administration.prepareNext(KEYS.encrypt, []);
+  fixture.forgetWhatWas();
+  const held = fixture.token.hold('encrypt');
+  const encrypted = uses.encrypt().catch(() => uses.encrypt());
+  await held.reached;
+  await bring(KEYS.encrypt, 1, 'compromised-decrypts');
+  held.release();
+  await vi.waitFor(() => expect(fixture.log.entries[0]).toMatchObject({ reason: 'BUSY' }));
+  await bring(KEYS.encrypt, 2, 'active');
+  expect(await encrypted).toMatchObject({ version: 2 });
+});
+
 describe('who names no version', () => {
   const sign = (version: number, algorithm = 'ES256'): Promise<{ readonly version: number }> =>
     fixture.keyUse.signing.sign(callerOf(API), callFor(), {

@@ -2,7 +2,7 @@
 
 import type { Failure } from '../failure/failure.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
-import { TAKING_OVER } from './key-fitness.ts';
+import { needsSuccessor } from './key-fitness.ts';
 import type { Use } from './use.ts';
 
 /** A version that is made already becomes active much sooner. One that a slow token still generates costs further retries. */
@@ -20,9 +20,10 @@ export class SuccessorWait {
     });
   }
 
-  /** `failure`, once it is time to tell the caller: any other than `TAKING_OVER` at once. */
-  whenDue({ key, call }: Use, failure: Failure): Failure | Promise<Failure> {
-    if (failure.message !== TAKING_OVER || call.aborted || this.#catalog.find(key, 0) !== undefined)
+  /** `failure`, once it is time to tell the caller: at once, unless it `needsSuccessor`. */
+  whenDue(use: Use, failure: Failure): Failure | Promise<Failure> {
+    const { key, call } = use;
+    if (!needsSuccessor(use, failure) || call.aborted || this.#catalog.find(key, 0) !== undefined)
       return failure;
     return new Promise((resolve) => {
       const end = (): void => {
