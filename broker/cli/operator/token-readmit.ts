@@ -108,10 +108,15 @@ async function readmit(run: Run): Promise<Outcome> {
 async function logIn(run: Run): Promise<Readmission> {
   const { context, client, token, flags } = run;
   const ask = async (accept: string): Promise<Readmission> => {
-    await client.admin('ReadmitToken', { token, reason: flags.reason, accept }).catch((error: unknown) => {
-      if (!(error instanceof LastmileError) || error.reason !== 'DEADLINE_EXCEEDED') throw error;
-    });
-    return settled(run);
+    await client
+      .admin('ReadmitToken', { token, reason: flags.reason, accept })
+      .catch(async (error: unknown) => {
+        if (!(error instanceof LastmileError) || error.reason !== 'DEADLINE_EXCEEDED') throw error;
+        // Many proofs take longer than a request may. Where nothing is under way, the broker may not have begun to look.
+        const { state, proving } = await client.admin('GetReadmission', { token });
+        if (state !== 'starting' && !proving) throw error;
+      });
+    return settled(run, accept === '');
   };
   const { known, found, needsAcceptance } = await ask('');
   const advice = printable(`if it is the device that you have put there, add --accept ${found}`);
@@ -126,18 +131,17 @@ async function logIn(run: Run): Promise<Readmission> {
     await confirm(context, { isAgreed, question: 'Send it the PIN?', otherwise: 'not readmitted', advice });
   }
   const now = await (needsAcceptance ? ask(flags.accept ?? found) : settled(run));
-  if (now.needsAcceptance) throw notBack(token, now);
   if (flags.accept !== undefined && flags.accept !== now.found)
     throw new CliError(EXIT.failed, printable(`token ${token} is ${now.found}, not ${flags.accept}`));
   return now;
 }
 
-/** Waits until the token has proven its keys, or needs the operator's word. @throws CliError when it is blocked otherwise, or stays down */
-async function settled({ client, token }: Run): Promise<Readmission> {
+/** Waits until the token has proven its keys, or, with `mayDiffer`, needs accepting. @throws CliError when it is blocked otherwise, or stays down */
+async function settled({ client, token }: Run, mayDiffer = false): Promise<Readmission> {
   for (const since = performance.now(); ; await pause(LOOK_AGAIN_MS)) {
     const now = await client.admin('GetReadmission', { token });
     const { state } = now;
-    if (now.needsAcceptance) return now;
+    if (mayDiffer && now.needsAcceptance) return now;
     if (state === 'blocked' || (state === 'down' && performance.now() - since > DOWN_MS))
       throw notBack(token, now);
     if (state !== 'starting' && state !== 'down' && !now.proving) return now;

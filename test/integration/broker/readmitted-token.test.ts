@@ -1,4 +1,6 @@
 import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { words } from '../../conformance/lastmile-program.ts';
@@ -44,6 +46,22 @@ it('runs the commands of the guide on a token that was restored onto another dev
   expect(said).not.toContain('rotated');
   expect(await belowReplicaCount(admin)).toEqual([]);
   expect(await run(bind!)).toContain('proven on: a, b');
+});
+
+it('keeps a token drained that comes back with the same serial and other firmware, until that is accepted', async () => {
+  await admin.admin('DrainToken', { token: 'b', reason: 'update' });
+  admin.close();
+  await instance.end();
+  // SoftHSM has one firmware: what it had before is changed instead.
+  const db = new DatabaseSync(join(instance.directory, 'state', 'state.db'));
+  db.exec("UPDATE token_device SET firmware = '1.0' WHERE name = 'b'");
+  db.close();
+  instance = await instance.serveAgain();
+  admin = await operator(instance);
+  await expect(admin.admin('UndrainToken', { token: 'b', reason: 'done' })).rejects.toThrow(
+    'it had firmware 1.0',
+  );
+  expect(await readmit(instance, 'b', `91aa03c4f6b27e58${rest}`)).toContain('is ready');
 });
 
 it('signs the log again with its restored key', async () => {
