@@ -19,6 +19,8 @@ export interface RotateAllReport {
 
 /** What verifiers are told that they may keep keys for, and a moment more. */
 const OVERLAP_SECONDS = 11;
+/** For an operator's call that waits while six keys, one of them RSA, are generated under load. */
+const GENERATING = { deadlineMs: 30_000 };
 
 /** @param rounds how often each key is replaced */
 export async function rotateAll(rounds: number): Promise<RotateAllReport> {
@@ -53,12 +55,16 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
 /** All at once: those that verifiers read over HTTPS after their overlap, the others at once. */
 async function replaceEach(admin: ControlClient, versions: Map<string, number>): Promise<void> {
   const begin = async (key: string, overlapSeconds: number): Promise<void> => {
-    const { rotation } = await admin.admin('RotateKey', {
-      key,
-      reason: 'a year old',
-      overlapSeconds,
-      keepSeconds: 0,
-    });
+    const { rotation } = await admin.admin(
+      'RotateKey',
+      {
+        key,
+        reason: 'a year old',
+        overlapSeconds,
+        keepSeconds: 0,
+      },
+      GENERATING,
+    );
     versions.set(key, rotation?.version ?? 0);
   };
   await Promise.all([
