@@ -27,6 +27,7 @@ typedef word (*function)(word, word, word, word, word, word, word, word);
 enum { FUNCTIONS = 68 };
 enum { INITIALIZE = 0, FINALIZE = 1, GET_FUNCTION_LIST = 3, OPEN_SESSION = 12, CLOSE_SESSION = 13, CLOSE_ALL = 14, ENCRYPT = 30,
        DECRYPT = 34, SIGN = 43, WRAP_KEY = 60 };
+enum { GET_TOKEN_INFO = 6, FIRMWARE_AT = 96 + 11 * sizeof(word) + 2 }; /* of firmwareVersion in CK_TOKEN_INFO */
 enum { CRASH = 0xffffffff };
 enum { CKR_GENERAL_ERROR = 5, CKR_SESSION_COUNT = 0xb1 };
 
@@ -49,6 +50,7 @@ struct control {
   uint32_t finalized_in_flight;
   uint32_t in_flight;
   uint32_t capacity;      /* delayed calls that run at once, the others wait in the module; 0: all */
+  uint32_t firmware;      /* major + 256 * minor; 0: what the real token says */
 };
 
 struct list {
@@ -131,6 +133,7 @@ static word run(int n, word a, word b, word c, word d, word e, word f, word g, w
     result = target->functions[n](a, b, c, d, e, f, g, h);
     if (result == 0) {
       corrupt(n, rule, d, e, f);
+      if (n == GET_TOKEN_INFO && control->firmware != 0) memcpy((char *)b + FIRMWARE_AT, &control->firmware, 2);
       if (n == OPEN_SESSION) add(&control->sessions, 1);
       if (n == CLOSE_SESSION) add(&control->sessions, -1);
       if (n == CLOSE_ALL) control->sessions = 0;

@@ -56,7 +56,14 @@ const FIELDS = {
   busyUs: 8,
 } as const;
 /** Fields of `struct control` behind the rules. */
-const TOTALS = { sessionLimit: 0, sessions: 1, finalizedInFlight: 2, inFlight: 3, capacity: 4 } as const;
+const TOTALS = {
+  sessionLimit: 0,
+  sessions: 1,
+  finalizedInFlight: 2,
+  inFlight: 3,
+  capacity: 4,
+  firmware: 5,
+} as const;
 const CRASH = 0xffffffff;
 const LOOK_MS = 2;
 
@@ -136,6 +143,11 @@ export class FaultyCryptoki {
   /** Of the calls that are delayed no more than so many run at once, the others wait in the module; 0: no limit. */
   set capacity(calls: number) {
     this.#write(FUNCTIONS * RULE_WORDS + TOTALS.capacity, calls);
+  }
+
+  /** The token says this version of its firmware from now on. */
+  flash(major: number, minor: number): void {
+    this.#write(FUNCTIONS * RULE_WORDS + TOTALS.firmware, major + 256 * minor);
   }
 
   /** Open now, as the module counts. */

@@ -1,18 +1,29 @@
 /**
  * `npm run rotate-all`: minutes of load while every kind of key is replaced, and given up, again and again. `npm run
- * drill:incident`: an SVID and keys are stolen, against the clock. Both end with exit code 1 when a request failed or needed
+ * drill:incident`: an SVID and keys are stolen, against the clock. `npm run drill:advisory`: 400 keys leave a bad
+ * firmware. All end with exit code 1 when a request failed or needed
  * more than one retry, or an answer was wrong.
  */
 import { parseArgs } from 'node:util';
+import { advisory } from './advisory.ts';
 import { incident } from './incident.ts';
 import { rotateAll } from './rotate-all.ts';
 import { faultsOf, type Row } from './table.ts';
 
 const { values } = parseArgs({
-  options: { rounds: { type: 'string', default: '6' }, incident: { type: 'boolean', default: false } },
+  options: {
+    rounds: { type: 'string', default: '6' },
+    incident: { type: 'boolean', default: false },
+    advisory: { type: 'boolean', default: false },
+    keys: { type: 'string', default: '400' },
+  },
 });
 const print = (text: string): void => void process.stdout.write(`${text}\n`);
-const isWell = values.incident ? await drill() : await rotate(Number(values.rounds));
+const isWell = values.advisory
+  ? await leaveFirmware(Number(values.keys))
+  : values.incident
+    ? await drill()
+    : await rotate(Number(values.rounds));
 if (!isWell) process.exitCode = 1;
 
 async function rotate(rounds: number): Promise<boolean> {
@@ -29,8 +40,15 @@ async function drill(): Promise<boolean> {
   return table(rows) && stolen === told;
 }
 
+async function leaveFirmware(keys: number): Promise<boolean> {
+  const { rows, faults } = await advisory(keys, (text) =>
+    print(`[${process.uptime().toFixed(0)} s] ${text}`),
+  );
+  return table(rows, faults);
+}
+
 /** Whether every request was served, and rightly. */
-function table(rows: readonly Row[]): boolean {
+function table(rows: readonly Row[], faults = faultsOf(rows)): boolean {
   const line = (cells: readonly (string | number)[]): void =>
     print(
       String(cells[0]).padEnd(46) +
@@ -42,7 +60,6 @@ function table(rows: readonly Row[]): boolean {
   line(['item', 'requests', 'retries', 'failed', 'wrong']);
   for (const { item, requests, retries, failed, wrong } of rows)
     line([item, requests, retries, [...failed.values()].reduce((sum, times) => sum + times, 0), wrong]);
-  const faults = faultsOf(rows);
   for (const fault of faults) print(fault);
   return faults.length === 0;
 }

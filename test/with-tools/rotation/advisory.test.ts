@@ -1,0 +1,13 @@
+import { expect, it } from 'vitest';
+import { advisory } from '../../rotation/advisory.ts';
+
+/** `npm run drill:advisory` does this with 400 keys. */
+it('all keys leave a bad firmware under load, with a token zeroised and the broker killed, and no request fails', async () => {
+  const said: string[] = [];
+  const { rows, faults } = await advisory(8, (text) => said.push(text));
+  expect(faults).toEqual([]);
+  expect(rows.filter(({ requests }) => requests > 10)).toHaveLength(4);
+  expect(said.join('\n')).toMatch(
+    /token a and token b to be updated[\s\S]* is finished: [\s\S]*no key is selected/,
+  );
+}, 300_000);
