@@ -166,6 +166,14 @@ describe('a plan', () => {
     await expect(start(OLD)).rejects.toMatchObject({ reason: 'CONFLICT' });
   });
 
+  it('keeps its keys queued when one token is readmitted while the other is still affected', async () => {
+    await start(OLD);
+    broker.firmwareIs('7.9', '7.7');
+    expect(await broker.admin('GetReadmission', { token: 'one' })).toMatchObject({ toReplace: [] });
+    await broker.admin('ReplenishKey', { key: 'app/a', reason });
+    expect(broker.states('app/a')).toEqual(['active']);
+  });
+
   it('by names is not run twice unless that is said, while one by age is when they are old again', async () => {
     const { plan } = await start('app/*');
     await expect(start('app/*')).rejects.toMatchObject({

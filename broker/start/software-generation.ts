@@ -31,6 +31,11 @@ export class SoftwareGeneration {
   readonly #options: GenerationOptions;
   readonly #announced = new Map<TokenAdapter, string>();
   #current = 0;
+  /**
+   * Read once: what runs does not change with its files. And a later entry gets its place at once, before any key is made on the
+   * token that it tells of: `FirmwareHistory` goes by that order.
+   */
+  #program: Record<string, string> | undefined;
 
   constructor(options: GenerationOptions) {
     this.#options = options;
@@ -45,9 +50,9 @@ export class SoftwareGeneration {
   async announce(): Promise<void> {
     const { audit, configSha256, policyHash, trustBundle, tokens } = this.#options;
     for (const token of tokens) this.#announced.set(token, tokenFingerprint(token));
-    const draft = await softwareGeneration({
-      root: treeRoot(),
-      version: VERSION,
+    this.#program ??= await describeProgram(treeRoot());
+    const draft = softwareGeneration({
+      program: this.#program,
       configSha256,
       policyHash: policyHash(),
       trustBundle: trustBundle(),
@@ -77,14 +82,23 @@ export class SoftwareGeneration {
   }
 }
 
-async function softwareGeneration(options: {
-  readonly root: string;
-  readonly version: string;
+async function describeProgram(root: string): Promise<Record<string, string>> {
+  return {
+    version: VERSION,
+    build: buildDigest(root),
+    lockfile: digestIfPresent(join(root, 'package-lock.json')),
+    node: process.version,
+    nodeBinary: await fileDigest(process.execPath),
+  };
+}
+
+function softwareGeneration(options: {
+  readonly program: Record<string, string>;
   readonly configSha256: string;
   readonly policyHash: string;
   readonly trustBundle: string;
   readonly tokens: readonly TokenAdapter[];
-}): Promise<EntryDraft> {
+}): EntryDraft {
   return {
     kind: 'software-generation',
     subject: 'lastmile',
@@ -93,11 +107,7 @@ async function softwareGeneration(options: {
     performed: 'yes',
     policy: options.policyHash,
     detail: {
-      version: options.version,
-      build: buildDigest(options.root),
-      lockfile: digestIfPresent(join(options.root, 'package-lock.json')),
-      node: process.version,
-      nodeBinary: await fileDigest(process.execPath),
+      ...options.program,
       configuration: options.configSha256,
       trustBundle: options.trustBundle,
       tokens: options.tokens.map(describeToken),

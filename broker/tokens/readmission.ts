@@ -8,9 +8,10 @@ import { deviceText } from '../../hsm-adapters/firmware.ts';
 import { isReservedKeyName } from '../../policy/names/key-name.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isGivenUp } from '../keys/key-state.ts';
-import { lostOn, placesOf } from '../keys/replicas.ts';
+import { isLost, lostOn, placesOf } from '../keys/replicas.ts';
 import type { Rotation } from '../keys/rotation/step.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
+import { givesWay } from '../state/rotation/rotation-rows.ts';
 
 interface Sources {
   readonly catalog: KeyCatalog;
@@ -39,7 +40,7 @@ export function remedyFor(
   const isShort = (version: KeyVersion | undefined): boolean =>
     version !== undefined && lostOn(version, keys).length > 0;
   // A new rotation takes over from one that only keeps the version before.
-  if (rotation === undefined || (rotation.step === 'deactivate' && !rotation.isPaused)) {
+  if (rotation === undefined || givesWay(rotation)) {
     const inUse = catalog.find(key, 0);
     return isShort(inUse) && inUse?.decryptOnly === false && !isReservedKeyName(key) ? 'begin' : 'none';
   }
@@ -47,6 +48,13 @@ export function remedyFor(
   const next = rotation.version === 0 ? preparedVersion(catalog, key) : catalog.find(key, rotation.version);
   // Whoever has suspended the next version does not want another one in use.
   return isShort(next) && next?.state !== 'suspended' ? 'redo' : 'wait';
+}
+
+/** A rotation that has waited for the token. A key in a bulk plan waits for its turn, and for good firmware, as long as any token has it. */
+export function isToBePrepared({ catalog, keys }: Sources, rotation: Rotation | undefined): boolean {
+  if (rotation?.step !== 'queued') return rotation?.version === 0;
+  const inUse = catalog.find(rotation.key, 0);
+  return inUse !== undefined && isLost(inUse, keys);
 }
 
 export function preparedVersion(catalog: KeyCatalog, key: string): KeyVersion | undefined {
@@ -91,7 +99,7 @@ export function describeReadmission(
     toReplace: [...new Set(versions.map(({ name }) => name))].filter((key) => {
       const rotation = rotationOf.get(key);
       const remedy = remedyFor(sources, key, rotation);
-      return remedy === 'wait' ? rotation?.version === 0 : remedy !== 'none';
+      return remedy === 'wait' ? isToBePrepared(sources, rotation) : remedy !== 'none';
     }),
     formerSerials: token.devices
       .map(({ serial }) => serial)

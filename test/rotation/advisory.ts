@@ -65,7 +65,9 @@ export async function advisory(count: number, say: (text: string) => void): Prom
     await useAll(opened.use(await workload(instance, 'payments', PATIENCE)), keys, table),
   );
 
-  await lastmile(`rotate start ${AFFECTED} --overlap 1s --keep 0 --deadline 1h --reason advisory`);
+  await lastmile(
+    `rotate start ${AFFECTED} --overlap 1s --at-most ${Math.ceil(count / 8)} --keep 0 --deadline 1h --reason advisory`,
+  );
   for (const { name: token, serial, mode } of (await admin.admin('ListTokens', {})).tokens) {
     await lastmile(`tokens drain ${token} --wait --reason update`);
     devices[token as keyof typeof devices].flash(7, 9);

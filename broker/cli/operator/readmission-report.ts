@@ -21,11 +21,13 @@ export interface Outcome extends GetReadmissionResponse__Output {
 
 const NAMED = 16;
 
-/** Versions in use that the token lacks, and for which no successor is made and on its way into use. */
+/** Versions in use that the token lacks, and for which no successor is on its way into use, or queued in a plan. */
 export function shortKeys({ missing, rotations, toReplace }: Outcome): readonly Missing[] {
   const isOnItsWay = ({ key, version }: Missing): boolean =>
     !toReplace.includes(key) &&
-    rotations.some((one) => one.key === key && one.version > version && !one.paused);
+    rotations.some(
+      (one) => one.key === key && (one.version > version || one.step === 'queued') && !one.paused,
+    );
   return missing.filter((one) => one.inUse && !isOnItsWay(one));
 }
 

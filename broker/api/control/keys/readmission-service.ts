@@ -10,7 +10,13 @@ import type { GetReadmissionRequest__Output } from '../../../proto/gen/lastmile/
 import type { ReadmitTokenRequest__Output } from '../../../proto/gen/lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReplenishKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ReplenishKeyRequest.ts';
 import { acceptToken } from '../../../tokens/accept-token.ts';
-import { describeReadmission, lookAgain, preparedVersion, remedyFor } from '../../../tokens/readmission.ts';
+import {
+  describeReadmission,
+  isToBePrepared,
+  lookAgain,
+  preparedVersion,
+  remedyFor,
+} from '../../../tokens/readmission.ts';
 import { bindCopy, findCopy } from '../../../tokens/restored-replica.ts';
 import {
   bounded,
@@ -119,7 +125,7 @@ async function replenish(
   const remedy = remedyFor(services, key, rotation);
   note({ remedy });
   // It has waited for the token, and need not wait for its next try.
-  if (remedy === 'wait' && rotation?.version === 0) await prepareAgain(0);
+  if (remedy === 'wait' && isToBePrepared(services, rotation)) await prepareAgain(0);
   if (remedy === 'wait' || remedy === 'none') return;
   const terms = remedy === 'begin' ? termsOf(services, request) : undefined;
   const wanted = terms ?? { inPlaceOf: rotation!.version };
@@ -129,7 +135,8 @@ async function replenish(
     if (prepared !== undefined && lostOn(prepared, keys).length > 0)
       note({ settings: settingsOf(await lifecycle.change('deactivate', key, prepared.version)) });
     if (remedy === 'begin') await rotations.begin({ ...asked, ...terms });
-    else await prepareAgain(rotation!.version);
+    else if (rotation!.step !== 'queued' || isToBePrepared(services, rotation))
+      await prepareAgain(rotation!.version);
   });
 }
 
