@@ -46,6 +46,7 @@ beforeEach(async () => {
     terms: () => undefined,
     audit,
     reader: {
+      versionUses: async () => [],
       queryPage: async () => ({
         entries: Array.from({ length: encrypted }, (_, i) => ({ entry: made(i) })),
         continueBefore: undefined,
@@ -108,6 +109,16 @@ async function restart(): Promise<void> {
 }
 
 describe('a version that is to be destroyed', () => {
+  it('has no JWT or certificate that is still valid, unless it is compromised', async () => {
+    const signer = { ...asked, key: 'app/other' };
+    const use = { operation: 'sign-jwt', generation: 0, token: '', uses: 1, unexpiring: 0, pinnedAt: '' };
+    options.reader.versionUses = async () => [{ ...signer, ...use, expiresAt: now + 1 }];
+    await bring('deactivated', signer.key);
+    await expect(destructions.check(signer, signal)).rejects.toThrow('is valid until');
+    await bring('compromised', signer.key);
+    await destructions.check(signer, signal);
+  });
+
   it('is used for nothing for a week, and then it is gone from every token, on record', async () => {
     await destructions.check(asked, signal);
     expect((await destructions.begin(asked)).state).toBe('destroy-scheduled');

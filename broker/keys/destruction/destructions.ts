@@ -9,6 +9,7 @@ import { isServing } from '../../../hsm-adapters/adapter.ts';
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { lastmile } from '../../advice/command.ts';
 import { AuditError, type AuditLog, type EntryValue } from '../../audit/entry/entry.ts';
+import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { toOperatorFailure } from '../../failure/adapter-failure.ts';
 import { Failure } from '../../failure/failure.ts';
 import { type Note, recordedOwnChange } from '../../failure/recorded-change.ts';
@@ -19,6 +20,7 @@ import type { EncryptionCounter } from '../gcm-uses.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf, type TokenObject } from '../key-catalog.ts';
 import { isGivenUp, type KeyState } from '../key-state.ts';
 import type { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
+import { madeWith } from '../rotation/made-with.ts';
 import type { TokenKeys } from '../token-keys.ts';
 import { destroyObject, type Held } from './destroy-object.ts';
 import { type LoggedUses, outstandingOf } from './outstanding.ts';
@@ -33,7 +35,7 @@ export interface DestructionsOptions {
   /** `keys` of the policy in force. */
   readonly terms: (key: string) => KeyTerms | undefined;
   readonly audit: Pick<AuditLog, 'append' | 'origin'>;
-  readonly reader: LoggedUses;
+  readonly reader: LoggedUses & VersionUses;
   /** The broker's own: it does not follow when somebody sets the machine's. */
   readonly clock: { readonly now: () => number; readonly doubtMs: () => number };
   readonly log: Log;
@@ -90,11 +92,18 @@ export class Destructions {
     { key, version, abandoned }: Pick<DestructionRequest, 'key' | 'version' | 'abandoned'>,
     signal: AbortSignal,
   ): Promise<void> {
-    const { lifecycle, reader } = this.#options;
+    const { lifecycle, reader, clock } = this.#options;
     const current = lifecycle.check('destroy', key, version);
+    const id = `${key}@${version}`;
+    // Verifiers are told to forget it as soon as it is scheduled.
+    const { expiresAt } = madeWith(current, await reader.versionUses(key));
+    if (current.compromisedAt === '' && expiresAt > clock.now())
+      throw new Failure(
+        'CONFLICT',
+        `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait for that, or withdraw it by ${lastmile`keys compromise ${id} --reason '…'`}`,
+      );
     const { total } = await outstandingOf(reader, current, signal);
     if (total === abandoned) return;
-    const id = `${key}@${version}`;
     throw new Failure(
       'CONFLICT',
       total === 0

@@ -14,7 +14,7 @@ import { Destructions } from '../../../keys/destruction/destructions.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
 import { asPort } from '../../../state/port.ts';
 import { DestructionRows } from '../../../state/rotation/destruction-rows.ts';
-import type { OperatorServices } from '../../operator-service.ts';
+import type { LogReader } from '../../../audit/ask/log-reader.ts';
 
 const WITH_PEOPLE = `
 approvers:
@@ -26,7 +26,7 @@ lifecycle:
 const BOX = 'app/box';
 let fixture: KeyUseFixture;
 let logged: AuditLogFixture;
-let reader: OperatorServices['reader'];
+let reader: LogReader;
 beforeEach(async () => {
   fixture = new KeyUseFixture();
   logged = new AuditLogFixture();
