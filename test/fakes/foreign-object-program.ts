@@ -20,6 +20,7 @@ export type ForeignObject =
       readonly make: 'pair';
       readonly type: 'ec' | 'ed25519' | 'rsa';
       readonly ckaId: string;
+      readonly label?: string;
       /** CKA_SIGN and CKA_VERIFY alone, on both halves. */
       readonly narrow?: boolean;
       readonly dropPublic?: boolean;
@@ -63,7 +64,7 @@ function perform(order: ForeignObject): string {
   const identity: Attribute[] = [
     { type: CKA.TOKEN, value: true },
     { type: CKA.ID, value: Buffer.from(order.ckaId, 'hex') },
-    { type: CKA.LABEL, value: `foreign-${order.ckaId}` },
+    { type: CKA.LABEL, value: ('label' in order && order.label) || `foreign-${order.ckaId}` },
   ];
   switch (order.make) {
     case 'pair': {

@@ -2,13 +2,9 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Readable, Writable } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { runCli } from '../../../broker/cli/program.ts';
-import type { CliContext } from '../../../broker/cli/shared/context.ts';
-import { profileFindingsOf } from '../../../broker/policy-in-force/profile-check.ts';
-import { addClientTo } from '../../../broker/start/client-files.ts';
 import { examplesOf, VERBS, words } from '../../conformance/lastmile-program.ts';
+import { type Ended, typeIn } from '../../fakes/terminal.ts';
 import { KEY, startTreasury, type Treasury } from '../approvals/treasury.ts';
 
 /**
@@ -78,45 +74,7 @@ afterAll(async () => {
   await treasury?.instance.stop();
 });
 
-interface Ended {
-  readonly code: number;
-  readonly out: string;
-  readonly err: string;
-}
-
-async function run(argv: readonly string[], stdin = ''): Promise<Ended> {
-  const said = { out: '', err: '' };
-  const into = (stream: 'out' | 'err'): Writable =>
-    new Writable({
-      write: (chunk: Buffer, _encoding, done) => {
-        said[stream] += chunk.toString('latin1');
-        done();
-      },
-    });
-  const none = (): Promise<never> => Promise.reject(new Error('not run here'));
-  const context: CliContext = {
-    stdout: into('out'),
-    stderr: into('err'),
-    stdin: Readable.from([Buffer.from(stdin)]),
-    env: { PATH: process.env['PATH'] },
-    cwd,
-    profileFindings: async (bytes, file) => profileFindingsOf(bytes, file, Date.now()),
-    serve: none,
-    init: none,
-    initProduction: none,
-    addClient: addClientTo,
-    doctor: none,
-    acceptLog: none,
-    demo: none,
-  };
-  return { code: await runCli(context, argv), ...said };
-}
-
-/** Other tests may keep this machine busy; whoever asks no broker has no time to say. */
-async function runPatiently(argv: readonly string[], stdin = ''): Promise<Ended> {
-  const ended = await run([...argv, '--timeout', '60'], stdin);
-  return ended.code === 2 && ended.err.includes('--timeout') ? await run(argv, stdin) : ended;
-}
+const runPatiently = (argv: readonly string[], stdin = ''): Promise<Ended> => typeIn(cwd, argv, stdin);
 
 /** As a shell would: `echo … |` before it, `> FILE` behind it. */
 async function runLine(line: string): Promise<Ended> {

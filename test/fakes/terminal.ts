@@ -1,0 +1,47 @@
+/** The `lastmile` command inside the test's own process, against a real instance: no process is started for each line. */
+
+import { Readable, Writable } from 'node:stream';
+import { runCli } from '../../broker/cli/program.ts';
+import type { CliContext } from '../../broker/cli/shared/context.ts';
+import { profileFindingsOf } from '../../broker/policy-in-force/profile-check.ts';
+import { addClientTo } from '../../broker/start/client-files.ts';
+
+export interface Ended {
+  readonly code: number;
+  readonly out: string;
+  readonly err: string;
+}
+
+async function run(cwd: string, argv: readonly string[], stdin = ''): Promise<Ended> {
+  const said = { out: '', err: '' };
+  const into = (stream: 'out' | 'err'): Writable =>
+    new Writable({
+      write: (chunk: Buffer, _encoding, done) => {
+        said[stream] += chunk.toString('latin1');
+        done();
+      },
+    });
+  const none = (): Promise<never> => Promise.reject(new Error('not run here'));
+  const context: CliContext = {
+    stdout: into('out'),
+    stderr: into('err'),
+    stdin: Readable.from([Buffer.from(stdin)]),
+    env: { PATH: process.env['PATH'] },
+    cwd,
+    profileFindings: async (bytes, file) => profileFindingsOf(bytes, file, Date.now()),
+    serve: none,
+    init: none,
+    initProduction: none,
+    addClient: addClientTo,
+    doctor: none,
+    acceptLog: none,
+    demo: none,
+  };
+  return { code: await runCli(context, argv), ...said };
+}
+
+/** Other tests may keep this machine busy; whoever asks no broker has no time to say. */
+export async function typeIn(cwd: string, argv: readonly string[], stdin = ''): Promise<Ended> {
+  const ended = await run(cwd, [...argv, '--timeout', '60'], stdin);
+  return ended.code === 2 && ended.err.includes('--timeout') ? await run(cwd, argv, stdin) : ended;
+}
