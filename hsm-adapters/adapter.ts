@@ -178,6 +178,8 @@ export interface ObjectQuery {
   readonly ckaId?: string | undefined;
   readonly label?: string | undefined;
   readonly kind: 'private' | 'secret';
+  /** Of `bind`: those with the same number may be answered from one listing of the token. */
+  readonly round?: number | undefined;
 }
 
 export interface NewObject {
@@ -210,7 +212,6 @@ export interface WrappedImport {
 export interface TokenAdministration {
   /**
    * Finds one object and maps it to `ref`. KEY_MISSING_ON_TOKEN when none; KEY_UNUSABLE with the candidates when several.
-   *
    * @param publicKey SubjectPublicKeyInfo, DER: for a private key whose public half the token does not show, and to choose
    *   where it shows several. What is shown alone counts, whatever is given: the caller compares.
    */

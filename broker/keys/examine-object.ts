@@ -26,13 +26,14 @@ export async function examineObject(
   version: KeyVersion,
   object: TokenObject,
   options: Proving & { readonly log: Log },
+  round?: number,
 ): Promise<Examined> {
   const ref = nextRef++;
   let attributes: ObjectAttributes | undefined;
   try {
     attributes = await token.administration.bind(
       ref,
-      { ckaId: object.ckaId, kind: kindOf(version) },
+      { ckaId: object.ckaId, kind: kindOf(version), round },
       object.publicKey.length === 0 ? undefined : object.publicKey,
     );
     const bound = { object: ref, permitted: attributes.permitted };

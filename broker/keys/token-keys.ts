@@ -54,6 +54,7 @@ interface TokenKeysOptions {
 
 /** How often `proveAgain` is worth its while. */
 export const PROVE_AGAIN_MS = 5000;
+let nextRound = 1;
 
 /**
  * Which key is proven on which token. After every login each object is found again, its attributes compared with
@@ -271,11 +272,12 @@ export class TokenKeys {
       this.#rebuild();
       return;
     }
+    const round = nextRound++;
     for (const version of this.#options.catalog.all()) {
       if (state.generation !== generation || token.loginGeneration !== generation) return;
       const object = version.objects.find((candidate) => candidate.tokenSerial === serial);
       if (object === undefined || isGivenUp(version.state)) continue;
-      await this.#bindOne(token, state, version, object);
+      await this.#bindOne(token, state, version, object, round);
       this.#rebuild();
     }
   }
@@ -285,9 +287,10 @@ export class TokenKeys {
     state: TokenKeysState,
     version: KeyVersion,
     object: TokenObject,
+    round?: number,
   ): Promise<boolean> {
     const { generation } = state;
-    const examined = await examineObject(token, version, object, this.#options);
+    const examined = await examineObject(token, version, object, this.#options, round);
     // What was found under an earlier login says nothing of this one.
     const isCurrent = state.generation === generation;
     if (isCurrent) this.#note(token, state, version.id, examined);

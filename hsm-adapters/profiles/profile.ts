@@ -64,6 +64,8 @@ export interface Profile {
    * the wrong half of a pair, and only the private object's own two say anything.
    */
   readonly crossedUsages: boolean;
+  /** Each C_FindObjectsInit reads every object: many keys are found from one listing, not one by one. */
+  readonly searchReadsAll?: true;
   /** The environment variable whose value is handed to C_Initialize as library parameters; undefined: none is. */
   readonly libraryParameters: string | undefined;
   /**

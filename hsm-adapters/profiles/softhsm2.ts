@@ -36,6 +36,7 @@ export const softhsm2: Profile = {
   },
   omits: [],
   crossedUsages: false,
+  searchReadsAll: true,
   libraryParameters: undefined,
   tokenDirectory: {
     variable: 'SOFTHSM2_CONF',

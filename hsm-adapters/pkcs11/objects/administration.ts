@@ -10,8 +10,15 @@ import {
 import type { KeyPurpose, KeySpec } from '../../algorithms.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { CKA, CKO } from '../cryptoki/constants.ts';
-import type { Cryptoki, ObjectHandle, SessionHandle, SlotHandle } from '../cryptoki/cryptoki.ts';
+import {
+  CkrError,
+  type Cryptoki,
+  type ObjectHandle,
+  type SessionHandle,
+  type SlotHandle,
+} from '../cryptoki/cryptoki.ts';
 import { readNumber } from './key-types.ts';
+import { type Listing, listKeys } from './listing.ts';
 import { narrow } from './narrowing.ts';
 import { ownObjects, refusal } from './new-objects.ts';
 import { findObjects, findOne } from './objects.ts';
@@ -31,6 +38,7 @@ export class Administration {
   readonly replicas: Replicas;
   readonly #objects: TokenObjects;
   readonly #cryptoki: Cryptoki;
+  #listed: { readonly round: number; readonly find: Listing } | undefined;
 
   constructor(cryptoki: Cryptoki, slot: SlotHandle, profile: Profile) {
     this.#cryptoki = cryptoki;
@@ -44,9 +52,26 @@ export class Administration {
     givenPublicKey?: Uint8Array,
   ): { readonly handle: ObjectHandle; readonly attributes: ObjectAttributes } {
     return this.#objects.inSession((session) => {
+      try {
+        const { handle, beside } = this.#listing(session, query.round)?.(query) ?? {};
+        if (handle !== undefined)
+          return {
+            handle,
+            attributes: this.#objects.read(session, handle, query.kind, givenPublicKey, beside),
+          };
+      } catch (error) {
+        // An object may have gone since it was listed. What is wrong with the token, the search meets too.
+        if (!(error instanceof CkrError)) throw error;
+      }
       const handle = findOne(this.#cryptoki, session, query);
       return { handle, attributes: this.#objects.read(session, handle, query.kind, givenPublicKey) };
     });
+  }
+
+  #listing(session: SessionHandle, round: number | undefined): Listing | undefined {
+    if (round === undefined || this.#objects.profile.searchReadsAll !== true) return undefined;
+    if (this.#listed?.round !== round) this.#listed = { round, find: listKeys(this.#cryptoki, session) };
+    return this.#listed.find;
   }
 
   /** What was taken away, by name. KEY_UNUSABLE where the object, or its public half, cannot be modified. */

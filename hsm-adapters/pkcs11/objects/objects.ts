@@ -108,6 +108,8 @@ interface Reading {
   readonly listed: ReadonlySet<number>;
   /** SubjectPublicKeyInfo, DER, for a private key whose public half is nowhere else. */
   readonly givenPublicKey?: Uint8Array | undefined;
+  /** Public key objects of its CKA_ID; undefined: they are searched for. */
+  readonly beside?: readonly ObjectHandle[] | undefined;
 }
 
 export function readAttributes(
@@ -119,7 +121,8 @@ export function readAttributes(
   const { kind, profile, listed } = reading;
   const ckaId = cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);
   const keyType = readNumber(readExisting(cryptoki, session, handle, CKA.KEY_TYPE, 'CKA_KEY_TYPE'));
-  const publicHandles = kind === 'private' ? publicObjects(cryptoki, session, ckaId, keyType) : [];
+  const publicHandles =
+    kind === 'private' ? publicObjects(cryptoki, session, ckaId, keyType, reading.beside) : [];
   const isTrue = (object: ObjectHandle, type: number) => cryptoki.attribute(session, object, type)?.[0] === 1;
   // An attribute that cannot be read is taken for its bad value: what is not shown to hold does not.
   const unlessFalse = (type: number) =>

@@ -31,8 +31,9 @@ export function publicObjects(
   session: SessionHandle,
   ckaId: Buffer,
   keyType: number,
+  ofSameId = beside(cryptoki, session, ckaId, CKO.PUBLIC_KEY),
 ): readonly ObjectHandle[] {
-  return beside(cryptoki, session, ckaId, CKO.PUBLIC_KEY).filter((handle) => {
+  return ofSameId.filter((handle) => {
     const type = cryptoki.attribute(session, handle, CKA.KEY_TYPE);
     return type === undefined || readNumber(type) === keyType;
   });

@@ -47,6 +47,7 @@ export class TokenObjects {
     handle: ObjectHandle,
     kind: 'private' | 'secret',
     givenPublicKey?: Uint8Array,
+    beside?: readonly ObjectHandle[],
   ): ObjectAttributes {
     return readAttributes(this.cryptoki, session, handle, {
       kind,
@@ -54,6 +55,7 @@ export class TokenObjects {
       profile: this.profile,
       listed: this.mechanisms,
       givenPublicKey,
+      beside,
     });
   }
 

@@ -68,3 +68,19 @@ it.each(['ES256', 'RS256', 'Ed25519', 'HS256', 'A256GCM'])(
     expect(token.adapter.loginGeneration).toBe(loginGeneration);
   },
 );
+
+it('are found out in a round over all keys too, which searches SoftHSM once for each class of objects', async () => {
+  const [token] = all.tokens as [FaultyToken];
+  const { adapter, module } = token;
+  const version = await create('app/a', 'ES256');
+  for (const key of ['app/b', 'app/c', 'app/d']) await create(key, 'ES256');
+  const query = { ckaId: version.objects[0]!.ckaId, kind: 'private', round: 0 } as const;
+  const listed = await adapter.administration.bind(2 ** 30, query);
+  await replaceMaterial(token, version);
+  expect((await adapter.administration.bind(2 ** 30, query)).publicKey).not.toEqual(listed.publicKey);
+  const before = module.calls('C_FindObjectsInit');
+  await all.keys.proveAll(adapter);
+  // And once for a certificate of the key whose public half is another.
+  expect(module.calls('C_FindObjectsInit') - before).toBe(4);
+  expect([...all.keys.report(adapter).unusable.keys()]).toEqual([version.id]);
+});
