@@ -13,7 +13,7 @@ import { runLastmile, startInstance } from '../fakes/instance.ts';
 import { allowPayments, operator, workload } from '../fakes/instance-clients.ts';
 import { initialiseAgain } from '../fakes/instance-tokens.ts';
 import { edit, keepPorts, verifyAudit } from '../fault/broker/harness.ts';
-import { isSignedBy, MESSAGE } from './answers.ts';
+import { isSignedBy, MESSAGE, publicKeysOf } from './answers.ts';
 import { faultsOf, type Request, type Row, Table } from './table.ts';
 import { belowReplicaCount } from './zeroised-token.ts';
 
@@ -65,8 +65,9 @@ export async function advisory(count: number, say: (text: string) => void): Prom
     await useAll(opened.use(await workload(instance, 'payments', PATIENCE)), keys, table),
   );
 
+  // A connection that the kill ends would be waited for during an hour: nobody knows that its process has come back.
   await lastmile(
-    `rotate start ${AFFECTED} --overlap 1s --at-most ${Math.ceil(count / 8)} --keep 0 --deadline 1h --reason advisory`,
+    `rotate start ${AFFECTED} --no-wait --overlap 1s --at-most ${Math.ceil(count / 8)} --keep 0 --deadline 1h --reason advisory`,
   );
   for (const { name: token, serial, mode } of (await admin.admin('ListTokens', {})).tokens) {
     await lastmile(`tokens drain ${token} --wait --reason update`);
@@ -138,7 +139,7 @@ async function useAll(
 ): Promise<AsyncDisposable> {
   const ended = new AbortController();
   const { signal } = ended;
-  // The verifier never asks: a version that signs before it was told of it is a wrong answer.
+  // The verifier follows its keys, and asks for a version only where it has not heard of it yet.
   const told = new Map<string, readonly KeyObject[]>();
   const isTold = Promise.withResolvers<void>();
   const follow = async (): Promise<void> => {
@@ -171,7 +172,8 @@ async function useAll(
         return read.every(({ plaintext }) => MESSAGE.equals(plaintext));
       }
       const { signature, version } = await client.sign({ key, algorithm, message: MESSAGE }, counted);
-      return told.get(`${key}@${version}`)?.some((one) => isSignedBy(one, MESSAGE, signature)) === true;
+      const publicKeys = told.get(`${key}@${version}`) ?? (await publicKeysOf(client, key, version));
+      return publicKeys.some((one) => isSignedBy(one, MESSAGE, signature));
     };
   let turn = 0;
   const lanes = Array.from({ length: 4 }, async () => {

@@ -85,7 +85,7 @@ function signedPart({
   return [Buffer.from(jwt.slice(0, dot)), Buffer.from(jwt.slice(dot + 1), 'base64url')];
 }
 
-async function publicKeysOf(
+export async function publicKeysOf(
   client: LastmileClient,
   key: string,
   version: number,
