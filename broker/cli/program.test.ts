@@ -63,6 +63,7 @@ describe('help', () => {
       'keys import',
       'keys rotate',
       'keys rotation list',
+      'keys rotation show',
       'keys rotation pause',
       'keys rotation resume',
       'keys rotation roll-back',
@@ -79,6 +80,12 @@ describe('help', () => {
       'keys csr',
       'keys bind',
       'keys take-off',
+      'rotate plan',
+      'rotate start',
+      'rotate status',
+      'rotate pause',
+      'rotate resume',
+      'rotate cancel',
       'tokens list',
       'tokens status',
       'tokens drain',
@@ -167,6 +174,8 @@ describe('help', () => {
         status [options]                        how the broker is
         keys                                    list, show, create, import and replace keys, and take
                                                 tokens that are gone off them
+        rotate                                  Replaces all keys that are affected by something, by one
+                                                durable plan. For operators.
         tokens                                  look at tokens, take them out of service, unblock and
                                                 readmit them
         freeze [options] <kind> <subject...>    the kill switch
