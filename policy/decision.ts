@@ -287,4 +287,5 @@ export interface CertificateProfile {
   readonly extKeyUsage?: readonly string[];
   readonly ca?: { readonly pathLength?: number };
   readonly possession?: 'csr' | 'none';
+  readonly crl?: { readonly validity: number; readonly baseUrl?: string };
 }

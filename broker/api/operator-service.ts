@@ -1,7 +1,7 @@
 /** Puts the methods of Admin and Audit together. */
 
 import { type AuditServices, serveAudit } from './control/audit-service.ts';
-import { serveCertificates } from './control/certificate-service.ts';
+import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
 import { type FreezeServices, serveFreezes } from './control/freeze-service.ts';
 import { type DestructionServices, serveKeyDestruction } from './control/keys/key-destruction-service.ts';
@@ -24,6 +24,7 @@ export interface OperatorServices
     FreezeServices,
     AuditServices {
   readonly destructions: DestructionServices['destructions'];
+  readonly certificates: CertificateServices['certificates'];
   /** GetStatusResponse, but for what is known here. */
   readonly status: () => Promise<object>;
   readonly plans: PlanServices['plans'];

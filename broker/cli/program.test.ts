@@ -86,6 +86,8 @@ describe('help', () => {
       'rotate pause',
       'rotate resume',
       'rotate cancel',
+      'certificates list',
+      'certificates revoke',
       'tokens list',
       'tokens status',
       'tokens drain',
@@ -176,6 +178,7 @@ describe('help', () => {
                                                 tokens that are gone off them
         rotate                                  Replaces all keys that are affected by something, by one
                                                 durable plan. For operators.
+        certificates                            list and revoke issued certificates
         tokens                                  look at tokens, take them out of service, unblock and
                                                 readmit them
         freeze [options] <kind> <subject...>    the kill switch

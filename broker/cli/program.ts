@@ -2,6 +2,7 @@
 
 import { Command, CommanderError } from 'commander';
 import { addApprovals } from './approver/approvals.ts';
+import { addCertificates } from './keys/certificates.ts';
 import { addKeys } from './keys/keys.ts';
 import { addClientVerbs } from './local/client.ts';
 import { addDemo } from './local/demo.ts';
@@ -75,7 +76,17 @@ export function buildProgram(context: CliContext): Command {
     add(program, context);
   }
   program.commandsGroup('Operators and auditors:');
-  for (const add of [addStatus, addKeys, addRotate, addTokens, addFreeze, addPolicy, addClock, addAudit])
+  for (const add of [
+    addStatus,
+    addKeys,
+    addRotate,
+    addCertificates,
+    addTokens,
+    addFreeze,
+    addPolicy,
+    addClock,
+    addAudit,
+  ])
     add(program, context);
   program.commandsGroup('Approvers:');
   addApprovals(program, context);

@@ -26,6 +26,8 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | RefusedPeer     | ← gateway | 0          | JSON `RefusedPeer`: one of those counted, for the operator's log |
  * | Renewed         | ← gateway | renewal    | –: new connections get what that `Certificates` frame brought |
  * | Documents       | broker →  | frames that follow | the next part of JSON `StaticDocument[]`: with the last one, all that is served |
+ * | Update          | broker →  | 0          | JSON `CertificateUpdate`; the next one comes after Updated |
+ * | Updated         | → broker  | certificates without room | –: it is served |
  * | Vouched         | broker →  | 0          | –: the documents still hold; each is served for its `maxAgeSeconds` after this |
  * | Published       | ← gateway | 0          | –: nothing older than those documents is served any more |
  * | Answered        | ← gateway | count      | HTTP status: so many requests were answered so since the last such frame |
@@ -59,6 +61,8 @@ export const EdgeFrame = {
   Answered: 20,
   Vouched: 21,
   Client: 22,
+  Update: 23,
+  Updated: 24,
 } as const;
 
 /** The first product of a `user-agent` (RFC 9110, section 10.1.5), cut to 64 harmless characters; empty: it names none. */

@@ -519,7 +519,11 @@ export class Steps {
   }
 
   /** The entry of a result, durable when this resolves to its leaf index: only then may it be released. @throws Failure */
-  async conclude(work: Work, output: DigestedContent | undefined): Promise<number> {
+  async conclude(
+    work: Work,
+    output: DigestedContent | undefined,
+    detail?: EntryDraft['detail'],
+  ): Promise<number> {
     const { consumed, permitted, attempts } = work;
     const { audit, generation, consumption } = this.#options;
     const { request } = permitted.call;
@@ -531,6 +535,7 @@ export class Steps {
         decision: 'allow',
         performed: 'yes',
         ...(output === undefined ? {} : { output }),
+        ...(detail === undefined ? undefined : { detail }),
       };
       const { leafIndex } = await audit.append(draft);
       consumption.recorded(leafIndex, draft);

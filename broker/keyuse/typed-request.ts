@@ -1,6 +1,7 @@
 /** What a type of typed signing (`broker/typed/`) makes of a request: sign what you understand. */
 
 import type { Facts } from '../../policy/decision.ts';
+import type { CertificateSummary } from '../state/certificates/certificate-rows.ts';
 import type { Content } from './request-form.ts';
 
 export type TypedOperation = 'sign-jwt' | 'sign-certificate' | 'sign-dsse';
@@ -23,6 +24,8 @@ export interface SigningKey {
 export interface BuiltContent {
   /** Always a message: the broker digests it itself. */
   readonly content: Content & { readonly kind: 'message' };
+  /** Of a certificate: what the state and its entry keep of it. */
+  readonly certificate?: CertificateSummary | undefined;
   /** JWT text, DER certificate or DSSE envelope. `signature` is raw (r||s for ECDSA). @throws Failure */
   finish(signature: Uint8Array): Uint8Array;
 }

@@ -66,6 +66,8 @@ const ADMIN = [
   'LowerMinDecryptVersion',
   'DestroyKeyVersion',
   'CreateCsr',
+  'ListCertificates',
+  'RevokeCertificates',
   'ListTokens',
   'UnblockToken',
   'AcceptToken',

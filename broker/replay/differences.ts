@@ -19,6 +19,8 @@ const DIFFERENCES = {
   rotation: ['a rotation that was paused or rolled back', 'rotations that were paused or rolled back'],
   destruction: ['a plan to destroy a key that was made anew', 'plans to destroy keys that were made anew'],
   encryptions: ['a count of encryptions', 'counts of encryptions'],
+  certificate: ['an issued certificate', 'issued certificates'],
+  revocation: ['a revocation of a certificate', 'revocations of certificates'],
   guard: ['a guarded value', 'guarded values'],
   budget: ['a use of a budget', 'uses of budgets'],
   approval: ['a closed approval', 'closed approvals'],

@@ -9,6 +9,8 @@
 
 import type { AuditError, EntryDraft } from '../audit/entry/entry.ts';
 import type { Entry } from '../audit/entry/entry-format.ts';
+import { CertificateRows } from '../state/certificates/certificate-rows.ts';
+import { CrlRows } from '../state/certificates/crl-rows.ts';
 import type { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import { FreezeRows } from '../state/freeze-rows.ts';
@@ -20,6 +22,7 @@ import { MinDecryptRows } from '../state/rotation/min-decrypt-rows.ts';
 import { PlanRows } from '../state/rotation/plan-rows.ts';
 import { RotationRows } from '../state/rotation/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../state/token-rows.ts';
+import { CertificateReplay } from './certificates.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 import { DestructionReplay, EncryptionReplay, KeySettingsReplay, RotationReplay } from './keys.ts';
@@ -106,6 +109,7 @@ function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): re
     new RotationReplay(new RotationRows(store)),
     new PlanReplay(new PlanRows(store)),
     new EncryptionReplay(keys, new EncryptionRows(store)),
+    new CertificateReplay(new CertificateRows(store), new CrlRows(store)),
   ];
 }
 

@@ -18,6 +18,7 @@ const HOLDERS: Readonly<Record<HeldBy, { readonly file: string; readonly says: s
   rotations: { file: 'replay/state-replay.ts', says: 'new RotationReplay(' },
   destructions: { file: 'replay/state-replay.ts', says: 'new DestructionReplay(' },
   encryptions: { file: 'replay/state-replay.ts', says: 'new EncryptionReplay(' },
+  certificates: { file: 'replay/state-replay.ts', says: 'new CertificateReplay(' },
   guards: { file: 'consumption/open-consumption.ts', says: 'checkGuards(' },
   budgets: { file: 'consumption/open-consumption.ts', says: '.raise(index.budgetTotals(' },
   approvals: { file: 'approvals/approval-service.ts', says: 'checkState(' },

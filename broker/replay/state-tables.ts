@@ -14,6 +14,7 @@ export type HeldBy =
   | 'rotations'
   | 'destructions'
   | 'encryptions'
+  | 'certificates'
   /** The same at their own place, with their own mark of how far they have looked. */
   | 'guards'
   | 'budgets'
@@ -128,6 +129,35 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     version: key,
     reserved: held('encryptions'),
     used: held('encryptions'),
+  },
+  certificate: {
+    change: harmless('orders the rows: what is put back gets a new number'),
+    serial: key,
+    authority_key_id: key,
+    issuer_name: held('certificates'),
+    profile: held('certificates'),
+    name: held('certificates'),
+    not_before: held('certificates'),
+    not_after: held('certificates'),
+    key: held('certificates'),
+    version: held('certificates'),
+    workload: held('certificates'),
+    credential: held('certificates'),
+    issued_at: held('certificates'),
+    revoked_at: held('certificates'),
+    reason_code: held('certificates'),
+  },
+  crl: {
+    path: key,
+    key: held('certificates'),
+    version: held('certificates'),
+    authority_key_id: held('certificates'),
+    number: held('certificates'),
+    signed_at: held('certificates'),
+    next_update: held('certificates'),
+    covers: held('certificates'),
+    revoked: held('certificates'),
+    der: held('certificates'),
   },
   limit_budget: { counter: key, subject: key, used: held('budgets') },
   guard_history: {

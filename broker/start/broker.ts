@@ -10,6 +10,7 @@ import { ApprovalService } from '../approvals/approval-service.ts';
 import type { IsFrozen } from '../approvals/signatures/tally.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { systemClock } from '../audit/write/clock.ts';
+import { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { openConsumption } from '../consumption/open-consumption.ts';
@@ -26,6 +27,8 @@ import { PROVE_AGAIN_MS, type TokenKeys } from '../keys/token-keys.ts';
 import { PolicyHistory } from '../policy-in-force/history.ts';
 import { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import { ApprovalRows } from '../state/approval-rows.ts';
+import { CertificateRows } from '../state/certificates/certificate-rows.ts';
+import { CrlRows } from '../state/certificates/crl-rows.ts';
 import { StateStore } from '../state/database.ts';
 import { FreezeRows } from '../state/freeze-rows.ts';
 import { Freezes } from '../state/freezes.ts';
@@ -203,6 +206,7 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
   );
   const minDecrypt = await MinDecryptVersions.open(asPort(new MinDecryptRows(store)), catalog);
   const keyUse: KeyUse = new KeyUse({
+    onIssued: (certificate) => certificates.issued(certificate),
     policy: () => policy.current,
     administrators: new Set(config.administrators),
     catalog,
@@ -268,7 +272,21 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
   });
   opened.defer(() => destructions.close());
   opened.adopt(setInterval(() => keys.proveAgain(), PROVE_AGAIN_MS).unref(), clearInterval);
+  const certificates = new Certificates({
+    store: asPort(new CertificateRows(store)),
+    crlStore: asPort(new CrlRows(store)),
+    catalog,
+    profiles: () => policy.current.certificateProfiles,
+    signing: keyUse.ownSigning,
+    audit,
+    clock: consumption.clock,
+    after: (milliseconds, run) => systemClock.after(milliseconds, run),
+    log,
+  });
+  opened.defer(() => certificates.close());
+  policy.follow(() => void certificates.refresh(true));
   const publication = new PublicationService({
+    certificates,
     config,
     catalog,
     policy,
@@ -299,6 +317,7 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     consumers,
     pagesAndCourier,
     publication,
+    certificates,
     generation,
     refusedHandshakes,
     requests: new RequestCounter(),

@@ -3,6 +3,7 @@
 import type { KeyUse } from '../api/workload/key-use.ts';
 import type { ApprovalService } from '../approvals/approval-service.ts';
 import type { RotationPlans } from '../bulk/rotation-plans.ts';
+import type { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ProcessUsers } from '../config/process-users.ts';
 import type { OpenConsumption } from '../consumption/open-consumption.ts';
@@ -46,6 +47,7 @@ export interface Parts extends KeysOnTokens {
   readonly consumers: KeyConsumers;
   readonly pagesAndCourier: PagesAndCourier;
   readonly publication: PublicationService;
+  readonly certificates: Certificates;
   readonly generation: SoftwareGeneration;
   readonly refusedHandshakes: RefusedHandshakes;
   readonly requests: RequestCounter;

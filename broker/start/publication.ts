@@ -2,6 +2,7 @@
 
 import { treeRoot } from '../../hsm-adapters/processes/isolation.ts';
 import { systemClock } from '../audit/write/clock.ts';
+import type { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { configuredUsers } from '../config/process-users.ts';
 import { formatAddress } from '../config/values.ts';
@@ -17,6 +18,7 @@ import type { SignedLog } from './signed-log.ts';
 interface PublicationServiceOptions {
   readonly config: Pick<LastmileConfig, 'listen' | 'limits' | 'isolation' | 'policy'>;
   readonly catalog: KeyCatalog;
+  readonly certificates: Certificates;
   readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
   readonly signedLog: Pick<SignedLog, 'audit' | 'statements'>;
   readonly clock: { now(): number };
@@ -91,7 +93,9 @@ export class PublicationService {
     try {
       const port = await gateway.start();
       const unfollow = tls.follow(() => gateway.renewCertificates(tls.material('publication')));
-      await this.#publication.open(httpsOrigin(name, publicPort ?? port), gateway);
+      const origin = httpsOrigin(name, publicPort ?? port);
+      await this.#publication.open(origin, gateway);
+      await this.#options.certificates.publishTo({ origin, outlet: () => gateway.outlet() });
       this.#gateway = gateway;
       return {
         gateway,
@@ -110,16 +114,23 @@ export class PublicationService {
   }
 
   warnings(): readonly string[] {
-    const { config, policy } = this.#options;
+    const { config, policy, certificates } = this.#options;
+    const ofCertificates = certificates.warnings().map((warning) => `certificates: ${warning}`);
     if (config.listen.publication === undefined) {
-      const [first] = policy.current.publications;
-      return first === undefined
-        ? []
-        : [
-            `${config.policy}: keys are to be published as ${first.as}, and lastmile.yaml has no \`listen.publication\`: verifiers find nothing`,
-          ];
+      const { publications, certificateProfiles } = policy.current;
+      const unserved = [
+        ...publications.slice(0, 1).map(({ as }) => `keys are to be published as ${as}`),
+        ...certificateProfiles.flatMap(({ id, crl }) =>
+          crl === undefined ? [] : `the profile ${id} has CRLs`,
+        ),
+      ].map(
+        (what) =>
+          `${config.policy}: ${what}, and lastmile.yaml has no \`listen.publication\`: verifiers find nothing`,
+      );
+      return [...unserved, ...ofCertificates];
     }
     return [
+      ...ofCertificates,
       ...this.#publication.warnings.map((warning) => `publication: ${warning}`),
       ...(this.#gateway === undefined || this.#gateway.isCurrent
         ? []
@@ -131,6 +142,7 @@ export class PublicationService {
   status(): object | undefined {
     if (this.#gateway === undefined) return undefined;
     const { shown: keySets, leftOut } = this.#publication;
-    return { keySets, leftOut, answers: Object.fromEntries(this.#answers) };
+    const crls = this.#options.certificates.crls();
+    return { keySets, leftOut, crls, answers: Object.fromEntries(this.#answers) };
   }
 }

@@ -51,6 +51,7 @@ export function routerOf(
         minDecrypt: parts.minDecrypt,
         consumers: parts.consumers,
         keys: parts.keys,
+        certificates: parts.certificates,
         freezes: parts.freezes,
         encryptionsReserved: (name, version) => encryptions.reserved(name, version),
         audit,

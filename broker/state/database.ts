@@ -205,6 +205,23 @@ const MIGRATIONS: readonly string[] = [
   `
   ALTER TABLE key_consumer ADD COLUMN stated TEXT NOT NULL DEFAULT '';
   `,
+  `
+  CREATE TABLE certificate (
+    change INTEGER PRIMARY KEY AUTOINCREMENT, serial TEXT NOT NULL, authority_key_id TEXT NOT NULL,
+    issuer_name TEXT NOT NULL, profile TEXT NOT NULL, name TEXT NOT NULL, not_before INTEGER NOT NULL,
+    not_after INTEGER NOT NULL, key TEXT NOT NULL, version INTEGER NOT NULL, workload TEXT NOT NULL,
+    credential TEXT NOT NULL, issued_at INTEGER NOT NULL, revoked_at INTEGER NOT NULL DEFAULT 0,
+    reason_code INTEGER NOT NULL DEFAULT 0, UNIQUE (serial, authority_key_id)
+  ) STRICT;
+  CREATE INDEX certificate_revoked ON certificate (issuer_name, change, not_after) WHERE revoked_at > 0;
+  CREATE INDEX certificate_expiry ON certificate (not_after) WHERE revoked_at = 0;
+  CREATE INDEX certificate_of_key ON certificate (authority_key_id, revoked_at > 0, not_after);
+  CREATE TABLE crl (
+    path TEXT PRIMARY KEY, key TEXT NOT NULL, version INTEGER NOT NULL, authority_key_id TEXT NOT NULL,
+    number INTEGER NOT NULL, signed_at INTEGER NOT NULL, next_update INTEGER NOT NULL, covers INTEGER NOT NULL,
+    revoked INTEGER NOT NULL, der BLOB NOT NULL
+  ) STRICT;
+  `,
 ];
 
 /** `LMst`. */

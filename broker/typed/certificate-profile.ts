@@ -52,6 +52,13 @@ export interface CertificateProfile {
    * can then have somebody else's key certified. Default `csr`.
    */
   readonly possession?: 'csr' | 'none';
+  /** Present: each key of the issuer signs a CRL. */
+  readonly crl?: {
+    /** Seconds from its signing to its nextUpdate. */
+    readonly validity: number;
+    /** With the CRL's path behind it, the distribution point that certificates name. Absent: they name none. */
+    readonly baseUrl?: string;
+  };
 }
 
 /** RFC 4519 short names. */

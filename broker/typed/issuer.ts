@@ -1,6 +1,6 @@
 /** The authorities that a certificate profile names, and which of them can issue a certificate. */
 
-import { type KeyObject, X509Certificate } from 'node:crypto';
+import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { AsnConvert } from '@peculiar/asn1-schema';
 import {
   BasicConstraints,
@@ -11,6 +11,7 @@ import {
 } from '@peculiar/asn1-x509';
 import { Failure } from '../failure/failure.ts';
 import type { CertificateProfile } from './certificate-profile.ts';
+import { encoded } from './der.ts';
 import { invalid } from './invalid.ts';
 import { keyIdentifier } from './subject-key.ts';
 
@@ -22,6 +23,12 @@ export interface Issuer {
   /** SubjectPublicKeyInfo, DER. */
   readonly spki: Buffer;
   readonly keyIdentifier: Uint8Array;
+  /** See `nameDigestOf`. */
+  readonly nameDigest: string;
+  /** Where its CRL is served: the same for a renewed certificate, another for another name, key or key identifier. */
+  readonly crlPath: string;
+  /** It has a keyUsage, with cRLSign (RFC 5280, section 4.2.1.3). */
+  readonly signsCrls: boolean;
   /** Milliseconds of the Unix epoch. */
   readonly notBefore: number;
   readonly notAfter: number;
@@ -44,8 +51,22 @@ export function issuersOf(profile: CertificateProfile): readonly Issuer[] {
   const known = read.get(profile);
   if (known !== undefined) return known;
   const issuers = parseIssuers(profile.issuer);
+  const unfit = profile.crl === undefined ? undefined : issuers.find(({ signsCrls }) => !signsCrls);
+  if (unfit !== undefined)
+    throw unusable(
+      `the issuer's certificate with the serial ${unfit.x509.serialNumber} does not allow cRLSign, which \`crl\` needs`,
+    );
   read.set(profile, issuers);
   return issuers;
+}
+
+/** Stands for a distinguished name: 128 bits of the SHA-256 of its DER, hex. */
+export function nameDigestOf(name: Name): string {
+  return shortDigest(encoded(name));
+}
+
+function shortDigest(...parts: readonly Uint8Array[]): string {
+  return hash('sha256', Buffer.concat(parts), 'hex').slice(0, 32);
 }
 
 /** What a certificate asks of the one above it. */
@@ -148,15 +169,20 @@ function parseIssuer(pem: string): Issuer {
   }
   if (subject.length === 0) throw unusable('a certificate of the issuer has an empty subject');
   const identifier = extension('2.5.29.14', SubjectKeyIdentifier);
+  const keyId =
+    identifier === undefined
+      ? keyIdentifier(new Uint8Array(subjectPublicKeyInfo.subjectPublicKey))
+      : new Uint8Array(identifier.buffer);
+  const spki = x509.publicKey.export({ format: 'der', type: 'spki' });
   return {
     x509,
     name: subject,
     publicKey: x509.publicKey,
-    spki: x509.publicKey.export({ format: 'der', type: 'spki' }),
-    keyIdentifier:
-      identifier === undefined
-        ? keyIdentifier(new Uint8Array(subjectPublicKeyInfo.subjectPublicKey))
-        : new Uint8Array(identifier.buffer),
+    spki,
+    keyIdentifier: keyId,
+    nameDigest: nameDigestOf(subject),
+    crlPath: `/crl/${shortDigest(encoded(subject), spki, keyId)}.crl`,
+    signsCrls: usage?.toJSON().includes('crlSign') === true,
     notBefore: validity.notBefore.getTime().getTime(),
     notAfter: validity.notAfter.getTime().getTime(),
     pathLength: constraints.pathLenConstraint,

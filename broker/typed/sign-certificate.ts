@@ -15,7 +15,13 @@ import { invalid } from './invalid.ts';
 import { canIssue, type Issuance, type Issuer, issuersFor, issuersOf } from './issuer.ts';
 import { checkRequested, type RequestedExtensions } from './requested-extensions.ts';
 import { type SubjectKey, subjectKey } from './subject-key.ts';
-import { type CertificatePlan, keyIdentifierOf, SelfIssuer, tbsCertificate } from './tbs-certificate.ts';
+import {
+  type CertificatePlan,
+  keyIdentifierOf,
+  SelfIssuer,
+  summaryOf,
+  tbsCertificate,
+} from './tbs-certificate.ts';
 import { algorithmIdentifier } from './x509-algorithms.ts';
 
 export type Applicant =
@@ -131,6 +137,7 @@ export function certificateRequest(
     const tbs = tbsCertificate(plan);
     return {
       content: { kind: 'message', bytes: tbs },
+      certificate: summaryOf(plan),
       finish: (signature) => signed(tbs, signer.algorithm, signature),
     };
   };

@@ -8,6 +8,9 @@ import {
   AttributeValue,
   AuthorityKeyIdentifier,
   BasicConstraints,
+  CRLDistributionPoints,
+  DistributionPoint,
+  DistributionPointName,
   ExtendedKeyUsage,
   Extension,
   Extensions,
@@ -22,11 +25,12 @@ import {
   TBSCertificate,
   Validity,
 } from '@peculiar/asn1-x509';
+import type { BuiltContent } from '../keyuse/typed-request.ts';
 import { extendedKeyUsages } from './certificate-lint.ts';
 import { type CertificateProfile, KEY_USAGES, SUBJECT_ATTRIBUTES } from './certificate-profile.ts';
 import type { RequestedNames, RequestedSubject } from './csr.ts';
 import { encoded, sequence, tagged } from './der.ts';
-import type { Issuer } from './issuer.ts';
+import { type Issuer, nameDigestOf } from './issuer.ts';
 import { keyIdentifier, type SubjectKey } from './subject-key.ts';
 
 /** It signs itself: issuer and subject are one. */
@@ -82,6 +86,30 @@ export function keyIdentifierOf(spki: Uint8Array): Uint8Array {
   return keyIdentifier(new Uint8Array(AsnConvert.parse(spki, SubjectPublicKeyInfo).subjectPublicKey));
 }
 
+/** What is remembered of the certificate, so that it can be found and revoked. */
+export function summaryOf(plan: CertificatePlan): BuiltContent['certificate'] {
+  const { issuer, subject, notBefore, notAfter } = plan;
+  const isSelf = issuer === SelfIssuer;
+  return {
+    serial: Buffer.from(plan.serial).toString('hex'),
+    authorityKeyId: Buffer.from(isSelf ? keyIdentifierOf(plan.key.spki) : issuer.keyIdentifier).toString(
+      'hex',
+    ),
+    issuerName: isSelf ? nameDigestOf(nameOf(subject)) : issuer.nameDigest,
+    profile: plan.profile.id,
+    name: shownName(
+      plannedNames(plan.names)[0] ?? subject.map(({ type, value }) => `${type}=${value}`).join(', '),
+    ),
+    notBefore,
+    notAfter,
+  };
+}
+
+/** On one line, and 128 characters at most. */
+export function shownName(text: string): string {
+  return text.replaceAll('\n', ', ').slice(0, 128).toWellFormed();
+}
+
 function nameOf(subject: readonly RequestedSubject[]): Name {
   return new Name(
     subject.map(
@@ -130,6 +158,13 @@ function extensionsOf(plan: CertificatePlan, own: Uint8Array): Extensions {
   if (general.length > 0) {
     // Critical where it is all that names the subject (RFC 5280, section 4.2.1.6).
     found.push(extension('2.5.29.17', plan.subject.length === 0, new SubjectAlternativeName(general)));
+  }
+  if (issuer !== SelfIssuer && profile.crl?.baseUrl !== undefined) {
+    const fullName = [
+      new GeneralName({ uniformResourceIdentifier: `${profile.crl.baseUrl}${issuer.crlPath}` }),
+    ];
+    const point = new DistributionPoint({ distributionPoint: new DistributionPointName({ fullName }) });
+    found.push(extension('2.5.29.31', false, new CRLDistributionPoints([point])));
   }
   return new Extensions(found);
 }

@@ -56,6 +56,7 @@ export const PUBLICATION_CODE: RoleCode = {
   own: [
     'broker/gateway/child/https-listener',
     'broker/gateway/child/publication',
+    'broker/gateway/child/renewal-info',
     'broker/gateway/child/static-documents',
     'broker/gateway/child/strangers',
     'broker/gateway/protocol',

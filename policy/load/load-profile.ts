@@ -10,6 +10,7 @@ import { quoteSource } from '../source/source-issue.ts';
 
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----\s[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----/g;
 const MAX_BACKDATE_SECONDS = 3600;
+const CRL_SECONDS = { min: 60, max: 30 * 86_400 };
 
 /** Everything that can be said of a profile without reading certificates: those are read where they are used. */
 export function loadProfile(
@@ -35,6 +36,17 @@ export function loadProfile(
     report.refuse([...at, 'default'], '`default` is not within `max`');
   if (backdate !== undefined && backdate > MAX_BACKDATE_SECONDS)
     report.refuse([...at, 'backdate'], '`backdate` is more than 1h');
+  const crl = profile.crl && { ...present(profile.crl), validity: seconds(profile.crl.validity) ?? 0 };
+  if (crl !== undefined && profile.issuer === 'self')
+    report.refuse(
+      [...path, 'crl'],
+      'nobody revokes a self-signed certificate: `crl` belongs to the profiles below it',
+    );
+  if (
+    crl !== undefined &&
+    (crl.validity < CRL_SECONDS.min || crl.validity > CRL_SECONDS.max || crl.validity % 1 !== 0)
+  )
+    report.refuse([...path, 'crl', 'validity'], 'is not whole seconds from 1m to 30d');
   return {
     id: profile.id,
     issuer: profile.issuer,
@@ -50,6 +62,7 @@ export function loadProfile(
     ...(profile.extKeyUsage === undefined ? {} : { extKeyUsage: profile.extKeyUsage }),
     ...(ca === undefined ? {} : { ca: present(ca) }),
     ...(profile.possession === undefined ? {} : { possession: profile.possession }),
+    ...(crl === undefined ? {} : { crl }),
   };
 }
 

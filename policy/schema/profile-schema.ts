@@ -65,6 +65,29 @@ export const certificateProfile = z.strictObject({
     })
     .optional()
     .describe('Makes CA certificates.'),
+  crl: z
+    .strictObject({
+      validity: duration
+        .default('1d')
+        .describe(
+          'Until `nextUpdate`: so long a verifier may miss a revocation. The next CRL is signed after half of it. `1m` to `30d`.',
+        ),
+      baseUrl: z
+        .string()
+        .max(512)
+        .regex(
+          /^https?:\/\/[a-z0-9.-]+(?::\d{1,5})?(?:\/[\w.~-]+)*$/,
+          'must be like http://pki.example.org, without a slash at its end',
+        )
+        .optional()
+        .describe(
+          'Where verifiers reach the publication gateway, or a proxy of it: certificates name `<baseUrl>/crl/….crl` as their CRL distribution point. Default: they name none.',
+        ),
+    })
+    .optional()
+    .describe(
+      'Each key of the issuer signs a CRL. Needs `cRLSign` in its certificates, and `listen.publication` in lastmile.yaml.',
+    ),
   possession: z
     .enum(['csr', 'none'])
     .optional()

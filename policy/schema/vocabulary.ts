@@ -91,6 +91,8 @@ const ADMIN_METHODS = [
   'Admin.LowerMinDecryptVersion',
   'Admin.DestroyKeyVersion',
   'Admin.CreateCsr',
+  'Admin.ListCertificates',
+  'Admin.RevokeCertificates',
   'Admin.ListTokens',
   'Admin.UnblockToken',
   'Admin.AcceptToken',

@@ -115,6 +115,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: any,
   },
   'broker/state/rotation/': { local: ['broker/state/', ...CONTRACT], packages: [], builtins: [] },
+  'broker/state/certificates/': { local: ['broker/state/'], packages: [], builtins: [] },
   // Holds what the state says against what the log has: it knows both, and nobody who goes by either.
   'broker/replay/': { local: [ENTRY, 'broker/state/', ...CONTRACT], packages: [], builtins: [] },
 
@@ -223,6 +224,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/tokens/',
       'broker/verify/',
       'broker/state/freezes.ts',
+      'broker/state/certificates/',
       ACT,
       FAILURE,
       ENTRY,
@@ -250,7 +252,15 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   // What becomes of certificates and their issuers after typed signing, which knows nothing of it.
   'broker/certificates/': {
-    local: ['broker/typed/', 'broker/keyuse/', 'broker/keys/', FAILURE, 'policy/', ...CONTRACT],
+    local: [
+      'broker/typed/',
+      'broker/state/certificates/',
+      'broker/keyuse/',
+      'broker/keys/',
+      FAILURE,
+      'policy/',
+      ...CONTRACT,
+    ],
     packages: ['@peculiar/asn1-schema', '@peculiar/asn1-x509'],
     builtins: any,
   },
@@ -284,6 +294,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/audit/',
       'broker/verify/',
       'broker/state/freezes.ts',
+      'broker/state/certificates/',
       FAILURE,
       'policy/',
       ...CALLER,

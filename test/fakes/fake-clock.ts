@@ -2,8 +2,12 @@ import type { Clock } from '../../broker/audit/write/clock.ts';
 
 /** Time that passes only when a test says so. Timers run in order of their time, then of their making. */
 export class FakeClock implements Clock {
-  #now = Date.parse('2026-03-01T12:00:00.000Z');
+  #now: number;
   #timers: { at: number; run: () => void }[] = [];
+
+  constructor(now: number = Date.parse('2026-03-01T12:00:00.000Z')) {
+    this.#now = now;
+  }
 
   now(): number {
     return this.#now;
@@ -15,6 +19,12 @@ export class FakeClock implements Clock {
     return () => {
       this.#timers = this.#timers.filter((other) => other !== timer);
     };
+  }
+
+  /** As after a sleep: timers that are overdue run once, at the new time. */
+  jump(ms: number): void {
+    this.#now += ms;
+    this.advance(0);
   }
 
   advance(ms: number): void {

@@ -1,5 +1,6 @@
 import { KeyUse, type KeyUseOptions } from '../../broker/api/workload/key-use.ts';
 import type { Approvals } from '../../broker/approvals/act/petition.ts';
+import { Certificates } from '../../broker/certificates/certificates.ts';
 import { Consumption, type ConsumptionOptions } from '../../broker/consumption/consumption.ts';
 import { Call } from '../../broker/consumption/repeat/call.ts';
 import { Failure } from '../../broker/failure/failure.ts';
@@ -10,6 +11,8 @@ import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
+import { CertificateRows } from '../../broker/state/certificates/certificate-rows.ts';
+import { CrlRows } from '../../broker/state/certificates/crl-rows.ts';
 import { StateStore } from '../../broker/state/database.ts';
 import type { Freezes } from '../../broker/state/freezes.ts';
 import { asPort } from '../../broker/state/port.ts';
@@ -21,6 +24,7 @@ import { SignatureVerifier } from '../../broker/verify/signature-verifier.ts';
 import { compilePolicy } from '../../policy/decide/compile.ts';
 import type { PolicySet } from '../../policy/decision.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
+import { FakeClock } from './fake-clock.ts';
 import { FakeLog } from './fake-log.ts';
 import { FakeToken } from './fake-token.ts';
 import { rejectionOf } from './rejection.ts';
@@ -105,6 +109,9 @@ export class KeyUseFixture {
   readonly administration: KeyAdministration;
   readonly verifier: SignatureVerifier;
   readonly keyUse: KeyUse;
+  /** Of `certificates` alone; it starts at the real time. */
+  readonly clock = new FakeClock(Date.now());
+  certificates: Certificates;
 
   /** @param costs what uses are paid from; without it, what costs something is refused */
   constructor(
@@ -135,6 +142,7 @@ export class KeyUseFixture {
     this.administration = new KeyAdministration(this.catalog, this.keys, this.encryptions, 'lastmile/log');
     this.verifier = new SignatureVerifier({ threads: 1 });
     this.keyUse = new KeyUse({
+      onIssued: (certificate) => this.certificates.issued(certificate),
       policy: () => this.policy,
       catalog: this.catalog,
       keys: this.keys,
@@ -161,6 +169,22 @@ export class KeyUseFixture {
       consumers: this.consumers,
       isSampled: () => this.isSampled,
       log,
+    });
+    this.certificates = this.certificatesIn(this.store);
+  }
+
+  /** As a broker has them that starts on this state. */
+  certificatesIn(store: StateStore): Certificates {
+    return new Certificates({
+      store: asPort(new CertificateRows(store)),
+      crlStore: asPort(new CrlRows(store)),
+      catalog: this.catalog,
+      profiles: () => this.policy.certificateProfiles,
+      signing: this.keyUse.ownSigning,
+      audit: this.log,
+      clock: { now: () => this.clock.now(), doubtMs: () => 0 },
+      after: (milliseconds, run) => this.clock.after(milliseconds, run),
+      log: (level, message, fields) => void this.lines.push({ level, message, fields }),
     });
   }
 
@@ -202,6 +226,7 @@ export class KeyUseFixture {
 
   async close(): Promise<void> {
     this.keyUse.close();
+    await this.certificates.close();
     await this.keys.settled();
     await this.verifier.close();
     this.store.close();

@@ -1,9 +1,12 @@
 /** A root CA outside the broker, which is OpenSSL's command line: it certifies issuers, and judges what they sign. */
 
 import { execFile } from 'node:child_process';
+import type { X509Certificate } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { AsnConvert } from '@peculiar/asn1-schema';
+import { AuthorityKeyIdentifier, Certificate, CRLDistributionPoints } from '@peculiar/asn1-x509';
 
 export class ParentCa {
   readonly #directory = mkdtempSync(join(tmpdir(), 'lastmile-parent-ca-'));
@@ -50,6 +53,14 @@ export class ParentCa {
     );
   }
 
+  /** `good`, `revoked`, or whatever else OpenSSL says. `issuers`: PEM; `crl`: DER. */
+  async verdict(leaf: X509Certificate, issuers: string, crl: Uint8Array): Promise<string> {
+    const said = await this
+      .openssl`verify -crl_check -trusted root.pem -untrusted ${issuers} -CRLfile ${crl} ${String(leaf)}`;
+    const errors = said.match(/(?<=lookup: ).*/g)?.join();
+    return errors === 'certificate revoked' ? 'revoked' : said.endsWith(': OK\n') ? 'good' : (errors ?? said);
+  }
+
   [Symbol.dispose](): void {
     rmSync(this.#directory, { recursive: true, force: true });
   }
@@ -59,4 +70,32 @@ function pemIn(output: string): string {
   const [pem] = /-----BEGIN CERTIFICATE-----[\s\S]*-----END CERTIFICATE-----\n/.exec(output) ?? [];
   if (pem === undefined) throw new Error(`openssl made no certificate: ${output}`);
   return pem;
+}
+
+/** One of `certificateProfiles`, with CRLs. */
+export function webProfile(issuer: string, baseUrl: string): object {
+  return {
+    id: 'web',
+    issuer,
+    names: { dns: ['*.example'] },
+    validity: { max: '30d' },
+    keyUsage: ['digitalSignature'],
+    possession: 'none',
+    crl: { baseUrl },
+  };
+}
+
+export function crlUrlOf(leaf: X509Certificate): string {
+  return extensionOf(leaf, '2.5.29.31', CRLDistributionPoints)[0]!.distributionPoint!.fullName![0]!
+    .uniformResourceIdentifier!;
+}
+
+export function renewalPathOf(leaf: X509Certificate): string {
+  const keyId = Buffer.from(extensionOf(leaf, '2.5.29.35', AuthorityKeyIdentifier).keyIdentifier!.buffer);
+  return `/renewalInfo/${keyId.toString('base64url')}.${Buffer.from(leaf.serialNumber, 'hex').toString('base64url')}`;
+}
+
+function extensionOf<T>({ raw }: X509Certificate, oid: string, type: new () => T): T {
+  const { extensions = [] } = AsnConvert.parse(raw, Certificate).tbsCertificate;
+  return AsnConvert.parse([...extensions].find(({ extnID }) => extnID === oid)!.extnValue.buffer, type);
 }

@@ -184,6 +184,7 @@ export class RepeatFixture {
     });
     await this.approvals.start({ size: log.size, read: (fromLeaf) => log.read(fromLeaf) });
     this.keyUse = new KeyUse({
+      onIssued: async () => undefined,
       policy: () => this.policy,
       catalog: this.catalog,
       keys: this.#keys,

@@ -1,8 +1,6 @@
 /** The methods of Audit: entries for operators, and what proves them. */
 
-import { parseInstant } from '../../../policy/names/instant.ts';
 import { isKeyName } from '../../../policy/names/key-name.ts';
-import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { compileScope } from '../../../policy/rule/scope.ts';
 import { DEFAULT_LIMIT, type EntryFilter, type EntryPage, MAX_LIMIT } from '../../audit/ask/query.ts';
 import { isOfVersion, useTotals } from '../../audit/ask/use-totals.ts';
@@ -17,6 +15,7 @@ import type { GetEntryRequest__Output } from '../../proto/gen/lastmile/v1/GetEnt
 import type { GetProofRequest__Output } from '../../proto/gen/lastmile/v1/GetProofRequest.ts';
 import type { QueryRequest__Output } from '../../proto/gen/lastmile/v1/QueryRequest.ts';
 import type { ReadTileRequest__Output } from '../../proto/gen/lastmile/v1/ReadTileRequest.ts';
+import { instant, requireExactNames } from './filter-values.ts';
 import { bounded, type OperatorMethods, whileWanted } from './operator-methods.ts';
 
 /** The log as auditors read it. */
@@ -158,34 +157,11 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
 
 /** Entries are found by equality: what can equal none would be answered by an empty list, as if nothing had happened. */
 function requireExact({ workload, credential, key, decision, kind, limit }: QueryRequest__Output): void {
-  if (workload !== '' && workload !== 'lastmile' && !/^approver\/./.test(workload)) {
-    try {
-      parseSpiffeId(workload);
-    } catch (cause) {
-      if (!(cause instanceof SpiffeIdError)) throw cause;
-      throw new Failure('REQUEST_INVALID', `workload is one SPIFFE ID, and no pattern: ${cause.message}`, {
-        cause,
-      });
-    }
-  }
-  if (credential !== '' && !/^[0-9a-f]{64}$/.test(credential))
-    throw new Failure('REQUEST_INVALID', 'credential is the SHA-256 of a certificate, in lower-case hex');
-  if (key !== '' && !isKeyName(key))
-    throw new Failure('REQUEST_INVALID', 'key is the name of one key, such as payments/jwt, and no pattern');
+  requireExactNames({ workload, credential, key });
   if (!['', 'allow', 'deny'].includes(decision))
     throw new Failure('REQUEST_INVALID', 'decision is allow or deny');
   if (kind !== '' && !ENTRY_KINDS.has(kind))
     throw new Failure('REQUEST_INVALID', `kind is one of ${[...ENTRY_KINDS].join(', ')}`);
   if (limit > MAX_LIMIT)
     throw new Failure('REQUEST_INVALID', `limit is at most ${MAX_LIMIT}: go on with before`);
-}
-
-function instant(text: string): string {
-  const time = parseInstant(text);
-  if (time === undefined)
-    throw new Failure(
-      'REQUEST_INVALID',
-      'times are RFC 3339 with their offset, such as 2026-11-21T08:00:00Z',
-    );
-  return new Date(time).toISOString();
 }

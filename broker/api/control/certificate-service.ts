@@ -1,20 +1,47 @@
 /** Admin's methods on the issuers of certificate profiles, and on what they have issued. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
+import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/ask/query.ts';
+import { BOUNDS } from '../../audit/entry/entry-format.ts';
+import type { Certificates } from '../../certificates/certificates.ts';
+import { Failure } from '../../failure/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { CertificateSelection__Output } from '../../proto/gen/lastmile/v1/CertificateSelection.ts';
 import type { CreateCsrRequest__Output } from '../../proto/gen/lastmile/v1/CreateCsrRequest.ts';
-import { bounded, type OperatorMethods, type OperatorMethodsServices } from './operator-methods.ts';
+import type { ListCertificatesRequest__Output } from '../../proto/gen/lastmile/v1/ListCertificatesRequest.ts';
+import type { RevokeCertificatesRequest__Output } from '../../proto/gen/lastmile/v1/RevokeCertificatesRequest.ts';
+import { MAX_REVOKED, REASON_CODES } from '../../proto/revocation.ts';
+import type {
+  CertificateFilter,
+  CertificateRow,
+  Revocation,
+} from '../../state/certificates/certificate-rows.ts';
+import { invalid } from '../../typed/invalid.ts';
+import { instant, requireExactNames } from './filter-values.ts';
+import {
+  bounded,
+  type OperatorMethods,
+  type OperatorMethodsServices,
+  requireReason,
+} from './operator-methods.ts';
 
-interface CertificateServices extends Pick<OperatorMethodsServices, 'keyUse'> {
+/** Of an entry's `detail`, less room for the operator's reason. */
+const MAX_REVOCATION_BYTES = BOUNDS.detail - 2048;
+const MAX_CRL_WAIT_MS = 30_000;
+const REASON_NAMES = new Map([...REASON_CODES].map(([name, code]) => [code, name]));
+
+export interface CertificateServices extends Pick<OperatorMethodsServices, 'keyUse'> {
   readonly policy: () => PolicySet;
   readonly catalog: KeyCatalog;
+  readonly certificates: Pick<Certificates, 'store' | 'keys' | 'refreshWithin' | 'crls'>;
+  readonly clock: { now(): number };
 }
 
 export function serveCertificates(
-  { serve, change, position }: OperatorMethods,
+  { serve, look, change, position }: OperatorMethods,
   services: CertificateServices,
 ): void {
-  const { catalog, keyUse, policy } = services;
+  const { catalog, keyUse, policy, certificates, clock } = services;
 
   serve<CreateCsrRequest__Output>('Admin', 'CreateCsr', async ({ key, version }, permission) => {
     // Loaded by the first who asks: most brokers sign no certificates.
@@ -27,4 +54,153 @@ export function serveCertificates(
     );
     return { ...value, log: position(leafIndex) };
   });
+
+  serve<ListCertificatesRequest__Output>('Admin', 'ListCertificates', async (request, permission) => {
+    if (request.limit > MAX_LIMIT) throw invalid(`limit is at most ${MAX_LIMIT}: go on with before`);
+    const filter = { ...filterOf(services, request.selection), isRevoked: request.revoked || undefined };
+    await look(permission, filter);
+    const { rows, continueBefore } = await pageOf(
+      services,
+      filter,
+      request.before,
+      request.limit || DEFAULT_LIMIT,
+    );
+    return {
+      certificates: rows.map(describe),
+      total: await certificates.store.count(filter),
+      continueBefore,
+    };
+  });
+
+  serve<RevokeCertificatesRequest__Output>(
+    'Admin',
+    'RevokeCertificates',
+    async (request, permission, call) => {
+      requireReason(request.reason);
+      const reasonCode = REASON_CODES.get(request.reasonCode || 'unspecified');
+      if (reasonCode === undefined)
+        throw invalid(`reason_code is one of ${[...REASON_CODES.keys()].join(', ')}`);
+      const { rows, adopted, ...page } = await toRevoke(services, request);
+      const found = [...rows, ...adopted.map((one) => ({ ...one, revokedAt: 0, reasonCode: 0 }))];
+      const fresh = found.filter(({ revokedAt }) => revokedAt === 0);
+      const why = bounded(request.reason);
+      if (request.dryRun || fresh.length === 0)
+        await look(permission, { why, dryRun: request.dryRun, found: found.length });
+      if (request.dryRun)
+        return {
+          ...page,
+          certificates: found.map(describe),
+          revoked: fresh.length,
+          crls: certificates.crls(),
+        };
+
+      const at = Math.floor(clock.now());
+      const byKey = [...Map.groupBy(fresh, ({ authorityKeyId }) => authorityKeyId)];
+      const serials = Object.fromEntries(
+        byKey.map(([keyId, ofKey]) => [keyId, ofKey.map(({ serial }) => serial)]),
+      );
+      const revocation = { at, reasonCode, serials, adopted };
+      // The log would leave it out, and an older state could not be put right.
+      if (Buffer.byteLength(JSON.stringify(revocation)) > MAX_REVOCATION_BYTES)
+        throw invalid('these are more than one entry of the log has room for: name fewer, or one issuer');
+      const done =
+        fresh.length === 0
+          ? undefined
+          : await change(permission, { why, revocation }, () => revoke(services, revocation));
+      // Half of the time that is left: the caller is to hear that the revocation holds, whatever becomes of the CRLs.
+      const waitMs = Math.max(0, Math.min(MAX_CRL_WAIT_MS, (call.answerBy - performance.now()) / 2));
+      const isPublished = page.continueBefore === 0 && (await certificates.refreshWithin(waitMs));
+      return {
+        ...page,
+        certificates: found.map((one) =>
+          describe(one.revokedAt > 0 ? one : { ...one, revokedAt: at, reasonCode }),
+        ),
+        revoked: done?.value ?? 0,
+        crls: certificates
+          .crls()
+          .map((crl) =>
+            isPublished || crl.problem !== ''
+              ? crl
+              : { ...crl, problem: `the next CRL of ${crl.key}#${crl.version} may not be served yet` },
+          ),
+        log: done && position(done.leafIndex),
+      };
+    },
+  );
+}
+
+async function revoke({ certificates }: CertificateServices, revocation: Revocation): Promise<number> {
+  try {
+    return await certificates.store.revoke(revocation);
+  } catch (cause) {
+    throw new Failure('BUSY', 'the state cannot be written: revoke them again', {
+      performed: 'unknown',
+      cause,
+    });
+  }
+}
+
+/** What one call is about. @throws Failure REQUEST_INVALID */
+async function toRevoke(services: CertificateServices, request: RevokeCertificatesRequest__Output) {
+  const { certificates, policy } = services;
+  const filter = filterOf(services, request.selection);
+  const isSelected = (filter.workload ?? filter.credential ?? filter.key) !== undefined;
+  const ways = [isSelected, request.serials.length > 0, request.certificates.length > 0].filter(Boolean);
+  if (ways.length !== 1 || (filter.since !== undefined && !isSelected))
+    throw invalid(
+      'either name certificates, or select those of a workload, a credential or an issuer (since a time)',
+    );
+  if (isSelected) {
+    const page = await pageOf(services, { ...filter, isRevoked: false }, request.before, MAX_REVOKED.serials);
+    return { ...page, adopted: [], unknown: [] };
+  }
+  for (const what of ['serials', 'certificates'] as const)
+    if (request[what].length > MAX_REVOKED[what])
+      throw invalid(`one call takes ${MAX_REVOKED[what]} ${what} at most`);
+  const { findNamed } = await import('../../certificates/named-certificates.ts');
+  const issuers = await certificates.keys.of(policy().certificateProfiles);
+  return { ...(await findNamed(certificates.store, issuers, request, filter.liveAt)), continueBefore: 0 };
+}
+
+async function pageOf(
+  { certificates }: CertificateServices,
+  filter: CertificateFilter,
+  before: number,
+  limit: number,
+) {
+  const rows = await certificates.store.select({ ...filter, before: before || undefined }, limit + 1);
+  return { rows: rows.slice(0, limit), continueBefore: rows.length > limit ? rows[limit - 1]!.change : 0 };
+}
+
+function filterOf(
+  { catalog, clock }: CertificateServices,
+  selection: CertificateSelection__Output | null,
+): CertificateFilter {
+  const { workload = '', credential = '', key = '', version = 0, since = '' } = selection ?? {};
+  requireExactNames({ workload, credential, key });
+  const isThere =
+    version === 0 ? key === '' || catalog.versions(key).length > 0 : catalog.find(key, version) !== undefined;
+  if (!isThere) throw invalid('there is no such key, or no such version of it');
+  return {
+    liveAt: Math.floor(clock.now()),
+    workload: workload || undefined,
+    credential: credential || undefined,
+    key: key || undefined,
+    version: version || undefined,
+    since: since === '' ? undefined : Date.parse(instant(since)),
+  };
+}
+
+/** IssuedCertificate of admin.proto. */
+function describe({
+  issuedAt,
+  notAfter,
+  revokedAt,
+  reasonCode,
+  ...row
+}: Omit<CertificateRow, 'change'>): object {
+  const at = (time: number): string => new Date(time).toISOString();
+  const revoked =
+    revokedAt === 0 ? {} : { revokedAt: at(revokedAt), reasonCode: REASON_NAMES.get(reasonCode) };
+  return { ...row, issuedAt: at(issuedAt), notAfter: at(notAfter), ...revoked };
 }

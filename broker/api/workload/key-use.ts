@@ -13,7 +13,7 @@ import { OwnSigning } from '../../keyuse/operations/own-signing.ts';
 import { RandomBytes } from '../../keyuse/operations/random.ts';
 import { SignatureCheck } from '../../keyuse/operations/signature-check.ts';
 import { Signing } from '../../keyuse/operations/signing.ts';
-import { TypedSigning } from '../../keyuse/operations/typed-signing.ts';
+import { type OnIssued, TypedSigning } from '../../keyuse/operations/typed-signing.ts';
 import { Verification } from '../../keyuse/operations/verification.ts';
 import { Steps, type StepsOptions } from '../../keyuse/steps.ts';
 import type { SignatureVerifier } from '../../verify/signature-verifier.ts';
@@ -25,6 +25,7 @@ export interface KeyUseOptions
     Pick<KeyWatchOptions, 'rotations'> {
   readonly verifier: SignatureVerifier;
   readonly encryptions: EncryptionCounter;
+  readonly onIssued: OnIssued;
   /** What is durable of requests that carry an id, and what makes their digests. */
   readonly requests: RequestMemory;
   /** Whether this signature of a key with `verify: sampled` is looked at; unpredictable, one in 64 by default. */
@@ -53,7 +54,7 @@ export class KeyUse {
     const steps = new Steps({ ...options, standing: this.standing });
     const check = new SignatureCheck(verifier, options.isSampled);
     this.signing = new Signing(steps, check);
-    this.typedSigning = new TypedSigning(steps, check, this.standing, policy);
+    this.typedSigning = new TypedSigning(steps, check, this.standing, policy, options.onIssued);
     this.ownSigning = new OwnSigning(options, check);
     this.verification = new Verification(steps, verifier, consumption);
     this.encryption = new Encryption(steps, options.encryptions);

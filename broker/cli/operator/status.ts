@@ -74,6 +74,9 @@ function statusText(status: GetStatusResponse__Output): string {
 function publicationText(publication: GetStatusResponse__Output['publication']): string {
   if (!publication) return '';
   const answers = Object.entries(publication.answers ?? {});
+  const crls = publication.crls
+    .filter(({ isServed }) => isServed)
+    .map((crl) => [crl.url, `${crl.key}#${crl.version}`, crl.number, crl.revoked, crl.nextUpdate]);
   return [
     table(
       ['PUBLISHED AT', 'KEYS', 'KEPT FOR'],
@@ -83,6 +86,7 @@ function publicationText(publication: GetStatusResponse__Output['publication']):
         formatDuration(maxAgeSeconds * 1000),
       ]),
     ),
+    crls.length === 0 ? '' : table(['CRL', 'ISSUER', 'NUMBER', 'REVOKED', 'NEXT UPDATE'], crls),
     fields([
       ['answered', answers.map(([status, count]) => `${status} ${count}`).join(', ')],
       ['not published', publication.leftOut.map((key) => `${key} (does not sign)`).join(', ')],

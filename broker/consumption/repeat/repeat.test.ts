@@ -467,6 +467,7 @@ describe('L1: when the broker dies, at every step', () => {
       const told = usesIn(later).filter(({ performed }) => performed === 'yes');
       expect(told).toHaveLength(1);
       expect(told[0]).toMatchObject({ output: { kind: 'signature' }, input: { kind: 'message' } });
+      expect(told[0]?.detail).toMatchObject({ certificate: { profile: 'self' } });
     });
   });
 

@@ -1,6 +1,6 @@
 /** What is durable of a request that carries an id, and the row of the state that has it. */
 
-import type { Attempt, DigestedContent } from '../../audit/entry/entry.ts';
+import type { Attempt, DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
 import type { RequestRow } from '../../state/request-rows.ts';
 import type { CostRecord } from './request-use.ts';
 
@@ -10,6 +10,7 @@ export interface StoredResult {
   /** What its entry has to say, where that was not written before the broker ended. */
   readonly input: DigestedContent;
   readonly output: DigestedContent;
+  readonly detail?: EntryDraft['detail'];
 }
 
 interface StoredRequest extends Pick<RequestRow, 'subject' | 'id' | 'digest' | 'at'> {
@@ -40,7 +41,10 @@ export function rowOf(request: StoredRequest): RequestRow {
     taken: record,
     content: content === undefined ? undefined : base64url(content),
     attempts,
-    result: result === undefined ? undefined : { input: result.input, output: result.output },
+    result:
+      result === undefined
+        ? undefined
+        : { input: result.input, output: result.output, detail: result.detail },
   };
   return { subject, id, digest, at, body: JSON.stringify(body), result: result?.bytes ?? null };
 }

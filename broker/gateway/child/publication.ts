@@ -10,6 +10,7 @@ import {
   dropPrivileges,
   readChildArguments,
 } from '../../../hsm-adapters/processes/child-side.ts';
+import type { CertificateUpdate } from '../../proto/certificate-update.ts';
 import {
   type Answer,
   EdgeFrame,
@@ -36,6 +37,12 @@ const channel = connectToParent({
         return;
       case EdgeFrame.Documents:
         if (documents.take(id, payload)) channel.send(EdgeFrame.Published, 0);
+        return;
+      case EdgeFrame.Update:
+        channel.send(
+          EdgeFrame.Updated,
+          documents.update(JSON.parse(payload.toString('utf8')) as CertificateUpdate),
+        );
         return;
       case EdgeFrame.Vouched:
         documents.vouched();

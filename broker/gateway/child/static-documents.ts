@@ -1,5 +1,6 @@
 /**
  * What is published, ready to be sent: every answer is made once, when the documents come, and not for each request.
+ * The exception is renewalInfo, of which there are too many: each is made when it is asked for.
  *
  * A document is served for as long as its `maxAgeSeconds` since the broker last said that it holds, and says by `Age` how much
  * of that is gone: whatever keeps the broker from withdrawing it, nobody who heeds that has it for longer.
@@ -7,11 +8,16 @@
 
 import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { CertificateUpdate } from '../../proto/certificate-update.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import { type Answer, MAX_DOCUMENTS_BYTES } from '../protocol.ts';
 import { plain } from './https-listener.ts';
+import { RenewalInfo } from './renewal-info.ts';
 
 const PIECE_BYTES = 64 << 10;
+const RENEWAL_INFO = '/renewalInfo/';
+/** Of CRLs and renewalInfo: so long a cache may hide a revocation. */
+const CERTIFICATES_MAX_AGE_SECONDS = 60;
 
 interface Prepared {
   readonly etag: string;
@@ -20,6 +26,13 @@ interface Prepared {
   readonly headers: readonly string[];
   readonly unchanged: readonly string[];
   readonly maxAgeSeconds: number;
+}
+
+interface Found {
+  readonly document: Prepared | undefined;
+  readonly vouchedAt: number;
+  /** Whether a document that is not here is known not to exist. */
+  readonly isComplete: boolean;
 }
 
 export class StaticDocuments {
@@ -31,8 +44,15 @@ export class StaticDocuments {
   #partsLength = 0;
   /** Undefined: none have come yet, and what there will be is not known. */
   #documents: ReadonlyMap<string, Prepared> | undefined;
+  readonly #crls = new Map<string, Prepared>();
+  readonly #crlParts: Buffer[] = [];
+  readonly #renewals: RenewalInfo;
+  /** When the broker last said which CRLs hold, and that all certificates are here. */
+  #crlsAt = Number.NEGATIVE_INFINITY;
+  #renewalsAt = Number.NEGATIVE_INFINITY;
 
-  constructor(now: () => number = () => performance.now()) {
+  constructor(now: () => number = () => performance.now(), renewals: RenewalInfo = new RenewalInfo()) {
+    this.#renewals = renewals;
     this.#now = now;
   }
 
@@ -55,9 +75,51 @@ export class StaticDocuments {
     const documents = JSON.parse(Buffer.concat(this.#parts).toString('utf8')) as readonly StaticDocument[];
     this.#parts = [];
     this.#partsLength = 0;
-    this.#documents = new Map(documents.map((document) => [document.path, prepare(document)]));
+    this.#documents = new Map(
+      documents.map((document) => [document.path, prepare(document, Buffer.from(document.body))]),
+    );
     this.vouched();
     return true;
+  }
+
+  /** @returns how many certificates there has been no room for */
+  update(update: CertificateUpdate): number {
+    if (update.kind === 'crl') {
+      this.#crlParts.push(Buffer.from(update.base64, 'base64'));
+      if (update.isLast)
+        this.#crls.set(
+          update.path,
+          ofCertificates('application/pkix-crl', Buffer.concat(this.#crlParts.splice(0))),
+        );
+    } else {
+      const holding = new Set(update.crls);
+      for (const path of this.#crls.keys()) if (!holding.has(path)) this.#crls.delete(path);
+      this.#renewals.take(update);
+      this.#crlsAt = this.#now();
+      if (update.isComplete) this.#renewalsAt = this.#crlsAt;
+    }
+    return this.#renewals.dropped;
+  }
+
+  #find(url: string, response: ServerResponse): Found {
+    if (url.startsWith(RENEWAL_INFO)) {
+      const info = this.#renewals.find(url.slice(RENEWAL_INFO.length));
+      response.setHeader('retry-after', info?.retryAfterSeconds ?? CERTIFICATES_MAX_AGE_SECONDS);
+      const document = info && ofCertificates('application/json', Buffer.from(info.body));
+      const vouchedAt = this.#renewalsAt;
+      return { document, vouchedAt, isComplete: Number.isFinite(vouchedAt) && this.#renewals.dropped === 0 };
+    }
+    if (url.endsWith('.crl'))
+      return {
+        document: this.#crls.get(url),
+        vouchedAt: this.#crlsAt,
+        isComplete: Number.isFinite(this.#crlsAt),
+      };
+    return {
+      document: this.#documents?.get(url),
+      vouchedAt: this.#vouchedAt,
+      isComplete: this.#documents !== undefined,
+    };
   }
 
   /** @param authority the name and port that are ours */
@@ -71,12 +133,11 @@ export class StaticDocuments {
     }
     if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
       return refuse(response, '400', 'a request for a document has no content');
-    const document = this.#documents?.get(url);
-    if (this.#documents !== undefined && document === undefined)
-      return refuse(response, '404', 'there is no such document');
-    const age = Math.floor((this.#now() - this.#vouchedAt) / 1000);
+    const { document, vouchedAt, isComplete } = this.#find(url, response);
+    if (isComplete && document === undefined) return refuse(response, '404', 'there is no such document');
+    const age = Math.floor((this.#now() - vouchedAt) / 1000);
     if (document === undefined || age >= document.maxAgeSeconds) {
-      response.setHeader('retry-after', '1');
+      if (!url.startsWith(RENEWAL_INFO)) response.setHeader('retry-after', '1');
       return refuse(response, '503', 'what holds now is not known yet');
     }
     const aged = (headers: readonly string[]): string[] => [...headers, 'age', String(age)];
@@ -101,8 +162,14 @@ function send(response: ServerResponse, body: Buffer): void {
     });
 }
 
-function prepare({ type, maxAgeSeconds, body }: StaticDocument): Prepared {
-  const bytes = Buffer.from(body, 'utf8');
+function ofCertificates(type: string, bytes: Buffer): Prepared {
+  return prepare({ type, maxAgeSeconds: CERTIFICATES_MAX_AGE_SECONDS }, bytes);
+}
+
+function prepare(
+  { type, maxAgeSeconds }: Pick<StaticDocument, 'type' | 'maxAgeSeconds'>,
+  bytes: Buffer,
+): Prepared {
   const etag = `"${hash('sha256', bytes, 'base64url')}"`;
   // Whatever site a script comes from may read it: it is the same for everybody.
   const unchanged = [

@@ -5,6 +5,7 @@
 
 import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
 import { publicationFlags } from '../../../hsm-adapters/processes/isolation.ts';
+import type { CertificateOutlet } from '../../proto/certificate-update.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import type { Log } from '../../telemetry/log.ts';
 import {
@@ -48,6 +49,9 @@ export class PublicationGateway {
   /** What it serves. */
   #served: Buffer | undefined;
   #whenCurrent: (() => void)[] = [];
+  #outlet: CertificateOutlet | undefined;
+  /** Ends the wait for the update that the process is taking now. */
+  #updated: ((dropped: number | undefined) => void) | undefined;
 
   constructor(options: PublicationGatewayOptions) {
     const { configuration, user, root, log } = options;
@@ -103,6 +107,24 @@ export class PublicationGateway {
     else this.#bring();
   }
 
+  /** The way for CRLs and certificates: another for each process, which begins with none. Undefined while none listens. */
+  outlet(): CertificateOutlet | undefined {
+    if (!this.#process.isListening) return undefined;
+    const outlet: CertificateOutlet = async (update) => {
+      if (this.#outlet !== outlet) return undefined;
+      const limit = this.#limit();
+      const dropped = await new Promise<number | undefined>((resolve) => {
+        this.#updated = resolve;
+        this.#process.send(EdgeFrame.Update, 0, Buffer.from(JSON.stringify(update)));
+      });
+      this.#updated = undefined;
+      clearTimeout(limit);
+      return dropped;
+    };
+    this.#outlet ??= outlet;
+    return this.#outlet;
+  }
+
   /** Whether what is served is what was published last. */
   get isCurrent(): boolean {
     return this.#wanted !== undefined && this.#served === this.#wanted;
@@ -129,11 +151,7 @@ export class PublicationGateway {
     // One at a time: whatever comes meanwhile, the newest alone is brought next.
     if (!this.#process.isListening || this.#wanted === undefined || this.#taking !== undefined) return;
     const documents = this.#wanted;
-    const limit = setTimeout(
-      () => this.#process.kill(new Error('does not take what is to be published')),
-      TAKE_LIMIT_MS,
-    );
-    this.#taking = { documents, limit: limit.unref() };
+    this.#taking = { documents, limit: this.#limit() };
     const parts = Math.ceil(documents.length / PART_BYTES);
     for (let part = 0; part < parts; part++)
       this.#process.send(
@@ -143,7 +161,17 @@ export class PublicationGateway {
       );
   }
 
+  #limit(): NodeJS.Timeout {
+    const kill = (): void => this.#process.kill(new Error('does not take what is to be published'));
+    return setTimeout(kill, TAKE_LIMIT_MS).unref();
+  }
+
   #frame(type: number, id: number, payload: Buffer): void {
+    if (type === EdgeFrame.Updated) {
+      if (this.#updated === undefined) throw new ProtocolError('took an update that it was not given');
+      this.#updated(id);
+      return;
+    }
     if (type === EdgeFrame.Published) {
       if (this.#taking === undefined) throw new ProtocolError('published what it was not given');
       clearTimeout(this.#taking.limit);
@@ -160,6 +188,8 @@ export class PublicationGateway {
   }
 
   #exited(): void {
+    this.#outlet = undefined;
+    this.#updated?.(undefined);
     clearTimeout(this.#taking?.limit);
     this.#taking = undefined;
     this.#served = undefined;

@@ -47,6 +47,19 @@ describe('the version before', () => {
     expect([broker.states(KEY), broker.rotating.rotations.list()]).toEqual([['active', 'active'], []]);
   });
 
+  it.each([{}, { keepSeconds: 0 }])(
+    'signs CRLs until its last certificate has expired, and no longer: %j',
+    async (keep) => {
+      mint(HOUR, { operation: 'sign-certificate' });
+      for (const operation of ['sign-csr', 'sign-crl']) broker.used(KEY, { operation });
+      await rotate(keep);
+      await broker.pass(HOUR - MINUTE);
+      expect(broker.states(KEY)).toEqual(['active', 'active']);
+      await broker.pass(MINUTE);
+      expect(broker.states(KEY)).toEqual(['deactivated', 'active']);
+    },
+  );
+
   it('keeps no further rotation from beginning, which ends each version in its own time', async () => {
     for (const lives of [2 * HOUR, HOUR]) {
       mint(lives);

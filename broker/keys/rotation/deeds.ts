@@ -77,13 +77,15 @@ export const DEEDS: Record<
 
   async deactivate(row, options) {
     const { catalog, clock, reader } = options;
-    const uses = row.keepMs === undefined ? await reader.versionUses(row.key) : undefined;
+    const uses = await reader.versionUses(row.key);
     let first: Required<Wait> | undefined;
     for (const earlier of replacedBy(row.version, catalog.versions(row.key))) {
-      const made = uses && madeWith(earlier, uses);
+      const made = madeWith(earlier, uses);
       // Nobody knows how long what it made lives: an operator ends it.
-      if (made?.isAllExpiring === false) continue;
-      if (made === undefined || made.expiresAt <= clock.now() - clock.doubtMs())
+      if (row.keepMs === undefined && !made.isAllExpiring) continue;
+      // Whatever `keep` says: deactivated, it would sign no CRL, and verifiers would refuse its certificates.
+      const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
+      if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.now() - clock.doubtMs())
         // Never the last one: the next may be given up meanwhile.
         await bring('deactivate', earlier, row, options, row.version);
       else if (first === undefined || made.expiresAt < first.until)

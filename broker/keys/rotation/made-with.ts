@@ -5,6 +5,8 @@ import type { KeyVersion } from '../key-catalog.ts';
 
 /** Operations that leave nothing behind. */
 const READING: ReadonlySet<string> = new Set(['verify', 'verify-mac', 'decrypt']);
+/** The broker's own. An issuer signs CRLs for as long as it is active: they must not be what keeps it so. */
+const UPKEEP: ReadonlySet<string> = new Set(['sign-csr', 'sign-crl']);
 
 export interface Made {
   /** Signatures, ciphertexts, data keys and MACs, and attempts that may have made one. */
@@ -21,7 +23,7 @@ export interface Made {
 export function madeWith({ version, provenance }: KeyVersion, uses: readonly VersionUse[]): Made {
   let [count, unexpiring, expiresAt, pinnedAt] = [0, 0, 0, 0];
   for (const use of uses) {
-    if (use.version !== version || READING.has(use.operation)) continue;
+    if (use.version !== version || READING.has(use.operation) || UPKEEP.has(use.operation)) continue;
     count += use.uses;
     unexpiring += use.unexpiring;
     expiresAt = Math.max(expiresAt, use.expiresAt);

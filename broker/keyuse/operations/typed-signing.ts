@@ -16,6 +16,7 @@ import type { Standing } from '../../identity/standing.ts';
 import { FACTS } from '../../keys/algorithms.ts';
 import { publishKey } from '../../keys/key-catalog.ts';
 import { distinct } from '../../keys/public-keys.ts';
+import type { IssuedCertificate } from '../../state/certificates/certificate-rows.ts';
 import { sameBytes } from '../../verify/same-bytes.ts';
 import { factsForApprovers, nothingToShow } from '../content-for-approvers.ts';
 import { describeContent } from '../request-form.ts';
@@ -30,13 +31,24 @@ const NOTHING_BUILT: DigestedContent = { kind: 'message', bytes: 0 };
 
 type Result = Done & { readonly result: Uint8Array };
 
+/** Resolves when a certificate is durably among those that can be revoked. */
+export type OnIssued = (certificate: Omit<IssuedCertificate, 'issuedAt'>) => Promise<void>;
+
 export class TypedSigning {
   readonly #steps: Steps;
   readonly #check: SignatureCheck;
   readonly #standing: Standing;
   readonly #policy: () => PolicySet;
+  readonly #onIssued: OnIssued;
 
-  constructor(steps: Steps, check: SignatureCheck, standing: Standing, policy: () => PolicySet) {
+  constructor(
+    steps: Steps,
+    check: SignatureCheck,
+    standing: Standing,
+    policy: () => PolicySet,
+    onIssued: OnIssued,
+  ) {
+    this.#onIssued = onIssued;
     this.#steps = steps;
     this.#check = check;
     this.#standing = standing;
@@ -86,24 +98,28 @@ export class TypedSigning {
             };
             built = { publicKey, content: await request.build(key) };
           }
-          const { content, finish } = built.content;
+          const { content, finish, certificate } = built.content;
           const data = hash === undefined ? content.bytes : digestNow(hash, content.bytes, 'buffer');
           const input = describeContent(content, hash, data);
           token.reserve(() => digestIn(input), input);
           const handed = left?.[jose] === 'message' ? content.bytes : data;
           const signature = await token.sign({ object, algorithm: jose, data: handed }, context);
-          return { content, finish, input, data, signature };
+          return { content, finish, certificate, input, data, signature };
         },
         ({ content, data, signature }, token) =>
           this.#check.findingIn(permitted, content, data, signature, token),
         () => factsForApprovers(request.type, request.forPeople ?? request.facts),
       );
-      const { finish, input, signature } = performed.value;
+      const { finish, certificate, input, signature } = performed.value;
       const output = describeSignature(jose, signature);
       const result = finish(signature);
-      if (isKept && again !== undefined) {
+      const detail = certificate && { certificate };
+      if (certificate !== undefined) {
+        const { spiffeId, credential } = caller.identity;
+        const holder = { workload: spiffeId.id, credential: credential.sha256 };
         try {
-          await again.keep({ bytes: result, input, output });
+          await this.#onIssued({ ...certificate, ...holder, key: version.name, version: version.version });
+          await again?.keep({ bytes: result, input, output, detail });
         } catch (cause) {
           const failure = new Failure('BUSY', 'the certificate cannot be kept, so it is not released', {
             performed: 'yes',
@@ -112,7 +128,7 @@ export class TypedSigning {
           throw await this.#steps.failed(performed, failure);
         }
       }
-      const leafIndex = await this.#steps.conclude(performed, output);
+      const leafIndex = await this.#steps.conclude(performed, output, detail);
       return { result, version: version.version, leafIndex };
     });
   }
@@ -138,7 +154,7 @@ export class TypedSigning {
   async #handOutKept(
     permitted: KeyPermitted,
     request: RequestUse,
-    { bytes, input, output }: StoredResult,
+    { bytes, input, output, detail }: StoredResult,
   ): Promise<Result> {
     const { version } = permitted.version;
     const recorded = request.earlier?.leafIndex;
@@ -154,7 +170,7 @@ export class TypedSigning {
       throw new Refused(permitted, change, permitted.decision);
     }
     const attempts = request.earlier?.attempts ?? [];
-    const leafIndex = await this.#steps.conclude({ attempts, permitted, consumed, input }, output);
+    const leafIndex = await this.#steps.conclude({ attempts, permitted, consumed, input }, output, detail);
     return { result: bytes, version, leafIndex };
   }
 

@@ -14,6 +14,7 @@ import type { BindKeyVersionRequest as _lastmile_v1_BindKeyVersionRequest, BindK
 import type { BindKeyVersionResponse as _lastmile_v1_BindKeyVersionResponse, BindKeyVersionResponse__Output as _lastmile_v1_BindKeyVersionResponse__Output } from './lastmile/v1/BindKeyVersionResponse.ts';
 import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from './lastmile/v1/CancelRotationPlanRequest.ts';
 import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from './lastmile/v1/CancelRotationPlanResponse.ts';
+import type { CertificateSelection as _lastmile_v1_CertificateSelection, CertificateSelection__Output as _lastmile_v1_CertificateSelection__Output } from './lastmile/v1/CertificateSelection.ts';
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from './lastmile/v1/CheckPolicyRequest.ts';
 import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPolicyResponse__Output as _lastmile_v1_CheckPolicyResponse__Output } from './lastmile/v1/CheckPolicyResponse.ts';
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from './lastmile/v1/ClockStatus.ts';
@@ -48,8 +49,11 @@ import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusReques
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from './lastmile/v1/GetStatusResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from './lastmile/v1/ImportKeyRequest.ts';
 import type { ImportKeyResponse as _lastmile_v1_ImportKeyResponse, ImportKeyResponse__Output as _lastmile_v1_ImportKeyResponse__Output } from './lastmile/v1/ImportKeyResponse.ts';
+import type { IssuedCertificate as _lastmile_v1_IssuedCertificate, IssuedCertificate__Output as _lastmile_v1_IssuedCertificate__Output } from './lastmile/v1/IssuedCertificate.ts';
 import type { KeyConsumer as _lastmile_v1_KeyConsumer, KeyConsumer__Output as _lastmile_v1_KeyConsumer__Output } from './lastmile/v1/KeyConsumer.ts';
 import type { KeyVersion as _lastmile_v1_KeyVersion, KeyVersion__Output as _lastmile_v1_KeyVersion__Output } from './lastmile/v1/KeyVersion.ts';
+import type { ListCertificatesRequest as _lastmile_v1_ListCertificatesRequest, ListCertificatesRequest__Output as _lastmile_v1_ListCertificatesRequest__Output } from './lastmile/v1/ListCertificatesRequest.ts';
+import type { ListCertificatesResponse as _lastmile_v1_ListCertificatesResponse, ListCertificatesResponse__Output as _lastmile_v1_ListCertificatesResponse__Output } from './lastmile/v1/ListCertificatesResponse.ts';
 import type { ListFreezesRequest as _lastmile_v1_ListFreezesRequest, ListFreezesRequest__Output as _lastmile_v1_ListFreezesRequest__Output } from './lastmile/v1/ListFreezesRequest.ts';
 import type { ListFreezesResponse as _lastmile_v1_ListFreezesResponse, ListFreezesResponse__Output as _lastmile_v1_ListFreezesResponse__Output } from './lastmile/v1/ListFreezesResponse.ts';
 import type { ListKeyConsumersRequest as _lastmile_v1_ListKeyConsumersRequest, ListKeyConsumersRequest__Output as _lastmile_v1_ListKeyConsumersRequest__Output } from './lastmile/v1/ListKeyConsumersRequest.ts';
@@ -84,6 +88,7 @@ import type { ProcessStatus as _lastmile_v1_ProcessStatus, ProcessStatus__Output
 import type { ProposePolicyRequest as _lastmile_v1_ProposePolicyRequest, ProposePolicyRequest__Output as _lastmile_v1_ProposePolicyRequest__Output } from './lastmile/v1/ProposePolicyRequest.ts';
 import type { ProposePolicyResponse as _lastmile_v1_ProposePolicyResponse, ProposePolicyResponse__Output as _lastmile_v1_ProposePolicyResponse__Output } from './lastmile/v1/ProposePolicyResponse.ts';
 import type { PublicationStatus as _lastmile_v1_PublicationStatus, PublicationStatus__Output as _lastmile_v1_PublicationStatus__Output } from './lastmile/v1/PublicationStatus.ts';
+import type { PublishedCrl as _lastmile_v1_PublishedCrl, PublishedCrl__Output as _lastmile_v1_PublishedCrl__Output } from './lastmile/v1/PublishedCrl.ts';
 import type { PublishedKeySet as _lastmile_v1_PublishedKeySet, PublishedKeySet__Output as _lastmile_v1_PublishedKeySet__Output } from './lastmile/v1/PublishedKeySet.ts';
 import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersionRequest, RaiseMinDecryptVersionRequest__Output as _lastmile_v1_RaiseMinDecryptVersionRequest__Output } from './lastmile/v1/RaiseMinDecryptVersionRequest.ts';
 import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from './lastmile/v1/RaiseMinDecryptVersionResponse.ts';
@@ -100,6 +105,8 @@ import type { ResumeRotationPlanRequest as _lastmile_v1_ResumeRotationPlanReques
 import type { ResumeRotationPlanResponse as _lastmile_v1_ResumeRotationPlanResponse, ResumeRotationPlanResponse__Output as _lastmile_v1_ResumeRotationPlanResponse__Output } from './lastmile/v1/ResumeRotationPlanResponse.ts';
 import type { ResumeRotationRequest as _lastmile_v1_ResumeRotationRequest, ResumeRotationRequest__Output as _lastmile_v1_ResumeRotationRequest__Output } from './lastmile/v1/ResumeRotationRequest.ts';
 import type { ResumeRotationResponse as _lastmile_v1_ResumeRotationResponse, ResumeRotationResponse__Output as _lastmile_v1_ResumeRotationResponse__Output } from './lastmile/v1/ResumeRotationResponse.ts';
+import type { RevokeCertificatesRequest as _lastmile_v1_RevokeCertificatesRequest, RevokeCertificatesRequest__Output as _lastmile_v1_RevokeCertificatesRequest__Output } from './lastmile/v1/RevokeCertificatesRequest.ts';
+import type { RevokeCertificatesResponse as _lastmile_v1_RevokeCertificatesResponse, RevokeCertificatesResponse__Output as _lastmile_v1_RevokeCertificatesResponse__Output } from './lastmile/v1/RevokeCertificatesResponse.ts';
 import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, RollBackRotationRequest__Output as _lastmile_v1_RollBackRotationRequest__Output } from './lastmile/v1/RollBackRotationRequest.ts';
 import type { RollBackRotationResponse as _lastmile_v1_RollBackRotationResponse, RollBackRotationResponse__Output as _lastmile_v1_RollBackRotationResponse__Output } from './lastmile/v1/RollBackRotationResponse.ts';
 import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyRequest__Output as _lastmile_v1_RotateKeyRequest__Output } from './lastmile/v1/RotateKeyRequest.ts';
@@ -145,6 +152,7 @@ export interface ProtoGrpcType {
       BindKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionResponse__Output>
       CancelRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanRequest__Output>
       CancelRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanResponse__Output>
+      CertificateSelection: MessageTypeDefinition<_lastmile_v1_CertificateSelection, _lastmile_v1_CertificateSelection__Output>
       CheckPolicyRequest: MessageTypeDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyRequest__Output>
       CheckPolicyResponse: MessageTypeDefinition<_lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyResponse__Output>
       ClockStatus: MessageTypeDefinition<_lastmile_v1_ClockStatus, _lastmile_v1_ClockStatus__Output>
@@ -179,8 +187,11 @@ export interface ProtoGrpcType {
       GetStatusResponse: MessageTypeDefinition<_lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusResponse__Output>
       ImportKeyRequest: MessageTypeDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyRequest__Output>
       ImportKeyResponse: MessageTypeDefinition<_lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyResponse__Output>
+      IssuedCertificate: MessageTypeDefinition<_lastmile_v1_IssuedCertificate, _lastmile_v1_IssuedCertificate__Output>
       KeyConsumer: MessageTypeDefinition<_lastmile_v1_KeyConsumer, _lastmile_v1_KeyConsumer__Output>
       KeyVersion: MessageTypeDefinition<_lastmile_v1_KeyVersion, _lastmile_v1_KeyVersion__Output>
+      ListCertificatesRequest: MessageTypeDefinition<_lastmile_v1_ListCertificatesRequest, _lastmile_v1_ListCertificatesRequest__Output>
+      ListCertificatesResponse: MessageTypeDefinition<_lastmile_v1_ListCertificatesResponse, _lastmile_v1_ListCertificatesResponse__Output>
       ListFreezesRequest: MessageTypeDefinition<_lastmile_v1_ListFreezesRequest, _lastmile_v1_ListFreezesRequest__Output>
       ListFreezesResponse: MessageTypeDefinition<_lastmile_v1_ListFreezesResponse, _lastmile_v1_ListFreezesResponse__Output>
       ListKeyConsumersRequest: MessageTypeDefinition<_lastmile_v1_ListKeyConsumersRequest, _lastmile_v1_ListKeyConsumersRequest__Output>
@@ -215,6 +226,7 @@ export interface ProtoGrpcType {
       ProposePolicyRequest: MessageTypeDefinition<_lastmile_v1_ProposePolicyRequest, _lastmile_v1_ProposePolicyRequest__Output>
       ProposePolicyResponse: MessageTypeDefinition<_lastmile_v1_ProposePolicyResponse, _lastmile_v1_ProposePolicyResponse__Output>
       PublicationStatus: MessageTypeDefinition<_lastmile_v1_PublicationStatus, _lastmile_v1_PublicationStatus__Output>
+      PublishedCrl: MessageTypeDefinition<_lastmile_v1_PublishedCrl, _lastmile_v1_PublishedCrl__Output>
       PublishedKeySet: MessageTypeDefinition<_lastmile_v1_PublishedKeySet, _lastmile_v1_PublishedKeySet__Output>
       RaiseMinDecryptVersionRequest: MessageTypeDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionRequest__Output>
       RaiseMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
@@ -231,6 +243,8 @@ export interface ProtoGrpcType {
       ResumeRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_ResumeRotationPlanResponse, _lastmile_v1_ResumeRotationPlanResponse__Output>
       ResumeRotationRequest: MessageTypeDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationRequest__Output>
       ResumeRotationResponse: MessageTypeDefinition<_lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationResponse__Output>
+      RevokeCertificatesRequest: MessageTypeDefinition<_lastmile_v1_RevokeCertificatesRequest, _lastmile_v1_RevokeCertificatesRequest__Output>
+      RevokeCertificatesResponse: MessageTypeDefinition<_lastmile_v1_RevokeCertificatesResponse, _lastmile_v1_RevokeCertificatesResponse__Output>
       RollBackRotationRequest: MessageTypeDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationRequest__Output>
       RollBackRotationResponse: MessageTypeDefinition<_lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationResponse__Output>
       RotateKeyRequest: MessageTypeDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyRequest__Output>

@@ -108,6 +108,7 @@ export class KeyUseUnderLoad {
     this.administration = new KeyAdministration(this.#catalog, this.keys, encryptions, 'lastmile/log');
     const policy = policyOf(policyText);
     this.keyUse = new KeyUse({
+      onIssued: async () => undefined,
       policy: () => policy,
       catalog: this.#catalog,
       keys: this.keys,

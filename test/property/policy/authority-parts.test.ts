@@ -50,6 +50,7 @@ function document(issuer: string): object {
         keyUsage: ['digitalSignature'],
         extKeyUsage: ['clientAuth'],
         possession: 'none',
+        crl: { validity: '1d', baseUrl: 'http://pki.example.org' },
       },
       {
         id: 'self',

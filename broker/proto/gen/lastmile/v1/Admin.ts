@@ -44,6 +44,8 @@ import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusReques
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from '../../lastmile/v1/GetStatusResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from '../../lastmile/v1/ImportKeyRequest.ts';
 import type { ImportKeyResponse as _lastmile_v1_ImportKeyResponse, ImportKeyResponse__Output as _lastmile_v1_ImportKeyResponse__Output } from '../../lastmile/v1/ImportKeyResponse.ts';
+import type { ListCertificatesRequest as _lastmile_v1_ListCertificatesRequest, ListCertificatesRequest__Output as _lastmile_v1_ListCertificatesRequest__Output } from '../../lastmile/v1/ListCertificatesRequest.ts';
+import type { ListCertificatesResponse as _lastmile_v1_ListCertificatesResponse, ListCertificatesResponse__Output as _lastmile_v1_ListCertificatesResponse__Output } from '../../lastmile/v1/ListCertificatesResponse.ts';
 import type { ListFreezesRequest as _lastmile_v1_ListFreezesRequest, ListFreezesRequest__Output as _lastmile_v1_ListFreezesRequest__Output } from '../../lastmile/v1/ListFreezesRequest.ts';
 import type { ListFreezesResponse as _lastmile_v1_ListFreezesResponse, ListFreezesResponse__Output as _lastmile_v1_ListFreezesResponse__Output } from '../../lastmile/v1/ListFreezesResponse.ts';
 import type { ListKeyConsumersRequest as _lastmile_v1_ListKeyConsumersRequest, ListKeyConsumersRequest__Output as _lastmile_v1_ListKeyConsumersRequest__Output } from '../../lastmile/v1/ListKeyConsumersRequest.ts';
@@ -84,6 +86,8 @@ import type { ResumeRotationPlanRequest as _lastmile_v1_ResumeRotationPlanReques
 import type { ResumeRotationPlanResponse as _lastmile_v1_ResumeRotationPlanResponse, ResumeRotationPlanResponse__Output as _lastmile_v1_ResumeRotationPlanResponse__Output } from '../../lastmile/v1/ResumeRotationPlanResponse.ts';
 import type { ResumeRotationRequest as _lastmile_v1_ResumeRotationRequest, ResumeRotationRequest__Output as _lastmile_v1_ResumeRotationRequest__Output } from '../../lastmile/v1/ResumeRotationRequest.ts';
 import type { ResumeRotationResponse as _lastmile_v1_ResumeRotationResponse, ResumeRotationResponse__Output as _lastmile_v1_ResumeRotationResponse__Output } from '../../lastmile/v1/ResumeRotationResponse.ts';
+import type { RevokeCertificatesRequest as _lastmile_v1_RevokeCertificatesRequest, RevokeCertificatesRequest__Output as _lastmile_v1_RevokeCertificatesRequest__Output } from '../../lastmile/v1/RevokeCertificatesRequest.ts';
+import type { RevokeCertificatesResponse as _lastmile_v1_RevokeCertificatesResponse, RevokeCertificatesResponse__Output as _lastmile_v1_RevokeCertificatesResponse__Output } from '../../lastmile/v1/RevokeCertificatesResponse.ts';
 import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, RollBackRotationRequest__Output as _lastmile_v1_RollBackRotationRequest__Output } from '../../lastmile/v1/RollBackRotationRequest.ts';
 import type { RollBackRotationResponse as _lastmile_v1_RollBackRotationResponse, RollBackRotationResponse__Output as _lastmile_v1_RollBackRotationResponse__Output } from '../../lastmile/v1/RollBackRotationResponse.ts';
 import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyRequest__Output as _lastmile_v1_RotateKeyRequest__Output } from '../../lastmile/v1/RotateKeyRequest.ts';
@@ -291,6 +295,15 @@ export interface AdminClient extends grpc.Client {
   importKey(argument: _lastmile_v1_ImportKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ImportKeyResponse__Output>): grpc.ClientUnaryCall;
   importKey(argument: _lastmile_v1_ImportKeyRequest, callback: grpc.requestCallback<_lastmile_v1_ImportKeyResponse__Output>): grpc.ClientUnaryCall;
   
+  ListCertificates(argument: _lastmile_v1_ListCertificatesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  ListCertificates(argument: _lastmile_v1_ListCertificatesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  ListCertificates(argument: _lastmile_v1_ListCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  ListCertificates(argument: _lastmile_v1_ListCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  listCertificates(argument: _lastmile_v1_ListCertificatesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  listCertificates(argument: _lastmile_v1_ListCertificatesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  listCertificates(argument: _lastmile_v1_ListCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  listCertificates(argument: _lastmile_v1_ListCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  
   ListFreezes(argument: _lastmile_v1_ListFreezesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFreezesResponse__Output>): grpc.ClientUnaryCall;
   ListFreezes(argument: _lastmile_v1_ListFreezesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListFreezesResponse__Output>): grpc.ClientUnaryCall;
   ListFreezes(argument: _lastmile_v1_ListFreezesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFreezesResponse__Output>): grpc.ClientUnaryCall;
@@ -471,6 +484,15 @@ export interface AdminClient extends grpc.Client {
   resumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   resumeRotationPlan(argument: _lastmile_v1_ResumeRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_ResumeRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   
+  RevokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  RevokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  RevokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  RevokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  revokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  revokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  revokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  revokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
@@ -588,6 +610,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ImportKey: grpc.handleUnaryCall<_lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse>;
   
+  ListCertificates: grpc.handleUnaryCall<_lastmile_v1_ListCertificatesRequest__Output, _lastmile_v1_ListCertificatesResponse>;
+  
   ListFreezes: grpc.handleUnaryCall<_lastmile_v1_ListFreezesRequest__Output, _lastmile_v1_ListFreezesResponse>;
   
   ListKeyConsumers: grpc.handleUnaryCall<_lastmile_v1_ListKeyConsumersRequest__Output, _lastmile_v1_ListKeyConsumersResponse>;
@@ -627,6 +651,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   ResumeRotation: grpc.handleUnaryCall<_lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse>;
   
   ResumeRotationPlan: grpc.handleUnaryCall<_lastmile_v1_ResumeRotationPlanRequest__Output, _lastmile_v1_ResumeRotationPlanResponse>;
+  
+  RevokeCertificates: grpc.handleUnaryCall<_lastmile_v1_RevokeCertificatesRequest__Output, _lastmile_v1_RevokeCertificatesResponse>;
   
   RollBackRotation: grpc.handleUnaryCall<_lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse>;
   
@@ -668,6 +694,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   GetReadmission: MethodDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse__Output>
   GetStatus: MethodDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse__Output>
   ImportKey: MethodDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse__Output>
+  ListCertificates: MethodDefinition<_lastmile_v1_ListCertificatesRequest, _lastmile_v1_ListCertificatesResponse, _lastmile_v1_ListCertificatesRequest__Output, _lastmile_v1_ListCertificatesResponse__Output>
   ListFreezes: MethodDefinition<_lastmile_v1_ListFreezesRequest, _lastmile_v1_ListFreezesResponse, _lastmile_v1_ListFreezesRequest__Output, _lastmile_v1_ListFreezesResponse__Output>
   ListKeyConsumers: MethodDefinition<_lastmile_v1_ListKeyConsumersRequest, _lastmile_v1_ListKeyConsumersResponse, _lastmile_v1_ListKeyConsumersRequest__Output, _lastmile_v1_ListKeyConsumersResponse__Output>
   ListKeyVersions: MethodDefinition<_lastmile_v1_ListKeyVersionsRequest, _lastmile_v1_ListKeyVersionsResponse, _lastmile_v1_ListKeyVersionsRequest__Output, _lastmile_v1_ListKeyVersionsResponse__Output>
@@ -688,6 +715,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ResumeKeyVersion: MethodDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse__Output>
   ResumeRotation: MethodDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse__Output>
   ResumeRotationPlan: MethodDefinition<_lastmile_v1_ResumeRotationPlanRequest, _lastmile_v1_ResumeRotationPlanResponse, _lastmile_v1_ResumeRotationPlanRequest__Output, _lastmile_v1_ResumeRotationPlanResponse__Output>
+  RevokeCertificates: MethodDefinition<_lastmile_v1_RevokeCertificatesRequest, _lastmile_v1_RevokeCertificatesResponse, _lastmile_v1_RevokeCertificatesRequest__Output, _lastmile_v1_RevokeCertificatesResponse__Output>
   RollBackRotation: MethodDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse__Output>
   RotateKey: MethodDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse__Output>
   StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>

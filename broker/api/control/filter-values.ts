@@ -1,0 +1,39 @@
+/** What entries and certificates are selected by. A value that nothing can have is refused: an empty answer would say nothing. */
+
+import { parseInstant } from '../../../policy/names/instant.ts';
+import { isKeyName } from '../../../policy/names/key-name.ts';
+import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
+import { Failure } from '../../failure/failure.ts';
+
+/** Empty: any. @throws Failure REQUEST_INVALID */
+export function requireExactNames({
+  workload,
+  credential,
+  key,
+}: Record<'workload' | 'credential' | 'key', string>): void {
+  if (workload !== '' && workload !== 'lastmile' && !/^approver\/./.test(workload)) {
+    try {
+      parseSpiffeId(workload);
+    } catch (cause) {
+      if (!(cause instanceof SpiffeIdError)) throw cause;
+      throw new Failure('REQUEST_INVALID', `workload is one SPIFFE ID, and no pattern: ${cause.message}`, {
+        cause,
+      });
+    }
+  }
+  if (credential !== '' && !/^[0-9a-f]{64}$/.test(credential))
+    throw new Failure('REQUEST_INVALID', 'credential is the SHA-256 of a certificate, in lower-case hex');
+  if (key !== '' && !isKeyName(key))
+    throw new Failure('REQUEST_INVALID', 'key is the name of one key, such as payments/jwt, and no pattern');
+}
+
+/** In UTC with milliseconds, as entries have it. @throws Failure REQUEST_INVALID */
+export function instant(text: string): string {
+  const time = parseInstant(text);
+  if (time === undefined)
+    throw new Failure(
+      'REQUEST_INVALID',
+      'times are RFC 3339 with their offset, such as 2026-11-21T08:00:00Z',
+    );
+  return new Date(time).toISOString();
+}

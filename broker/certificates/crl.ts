@@ -1,0 +1,181 @@
+/**
+ * The CRL of one key of an issuer: signed again after each revocation, and when half of its validity has passed.
+ *
+ * It lists what was revoked under the issuer's name, whichever key signed the certificate: a CRL without an issuing distribution
+ * point is complete for that name (RFC 5280, section 5.2.5), so a verifier may be shown that of one key in place of another's.
+ */
+
+import { lastmile } from '../advice/command.ts';
+import type { OwnSigning } from '../keyuse/operations/own-signing.ts';
+import type { CertificateStore } from '../state/certificates/certificate-rows.ts';
+import type { CrlRow, CrlStore } from '../state/certificates/crl-rows.ts';
+import type { Log } from '../telemetry/log.ts';
+import { coalesced } from './coalesced.ts';
+import type { IssuerKey, IssuerKeys } from './issuer-keys.ts';
+
+/** Revocations that are read and encoded in one turn of the event loop. */
+const PAGE = 500;
+/** After a failure, which may have cost an entry of the log. */
+const RETRY_MS = 10_000;
+
+export interface CrlOptions {
+  readonly store: CertificateStore;
+  readonly crlStore: CrlStore;
+  readonly signing: Pick<OwnSigning, 'objection' | 'sign'>;
+  readonly audit: { readonly size: number };
+  /** Milliseconds of the Unix epoch, and how far that may be wrong. */
+  readonly clock: { now(): number; doubtMs(): number };
+  readonly log: Log;
+}
+
+type Owner = Pick<CrlRow, 'path' | 'key' | 'version' | 'authorityKeyId'>;
+
+export class Crl {
+  readonly owner: Owner;
+  /** Undefined: no profile with `crl` has this issuer any more. */
+  signer: IssuerKey | undefined;
+  /** Why verifiers lack a CRL that they need, or soon will; empty: nothing is wrong. */
+  problem = '';
+  readonly #options: CrlOptions;
+  readonly #keys: IssuerKeys;
+  #row: CrlRow | undefined;
+  /** Of the last one that was signed, whether or not the store then took it. */
+  #number: number;
+  #retryAt = 0;
+  readonly #refresh = coalesced(() => this.#look());
+
+  constructor(
+    options: CrlOptions,
+    keys: IssuerKeys,
+    { path, key, version, authorityKeyId }: Owner,
+    row?: CrlRow,
+  ) {
+    this.#options = options;
+    this.#keys = keys;
+    this.owner = { path, key, version, authorityKeyId };
+    this.#row = row;
+    this.#number = row?.number ?? 0;
+  }
+
+  /** Undefined: there is none that may be believed. Whoever has a compromised key signs any CRL with it. */
+  get served(): CrlRow | undefined {
+    const isValid = (this.#row?.nextUpdate ?? 0) > this.#options.clock.now();
+    return isValid && !this.#keys.isCompromised(this.owner) ? this.#row : undefined;
+  }
+
+  /** No further CRL will come, so that verifiers who check will refuse the certificates of this key. */
+  get isEnding(): boolean {
+    return !['pre-activation', 'active', 'suspended'].includes(this.signer?.version.state ?? '');
+  }
+
+  /** Signs another if one is due. Never rejects. `isUrgent`: also soon after a failure. */
+  refresh(isUrgent: boolean): Promise<void> {
+    if (isUrgent) this.#retryAt = 0;
+    return this.#refresh();
+  }
+
+  async #look(): Promise<void> {
+    const { clock, log } = this.#options;
+    if (this.#retryAt > clock.now() && this.#retryAt <= clock.now() + RETRY_MS) return;
+    let problem: string;
+    try {
+      problem = await this.#renew();
+    } catch (error) {
+      this.#retryAt = clock.now() + RETRY_MS;
+      problem = this.#unsigned(error instanceof Error ? error.message : String(error));
+    }
+    if (problem !== '' && problem !== this.problem) log('warn', problem);
+    this.problem = problem;
+  }
+
+  /** @returns what `problem` is to be */
+  async #renew(): Promise<string> {
+    const { store, signing, clock } = this.#options;
+    const { signer } = this;
+    if (signer === undefined || this.isEnding || this.#keys.isCompromised(this.owner)) return this.#ending();
+    const { issuer, version, profile } = signer;
+    if (version.state === 'pre-activation') return '';
+    const objection = signing.objection({ operation: 'sign-crl', version });
+    if (objection !== undefined) return this.#unsigned(objection.message);
+    const covers = await store.lastRevocation(issuer.nameDigest);
+    const validityMs = profile.crl!.validity * 1000;
+    const row = this.#row;
+    const age = clock.now() - (row?.signedAt ?? 0);
+    const isCurrent = row?.covers === covers && row.nextUpdate - row.signedAt === validityMs;
+    if (!isCurrent || age < 0 || age >= validityMs / 2) await this.#sign(signer, covers, validityMs);
+    return '';
+  }
+
+  async #sign({ issuer, version, profile }: IssuerKey, covers: number, validityMs: number): Promise<void> {
+    const { store, crlStore, signing, audit, clock } = this.#options;
+    const [{ crlEntries, tbsCrl }, { signed }] = await Promise.all([
+      import('./tbs-crl.ts'),
+      import('../typed/der.ts'),
+    ]);
+    const signedAt = Math.floor(clock.now() / 1000) * 1000;
+    const thisUpdate = signedAt - (profile.validity.backdate ?? 0) * 1000;
+    const nextUpdate = signedAt + validityMs;
+    // An entry stays until it has been on a CRL from after the certificate's expiry (RFC 5280, section 3.3).
+    const liveAt = Math.min(thisUpdate - validityMs, this.#row?.signedAt ?? thisUpdate);
+    const pages: Uint8Array[] = [];
+    let revoked = 0;
+    for (let after: number | undefined = 0; after !== undefined; await new Promise(setImmediate)) {
+      const rows = await store.revokedAfter(issuer.nameDigest, liveAt, after, PAGE);
+      pages.push(crlEntries(rows, thisUpdate));
+      revoked += rows.length;
+      after = rows[PAGE - 1]?.change as number | undefined;
+    }
+    // Each CRL has an entry before it is served: the size of the log grows from one to the next, whatever the state has lost.
+    const number = Math.max(audit.size, this.#number + 1);
+    const jose = version.algorithms[0]!;
+    const message = tbsCrl({ issuer, jose, number, thisUpdate, nextUpdate, entries: Buffer.concat(pages) });
+    const detail = { path: this.owner.path, profile: profile.id, number, revoked, nextUpdate };
+    const signature = await signing.sign({
+      operation: 'sign-crl',
+      version,
+      jose,
+      publicKey: issuer.spki,
+      message,
+      detail,
+    });
+    this.#number = number;
+    const row = {
+      ...this.owner,
+      number,
+      signedAt,
+      nextUpdate,
+      covers,
+      revoked,
+      der: signed(message, jose, signature),
+    };
+    if (!(await crlStore.put(row))) throw new Error('the state has a CRL with a higher number');
+    this.#row = row;
+  }
+
+  /** Of a key that signs no CRL any more: that is a problem for as long as its certificates live. */
+  async #ending(): Promise<string> {
+    const { store, clock } = this.#options;
+    const { key, version, authorityKeyId } = this.owner;
+    const ofRevoked = this.served === undefined ? 0 : await store.lastExpiry(authorityKeyId, true);
+    const last = Math.max(ofRevoked, await store.lastExpiry(authorityKeyId, false));
+    if (last < clock.now()) return '';
+    const id = `${key}@${version}`;
+    const live = `its certificates live until ${new Date(last).toISOString()}`;
+    if (this.#keys.isCompromised(this.owner))
+      return `${key}#${version} is compromised, its CRL is withdrawn, and ${live}: have the parent CA revoke the issuer's certificate, and run ${lastmile`certificates revoke --issuer ${id} --reason-code cACompromise --reason '…'`}`;
+    const why =
+      this.signer === undefined
+        ? 'no profile with `crl` has its certificate'
+        : `it is ${this.signer.version.state}`;
+    return `${this.#unsigned(why)}; ${live}: have them renewed, ${lastmile`certificates list --issuer ${id}`} names them`;
+  }
+
+  #unsigned(why: string): string {
+    const { served, owner } = this;
+    const left =
+      served === undefined
+        ? 'none is served, and verifiers who check refuse its certificates'
+        : `the last one lacks later revocations and ends at ${new Date(served.nextUpdate).toISOString()}`;
+    return `${owner.key}#${owner.version} signs no CRL (${why}): ${left}`;
+  }
+}

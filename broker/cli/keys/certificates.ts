@@ -1,0 +1,204 @@
+/** `lastmile certificates`: what `SignCertificate` has issued, and its revocation. */
+
+import { X509Certificate } from 'node:crypto';
+import { type Command, Option } from 'commander';
+import { lastmile } from '../../advice/command.ts';
+import type { ControlClient } from '../../client/control-client.ts';
+import type { IssuedCertificate__Output } from '../../proto/gen/lastmile/v1/IssuedCertificate.ts';
+import type { RevokeCertificatesRequest } from '../../proto/gen/lastmile/v1/RevokeCertificatesRequest.ts';
+import type { RevokeCertificatesResponse__Output } from '../../proto/gen/lastmile/v1/RevokeCertificatesResponse.ts';
+import { MAX_REVOKED, REASON_CODES } from '../../proto/revocation.ts';
+import { collect, count, positiveInteger } from '../input/arguments.ts';
+import { readWhole } from '../input/files.ts';
+import { moment } from '../input/moment.ts';
+import { confirm } from '../shared/confirm.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { json, printable, table, write } from '../shared/output.ts';
+import { versionOfKey } from './key-lifecycle.ts';
+
+interface SelectionFlags extends ConnectionFlags {
+  readonly workload?: string;
+  readonly credential?: string;
+  readonly issuer?: string;
+  readonly since?: string;
+}
+
+interface RevokeFlags extends SelectionFlags {
+  readonly serial: readonly string[];
+  readonly reason: string;
+  readonly reasonCode: string;
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+type Outcome = Pick<RevokeCertificatesResponse__Output, 'certificates' | 'revoked' | 'unknown' | 'crls'>;
+
+const MAX_FILE_BYTES = 256 * 1024;
+const SHOWN = 50;
+
+export function addCertificates(program: Command, context: CliContext): void {
+  const certificates = program
+    .command('certificates')
+    .summary('list and revoke issued certificates')
+    .description(
+      'The certificates that `sign-certificate` has issued and that have not expired. For operators.',
+    );
+  addList(certificates, context);
+  addRevoke(certificates, context);
+}
+
+function selecting(command: Command): Command {
+  return command
+    .option('--workload <spiffe-id>', 'issued to this workload')
+    .option('--credential <sha256>', 'asked for with this SVID')
+    .option('--issuer <key[@version]>', 'signed with this key, or this version of it')
+    .option('--since <time>', 'issued since: RFC 3339, or how long ago, such as 2h', moment);
+}
+
+function selectionOf({ workload, credential, issuer, since }: SelectionFlags) {
+  // As from a variable of the shell that is not set: left out, it would select more than was meant.
+  if ([workload, credential, issuer].includes(''))
+    throw new CliError(EXIT.usage, 'an option that selects is empty');
+  const key = issuer !== undefined && /[@#]/.test(issuer) ? versionOfKey(issuer) : { key: issuer ?? '' };
+  return { workload: workload ?? '', credential: credential ?? '', since: since ?? '', ...key };
+}
+
+function addList(certificates: Command, context: CliContext): void {
+  const list = selecting(certificates.command('list'))
+    .description('Lists certificates that have not expired, the last that was issued or revoked first.')
+    .option('--revoked', 'only those that are revoked')
+    .option('--limit <n>', 'at most 1000', positiveInteger, SHOWN)
+    .option('--before <n>', 'go on where the last page ended', count)
+    .addHelpText('after', '\nExample:\n  lastmile certificates list --issuer payments/ca --since 2h\n')
+    .action(async (flags: SelectionFlags & { revoked?: boolean; limit: number; before?: number }) => {
+      const { revoked = false, limit, before = 0 } = flags;
+      const request = { selection: selectionOf(flags), revoked, limit, before };
+      const page = await atControl(context, flags, (client) => client.admin('ListCertificates', request));
+      const more = page.continueBefore === 0 ? '' : `; go on with --before ${page.continueBefore}`;
+      const text = `${tableOf(page.certificates)}${page.certificates.length} of ${page.total}${more}\n`;
+      await write(context.stdout, flags.json === true ? json(page) : text);
+    });
+  withConnection(list, context);
+}
+
+function addRevoke(certificates: Command, context: CliContext): void {
+  const revoke = selecting(certificates.command('revoke'))
+    .description(
+      'Revokes certificates for good: those that are named, or all that the options select. Ends when the CRLs that list them are served.',
+    )
+    .argument('[file...]', 'certificates, PEM or DER; of a chain, the first alone')
+    .addOption(new Option('--serial <hex>', 'may be repeated').argParser(collect).default([], 'none'))
+    .requiredOption('--reason <text>', 'goes into the log')
+    .addOption(
+      new Option('--reason-code <name>', 'goes into the CRL')
+        .choices([...REASON_CODES.keys()])
+        .default('unspecified'),
+    )
+    .option('--dry-run', 'show what would be revoked')
+    .option('--yes', 'do not ask before revoking all that are selected')
+    .addHelpText(
+      'after',
+      "\nExamples:\n  lastmile certificates revoke api.pem --reason-code keyCompromise --reason 'incident 12'\n  lastmile certificates revoke --workload spiffe://example.org/ns/payments/sa/api --since 2h --reason 'incident 12' --dry-run\n",
+    )
+    .action(async (files: readonly string[], flags: RevokeFlags) => {
+      const { reason, reasonCode, dryRun = false } = flags;
+      const common = { selection: selectionOf(flags), reason, reasonCode, dryRun };
+      const ders: Uint8Array[] = [];
+      for (const file of files) ders.push(await certificateIn(context, file));
+      const named = [
+        ...chunks(flags.serial, MAX_REVOKED.serials).map((serials) => ({ ...common, serials })),
+        ...chunks(ders, MAX_REVOKED.certificates).map((some) => ({ ...common, certificates: some })),
+      ];
+      const outcome = await atControl(context, flags, async (client) => {
+        if (named.length > 0) return revokeAll(client, named);
+        const revoked =
+          dryRun || flags.yes === true ? 0 : (await revokeAll(client, [{ ...common, dryRun: true }])).revoked;
+        await confirm(context, {
+          isAgreed: revoked === 0,
+          question: `Certificates that are revoked for good: ${revoked}.`,
+          otherwise: 'nothing was revoked',
+          advice: `${revoked} would be revoked: --dry-run shows them, --yes revokes them`,
+        });
+        return revokeAll(client, [common]);
+      });
+      await report(context, flags, outcome);
+    });
+  withConnection(revoke, context);
+}
+
+/** Every page of each request, as one answer. */
+async function revokeAll(
+  client: ControlClient,
+  requests: readonly RevokeCertificatesRequest[],
+): Promise<Outcome> {
+  const all: Outcome = { certificates: [], revoked: 0, unknown: [], crls: [] };
+  for (const request of requests) {
+    let before = 0;
+    do {
+      const page = await client.admin('RevokeCertificates', { ...request, before });
+      all.certificates.push(...page.certificates);
+      all.unknown.push(...page.unknown);
+      all.revoked += page.revoked;
+      all.crls = page.crls;
+      before = page.continueBefore;
+    } while (before !== 0);
+  }
+  return all;
+}
+
+/** @throws CliError where a named certificate is not revoked, or a CRL that has to say so does not */
+async function report(context: CliContext, flags: RevokeFlags, outcome: Outcome): Promise<void> {
+  const { certificates, revoked, unknown } = outcome;
+  const isDone = flags.dryRun !== true;
+  const keyIds = new Set(certificates.map(({ authorityKeyId }) => authorityKeyId));
+  const crls = outcome.crls.filter(({ authorityKeyId }) => keyIds.has(authorityKeyId));
+  const unlisted = certificates.filter(
+    (one) => !crls.some((crl) => crl.authorityKeyId === one.authorityKeyId),
+  );
+  const earlier = certificates.length - revoked;
+  const lines = [
+    ...(certificates.length > SHOWN ? [`and ${certificates.length - SHOWN} more: --json has all`] : []),
+    `${revoked} ${isDone ? 'revoked' : 'would be revoked'}${earlier === 0 ? '' : `, ${earlier} revoked before`}`,
+    ...(unlisted.length === 0
+      ? []
+      : [`${unlisted.length} on no CRL: that needs \`crl\` in the profile, and \`listen.publication\``]),
+    ...(isDone ? crls : []).map(
+      ({ key, version, number, url, isServed, problem }) =>
+        problem ||
+        (isServed
+          ? `CRL ${number} of ${key}#${version} is served at ${url}`
+          : `no CRL of ${key}#${version} is served`),
+    ),
+  ];
+  const text = `${tableOf(certificates.slice(0, SHOWN))}${lines.map((line) => `${printable(line)}\n`).join('')}`;
+  await write(context.stdout, flags.json === true ? json({ ...outcome, crls }) : text);
+  if (unknown.length > 0)
+    throw new CliError(EXIT.failed, `not known, or expired: ${unknown.join(', ')}`, {
+      advice: 'one that the broker has no record of is revoked by its file, while a profile has its issuer',
+    });
+  if (isDone && crls.some(({ problem, number, isServed }) => problem !== '' || (number > 0 && !isServed)))
+    throw new CliError(EXIT.failed, 'the revocation holds, and is not on every CRL yet', {
+      advice: `${lastmile`status`} shows the CRLs, and what keeps one from being signed`,
+    });
+}
+
+function tableOf(certificates: readonly IssuedCertificate__Output[]): string {
+  const rows = certificates.map(({ serial, name, key, version, workload, notAfter, reasonCode }) => {
+    return [serial, name, `${key}#${version}`, workload, notAfter, reasonCode];
+  });
+  return rows.length === 0 ? '' : table(['SERIAL', 'NAME', 'ISSUER', 'WORKLOAD', 'EXPIRES', 'REVOKED'], rows);
+}
+
+async function certificateIn(context: CliContext, file: string): Promise<Uint8Array> {
+  const content = await readWhole(context, file, MAX_FILE_BYTES);
+  try {
+    return new X509Certificate(content).raw;
+  } catch (cause) {
+    throw new CliError(EXIT.usage, `${printable(file)} is no certificate in PEM or DER`, { cause });
+  }
+}
+
+function chunks<T>(items: readonly T[], size: number): T[][] {
+  return [...Map.groupBy(items, (_item, i) => Math.floor(i / size)).values()];
+}

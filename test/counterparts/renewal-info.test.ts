@@ -1,0 +1,38 @@
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { operator, workload } from '../fakes/instance-clients.ts';
+import { issuingCa } from '../fakes/issuing-ca.ts';
+import { startPublishingInstance } from '../fakes/publishing-instance.ts';
+import { built, counterpart, GO, goInstall, HERE, must } from './support.ts';
+
+const MODULE = join(HERE, 'renewal');
+
+counterpart('renewalInfo (RFC 9773) and acmez', [GO], () => {
+  test('it finds the window of a certificate, and one in the past once that is revoked', async () => {
+    const tools = await built(
+      'renewal-info',
+      [MODULE],
+      async (place) => void (await goInstall(MODULE, place, '.')),
+    );
+    const instance = await startPublishingInstance();
+    onTestFinished(async () => void (await instance.stop()));
+    await using client = await workload(instance, 'payments');
+    await using admin = await operator(instance);
+    using ca = await issuingCa(instance, client);
+    const { leaf } = await ca.issue(3600);
+    /** In seconds from its notBefore. */
+    const ask = async (): Promise<number[]> => {
+      const env = { SSL_CERT_FILE: join(instance.directory, 'pki/ca.crt') };
+      const said = await must(join(tools, 'renewal'), [`${instance.origin}/renewalInfo`], {
+        env,
+        input: String(leaf),
+      });
+      return said.split(' ').map((time) => Number(time) - leaf.validFromDate.getTime() / 1000);
+    };
+    const [start, end, again] = await ask();
+    expect([start, end]).toEqual([2400, 3000]);
+    expect(again).toBeGreaterThanOrEqual(150);
+    await admin.admin('RevokeCertificates', { certificates: [leaf.raw], reason: 'incident' });
+    expect((await ask()).slice(0, 2)).toEqual([-7200, -3600]);
+  }, 300_000);
+});

@@ -1,0 +1,122 @@
+/** deploy/certificates.md from top to bottom, each command as it is written there, on one instance. */
+
+import { spawnSync } from 'node:child_process';
+import type { X509Certificate } from 'node:crypto';
+import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+import { words } from '../../conformance/lastmile-program.ts';
+import { MAIN, type RunningInstance } from '../../fakes/instance.ts';
+import { operator, status, workload } from '../../fakes/instance-clients.ts';
+import { type IssuingCa, issuingCa } from '../../fakes/issuing-ca.ts';
+import { renewalPathOf } from '../../fakes/parent-ca.ts';
+import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
+import { until } from '../../fault/broker/harness.ts';
+
+const guide = [
+  ...readFileSync(new URL('../../../deploy/certificates.md', import.meta.url), 'utf8').matchAll(
+    /^lastmile .*/gm,
+  ),
+].flat();
+let instance: RunningInstance;
+let client: LastmileClient;
+let ca: IssuingCa;
+let trustAsUsual: () => void;
+const leaves: X509Certificate[] = [];
+
+const here = (file = ''): string => join(dirname(instance.directory), file);
+const origin = (): string => `https://localhost:${instance.publicationPort}`;
+const verdicts = async (): Promise<string> =>
+  (await Promise.all(leaves.map((leaf) => ca.verdict(leaf, origin()).catch(String)))).join(' ');
+
+/** By default the next command of the guide. */
+function run(line = guide.shift()!, code = 0): string {
+  const argv = [MAIN, ...words(line).slice(1), '--timeout', '30'];
+  const ended = spawnSync(process.execPath, argv, { cwd: here(), encoding: 'utf8' });
+  expect(ended.status, `${line}\n${ended.stderr}`).toBe(code);
+  return ended.stdout + ended.stderr;
+}
+
+beforeAll(async () => {
+  instance = await startPublishingInstance();
+  symlinkSync(instance.directory, here('.lastmile'));
+  trustAsUsual = trustInstance(instance.directory);
+  client = await workload(instance, 'payments');
+  ca = await issuingCa({ ...instance, origin: origin() }, client);
+});
+afterAll(async () => {
+  trustAsUsual?.();
+  ca?.[Symbol.dispose]();
+  await client?.close();
+  await instance?.stop();
+});
+
+test('what is revoked is refused by OpenSSL when the command ends', async () => {
+  for (let i = 0; i < 3; i++) leaves.push((await ca.issue()).leaf);
+  writeFileSync(here('api.pem'), String(leaves[0]));
+  expect(run()).toMatch(/DNS:api.example +payments\/ca#1 .*\n3 of 3\n$/);
+  expect(run()).toMatch(/keyCompromise\n1 revoked\nCRL \d+ of payments\/ca#1 is served at https:/);
+  expect(await verdicts()).toBe('revoked good good');
+  // The serial of the guide is nobody's, which keeps no other from being revoked.
+  expect(run(`${guide.shift()} --serial ${leaves[1]!.serialNumber}`, 1)).toMatch(/1 revoked.*not known/s);
+  expect(run()).toContain('1 would be revoked');
+  expect(run(guide[0]!.replace(' --yes', ''), 2)).toContain('--yes');
+  expect(await verdicts()).toBe('revoked revoked good');
+  run();
+  leaves.push((await ca.issue()).leaf);
+  expect(await verdicts()).toBe('revoked revoked revoked good');
+}, 120_000);
+
+test('the rotation of the issuer names `keys csr`, and goes on with the answer of the parent', async () => {
+  await using admin = await operator(instance);
+  run();
+  await until('it waits', async () =>
+    JSON.stringify(await admin.admin('ListRotations', {})).includes('lastmile keys csr payments/ca'),
+  );
+  run();
+  await ca.certify(
+    Buffer.from(readFileSync(here('payments+ca@2.csr'), 'utf8').replaceAll(/-----.*/g, ''), 'base64'),
+  );
+  await until('version 2 issues', async () => (await ca.issue()).version === 2, 60_000);
+  expect(await ca.verdict((await ca.issue()).leaf)).toBe('good');
+  expect(run('lastmile status')).toMatch(/\.crl +payments\/ca#1 +\d+ +3 .*\n.*\.crl +payments\/ca#2/);
+  expect(guide).toEqual([]);
+}, 120_000);
+
+test('a gateway that takes the place of another is told everything again', async () => {
+  await using admin = await operator(instance);
+  const pid = async () =>
+    (await status(admin)).processes.find(({ role }) => role === 'publication-gateway')!.pid;
+  const killed = await pid();
+  expect(killed).toBeGreaterThan(0);
+  process.kill(killed, 'SIGKILL');
+  await until('it has ended', async () => (await pid()) !== killed);
+  await until('CRLs are served', async () => (await verdicts()) === 'revoked revoked revoked good');
+  const response = await fetch(`${origin()}${renewalPathOf(leaves[3]!)}`);
+  expect([
+    response.status,
+    response.headers.get('content-type'),
+    response.headers.get('retry-after'),
+  ]).toEqual([200, 'application/json', '150']);
+});
+
+test('A2: revocations and the cRLNumber outlive an older state', async () => {
+  const number = async (): Promise<number> => {
+    await using admin = await operator(instance);
+    return (await status(admin)).publication!.crls.find(({ version }) => version === 1)!.number;
+  };
+  process.kill(instance.pid, 'SIGSTOP');
+  cpSync(join(instance.directory, 'state'), here('older'), { recursive: true });
+  process.kill(instance.pid, 'SIGCONT');
+  leaves.push((await ca.issue()).leaf);
+  run(`lastmile certificates revoke --serial ${leaves[4]!.serialNumber} --reason later`);
+  const before = await number();
+  await instance.end();
+  rmSync(join(instance.directory, 'state'), { recursive: true });
+  cpSync(here('older'), join(instance.directory, 'state'), { recursive: true });
+  instance = await instance.serveAgain();
+  await until('CRLs are served', async () => (await verdicts()) === 'revoked revoked revoked good revoked');
+  expect(await number()).toBeGreaterThan(before);
+  expect(instance.output()).toContain('an issued certificate, a revocation of a certificate');
+});
