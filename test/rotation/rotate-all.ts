@@ -3,9 +3,11 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { ControlClient } from '../../broker/client/control-client.ts';
 import { operator, workload } from '../fakes/instance-clients.ts';
+import { issuingCa } from '../fakes/issuing-ca.ts';
 import { startPublishingInstance, trustInstance } from '../fakes/publishing-instance.ts';
 import { startPythonVerifier } from '../fakes/python-verifier.ts';
 import { verifyAudit } from '../fault/broker/harness.ts';
+import { certificateLoad } from './certificate-load.ts';
 import { AUDIENCE, ENCRYPTING, Loads, MAC, MINTING, SIGNING } from './loads.ts';
 import type { Row } from './table.ts';
 import { zeroiseAndReadmit } from './zeroised-token.ts';
@@ -31,14 +33,17 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
   try {
     const loads = new Loads(client, `${instance.origin}/payments`);
     await using python = startPythonVerifier(instance, AUDIENCE);
+    using ca = await issuingCa(instance, client);
+    await using certificates = certificateLoad(ca, admin, loads.table);
     const running = loads.run(python);
     const versions = new Map<string, number>();
     for (let round = 0; round < rounds; round++) {
-      await replaceEach(admin, versions);
+      await Promise.all([replaceEach(admin, versions), certificates.replaceIssuer(versions)]);
       await giveUp(admin, versions);
       await moveAway(admin, loads);
-      await zeroiseAndReadmit(instance, admin, 'b');
+      await Promise.all([zeroiseAndReadmit(instance, admin, 'b'), certificates.certifyNext()]);
     }
+    await certificates.end();
     loads.end();
     await running;
     await loads.checkAll(admin);
