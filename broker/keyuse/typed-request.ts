@@ -43,8 +43,12 @@ export interface TypedRequest {
   readonly facts: Facts;
   /** Milliseconds of the Unix epoch at which what is signed expires; absent: it has no expiry. */
   readonly expiresAt?: number;
-  /** Whether the policy in force says of its making what it said then; absent: it says nothing of it. */
-  stands?(): boolean;
+  /**
+   * Whether the policy in force says of its making what it said then; absent: it says nothing of it.
+   *
+   * @param publicKeys of the version that signs
+   */
+  stands?(publicKeys: readonly Uint8Array[]): boolean;
   /**
    * What approvers are shown: all of what is signed but the moment and random values, in the form in which it is signed.
    * Left out: the facts.

@@ -1,6 +1,7 @@
 /** Typed signing of X.509 certificates. */
 
 import { createPublicKey, hash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import type { Facts } from '../../policy/decision.ts';
 import { Failure } from '../failure/failure.ts';
 import { publishKey } from '../keys/key-catalog.ts';
@@ -161,6 +162,27 @@ export function certificateRequest(
     signers,
     build,
   };
+}
+
+/**
+ * Whether two profiles say the same of what these keys (SubjectPublicKeyInfo, DER) sign. Certificates of the issuer's other keys come
+ * and go with each rotation, and must not fail the requests that are under way.
+ */
+export function isSameFor(
+  publicKeys: readonly Uint8Array[],
+  one: CertificateProfile | undefined,
+  other: CertificateProfile | undefined,
+): boolean {
+  if (one === other) return true;
+  const keys = publicKeys.map((spki) =>
+    createPublicKey({ key: Buffer.from(spki), format: 'der', type: 'spki' }),
+  );
+  const [first, second] = [one, other].map((profile) => {
+    if (profile === undefined || profile.issuer === 'self') return profile;
+    const own = issuersOf(profile).filter(({ publicKey }) => keys.some((key) => key.equals(publicKey)));
+    return { ...profile, issuer: own.map(({ x509 }) => x509.fingerprint256) };
+  });
+  return isDeepStrictEqual(first, second);
 }
 
 function kidOf(spki: Uint8Array): string {

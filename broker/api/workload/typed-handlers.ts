@@ -1,6 +1,5 @@
 /** The methods of typed signing: JWTs, certificates and DSSE envelopes. */
 
-import { isDeepStrictEqual } from 'node:util';
 import type { JwtNotBefore } from '../../../policy/decision.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import { denied, Failure } from '../../failure/failure.ts';
@@ -75,10 +74,11 @@ export function typedHandlers(
       const done = await onceCertificate(caller, call, request, async () => {
         const typed = await made(caller, call, 'sign-certificate', request, async () => {
           // Loaded by the first who asks: most brokers sign no certificates.
-          const { certificateRequest } = await import('../../typed/sign-certificate.ts');
+          const { certificateRequest, isSameFor } = await import('../../typed/sign-certificate.ts');
           const made = sources.profileOf(profile);
           // Rules look at facts; what else is signed is the profile's, and it may become another while this waits.
-          const stands = (): boolean => isDeepStrictEqual(sources.profileOf(profile), made);
+          const stands = (publicKeys: readonly Uint8Array[]): boolean =>
+            isSameFor(publicKeys, made, sources.profileOf(profile));
           const at = (moment: number): TypedRequest => ({
             ...certificateRequest(
               // Field by field: a decoded message has what was not sent on its prototype, which a spread leaves behind.

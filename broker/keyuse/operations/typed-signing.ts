@@ -142,7 +142,7 @@ export class TypedSigning {
       bytes: request.bytes,
       typed: { type, facts },
       expiresAt: request.expiresAt,
-      stands: () => request.stands?.() !== false,
+      stands: (): boolean => request.stands?.(distinct(permitted.version.objects)) !== false,
     });
     this.#steps.wellFormed(use, () => undefined);
     const permitted = this.#steps.permit(use, call.request?.boundVersion ?? request.version);
