@@ -11,6 +11,7 @@ const shared = {
 
 export default defineConfig({
   test: {
+    globalSetup: 'test/fakes/run-cache.ts',
     projects: [
       {
         extends: true,

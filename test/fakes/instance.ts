@@ -1,5 +1,6 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -37,8 +38,6 @@ export interface RunningInstance {
 export interface InstanceSettings {
   /** The `lastmile` to run; by default the one of this tree. */
   readonly program?: string | undefined;
-  /** More arguments for `lastmile init`. */
-  readonly init?: readonly string[];
   /** More arguments for `lastmile serve`. */
   readonly serve?: readonly string[];
   /** What `lastmile serve` finds open from descriptor 3 on. */
@@ -58,19 +57,7 @@ export async function startInstance(settings: InstanceSettings = {}): Promise<Ru
   const directory = join(parent, 'instance');
   const program = settings.program ?? MAIN;
   try {
-    await runLastmile(
-      [
-        'init',
-        '--directory',
-        directory,
-        '--workloads-port',
-        '0',
-        '--control-port',
-        '0',
-        ...(settings.init ?? []),
-      ],
-      program,
-    );
+    await initialise(directory, program);
     await settings.prepare?.(directory);
     const args = ['serve', '--instance', directory, ...(settings.serve ?? [])];
     return await serveInstance({ parent, directory, args, program, inherited: settings.inherited });
@@ -79,6 +66,23 @@ export async function startInstance(settings: InstanceSettings = {}): Promise<Ru
     throw error;
   }
 }
+
+/** `lastmile init` takes seconds: the tests of a run copy one instance, with its CA, serials and keys. */
+async function initialise(directory: string, program: string): Promise<void> {
+  const cache = program === MAIN ? process.env['RUN_CACHE'] : undefined;
+  // One for each of vitest's places, in which one file runs at a time.
+  const original = cache === undefined ? directory : join(cache, `instance-${process.env['VITEST_POOL_ID']}`);
+  if (!initialised.has(original) && !existsSync(original))
+    initialised.set(
+      original,
+      runLastmile(['init', '--directory', original, '--workloads-port', '0', '--control-port', '0'], program),
+    );
+  await initialised.get(original);
+  // With the owners of the tokens' files.
+  if (original !== directory) execFileSync('cp', ['-a', original, directory]);
+}
+
+const initialised = new Map<string, Promise<string>>();
 
 /** Runs one `lastmile` command to its end. @throws Error with its output when the exit code is not 0 */
 export async function runLastmile(args: readonly string[], program: string = MAIN): Promise<string> {
