@@ -6,6 +6,7 @@ import type { ApprovalUse } from '../approvals/act/petition.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import type { Appended, AuditError, EntryDraft, EntryValue } from '../audit/entry/entry.ts';
 import { BOUNDS } from '../audit/entry/entry-format.ts';
+import { StateError } from '../state/database.ts';
 import type { KnownPolicies, KnownPolicy } from '../state/policy-rows.ts';
 import type { PolicyHistoryStore } from './history.ts';
 
@@ -133,7 +134,7 @@ export async function lastInLog(reader: Pick<ActivationReader, 'read'>): Promise
  * Where nothing is remembered yet, or the index disagrees with what is, the whole log is read: "no governance" is an
  * answer that the index alone cannot give.
  *
- * @throws Error when log and state disagree; AuditError when the log cannot be gone by anyway
+ * @throws StateError when log and state disagree; AuditError when the log cannot be gone by anyway
  */
 export async function policyInForce(
   audit: PolicyLog,
@@ -149,7 +150,7 @@ export async function policyInForce(
   if (dispute === undefined) return logged;
   throw (
     audit.failure ??
-    new Error(
+    new StateError(
       `${dispute}. Bring the log or the state back from a copy, or decide: ${lastmile`audit accept --reason '…'`} goes on with what the log says, on record`,
     )
   );
@@ -171,10 +172,10 @@ function policyInWords(policy: KnownPolicy | undefined): string {
   return `${policy.hash} ${policy.isGoverned ? 'with' : 'without'} \`governance\``;
 }
 
-/** @throws Error when the entry had no room for it: what it left out is not "no governance" */
+/** @throws StateError when the entry had no room for it: what it left out is not "no governance" */
 function knownIn(detail: { readonly [name: string]: EntryValue | undefined }): KnownPolicy {
   if (detail['omittedBytes'] !== undefined || text(detail['after']) === '')
-    throw new Error(
+    throw new StateError(
       'the entry of the newest activation does not say which policy came into force: bring the log back from a copy',
     );
   return { hash: text(detail['after']), isGoverned: detail['governed'] === true };
@@ -188,7 +189,7 @@ function isSame(a: KnownPolicy | undefined, b: KnownPolicy | undefined): boolean
  * What was activated last, where that has governance: log and state say so, and no file that somebody else writes.
  * Undefined: the file decides.
  *
- * @throws Error when it is not kept any more: to go by the file would be a way around governance
+ * @throws StateError when it is not kept any more: to go by the file would be a way around governance
  */
 export async function governedPolicy(
   last: KnownPolicy | undefined,
@@ -197,7 +198,7 @@ export async function governedPolicy(
   if (last?.isGoverned !== true) return undefined;
   const bytes = await history.read(last.hash);
   if (bytes !== undefined) return bytes;
-  throw new Error(
+  throw new StateError(
     `the policy in force, ${last.hash}, has \`governance\` and is no longer among the kept policies: bring the directory of policies back from a copy`,
   );
 }

@@ -105,7 +105,7 @@ export class PolicyHolder {
   /**
    * @throws PolicyError: without a policy the broker does not start
    * @throws AuditError when it is another one than before and that cannot be recorded
-   * @throws Error when log and state disagree about the policy in force, or a governed one is not kept
+   * @throws StateError when log and state disagree about the policy in force, or a governed one is not kept
    */
   static async open(options: PolicyHolderOptions): Promise<PolicyHolder> {
     const { administrators, trustDomain, file, history } = options;

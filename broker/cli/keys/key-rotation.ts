@@ -125,5 +125,5 @@ function describe(rotation: Rotation__Output | null): string {
     activate: `version ${version} is made and handed out, and used from ${dueAt} on`,
     deactivate: `version ${version} is used; the one before makes nothing new from ${dueAt} on`,
   }[step];
-  return `${key}: ${next ?? step}${waiting === '' ? '' : `; it waits for ${printable(waiting)}`}`;
+  return `${key}: ${next ?? step}${waiting === '' ? '' : `; it waits${waiting === rotation.problem ? ':' : ' for'} ${printable(waiting)}`}`;
 }
