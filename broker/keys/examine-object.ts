@@ -27,8 +27,8 @@ export async function examineObject(
   object: TokenObject,
   options: Proving & { readonly log: Log },
   round?: number,
+  ref: number = nextRef++,
 ): Promise<Examined> {
-  const ref = nextRef++;
   let attributes: ObjectAttributes | undefined;
   try {
     attributes = await token.administration.bind(

@@ -1,5 +1,6 @@
 /** The keys of the catalog as they are on the tokens: found and proven again after every login. */
 
+import { isDeepStrictEqual } from 'node:util';
 import {
   AdapterError,
   isServing,
@@ -64,6 +65,8 @@ let nextRound = 1;
 export class TokenKeys {
   readonly #options: TokenKeysOptions;
   readonly #states = new Map<TokenAdapter, TokenKeysState>();
+  /** What each value of `refs` was proven to be: the catalog does not have a version while it is being adopted. */
+  readonly #provenAs = new WeakMap<object, readonly [KeyVersion, TokenObject]>();
   #bindings = new Map<string, readonly Binding[]>();
 
   constructor(options: TokenKeysOptions) {
@@ -141,6 +144,32 @@ export class TokenKeys {
     state.rounds++;
     state.work = state.work.then(() => this.#bindAll(token, state, generation)).finally(() => state.rounds--);
     return state.work;
+  }
+
+  /**
+   * Proves the keys that are in use on `token` in one of its workers, each under the reference that it has, on record.
+   *
+   * @param has references that need no proof; each one that is proven is added
+   * @returns what is wrong with the first key that fails
+   */
+  async proveIn(token: TokenAdapter, worker: TokenAdapter, has: Set<number>): Promise<string | undefined> {
+    const refs = this.#states.get(token)?.refs;
+    const round = nextRound++;
+    for (const [key, bound] of [...(refs ?? [])]) {
+      if (has.has(bound.object)) continue;
+      if (!isLoggedIn(worker)) return worker.advice ?? 'it was stopped';
+      const [version, object] = this.#provenAs.get(bound)!;
+      const examined = await examineObject(worker, version, object, this.#options, round, bound.object);
+      const finding =
+        examined.finding !== undefined || isDeepStrictEqual(examined.bound, bound)
+          ? examined.finding
+          : 'it permits other mechanisms than before';
+      await this.#record(worker, version, finding);
+      if (finding === undefined) has.add(bound.object);
+      // Unless it was destroyed meanwhile.
+      else if (refs?.has(key) === true) return `${key}: ${finding}`;
+    }
+    return undefined;
   }
 
   isProving(token: TokenAdapter): boolean {
@@ -291,6 +320,7 @@ export class TokenKeys {
   ): Promise<boolean> {
     const { generation } = state;
     const examined = await examineObject(token, version, object, this.#options, round);
+    if (examined.finding === undefined) this.#provenAs.set(examined.bound, [version, object]);
     // What was found under an earlier login says nothing of this one.
     const isCurrent = state.generation === generation;
     if (isCurrent) this.#note(token, state, version.id, examined);

@@ -53,6 +53,7 @@ export function keysOnTokens(options: {
     log,
     onChange: () => pump(),
   });
+  tokens.proveWith(keys);
   const pool = new TokenPool(keys, freezes, weight);
   pump = () => pool.pump();
   const administration = new KeyAdministration(catalog, keys, encryptions, config.audit.key, () =>

@@ -1,12 +1,13 @@
 /** The tokens of lastmile.yaml: each behind a worker process of its own, what becomes of it on record. */
 
-import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import type { TokenAdapter, TokenConfig } from '../../hsm-adapters/adapter.ts';
 import { createTokenAdapter } from '../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { systemClock } from '../audit/write/clock.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ProcessUsers } from '../config/process-users.ts';
 import { Failure } from '../failure/failure.ts';
+import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
 import type { StateStore } from '../state/database.ts';
 import { asPort } from '../state/port.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
@@ -16,6 +17,7 @@ import { acceptToken } from './accept-token.ts';
 import { StoredLedger } from './login-ledger.ts';
 import { TokenJournal } from './token-journal.ts';
 import { PIPELINING } from './token-pool.ts';
+import { type Swapped, SwappingToken } from './workers/swapping-token.ts';
 
 const SETTLE_MS = 10_000;
 /** Times a token may end before it serves: one may be bad luck, and the others are wanted. */
@@ -39,7 +41,10 @@ interface ConfiguredTokensOptions {
  * a token signs the log's last checkpoint.
  */
 export class ConfiguredTokens {
-  readonly all: readonly TokenAdapter[];
+  readonly all: readonly SwappingToken[];
+  readonly #options: ConfiguredTokensOptions;
+  readonly #ledger: StoredLedger;
+  #keys: TokenKeys | undefined;
   readonly #store: TokenStore;
   readonly #writes: RestrictionWrites;
   readonly #journal: TokenJournal;
@@ -63,22 +68,54 @@ export class ConfiguredTokens {
     this.#writes = writes;
     this.#log = log;
     this.#isClosing = options.isClosing;
-    const ledger = new StoredLedger({ store, labels: new KnownTokenRows(options.store), writes, untold });
+    this.#options = options;
+    this.#ledger = new StoredLedger({ store, labels: new KnownTokenRows(options.store), writes, untold });
     this.#journal = new TokenJournal({
       audit,
       clock: systemClock,
       onFailure: (error) => log('error', 'what became of a token is not on record', { error: String(error) }),
     });
-    this.all = config.tokens.map((token, i) =>
-      createTokenAdapter({
-        config: token,
-        ledger: this.#journal.ledger(ledger, token.name),
-        user: users.workers[i],
-        pipelining: PIPELINING + 2,
-        isDrained: drained.has(token.name),
-        log: (line) => log('warn', line, { token: token.name }),
-      }),
-    );
+    this.all = config.tokens.map((token, i) => this.#start(token, users.workers[i], drained.has(token.name)));
+  }
+
+  #start(first: TokenConfig, user: ProcessUsers['workers'][number], isDrained: boolean): SwappingToken {
+    const { audit, users, log } = this.#options;
+    return new SwappingToken(first, isDrained, {
+      start: (config, isDrained, objection) =>
+        createTokenAdapter({
+          config,
+          ledger: this.#journal.ledger(this.#ledger, config.name),
+          // The user id stays with the token, whose files belong to it; the groups are those of the settings.
+          user: user && { ...user, groups: users.roles.worker(0, config.groups)?.groups ?? [] },
+          pipelining: PIPELINING + 2,
+          isDrained,
+          objection,
+          log: (line) => log('warn', line, { token: config.name }),
+        }),
+      keys: () => this.#keys!,
+      audit,
+      log,
+    });
+  }
+
+  /** Before the first `reconfigure`. The keys are made after the tokens, of which they need the list. */
+  proveWith(keys: TokenKeys): void {
+    this.#keys = keys;
+  }
+
+  /** The settings in force: after a swap that went back, the earlier ones. @throws Failure */
+  configOf(name: string): TokenConfig {
+    return this.#named(name).current.config;
+  }
+
+  /**
+   * Gives a token a fresh worker with these settings, without a gap: see `SwappingToken`. Resolves at the swap. The old worker
+   * stands by for `trialMs` (default 30 s), and takes over again if the new one fails. The caller has checked the files.
+   *
+   * @throws Failure CONFLICT when the new worker fails before the swap: nothing has changed
+   */
+  async reconfigure(name: string, config: TokenConfig, trialMs?: number): Promise<Swapped> {
+    return await this.#named(name).replaceWorker(config, trialMs);
   }
 
   /** From now on what becomes of them is on record. `onState` hears of every change. */
@@ -129,7 +166,11 @@ export class ConfiguredTokens {
 
   /** Lets a login be tried again. @throws Failure */
   async unblock(name: string): Promise<void> {
-    await this.#named(name).unblock();
+    const token = this.#named(name);
+    // The login that failed may be that of a second worker, while the first one serves.
+    if (token.failure !== undefined && isLoggedIn(token))
+      await this.#journal.ledger(this.#ledger, name).clear(token.info!.serial);
+    await token.unblock();
   }
 
   /** Another token has taken the place of the known one, and an operator says that it may. @throws Failure */
@@ -176,7 +217,7 @@ export class ConfiguredTokens {
     await Promise.all(this.all.map((token) => token.close()));
   }
 
-  #named(name: string): TokenAdapter {
+  #named(name: string): SwappingToken {
     const token = this.all.find((candidate) => candidate.name === name);
     if (token === undefined) throw new Failure('REQUEST_INVALID', 'there is no token of that name');
     return token;

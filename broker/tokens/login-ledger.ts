@@ -1,6 +1,7 @@
 /** Logins and findings of tokens in the broker's state, durable before anybody goes by them. */
 
-import type { Device, LoginLedger } from '../../hsm-adapters/adapter.ts';
+import type { Device } from '../../hsm-adapters/adapter.ts';
+import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { KnownTokenRows, TokenStore } from '../state/token-rows.ts';
 

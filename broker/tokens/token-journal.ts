@@ -1,6 +1,7 @@
 /** Writes what becomes of the tokens to the log. */
 
-import type { LoginLedger, TokenAdapter, TokenState } from '../../hsm-adapters/adapter.ts';
+import type { TokenAdapter, TokenState } from '../../hsm-adapters/adapter.ts';
+import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
 import type { AuditLog, EntryDraft } from '../audit/entry/entry.ts';
 import type { Clock } from '../audit/write/clock.ts';
 import { LoginNotes, type NoteDetail } from './login-notes.ts';

@@ -97,7 +97,7 @@ export class TokenPool {
       health = new TokenHealth();
       this.#health.set(token, health);
     }
-    health.loggedIn(token.loginGeneration, performance.now());
+    health.loggedIn(token.loginGeneration + (token.swaps ?? 0), performance.now());
     return health;
   }
 

@@ -1,8 +1,9 @@
 /** Decides whether a token may be logged into, and records every attempt before it is made. */
 
 import { lastmile } from '../../broker/advice/command.ts';
-import type { Device, LoginLedger, TokenConfig, TokenInfo } from '../adapter.ts';
+import type { Device, TokenConfig, TokenInfo } from '../adapter.ts';
 import { deviceText, unmetBy } from '../firmware.ts';
+import type { LoginLedger } from './ledger.ts';
 import type { PinSource } from './pin-source.ts';
 
 /** What keeps a token out until `unblock`: a login, a finding, or that it is not what lastmile.yaml requires. */

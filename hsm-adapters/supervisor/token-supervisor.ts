@@ -9,7 +9,6 @@ import {
   type DecryptOperation,
   type Device,
   type EncryptResult,
-  type LoginLedger,
   type ObjectRef,
   type OperationContext,
   type SignOperation,
@@ -31,6 +30,7 @@ import type { ChildUser } from '../processes/child-side.ts';
 import { type FrameChannel, FrameError } from '../processes/frame-channel.ts';
 import { findProfile, PROFILE_NAMES } from '../profiles/profiles.ts';
 import { type AdministrationRequest, type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
+import type { LoginLedger } from './ledger.ts';
 import { type BlockedBy, LoginGate } from './login-gate.ts';
 import { type PinSource, pinSource } from './pin-source.ts';
 import { remoteAdministration } from './remote-administration.ts';
@@ -60,6 +60,8 @@ interface TokenAdapterOptions {
   readonly timers?: Timers | undefined;
   /** An operator took it out of service before this broker started. */
   readonly isDrained?: boolean | undefined;
+  /** Asked before every login: why this device gets no PIN now. It is then blocked until `reconnect` or `unblock`. */
+  readonly objection?: ((found: TokenInfo) => string | undefined) | undefined;
   readonly startWorker?: ((spec: ChildSpec, handlers: ChildHandlers) => WorkerProcess) | undefined;
 }
 
@@ -95,6 +97,7 @@ class TokenSupervisor implements TokenAdapter {
   readonly #pipelining: number;
   readonly #pin: PinSource;
   readonly #gate: LoginGate;
+  readonly #objection: TokenAdapterOptions['objection'];
   /** Of the worker. */
   readonly #user: ChildUser | undefined;
   readonly #worker: WorkerProcess;
@@ -105,6 +108,7 @@ class TokenSupervisor implements TokenAdapter {
   /** The worker of which the ledger was asked whether it may log in: once in its life. */
   #admitting: FrameChannel | undefined;
   #info: TokenInfo | undefined;
+  #inheritedSerial: string | undefined;
   #loginGeneration = 0;
   #inFlightLimit = 0;
   /** Good answers still to come before a degraded token counts as healthy. */
@@ -125,6 +129,7 @@ class TokenSupervisor implements TokenAdapter {
     }
     this.#config = config;
     this.#user = user;
+    this.#objection = options.objection;
     this.#log = (line) => log(`token \`${config.name}\`: ${line}`);
     this.#timers = options.timers ?? systemTimers;
     this.#isDrained = options.isDrained ?? false;
@@ -236,6 +241,7 @@ class TokenSupervisor implements TokenAdapter {
 
   quarantine(finding: string): void {
     this.#log(`leaves service: ${finding}`);
+    this.#inheritedSerial = this.#gate.knownSerial;
     this.#leaveService(finding);
   }
 
@@ -250,8 +256,10 @@ class TokenSupervisor implements TokenAdapter {
 
   async unblock(): Promise<void> {
     if (this.#phase.kind !== 'blocked' || this.#phase.by === 'stranger') return;
-    // Of a token that was never reached nothing is in the ledger.
-    if (this.#info !== undefined) await this.#gate.clear(this.#info.serial, this.#phase.by);
+    // Of a token that was never reached nothing is in the ledger, but for a finding against an earlier worker.
+    const serial = this.#info?.serial ?? this.#inheritedSerial;
+    this.#inheritedSerial = undefined;
+    if (serial !== undefined) await this.#gate.clear(serial, this.#phase.by);
     await this.#leaveBlocked();
   }
 
@@ -429,6 +437,11 @@ class TokenSupervisor implements TokenAdapter {
     const advice = this.#gate.adviceForStranger(info, this.#isDrained);
     if (advice !== undefined) {
       this.#enterBlocked({ kind: 'blocked', by: 'stranger', serial: info.serial, advice });
+      return;
+    }
+    const objection = this.#objection?.(info);
+    if (objection !== undefined) {
+      this.#block('requirement', objection);
       return;
     }
     this.#admitting = channel;

@@ -188,6 +188,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/tokens/': {
     local: [
+      'broker/tokens/workers/',
       'broker/keys/',
       'broker/state/',
       FAILURE,

@@ -1,5 +1,5 @@
 import { Duplex } from 'node:stream';
-import type { Device, LoginLedger, TokenConfig, TokenInfo } from '../../hsm-adapters/adapter.ts';
+import type { Device, TokenConfig, TokenInfo } from '../../hsm-adapters/adapter.ts';
 import type {
   ChildExit,
   ChildHandlers,
@@ -9,6 +9,7 @@ import type {
 } from '../../hsm-adapters/processes/child-process.ts';
 import { FrameChannel } from '../../hsm-adapters/processes/frame-channel.ts';
 import { WorkerFrame } from '../../hsm-adapters/protocol/worker-frames.ts';
+import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
 import type { WorkerProcess } from '../../hsm-adapters/supervisor/token-supervisor.ts';
 
 /** For tests: a clock that moves when it is told to. */

@@ -1,7 +1,8 @@
 /*
  * A PKCS#11 library that hands every call to another one, and does to some of them what a test says: fail them with
  * any CKR code before or after they ran, take its time over them, change a byte of what they return, crash in them,
- * or have no more sessions than so many. It counts calls, open sessions, and C_Finalize with a call in flight.
+ * lock after wrong PINs, or have no more sessions than so many.
+ * It counts calls, open sessions, and C_Finalize with a call in flight.
  *
  * Steered through a file that both sides map or read: `struct control` below, in the machine's byte order. Compiled by
  * faulty-cryptoki.ts. Environment: FAULTY_TARGET (the real library), FAULTY_CONTROL (the file).
@@ -29,7 +30,8 @@ enum { INITIALIZE = 0, FINALIZE = 1, GET_FUNCTION_LIST = 3, OPEN_SESSION = 12, C
        DECRYPT = 34, SIGN = 43, WRAP_KEY = 60 };
 enum { GET_TOKEN_INFO = 6, FIRMWARE_AT = 96 + 11 * sizeof(word) + 2 }; /* of firmwareVersion in CK_TOKEN_INFO */
 enum { CRASH = 0xffffffff };
-enum { CKR_GENERAL_ERROR = 5, CKR_SESSION_COUNT = 0xb1 };
+enum { SET_PIN = 11, LOGIN = 18 };
+enum { CKR_GENERAL_ERROR = 5, CKR_PIN_INCORRECT = 0xa0, CKR_PIN_LOCKED = 0xa4, CKR_SESSION_COUNT = 0xb1 };
 
 struct rule {
   uint32_t code;      /* what to fail with, CRASH, or 0 */
@@ -40,6 +42,7 @@ struct rule {
   uint32_t calls;     /* counted */
   uint32_t fired;     /* failures and changed bytes, counted */
   uint32_t in_flight; /* of this function */
+  uint32_t spared;    /* calls that still go well before the first failure */
   uint32_t busy_us;   /* time spent in it, not waiting for a place; all threads together; goes round */
 };
 
@@ -51,6 +54,8 @@ struct control {
   uint32_t in_flight;
   uint32_t capacity;      /* delayed calls that run at once, the others wait in the module; 0: all */
   uint32_t firmware;      /* major + 256 * minor; 0: what the real token says */
+  uint32_t lock_after;    /* wrong PINs after which the right one is refused too; 0: never */
+  uint32_t wrong_pins;    /* counted, and never reset: as a TPM does */
 };
 
 struct list {
@@ -121,16 +126,18 @@ static word run(int n, word a, word b, word c, word d, word e, word f, word g, w
     struct timespec wait = {delay_ms / 1000, (long)(delay_ms % 1000) * 1000000};
     while (nanosleep(&wait, &wait) != 0) {}
   }
-  if (rule->code != 0 && take(&rule->times)) {
+  if (rule->code != 0 && !take(&rule->spared) && take(&rule->times)) {
     code = rule->code;
     add(&rule->fired, 1);
   }
   if (code == CRASH) kill(getpid(), SIGKILL);
   limit = control->session_limit;
   if (n == OPEN_SESSION && limit > 0 && control->sessions >= limit) result = CKR_SESSION_COUNT;
+  else if ((n == LOGIN || n == SET_PIN) && control->lock_after > 0 && control->wrong_pins >= control->lock_after) result = CKR_PIN_LOCKED;
   else if (code != 0 && !rule->after) result = code;
   else {
     result = target->functions[n](a, b, c, d, e, f, g, h);
+    if (result == CKR_PIN_INCORRECT) add(&control->wrong_pins, 1);
     if (result == 0) {
       corrupt(n, rule, d, e, f);
       if (n == GET_TOKEN_INFO && control->firmware != 0) memcpy((char *)b + FIRMWARE_AT, &control->firmware, 2);

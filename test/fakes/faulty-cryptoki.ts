@@ -22,6 +22,7 @@ const NUMBERS = {
   C_GetSlotList: 4,
   C_GetTokenInfo: 6,
   C_GetMechanismList: 7,
+  C_SetPIN: 11,
   C_OpenSession: 12,
   C_CloseSession: 13,
   C_Login: 18,
@@ -41,7 +42,7 @@ const NUMBERS = {
 export type Call = keyof typeof NUMBERS;
 
 const FUNCTIONS = 68;
-const RULE_WORDS = 9;
+const RULE_WORDS = 10;
 const WORD_BYTES = 4;
 /** Fields of `struct rule`, in words. */
 const FIELDS = {
@@ -53,7 +54,8 @@ const FIELDS = {
   calls: 5,
   fired: 6,
   inFlight: 7,
-  busyUs: 8,
+  spared: 8,
+  busyUs: 9,
 } as const;
 /** Fields of `struct control` behind the rules. */
 const TOTALS = {
@@ -63,6 +65,8 @@ const TOTALS = {
   inFlight: 3,
   capacity: 4,
   firmware: 5,
+  lockAfter: 6,
+  wrongPins: 7,
 } as const;
 const CRASH = 0xffffffff;
 const LOOK_MS = 2;
@@ -119,8 +123,9 @@ export class FaultyCryptoki {
     this.#set(call, 'times', times);
   }
 
-  /** The process dies in the next call. */
-  crash(call: Call): void {
+  /** The process dies in the `nth` call from now. */
+  crash(call: Call, nth: number = 1): void {
+    this.#set(call, 'spared', nth - 1);
     this.#set(call, 'code', CRASH);
     this.#set(call, 'times', 1);
   }
@@ -148,6 +153,16 @@ export class FaultyCryptoki {
   /** The token says this version of its firmware from now on. */
   flash(major: number, minor: number): void {
     this.#write(FUNCTIONS * RULE_WORDS + TOTALS.firmware, major + 256 * minor);
+  }
+
+  /** After so many wrong PINs in all, every PIN gets CKR_PIN_LOCKED; 0: never. */
+  set lockAfter(wrongPins: number) {
+    this.#write(FUNCTIONS * RULE_WORDS + TOTALS.lockAfter, wrongPins);
+  }
+
+  /** The lock counter. A right PIN does not reset it. */
+  get wrongPins(): number {
+    return this.#read(FUNCTIONS * RULE_WORDS + TOTALS.wrongPins);
   }
 
   /** Open now, as the module counts. */
@@ -192,7 +207,8 @@ export class FaultyCryptoki {
   /** Everything goes well again. Counters stay. */
   heal(): void {
     for (const call of Object.keys(NUMBERS) as Call[]) {
-      for (const field of ['times', 'code', 'delayMs', 'corrupt'] as const) this.#set(call, field, 0);
+      for (const field of ['times', 'code', 'delayMs', 'corrupt', 'spared'] as const)
+        this.#set(call, field, 0);
     }
     this.sessionLimit = 0;
     this.capacity = 0;
