@@ -134,8 +134,8 @@ function number(service: ServiceName, names: readonly string[], first: number): 
 export const METHODS: readonly Method[] = [
   ...number('KeyUse', KEY_USE, 1),
   ...number('Admin', ADMIN, 64),
-  ...number('Audit', AUDIT, 128),
-  ...number('Approvals', APPROVALS, 160),
+  ...number('Audit', AUDIT, 192),
+  ...number('Approvals', APPROVALS, 224),
 ];
 
 /** grpc.health.v1, on every listener: what load balancers and probes ask. Not in METHODS, which is our own contract. */
