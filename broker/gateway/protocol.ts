@@ -20,7 +20,9 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Failure         | broker →  | request    | u8 gRPC code · i32be milliseconds until a retry, or -1 · u16be message length · message · google.rpc.Status bytes |
  * | Refused         | ← gateway | count      | UTF-8 reason: so many handshakes were refused since the last such frame |
  * | Certificates    | broker →  | renewal    | JSON `TlsMaterial`: for new connections |
- * | Drain           | broker →  | 0          | –: stop accepting, finish, close |
+ * | Accept          | broker →  | 0          | –: a gateway that was started `isWaiting` accepts connections from now on |
+ * | Drain           | broker →  | milliseconds for connections that have asked nothing yet | –: stop accepting, finish, close |
+ * | Draining        | ← gateway | 0          | –: it accepts no more, and has sent GOAWAY |
  * | PageCall        | ← gateway | page call  | JSON `PageCall` (proto/page-calls.ts) |
  * | PageAnswer      | broker →  | page call  | JSON `PageAnswer` |
  * | RefusedPeer     | ← gateway | 0          | JSON `RefusedPeer`: one of those counted, for the operator's log |
@@ -33,7 +35,7 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Answered        | ← gateway | count      | HTTP status: so many requests were answered so since the last such frame |
  *
  * The last four are the publication gateway's, which of the others knows those about its listener alone: Configure,
- * Listening, ListenFailed, Refused, Certificates, Renewed, Drain.
+ * Listening, ListenFailed, Refused, Certificates, Renewed, Accept, Drain.
  *
  * A message of SignStream is a Request of its own: the stream lives in the gateway, which keeps at most
  * `maxStreamInFlight` of them unanswered and stops reading the stream beyond that, or while its reader is slow.
@@ -63,7 +65,17 @@ export const EdgeFrame = {
   Client: 22,
   Update: 23,
   Updated: 24,
+  Accept: 25,
+  Draining: 26,
 } as const;
+
+/** How a gateway gets its connections. */
+export interface Inherited {
+  /** Its listening sockets, bound already: that of `host` and `port`, then that of the pages. It has no others. */
+  readonly descriptors: readonly number[];
+  /** Another broker's gateways still accept from them: this one begins at `Accept`. */
+  readonly isWaiting: boolean;
+}
 
 /** The first product of a `user-agent` (RFC 9110, section 10.1.5), cut to 64 harmless characters; empty: it names none. */
 export function clientOf(userAgent = ''): string {
@@ -107,10 +119,6 @@ export interface GatewayConfiguration {
   readonly host: string;
   /** 0: any free one. */
   readonly port: number;
-  /** Several gateways share the port. */
-  readonly reusePort: boolean;
-  /** With `reusePort`: bind the port alone for a moment first, to find another broker there. */
-  readonly probePort: boolean;
   readonly tls: TlsMaterial;
   /** The control gateway alone, and only with `tls.pages`. */
   readonly pages?: HttpsConfiguration | undefined;

@@ -28,6 +28,8 @@ export interface ChildSpec {
    * parent's end: to hand it on to another process. After the call that end is closed here.
    */
   readonly wireDescriptor5?: ((parentEnd: Duplex) => void) | undefined;
+  /** Listening sockets of this process that the child gets as well, numbered on from its last pipe. */
+  readonly sockets?: readonly number[] | undefined;
 }
 
 export interface ChildExit {
@@ -216,7 +218,7 @@ export class SupervisedChild {
 
   #spawn(): void {
     this.#starts += 1;
-    const { role, name, user, flags, entry, env, cwd } = this.#spec;
+    const { role, name, user, flags, entry, env, cwd, sockets = [] } = this.#spec;
     const wire = this.#spec.wireDescriptor5;
     const argument = JSON.stringify(user === undefined ? { role, name } : { role, name, user });
     const command = [process.execPath, ...flags, fileURLToPath(entry), argument];
@@ -225,7 +227,15 @@ export class SupervisedChild {
       child = startProcess('/bin/sh', ['-c', WITHOUT_CORE_FILES, ...command], {
         cwd,
         env,
-        stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe', ...(wire === undefined ? [] : ['pipe' as const])],
+        stdio: [
+          'ignore',
+          'pipe',
+          'pipe',
+          'pipe',
+          'pipe',
+          ...(wire === undefined ? [] : ['pipe' as const]),
+          ...sockets,
+        ],
         // A group of its own: Ctrl-C in a terminal reaches the broker alone, which then ends its children in order.
         detached: true,
       });
@@ -251,7 +261,7 @@ export class SupervisedChild {
       Duplex,
       Duplex | undefined,
     ];
-    if (extra !== undefined) this.#wire(extra);
+    if (wire !== undefined && extra !== undefined) this.#wire(extra);
     const now = () => this.#timers.now();
     forwardLines(stdout, this.#handlers.log, now);
     forwardLines(stderr, this.#handlers.log, now);

@@ -117,7 +117,7 @@ export const DEFAULT_UID_BASE = 64_000;
 /**
  * A user of its own for each role, or none (undefined) where the broker may not change users.
  *
- * All gateways for workloads are one user, because a `reusePort` listener can be joined by its own user alone. A
+ * All gateways for workloads are one user, as they share one listening socket anyway. A
  * token worker's files belong to its user: `number` must stay with the token while others come and go.
  */
 export interface RoleUsers {

@@ -11,6 +11,7 @@ import { HEALTH_CHECK, METHODS, type ServiceName } from '../../proto/methods.ts'
 import {
   EdgeFrame,
   type GatewayConfiguration,
+  type Inherited,
   type Refusal,
   type RefusedPeer,
   type TlsMaterial,
@@ -41,13 +42,14 @@ const SWEEP_MS = 500;
 const MAX_REFUSED_PEERS = 20;
 
 const { user } = readChildArguments();
+const mayAccept = Promise.withResolvers<void>();
 let running: Running | undefined;
 
 const channel = connectToParent({
   frame(type, id, payload) {
     switch (type) {
       case EdgeFrame.Configure:
-        void start(JSON.parse(payload.toString('utf8')) as GatewayConfiguration);
+        void start(JSON.parse(payload.toString('utf8')) as GatewayConfiguration & Inherited);
         return;
       case EdgeFrame.Reply:
         running?.calls.reply(id, payload);
@@ -65,9 +67,12 @@ const channel = connectToParent({
         renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
         channel.send(EdgeFrame.Renewed, id);
         return;
+      case EdgeFrame.Accept:
+        mayAccept.resolve();
+        return;
       case EdgeFrame.Drain:
         if (running === undefined) channel.end();
-        else running.drain();
+        else running.drain(id);
         return;
       default:
         throw new Error(`unexpected frame of type ${type}`);
@@ -82,7 +87,7 @@ interface Running {
   readonly listener: Listener;
   readonly pages: Pages | undefined;
   readonly calls: Calls;
-  drain(): void;
+  drain(lingerMs: number): void;
 }
 
 function renew(tls: TlsMaterial): void {
@@ -90,8 +95,9 @@ function renew(tls: TlsMaterial): void {
   if (tls.pages !== undefined) running?.pages?.renew(tls.pages);
 }
 
-async function start(configuration: GatewayConfiguration): Promise<void> {
+async function start(configuration: GatewayConfiguration & Inherited): Promise<void> {
   let drainStarted = false;
+  let lingersUntil = 0;
   const refused = new Map<Refusal, number>();
   const refusedPeers: RefusedPeer[] = [];
   const refuse = (reason: Refusal, peer?: () => RefusedPeer): void => {
@@ -99,6 +105,7 @@ async function start(configuration: GatewayConfiguration): Promise<void> {
     if (peer !== undefined && refusedPeers.length < MAX_REFUSED_PEERS) refusedPeers.push(peer());
   };
   const endIfDrained = (): void => {
+    if (listener.handshakes > 0 && performance.now() < lingersUntil) return;
     if (drainStarted && listener.size === 0 && (pages === undefined || pages.isIdle)) channel.end();
   };
   // Before the listener: what it serves is read while files can be read.
@@ -117,6 +124,8 @@ async function start(configuration: GatewayConfiguration): Promise<void> {
       channel.send(EdgeFrame.Open, number, openPayload(peer, chain));
       if (isMisnamed(socket)) answerMisnamed(socket);
       else connections.injectConnection(socket);
+      // Hanging up would look like a refused certificate: it gets its GOAWAY as the others did.
+      if (drainStarted) connections.drain(configuration.maxDeadlineMs);
     },
     closed: ({ number }) => {
       channel.send(EdgeFrame.Closed, number);
@@ -146,41 +155,50 @@ async function start(configuration: GatewayConfiguration): Promise<void> {
   }
   const connections = server.createConnectionInjector(ServerCredentials.createInsecure());
 
-  let bound: { address: string; port: number };
-  let pagesPort: number | undefined;
-  let isPages = false;
+  running = {
+    listener,
+    pages,
+    calls,
+    drain(lingerMs) {
+      drainStarted = true;
+      lingersUntil = performance.now() + lingerMs;
+      listener.stopAccepting();
+      // GOAWAY; the supervisor's patience bounds what still runs.
+      connections.drain(configuration.maxDeadlineMs);
+      calls.drain();
+      pages?.drain();
+      channel.send(EdgeFrame.Draining, 0);
+      endIfDrained();
+    },
+  };
+  const { host: address, port, descriptors, isWaiting } = configuration;
+  const sayReady = (): void =>
+    channel.send(
+      EdgeFrame.Listening,
+      0,
+      json({ address, port, pagesPort: pages && configuration.pages?.port }),
+    );
+  if (isWaiting) {
+    sayReady();
+    await mayAccept.promise;
+    if (drainStarted) return;
+  }
+  let isPages = true;
   try {
-    if (pages !== undefined) {
-      isPages = true;
-      pagesPort = await pages.listen();
-      isPages = false;
-    }
+    await pages?.listen(descriptors[1]!);
+    isPages = false;
     // Last: until privileges are dropped below, nobody else can have been read.
-    bound = await listener.listen();
+    await listener.listen({ fd: descriptors[0]! });
   } catch (error) {
     const { code = 'UNKNOWN', message } = error as NodeJS.ErrnoException;
     channel.send(EdgeFrame.ListenFailed, 0, json({ code, message, isPages }));
     channel.end();
     return;
   }
-  // In the same turn of the event loop as the bind: nothing of a stranger has been read yet.
+  // In the same turn of the event loop as `listen`: nothing of a stranger has been read yet.
   dropPrivileges(user);
   dropPermissions(['net', 'fs.read']);
   pages?.open();
-  running = {
-    listener,
-    pages,
-    calls,
-    drain() {
-      drainStarted = true;
-      listener.stopAccepting();
-      calls.drain();
-      // GOAWAY; the supervisor's patience bounds what still runs.
-      connections.drain(configuration.maxDeadlineMs);
-      pages?.drain();
-      endIfDrained();
-    },
-  };
   setInterval(() => {
     for (const [reason, count] of refused) channel.send(EdgeFrame.Refused, count, Buffer.from(reason));
     refused.clear();
@@ -189,8 +207,9 @@ async function start(configuration: GatewayConfiguration): Promise<void> {
     calls.sweep(now);
     arrivals.sweep(now);
     listener.closeSilent(now);
+    endIfDrained();
   }, SWEEP_MS).unref();
-  channel.send(EdgeFrame.Listening, 0, json({ ...bound, pagesPort }));
+  if (!isWaiting) sayReady();
 }
 
 function openPayload(peer: string, chain: readonly Buffer[]): Buffer {

@@ -4,9 +4,10 @@
  */
 
 import { constants } from 'node:crypto';
+import { once } from 'node:events';
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { createServer, type Server } from 'node:https';
-import type { AddressInfo, Socket } from 'node:net';
+import { type Socket, Server as TcpServer } from 'node:net';
 import { type HttpsConfiguration, httpsAuthority, type Refusal } from '../protocol.ts';
 import { verdictOfTls } from '../refusal.ts';
 import { keyOf, Strangers } from './strangers.ts';
@@ -77,18 +78,11 @@ export class HttpsListener {
     return this.#authority;
   }
 
-  /** Resolves to the port. Rejects with the system's error code. */
-  listen(): Promise<number> {
-    const { host, port, name, publicPort } = this.#configuration;
-    return new Promise((resolve, reject) => {
-      this.#server.once('error', reject);
-      this.#server.listen({ host, port, exclusive: true }, () => {
-        this.#server.off('error', reject);
-        const bound = (this.#server.address() as AddressInfo).port;
-        this.#authority = httpsAuthority(name, publicPort ?? bound);
-        resolve(bound);
-      });
-    });
+  /** Accepts from an inherited socket. Rejects with the system's error code. */
+  async listen(descriptor: number): Promise<void> {
+    const { port, name, publicPort } = this.#configuration;
+    this.#authority = httpsAuthority(name, publicPort ?? port);
+    await once(this.#server.listen({ fd: descriptor }), 'listening');
   }
 
   /** Until this is called every connection is closed unread: the process has not dropped its privileges yet. */
@@ -100,15 +94,24 @@ export class HttpsListener {
     this.#server.setSecureContext(secureContext(tls));
   }
 
-  /** Lets nobody in any more. Resolves when what was asked for is with those who asked. */
-  async drain(): Promise<void> {
+  /**
+   * Accepts no more. Resolves when what was asked for is with those who asked.
+   *
+   * @param lingerMs how long open connections may bring one more request: HTTP/1.1 has no GOAWAY, only `connection: close`
+   */
+  async drain(lingerMs: number): Promise<void> {
     this.#isOpen = false;
+    await new Promise((resolve) => {
+      // The listening socket alone: the `close` of HTTPS would end idle connections too.
+      TcpServer.prototype.close.call(this.#server, resolve);
+      setTimeout(resolve, lingerMs);
+    });
     if (this.#answering.size > 0)
       await new Promise<void>((resolve) => {
         this.#answered = resolve;
       });
     // Not before: it ends connections whose answer has been handed to their socket, and is still there.
-    this.#server.close();
+    this.#server.closeIdleConnections();
   }
 
   #asked(request: IncomingMessage, response: ServerResponse): void {

@@ -1,7 +1,8 @@
 /** The TLS listener: judges client certificates, and bounds connections by handshake, address and SPIFFE ID. */
 
 import { constants, type X509Certificate } from 'node:crypto';
-import { createServer, type Socket, type Server as TcpServer } from 'node:net';
+import { once } from 'node:events';
+import { type BoundSocket, createServer, type Socket, type Server as TcpServer } from 'node:net';
 import {
   createServer as createTlsServer,
   setDefaultCACertificates,
@@ -24,6 +25,9 @@ const FIRST_REQUEST_MS = 15_000;
 
 /** Connections whose handshake is not finished, beside those that have been let in. */
 const MAX_STRANGERS = 1_024;
+
+/** Connections that wait in the kernel: after a GOAWAY all clients come at once. */
+const BACKLOG = 4_096;
 
 /** A sixteenth of the places is for SPIFFE IDs that have fewer than that: one alone, or a few, do not take all. */
 const LEFT_TO_OTHERS = 16;
@@ -115,17 +119,9 @@ export class Listener {
     this.#tcp = createServer({ noDelay: true }, (socket) => this.#accepted(socket));
   }
 
-  /** Resolves to what was bound. Rejects with the system's error code, EADDRINUSE above all. */
-  async listen(): Promise<{ address: string; port: number }> {
-    const { host, port, reusePort, probePort } = this.#configuration;
-    let chosen = port;
-    if (reusePort && probePort) {
-      // With SO_REUSEPORT a second broker would bind silently and take a share of the connections.
-      const probe = createServer();
-      chosen = (await bind(probe, { host, port })).port;
-      await new Promise((resolve) => probe.close(resolve));
-    }
-    return bind(this.#tcp, { host, port: chosen, reusePort });
+  /** Accepts from a socket that is bound already. Rejects with the system's error code, EADDRINUSE above all. */
+  async listen(socket: { readonly fd: number } | BoundSocket): Promise<void> {
+    await once(this.#tcp.listen(socket, BACKLOG), 'listening');
   }
 
   find(addresses: SocketAddresses): Connection | undefined {
@@ -138,6 +134,11 @@ export class Listener {
 
   get size(): number {
     return this.#byNumber.size;
+  }
+
+  /** Connections that were accepted and have not finished their handshake. */
+  get handshakes(): number {
+    return this.#strangers.size;
   }
 
   /** Ends one connection at once. Does nothing when it is gone. */
@@ -321,20 +322,4 @@ function chainOf(leaf: X509Certificate | undefined): Buffer[] {
 function secureContext(tls: TlsMaterial): { key: string; cert: string } {
   setDefaultCACertificates(tls.trustBundle);
   return { key: tls.key, cert: tls.certificate };
-}
-
-function bind(
-  server: TcpServer,
-  options: { host: string; port: number; reusePort?: boolean },
-): Promise<{ address: string; port: number }> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject);
-    server.listen({ ...options, backlog: 511 }, () => {
-      server.off('error', reject);
-      const bound = server.address();
-      if (bound === null || typeof bound === 'string')
-        reject(new Error('listening on something that is not TCP'));
-      else resolve({ address: bound.address, port: bound.port });
-    });
-  });
 }

@@ -95,9 +95,9 @@ export class Pages {
     });
   }
 
-  /** Resolves to the port. Rejects with the system's error code. */
-  listen(): Promise<number> {
-    return this.#listener.listen();
+  /** Rejects with the system's error code. */
+  listen(descriptor: number): Promise<void> {
+    return this.#listener.listen(descriptor);
   }
 
   /** Until this is called every connection is closed unread: the process has not dropped its privileges yet. */
@@ -114,7 +114,7 @@ export class Pages {
   }
 
   drain(): void {
-    void this.#listener.drain();
+    void this.#listener.drain(0);
   }
 
   /** A PageAnswer frame. One that comes too late finds nobody. */

@@ -14,6 +14,7 @@ import type { CertificateUpdate } from '../../proto/certificate-update.ts';
 import {
   type Answer,
   EdgeFrame,
+  type Inherited,
   type PublicationConfiguration,
   type Refusal,
   type TlsMaterial,
@@ -27,13 +28,14 @@ const { user } = readChildArguments();
 const documents = new StaticDocuments();
 const answered = new Map<Answer, number>();
 const refused = new Map<Refusal, number>();
+const mayAccept = Promise.withResolvers<void>();
 let listener: HttpsListener | undefined;
 
 const channel = connectToParent({
   frame(type, id, payload) {
     switch (type) {
       case EdgeFrame.Configure:
-        void start(JSON.parse(payload.toString('utf8')) as PublicationConfiguration);
+        void start(JSON.parse(payload.toString('utf8')) as PublicationConfiguration & Inherited);
         return;
       case EdgeFrame.Documents:
         if (documents.take(id, payload)) channel.send(EdgeFrame.Published, 0);
@@ -51,8 +53,11 @@ const channel = connectToParent({
         listener?.renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
         channel.send(EdgeFrame.Renewed, id);
         return;
+      case EdgeFrame.Accept:
+        mayAccept.resolve();
+        return;
       case EdgeFrame.Drain:
-        void drain();
+        void drain(id);
         return;
       default:
         throw new Error(`unexpected frame of type ${type}`);
@@ -64,35 +69,40 @@ const channel = connectToParent({
 });
 
 /** The broker's patience bounds how long answers may take that are under way. */
-async function drain(): Promise<void> {
-  await listener?.drain();
+async function drain(lingerMs: number): Promise<void> {
+  await listener?.drain(lingerMs);
   tellCounts();
   channel.end();
 }
 
-async function start(configuration: PublicationConfiguration): Promise<void> {
-  const { tls, maxConnections, host } = configuration;
+async function start(configuration: PublicationConfiguration & Inherited): Promise<void> {
+  const { tls, maxConnections, host, port, descriptors, isWaiting } = configuration;
   const opened = new HttpsListener(configuration, tls, {
     maxConnections,
     refused: (reason) => count(refused, reason),
     request: (request, response) => count(answered, documents.answer(request, response, opened.authority)),
   });
-  let port: number;
+  listener = opened;
+  const sayReady = (): void =>
+    channel.send(EdgeFrame.Listening, 0, Buffer.from(JSON.stringify({ address: host, port })));
+  if (isWaiting) {
+    sayReady();
+    await mayAccept.promise;
+  }
   try {
-    port = await opened.listen();
+    await opened.listen(descriptors[0]!);
   } catch (error) {
     const { code = 'UNKNOWN', message } = error as NodeJS.ErrnoException;
     channel.send(EdgeFrame.ListenFailed, 0, Buffer.from(JSON.stringify({ code, message })));
     channel.end();
     return;
   }
-  // In the same turn of the event loop as the bind: nothing of a stranger has been read yet.
+  // In the same turn of the event loop as `listen`: nothing of a stranger has been read yet.
   dropPrivileges(user);
   dropPermissions(['net', 'fs.read']);
   opened.open();
-  listener = opened;
   setInterval(tellCounts, SWEEP_MS).unref();
-  channel.send(EdgeFrame.Listening, 0, Buffer.from(JSON.stringify({ address: host, port })));
+  if (!isWaiting) sayReady();
 }
 
 function count<Name>(counts: Map<Name, number>, name: Name): void {

@@ -40,6 +40,10 @@ export class Strangers {
     this.#most = most;
   }
 
+  get size(): number {
+    return this.#all.size;
+  }
+
   /** More than half of the places are taken. */
   get isCrowded(): boolean {
     return this.#all.size * 2 > this.#most;

@@ -19,10 +19,12 @@ import {
 import type { GatewayOptions, Peer, Responder } from './gateway-supervisor.ts';
 import {
   type Bound,
+  type DrainOptions,
   ListenerProcess,
   type ListenerProcessStatus,
   ProtocolError,
 } from './listener-process.ts';
+import type { ListeningSocket } from './listening-sockets.ts';
 import { PageInlet } from './page-inlet.ts';
 
 const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly string[]>> = {
@@ -41,11 +43,8 @@ const CONNECTIONS_PER_INSTANCE = 2 ** 32;
 export interface Shared {
   readonly options: GatewayOptions;
   tls: TlsMaterial;
-  port: number;
-  /** Of the pages, once it is known. */
-  pagesPort: number | undefined;
-  /** One of our gateways has bound the port: another one there is no stranger. */
-  isPortOurs: boolean;
+  readonly socket: ListeningSocket;
+  readonly pagesSocket: ListeningSocket | undefined;
 }
 
 export class GatewayProcess {
@@ -56,12 +55,13 @@ export class GatewayProcess {
   readonly #waiting = new Map<number, Reply>();
   readonly #pages: PageInlet | undefined;
   #instance = 0;
+  #onDraining: (() => void) | undefined;
 
   constructor(shared: Shared, index: number) {
     this.#shared = shared;
     this.#options = shared.options;
     const { root, user, restartPolicy, onPage, onRefused, log, configuration } = this.#options;
-    const { role, host, pages, maxDeadlineMs } = configuration;
+    const { role, pages, maxDeadlineMs } = configuration;
     this.#pages =
       onPage === undefined || pages === undefined
         ? undefined
@@ -78,7 +78,8 @@ export class GatewayProcess {
       maxDeadlineMs,
       tls: () => shared.tls,
       configure: (tls) => this.#configuration(tls),
-      place: (isPages) => (isPages && pages !== undefined ? pages : { host, port: shared.port }),
+      sockets: [shared.socket, ...(shared.pagesSocket === undefined ? [] : [shared.pagesSocket])],
+      isWaiting: this.#options.isWaiting,
       onRefused,
       onFrame: (type, id, payload) => this.#frame(type, id, payload),
       onListening: ({ pagesPort }) => {
@@ -106,8 +107,16 @@ export class GatewayProcess {
     return this.#process.status();
   }
 
-  drain(): Promise<void> {
-    return this.#process.drain();
+  accept(): void {
+    this.#process.accept();
+  }
+
+  /** Begins to drain. Resolves when the process has sent GOAWAY, or is gone. */
+  goAway(options: DrainOptions): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onDraining = resolve;
+      void this.#process.drain(options).then(resolve);
+    });
   }
 
   stop(): Promise<void> {
@@ -116,16 +125,13 @@ export class GatewayProcess {
 
   #configuration(tls: TlsMaterial): GatewayConfiguration {
     this.#instance = ++instances;
-    const { options, port, pagesPort, isPortOurs } = this.#shared;
+    const { options, socket, pagesSocket } = this.#shared;
     const { pages } = options.configuration;
-    const isShared = options.count > 1;
     return {
       ...options.configuration,
-      port,
-      ...(pages === undefined ? {} : { pages: { ...pages, port: pagesPort ?? pages.port } }),
+      port: socket.port,
+      ...(pages === undefined ? {} : { pages: { ...pages, port: pagesSocket?.port ?? pages.port } }),
       tls,
-      reusePort: isShared,
-      probePort: isShared && !isPortOurs,
     };
   }
 
@@ -150,6 +156,10 @@ export class GatewayProcess {
         return;
       case EdgeFrame.RefusedPeer:
         this.#options.onRefusedPeer(readRefusedPeer(payload));
+        return;
+      case EdgeFrame.Draining:
+        if (this.#onDraining === undefined) throw new ProtocolError('drains without having been told to');
+        this.#onDraining();
         return;
       case EdgeFrame.PageCall:
         if (this.#pages === undefined) throw new ProtocolError('page call where there are no pages');

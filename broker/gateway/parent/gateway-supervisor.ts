@@ -1,11 +1,13 @@
 /** Starts the gateway processes of one listener, and makes one group of them: listening, renewing, draining. */
 
 import type { ChildUser, RestartPolicy } from '../../../hsm-adapters/processes/child-process.ts';
+import type { ListenAddress } from '../../config/values.ts';
 import type { PageAnswer, PageCall } from '../../proto/page-calls.ts';
 import type { Log } from '../../telemetry/log.ts';
 import type { EdgeRequest, GatewayConfiguration, Refusal, RefusedPeer, TlsMaterial } from '../protocol.ts';
 import { GatewayProcess, type Shared } from './gateway-process.ts';
-import { GatewayError, type ListenerProcessStatus } from './listener-process.ts';
+import type { DrainOptions, ListenerProcessStatus } from './listener-process.ts';
+import { bindSocket, GatewayError, type ListeningSocket } from './listening-sockets.ts';
 
 /** A caller that waits. Exactly one of the two is called; what comes after that, or after a cancel, has no effect. */
 export interface Responder {
@@ -47,7 +49,12 @@ export interface GatewayEvents {
 }
 
 export interface GatewayOptions extends GatewayEvents {
-  readonly configuration: Omit<GatewayConfiguration, 'reusePort' | 'probePort'>;
+  readonly configuration: GatewayConfiguration;
+  /** Of the addresses in `configuration`, kept and closed by the caller. Without them they are bound here, until the gateways end. */
+  readonly socket?: ListeningSocket | undefined;
+  readonly pagesSocket?: ListeningSocket | undefined;
+  /** The processes accept no connection until `accept` is called. */
+  readonly isWaiting?: boolean | undefined;
   /** Processes that share the port. */
   readonly count: number;
   /** What they become; undefined: user ids are shared. */
@@ -72,41 +79,43 @@ export interface Gateway {
    */
   renewCertificates(tls: TlsMaterial): Promise<void>;
   processes(): readonly ListenerProcessStatus[];
+  accept(): void;
+  /** Begins to drain. Resolves when no process accepts any more, and each has sent GOAWAY to its clients. */
+  goAway(options: DrainOptions): Promise<void>;
   /** Stops accepting, lets calls finish within `maxDeadlineMs`, and ends the processes. */
   drain(): Promise<void>;
-  /** Ends the processes now. */
+  /** Ends the processes now; after `goAway`, waits for their end. */
   stop(): Promise<void>;
 }
 
 /**
  * Starts the gateways of one listener and keeps them running. Resolves once all of them listen.
  *
- * The first one finds out whether the port is free and, for port 0, which it is; the others and all replacements
- * are told.
- *
  * @throws GatewayError when the port cannot be had, or a process dies before it listens
  */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
-  const shared: Shared = {
-    options,
-    tls: options.configuration.tls,
-    port: options.configuration.port,
-    pagesPort: undefined,
-    isPortOurs: false,
+  if (options.count < 1) throw new GatewayError('a listener needs at least one gateway');
+  const { configuration } = options;
+  const ownSockets = new DisposableStack();
+  const bind = (address: ListenAddress) => ownSockets.adopt(bindSocket(address), (own) => own.close());
+  const processes: GatewayProcess[] = [];
+  const stop = async (): Promise<void> => {
+    await Promise.all(processes.map((process) => process.stop()));
+    ownSockets.dispose();
   };
-  const processes = Array.from({ length: options.count }, (_, i) => new GatewayProcess(shared, i));
-  const first = processes[0];
-  if (first === undefined) throw new GatewayError('a listener needs at least one gateway');
+  const goAway = async (how: DrainOptions): Promise<void> => {
+    await Promise.all(processes.map((process) => process.goAway(how)));
+  };
   try {
-    const bound = await first.start();
-    shared.port = bound.port;
-    shared.pagesPort = bound.pagesPort;
-    shared.isPortOurs = true;
-    await Promise.all(processes.slice(1).map((process) => process.start()));
+    const { socket = bind(configuration), pagesSocket = configuration.pages && bind(configuration.pages) } =
+      options;
+    const shared: Shared = { options, tls: configuration.tls, socket, pagesSocket };
+    for (let i = 0; i < options.count; i++) processes.push(new GatewayProcess(shared, i));
+    await Promise.all(processes.map((process) => process.start()));
     return {
-      address: bound.address,
-      port: bound.port,
-      pagesPort: bound.pagesPort,
+      address: socket.host,
+      port: socket.port,
+      pagesPort: pagesSocket?.port,
       reject: (connection, reason) => {
         for (const process of processes) process.reject(connection, reason);
       },
@@ -115,15 +124,15 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
         await Promise.all(processes.map((process) => process.renewCertificates(tls)));
       },
       processes: () => processes.map((process) => process.status()),
-      drain: async () => {
-        await Promise.all(processes.map((process) => process.drain()));
+      accept: () => {
+        for (const process of processes) process.accept();
       },
-      stop: async () => {
-        await Promise.all(processes.map((process) => process.stop()));
-      },
+      goAway,
+      drain: () => goAway({}).then(stop),
+      stop,
     };
   } catch (error) {
-    await Promise.all(processes.map((process) => process.stop()));
+    await stop();
     throw error;
   }
 }

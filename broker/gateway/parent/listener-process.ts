@@ -11,21 +11,9 @@ import {
 } from '../../../hsm-adapters/processes/child-process.ts';
 import type { FrameChannel } from '../../../hsm-adapters/processes/frame-channel.ts';
 import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
-import { formatAddress, type ListenAddress } from '../../config/values.ts';
 import type { Log, LogLevel } from '../../telemetry/log.ts';
-import { EdgeFrame, REFUSALS, type Refusal, type TlsMaterial } from '../protocol.ts';
-
-/** The port cannot be had, or a process died before it listened. */
-export class GatewayError extends Error {
-  override readonly name = 'GatewayError';
-  /** What the system said, such as EADDRINUSE. */
-  readonly code: string | undefined;
-
-  constructor(message: string, code?: string) {
-    super(message);
-    this.code = code;
-  }
-}
+import { EdgeFrame, type Inherited, REFUSALS, type Refusal, type TlsMaterial } from '../protocol.ts';
+import { cannotListen, GatewayError, type ListeningSocket } from './listening-sockets.ts';
 
 /** A frame that an honest gateway does not send: it ends that process, and nothing else. */
 export class ProtocolError extends Error {
@@ -48,6 +36,15 @@ const RESTARTS: RestartPolicy = { firstDelayMs: 50, maxDelayMs: 1_000, healthyAf
 /** Answers that a gateway does not take. */
 const MAX_PENDING_BYTES = 128 << 20;
 const DRAIN_MARGIN_MS = 2_000;
+/** Behind the standard streams, the pipe and the lifeline. */
+const FIRST_SOCKET = 5;
+
+export interface DrainOptions {
+  /** Then the process is killed; by default its longest deadline and a margin. */
+  readonly limitMs?: number | undefined;
+  /** How long it waits for connections that are in their handshake, or idle between HTTP/1.1 requests; by default not at all. */
+  readonly lingerMs?: number | undefined;
+}
 
 export interface Bound {
   readonly address: string;
@@ -82,8 +79,10 @@ interface ListenerProcessOptions {
   readonly tls: () => TlsMaterial;
   /** For a process that has just been started. */
   readonly configure: (tls: TlsMaterial) => object;
-  /** Where it is to listen. */
-  readonly place: (isPages: boolean) => ListenAddress;
+  /** Its own, then that of the pages. They stay open for as long as a process may be started. */
+  readonly sockets: readonly ListeningSocket[];
+  /** It accepts no connection until `accept` is called. */
+  readonly isWaiting?: boolean | undefined;
   /** So many connections were refused for this reason since the last call. */
   readonly onRefused: (reason: Refusal, count: number) => void;
   /** Any other frame of a process that listens. @throws ProtocolError, which ends the process */
@@ -102,10 +101,12 @@ export class ListenerProcess {
   readonly #renewing = new Map<number, () => void>();
   #isListening = false;
   #isStopping = false;
+  #isWaiting: boolean;
   #started: { resolve(bound: Bound): void; reject(error: GatewayError): void } | undefined;
 
   constructor(options: ListenerProcessOptions) {
     this.#options = options;
+    this.#isWaiting = options.isWaiting ?? false;
     const { role, name, program, flags, user, root, restartPolicy = RESTARTS } = options;
     this.#child = new SupervisedChild(
       {
@@ -115,6 +116,7 @@ export class ListenerProcess {
         flags: [...flags, ...MODEST_MEMORY.flags],
         env: MODEST_MEMORY.env,
         cwd: '/',
+        sockets: options.sockets.map(({ descriptor }) => descriptor),
         user,
       },
       {
@@ -154,11 +156,16 @@ export class ListenerProcess {
     return { name: this.#options.name, pid, uid, isListening: this.#isListening, restarts };
   }
 
-  drain(): Promise<void> {
+  accept(): void {
+    if (this.#isWaiting) this.send(EdgeFrame.Accept, 0);
+    this.#isWaiting = false;
+  }
+
+  drain({ limitMs, lingerMs = 0 }: DrainOptions = {}): Promise<void> {
     this.#isStopping = true;
     return this.#child.stop({
-      farewell: (channel) => channel.send(EdgeFrame.Drain, 0),
-      graceMs: this.#options.maxDeadlineMs + DRAIN_MARGIN_MS,
+      farewell: (channel) => channel.send(EdgeFrame.Drain, lingerMs),
+      graceMs: limitMs ?? this.#options.maxDeadlineMs + DRAIN_MARGIN_MS,
     });
   }
 
@@ -182,7 +189,15 @@ export class ListenerProcess {
   #configure(channel: FrameChannel): void {
     const tls = this.#options.tls();
     this.#configuredTls = tls;
-    channel.send(EdgeFrame.Configure, 0, Buffer.from(JSON.stringify(this.#options.configure(tls))));
+    const inherited: Inherited = {
+      descriptors: this.#options.sockets.map((_, i) => FIRST_SOCKET + i),
+      isWaiting: this.#isWaiting,
+    };
+    channel.send(
+      EdgeFrame.Configure,
+      0,
+      Buffer.from(JSON.stringify({ ...this.#options.configure(tls), ...inherited })),
+    );
   }
 
   /** A gateway may have been taken over: what it sends can end it, and nothing else. */
@@ -244,13 +259,7 @@ export class ListenerProcess {
       message: string;
       isPages?: boolean;
     };
-    const where = formatAddress(this.#options.place(isPages === true));
-    const error = new GatewayError(
-      code === 'EADDRINUSE'
-        ? `${where} is in use: another broker, or another program, listens there`
-        : `cannot listen on ${where}: ${message}`,
-      code,
-    );
+    const error = cannotListen(this.#options.sockets.at(isPages === true ? -1 : 0)!, { code, message });
     this.#log('error', error.message);
     this.#started?.reject(error);
     this.#started = undefined;

@@ -17,7 +17,13 @@ import {
   type Refusal,
   type TlsMaterial,
 } from '../protocol.ts';
-import { ListenerProcess, type ListenerProcessStatus, ProtocolError } from './listener-process.ts';
+import {
+  type DrainOptions,
+  ListenerProcess,
+  type ListenerProcessStatus,
+  ProtocolError,
+} from './listener-process.ts';
+import { bindSocket, type ListeningSocket } from './listening-sockets.ts';
 
 /** Of the documents in one frame, which may not be longer than `MAX_FRAME_BYTES`. */
 const PART_BYTES = 1 << 20;
@@ -27,6 +33,10 @@ const DRAIN_MS = 1_000;
 
 interface PublicationGatewayOptions {
   readonly configuration: Omit<PublicationConfiguration, 'tls'>;
+  /** Of the address in `configuration`, kept and closed by the caller. Without it one is bound here, until `stop`. */
+  readonly socket?: ListeningSocket | undefined;
+  /** The process accepts no connection until `accept` is called. */
+  readonly isWaiting?: boolean | undefined;
   readonly tls: TlsMaterial;
   readonly user: ChildUser | undefined;
   /** The directory that holds `broker/` and `hsm-adapters/`. */
@@ -41,7 +51,7 @@ export class PublicationGateway {
   readonly #options: PublicationGatewayOptions;
   readonly #process: ListenerProcess;
   #tls: TlsMaterial;
-  #port: number;
+  readonly #socket: ListeningSocket;
   /** JSON of all that is to be served. */
   #wanted: Buffer | undefined;
   /** What the process is taking now. */
@@ -53,11 +63,12 @@ export class PublicationGateway {
   /** Ends the wait for the update that the process is taking now. */
   #updated: ((dropped: number | undefined) => void) | undefined;
 
+  /** @throws GatewayError when the address cannot be bound */
   constructor(options: PublicationGatewayOptions) {
     const { configuration, user, root, log } = options;
     this.#options = options;
     this.#tls = options.tls;
-    this.#port = configuration.port;
+    this.#socket = options.socket ?? bindSocket(configuration);
     this.#process = new ListenerProcess({
       role: 'publication-gateway',
       name: 'publication-gateway',
@@ -68,8 +79,9 @@ export class PublicationGateway {
       log,
       maxDeadlineMs: DRAIN_MS,
       tls: () => this.#tls,
-      configure: (tls) => ({ ...configuration, port: this.#port, tls }),
-      place: () => ({ host: configuration.host, port: this.#port }),
+      configure: (tls) => ({ ...configuration, port: this.#socket.port, tls }),
+      sockets: [this.#socket],
+      isWaiting: options.isWaiting,
       onRefused: options.onRefused,
       onFrame: (type, id, payload) => this.#frame(type, id, payload),
       onExit: () => this.#exited(),
@@ -78,9 +90,8 @@ export class PublicationGateway {
 
   /** Stays the same when the process is replaced. @throws GatewayError when it cannot be had */
   async start(): Promise<number> {
-    const { port } = await this.#process.start();
-    this.#port = port;
-    return port;
+    await this.#process.start();
+    return this.#socket.port;
   }
 
   /**
@@ -139,12 +150,18 @@ export class PublicationGateway {
     return [this.#process.status()];
   }
 
-  drain(): Promise<void> {
-    return this.#process.drain();
+  accept(): void {
+    this.#process.accept();
   }
 
-  stop(): Promise<void> {
-    return this.#process.stop();
+  async drain(options?: DrainOptions): Promise<void> {
+    await this.#process.drain(options);
+    await this.stop();
+  }
+
+  async stop(): Promise<void> {
+    await this.#process.stop();
+    if (this.#options.socket === undefined) this.#socket.close();
   }
 
   #bring(): void {

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
 import { CliError, type DemoOptions, EXIT } from '../../cli/shared/context.ts';
-import { GatewayError } from '../../gateway/parent/listener-process.ts';
+import { GatewayError } from '../../gateway/parent/listening-sockets.ts';
 import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT, hasInstance } from '../../init/instance.ts';
 import { createLog, type Log } from '../../telemetry/log.ts';
 import { signalled } from '../process/signalled.ts';

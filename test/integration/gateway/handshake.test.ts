@@ -1,3 +1,4 @@
+import { type AddressInfo, BoundSocket } from 'node:net';
 import 'reflect-metadata';
 import { spawn } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
@@ -297,8 +298,6 @@ describe('connections', () => {
         trustDomain: 'example.org',
         host: '127.0.0.1',
         port: 0,
-        reusePort: false,
-        probePort: false,
         tls: { certificate: server.certificatePem, key: server.keyPem, trustBundle: [broker.pki.rootPem] },
         maxConnections: 10,
         maxConnectionsPerAddress: 10,
@@ -315,7 +314,9 @@ describe('connections', () => {
         refused: () => undefined,
       },
     );
-    const { port } = await listener.listen();
+    const bound = new BoundSocket({ host: '127.0.0.1', port: 0 });
+    const { port } = bound.address() as AddressInfo;
+    await listener.listen(bound);
     const sockets = [tls({ port }), tls({ port })];
     await both;
     opened[1]!.hasSpoken = true;

@@ -39,6 +39,18 @@ describe('a gateway process', () => {
     second.close();
   });
 
+  it('that is away has no connection refused: they wait for the next one', async () => {
+    const broker = await start();
+    const svid = await workloadSvid(broker.pki);
+    process.kill(broker.gateway.processes()[0]!.pid!, 'SIGKILL');
+    await broker.until(() => !broker.gateway.processes()[0]!.isListening);
+    const client = connect(broker, svid);
+    expect(await call(client, method('Sign').path, Buffer.from('x'), 20_000)).toEqual({
+      ok: Buffer.from('x'),
+    });
+    client.close();
+  });
+
   it('is never away for long, however often it dies', async () => {
     const broker = await start();
     const isListening = () => broker.gateway.processes()[0]!.isListening;

@@ -116,12 +116,8 @@ describe('the publication gateway', () => {
 
   test('says where it cannot listen as addresses are written', async () => {
     const { configuration, ...others } = await options();
-    const nowhere = new PublicationGateway({
-      ...others,
-      configuration: { ...configuration, host: '2001:db8::1', port: 7443 },
-    });
-    await expect(nowhere.start()).rejects.toThrow('cannot listen on [2001:db8::1]:7443: ');
-    await nowhere.stop();
+    const nowhere = { ...others, configuration: { ...configuration, host: '2001:db8::1', port: 7443 } };
+    expect(() => new PublicationGateway(nowhere)).toThrow('cannot listen on [2001:db8::1]:7443: ');
   });
 
   test('serves what it was brought to anybody, with what caches need', async () => {

@@ -53,12 +53,16 @@ function descriptorsOf(pid: number): readonly { readonly target: string; readonl
   });
 }
 
+function childrenOfBroker(): number[] {
+  return readFileSync(`/proc/${instance.pid}/task/${instance.pid}/children`, 'utf8')
+    .trim()
+    .split(' ')
+    .map(Number);
+}
+
 describe('A18: a descriptor that the broker was started with', () => {
   test('is open in no process that it starts, nor in what those start', () => {
-    const children = readFileSync(`/proc/${instance.pid}/task/${instance.pid}/children`, 'utf8')
-      .trim()
-      .split(' ')
-      .map(Number);
+    const children = childrenOfBroker();
     const programs = children.map((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8'));
     for (const program of ['gateway/child/gateway.ts', 'courier/child/courier.ts', 'pkcs11/worker/worker.ts'])
       expect(
@@ -70,6 +74,26 @@ describe('A18: a descriptor that the broker was started with', () => {
       expect(open.filter(({ target }) => target === '/etc/passwd')).toEqual([]);
       // A hook has of the courier what is not marked.
       expect(open.filter(({ isInheritable }) => isInheritable)).toEqual([]);
+    }
+  });
+
+  test('has one exception: each gateway has its own listening socket, and no other child has one', () => {
+    const ports = new Map(
+      readFileSync('/proc/net/tcp', 'utf8')
+        .split('\n')
+        .map((line) => line.trim().split(/\s+/))
+        .map((row) => [`socket:[${row[9]}]`, Number.parseInt(row[1]?.split(':')[1] ?? '', 16)]),
+    );
+    const expected: Record<string, number[]> = {
+      gateway: [instance.workloadsPort],
+      'control-gateway': [instance.controlPort],
+    };
+    for (const pid of childrenOfBroker()) {
+      const [, role = ''] = /"role":"(.*?)"/.exec(readFileSync(`/proc/${pid}/cmdline`, 'utf8')) ?? [];
+      expect(
+        descriptorsOf(pid).flatMap(({ target }) => ports.get(target) ?? []),
+        role,
+      ).toEqual(expected[role] ?? []);
     }
   });
 
