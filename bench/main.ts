@@ -27,13 +27,14 @@ import { simulationRows } from './simulate.ts';
 import { slowTokenRows } from './slow-token.ts';
 import type { Row } from './targets.ts';
 import { twoTokensRows } from './two-tokens.ts';
+import { upgradeRows } from './upgrade.ts';
 import { WorkerPath } from './worker-path.ts';
 
 /** `npm run bench`: what is measured, and how, is described in README.md. */
 const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--program FILE]
 
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`published-keys\` and \`rotation\`; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`upgrade\`, \`published-keys\` and \`rotation\`; may be repeated
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
   --long        go on to a million operations before memory is looked at
@@ -78,6 +79,7 @@ const TOKEN_PARTS: Readonly<Record<string, (signal: AbortSignal) => Promise<read
   approvals: approvalRows,
   'published-keys': publishedKeysRows,
   rotation: rotationRows,
+  upgrade: upgradeRows,
 };
 
 /** What is started only when something needs it. */

@@ -12,7 +12,7 @@ const context: CliContext = {
   env: process.env,
   cwd: process.cwd(),
   serve: async (configPath) => {
-    const { serve } = await import('./start/serve.ts');
+    const { serve } = await import('./start/service/serve.ts');
     await explained(() => serve(configPath, process.stdout));
   },
   profileFindings: async (bytes, file) => {

@@ -1,6 +1,7 @@
 /** Puts the methods of Admin and Audit together. */
 
 import { type AuditServices, serveAudit } from './control/audit-service.ts';
+import { type BrokerControl, serveBroker } from './control/broker-service.ts';
 import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
 import { type FreezeServices, serveFreezes } from './control/freeze-service.ts';
@@ -30,6 +31,8 @@ export interface OperatorServices
   readonly plans: PlanServices['plans'];
   readonly policies: () => PolicyVersions;
   readonly clock: OperatorClock;
+  /** Absent where no service runs, as in `lastmile init`. */
+  readonly control?: BrokerControl | undefined;
 }
 
 /**
@@ -57,6 +60,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveFreezes(methods, services);
   servePolicies(methods, services.policies, services);
   serveClock(methods, services.clock);
+  if (services.control !== undefined) serveBroker(methods, services.control);
   serveAudit(methods, services);
   return handlers;
 }

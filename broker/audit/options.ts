@@ -23,6 +23,8 @@ export interface AuditLogOptions {
   readonly verifierKeys?: readonly string[] | undefined;
   /** A tree that is known to have been signed, from elsewhere than the log: the log must go on from it. */
   readonly signedTree?: SignedTree | undefined;
+  /** Entries that the broker before this one says it has made durable: the log must not have fewer. */
+  readonly handedOverSize?: number | undefined;
   /** A checkpoint of this tree is durable. */
   readonly onSigned?: ((tree: SignedTree) => void) | undefined;
   readonly clock?: Clock | undefined;

@@ -42,6 +42,8 @@ interface RecoveryOptions {
   readonly verifierKeys: readonly string[];
   /** What the log must have as its beginning, whatever its files say of themselves. */
   readonly signedTree: SignedTree | undefined;
+  /** Another process writes the log: what looks half written is left alone. */
+  readonly isReadOnly?: boolean;
 }
 
 /**
@@ -54,6 +56,7 @@ export async function recover({
   origin,
   verifierKeys,
   signedTree,
+  isReadOnly = false,
 }: RecoveryOptions): Promise<Recovered> {
   const checkpoint = await readCheckpoint(storage, origin, verifierKeys);
   const headFile = await readIfPresent(storage, TREE_HEAD);
@@ -78,7 +81,7 @@ export async function recover({
     throw new TlogError(
       'this directory holds the tiles of a log, but neither its tree head nor its checkpoint',
     );
-  await removeIncoming(storage);
+  if (!isReadOnly) await removeIncoming(storage);
   const lastPublished =
     splitBundle(bundle).at(-1) ?? (treeSize > 0 ? await lastEntryOf(storage, treeSize) : undefined);
   return {

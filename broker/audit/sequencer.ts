@@ -74,10 +74,13 @@ function verifierKeysOf({ verifierKeys, signer }: AuditLogOptions): readonly str
 }
 
 async function prepare(options: AuditLogOptions, index: LogIndex) {
-  const { storage, origin, signedTree } = options;
+  const { storage, origin, signedTree, handedOverSize = 0 } = options;
   for (const directory of [SEGMENTS, INCOMING]) await storage.makeDirectory(directory);
   await storage.syncDirectory('.');
   const recovered = await recover({ storage, origin, signedTree, verifierKeys: verifierKeysOf(options) });
+  const size = recovered.batches.reduce((sum, { rows }) => sum + rows.length, recovered.published.edge.size);
+  if (size < handedOverSize)
+    throw new TlogError(`the log has ${size} entries, ${handedOverSize} were handed over`);
   return { recovered, heads: await catchUp(index, recovered, storage) };
 }
 

@@ -128,6 +128,8 @@ describe('help', () => {
       'init',
       'client add',
       'serve',
+      'upgrade',
+      'drain',
       'demo',
       'doctor',
     ]);
@@ -195,6 +197,8 @@ describe('help', () => {
         init [options]                          make an instance, or configure a first one
         client                                  identities of a development instance
         serve [options]                         run the broker
+        upgrade [options]                       replace the running broker, or roll that back
+        drain [options]                         take the broker out of service, and end it
         demo [options]                          see it work
         doctor [options]                        find out what a PKCS#11 module can do
 

@@ -1,6 +1,7 @@
 /** The `lastmile` command: every verb, and what a failed one prints and exits with. */
 
 import { Command, CommanderError } from 'commander';
+import { VERSION } from '../telemetry/version.ts';
 import { addApprovals } from './approver/approvals.ts';
 import { addCertificates } from './keys/certificates.ts';
 import { addKeys } from './keys/keys.ts';
@@ -9,6 +10,7 @@ import { addDemo } from './local/demo.ts';
 import { addDoctor } from './local/doctor.ts';
 import { addInit } from './local/init.ts';
 import { addServe } from './local/serve.ts';
+import { addUpgrade } from './local/upgrade.ts';
 import { addAudit } from './operator/audit.ts';
 import { addClock } from './operator/clock.ts';
 import { addFreeze } from './operator/freeze.ts';
@@ -16,7 +18,7 @@ import { addPolicy } from './operator/policy.ts';
 import { addStatus } from './operator/status.ts';
 import { addTokens } from './operator/tokens.ts';
 import { addRotate } from './rotate/rotate.ts';
-import { type CliContext, EXIT, VERSION } from './shared/context.ts';
+import { type CliContext, EXIT } from './shared/context.ts';
 import { formatReport, reportJson, reportOf } from './shared/failure.ts';
 import { json, write } from './shared/output.ts';
 import { addDecrypt } from './workload/decrypt.ts';
@@ -91,7 +93,8 @@ export function buildProgram(context: CliContext): Command {
   program.commandsGroup('Approvers:');
   addApprovals(program, context);
   program.commandsGroup('The broker:');
-  for (const add of [addInit, addClientVerbs, addServe, addDemo, addDoctor]) add(program, context);
+  for (const add of [addInit, addClientVerbs, addServe, addUpgrade, addDemo, addDoctor])
+    add(program, context);
   return program;
 }
 

@@ -84,7 +84,7 @@ export class Consumption {
   async approved(id: string, call: Call): Promise<void> {
     const giveUp = new AbortController();
     const stop = (): void => giveUp.abort();
-    const timer = setTimeout(stop, Math.max(0, call.answerBy - performance.now()));
+    const cancelWait = call.atAnswerTime(stop);
     call.addEventListener('abort', stop);
     if (call.aborted) stop();
     try {
@@ -95,10 +95,10 @@ export class Consumption {
         ? new Failure('CANCELLED', 'the caller went away')
         : // Of all that ends a wait, what can still be approved: whoever asks again goes on waiting for the same.
           new Failure('APPROVAL_REQUIRED', 'not yet approved', {
-            metadata: { approval: id, state: 'open' },
+            metadata: { approval: id, state: 'open', ...(call.isHurried ? { ask_again: 'true' } : {}) },
           });
     } finally {
-      clearTimeout(timer);
+      cancelWait();
       call.removeEventListener('abort', stop);
     }
   }

@@ -37,3 +37,8 @@ export function asFailure(error: unknown): Failure {
     ? error
     : new Failure('INTERNAL', 'internal error', { performed: 'unknown', cause: error });
 }
+
+/** Nothing was done, and the same request will be served by the broker that comes next. */
+export function brokerEnding(): Failure {
+  return new Failure('BUSY', 'this broker is ending or being replaced: send the request again');
+}

@@ -45,7 +45,7 @@ interface TokenKeysState {
 interface TokenKeysOptions {
   readonly tokens: readonly TokenAdapter[];
   readonly catalog: KeyCatalog;
-  readonly audit: AuditLog;
+  readonly audit: Pick<AuditLog, 'append'>;
   readonly origin: string;
   readonly encryptions: EncryptionCounter;
   readonly log: Log;

@@ -30,12 +30,11 @@ export class SuccessorWait {
         this.#waiting.delete(end);
         call.removeEventListener('abort', end);
         clearTimeout(timer);
+        cancelWait();
         resolve(failure);
       };
-      const timer = setTimeout(
-        end,
-        Math.min(LONGEST_WAIT_MS, Math.max(0, call.answerBy - performance.now())),
-      );
+      const timer = setTimeout(end, LONGEST_WAIT_MS);
+      const cancelWait = call.atAnswerTime(end);
       this.#waiting.set(end, key);
       call.addEventListener('abort', end);
     });

@@ -48,7 +48,23 @@ interface PolicyHolderOptions {
   readonly severalKeys?: (() => readonly SeveralKeys[]) | undefined;
   /** Asked when governance wants people to agree. Undefined: nobody can be asked, and nothing governed changes. */
   readonly approvals?: (() => AskedApprovals | undefined) | undefined;
+  /** Saves the time of compiling, if it turns out to be the one in force. */
+  readonly compiled?: CompiledPolicy | undefined;
   readonly log: Log;
+}
+
+export interface CompiledPolicy {
+  readonly loaded: LoadedPolicy;
+  readonly policy: PolicySet;
+}
+
+/** @throws PolicyError */
+export function compileInForce(
+  bytes: Uint8Array,
+  names: Pick<PolicyHolderOptions, 'file' | 'administrators' | 'trustDomain'>,
+): CompiledPolicy {
+  const loaded = loadPolicy(bytes, { ...names, isInForce: true });
+  return { loaded, policy: compileLoadedPolicy(loaded, policyHash(bytes)) };
 }
 
 /** Another policy, as it was proposed. */
@@ -108,15 +124,15 @@ export class PolicyHolder {
    * @throws StateError when log and state disagree about the policy in force, or a governed one is not kept
    */
   static async open(options: PolicyHolderOptions): Promise<PolicyHolder> {
-    const { administrators, trustDomain, file, history } = options;
+    const { administrators, trustDomain, file, history, compiled } = options;
     const names = { file, administrators, trustDomain };
     const last = await policyInForce(options.audit, await options.store.known());
     await options.store.settle(last);
     const governed = await governedPolicy(last, history);
     // Nobody waits yet: no thread is needed.
     const bytes = governed ?? readFileSync(file);
-    const loaded = loadPolicy(bytes, { ...names, isInForce: true });
-    const policy = compileLoadedPolicy(loaded, policyHash(bytes));
+    const { loaded, policy } =
+      compiled?.policy.hash === policyHash(bytes) ? compiled : compileInForce(bytes, names);
     await history.keep(bytes);
     const holder = new PolicyHolder(options, policy);
     holder.#recorded = last;

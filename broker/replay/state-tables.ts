@@ -235,6 +235,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     tree_size: harmless('is what the log is held against: the log cannot say it of itself'),
     root_hash: harmless('is what the log is held against: the log cannot say it of itself'),
   },
+  written_by: { one: key, version: harmless('is for people') },
   log_progress: {
     what: key,
     entries: harmless('an older mark has more of the log read again'),

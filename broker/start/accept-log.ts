@@ -15,6 +15,7 @@ import { LogRows, SignedTreeMemory } from '../state/log-rows.ts';
 import { PolicyRows } from '../state/policy-rows.ts';
 import { asPort } from '../state/port.ts';
 import { verifierKeysIn } from './signed-log.ts';
+import { checkLogFormat } from './upgrade/log-format.ts';
 
 /** The log cannot be gone on with, or need not be accepted. */
 export class AcceptError extends Error {
@@ -54,6 +55,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
   const { origin, directory } = config.audit;
   const store = new StateStore(join(config.state, 'state.db'));
   try {
+    await checkLogFormat(directory);
     const remembered = new SignedTreeMemory(store, origin).last;
     const rows = new PolicyRows(store);
     const catalog = await KeyCatalog.open(asPort(new KeyRows(store)));

@@ -30,6 +30,7 @@ import { ApprovalRows } from '../state/approval-rows.ts';
 import { CertificateRows } from '../state/certificates/certificate-rows.ts';
 import { CrlRows } from '../state/certificates/crl-rows.ts';
 import { StateStore } from '../state/database.ts';
+import { EncryptionRows } from '../state/encryption-rows.ts';
 import { FreezeRows } from '../state/freeze-rows.ts';
 import { Freezes } from '../state/freezes.ts';
 import { KeyRows } from '../state/key-rows.ts';
@@ -49,17 +50,19 @@ import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
 import { openRotating } from './keys/rotating.ts';
-import { keysOnTokens } from './keys-on-tokens.ts';
+import { keysOnTokens, provenKeys } from './keys-on-tokens.ts';
 import type { Listenable } from './listening.ts';
 import { metricsOf } from './metrics-of.ts';
 import { openPagesAndCourier } from './pages-and-courier.ts';
-import type { Parts } from './parts.ts';
+import type { Parts, Prepared } from './parts.ts';
 import { PublicationService } from './publication.ts';
 import { routerOf } from './router-of.ts';
 import { openSignedLog } from './signed-log.ts';
 import { SoftwareGeneration } from './software-generation.ts';
 import { StateInStep } from './state-in-step.ts';
 import { StatusReport } from './status-report.ts';
+import { claimLogFormat } from './upgrade/log-format.ts';
+import type { Writer } from './upgrade/relay.ts';
 
 /** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
 export interface Core extends Listenable {
@@ -73,6 +76,10 @@ export interface Core extends Listenable {
   readonly files: Pick<FilesInForce, 'warnings'>;
   /** Writes the software generation; requests refer to it. */
   readonly announce: () => Promise<void>;
+  readonly store: Pick<StateStore, 'copyTo'>;
+  readonly writer: Writer;
+  /** The first part of `close`: another broker can have state and log then, while the token workers are still there. */
+  release(): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -82,25 +89,32 @@ export interface Core extends Listenable {
  *
  * @throws when the state, the policy or the configured isolation cannot be had
  */
-export async function openCore(config: LastmileConfig, log: Log): Promise<Core> {
+export async function openCore(
+  config: LastmileConfig,
+  log: Log,
+  { control, prepared }: { readonly control?: Parts['control']; readonly prepared?: Prepared } = {},
+): Promise<Core> {
   // Before anything is opened: a certificate without its key is told of at once.
-  const tls = await TlsInForce.open({ config, log });
+  const tls = prepared?.tls ?? (await TlsInForce.open({ config, log }));
+  // Tokens are opened after the log and closed after it: one of them signs its last checkpoint.
+  await using workers = new AsyncDisposableStack();
   await using opened = new AsyncDisposableStack();
   // What is made from here on, by this process and its children, is for its owner alone.
   process.umask(0o077);
   await mkdir(config.state, { recursive: true, mode: 0o700 });
   await mkdir(config.audit.directory, { recursive: true, mode: 0o700 });
-  const store = opened.adopt(new StateStore(join(config.state, 'state.db')), (open) => open.close());
-  const verifier = opened.adopt(new SignatureVerifier({ isIdleInline: true }), (open) => open.close());
-  // Tokens are opened after the log and closed after it: one of them signs its last checkpoint.
-  const workers = opened.use(new AsyncDisposableStack());
-  const catalog = await KeyCatalog.open(asPort(new KeyRows(store)));
-  const signedLog = opened.adopt(await openSignedLog({ config, store, catalog, log }), (open) =>
+  const store = prepared?.store ?? new StateStore(join(config.state, 'state.db'));
+  opened.defer(() => store.close());
+  await claimLogFormat(config.audit.directory);
+  const verifier = prepared?.verifier ?? new SignatureVerifier({ isIdleInline: true });
+  workers.defer(() => verifier.close());
+  const catalog = prepared?.catalog ?? (await KeyCatalog.open(asPort(new KeyRows(store))));
+  const signedLog = opened.adopt(await openSignedLog({ ...prepared, config, store, catalog, log }), (open) =>
     open.close(),
   );
   const { audit } = signedLog;
   // Before anything of the state is believed, and before a token is logged into: it may be older than the log.
-  const writes = new RestrictionWrites();
+  const writes = prepared?.writes ?? new RestrictionWrites();
   const state = opened.adopt(await StateInStep.open({ config, store, audit, log, writes }), (open) =>
     open.close(),
   );
@@ -113,6 +127,7 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
   };
   const policy = await PolicyHolder.open({
     file: config.policy,
+    compiled: prepared?.policy,
     history: await PolicyHistory.open(join(config.state, 'policies')),
     administrators: config.administrators,
     trustDomain: config.trustDomain,
@@ -126,22 +141,21 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
   const users = await processUsers(config);
   const freezes = await Freezes.open(asPort(new FreezeRows(store)), writes);
   let isClosing = false;
-  const tokens = workers.adopt(
-    await ConfiguredTokens.open({ config, users, store, writes, audit, log, isClosing: () => isClosing }),
-    (open) => open.close(),
-  );
+  const adopted = await prepared?.adoptTokens(audit);
+  const tokens =
+    adopted?.tokens ?? (await ConfiguredTokens.open({ config, users, store, writes, audit, log }));
+  workers.defer(() => tokens.close());
   // While the log is open: every login has to come into it.
   opened.defer(() => tokens.closeJournal());
+  const counts = asPort(new EncryptionRows(store));
   const onTokens = keysOnTokens({
     config,
-    tokens,
-    store,
+    proven: adopted ?? provenKeys({ config, tokens, catalog, audit, counts, log }),
     catalog,
     signedLog,
     freezes,
     weight: (workload) => policy.current.weight(workload),
     certificateProfiles: () => policy.current.certificateProfiles,
-    log,
   });
   const { encryptions, keys, pool, administration } = onTokens;
   const refusalNotes = opened.adopt(new RefusalNotes(log, systemClock), (open) => open.close());
@@ -234,7 +248,8 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
   });
 
   tokens.watch((token) => generation.tokenChanged(token));
-  await tokens.settled();
+  // A token that is away has had its chances already, and requests are held meanwhile.
+  if (adopted === undefined || prepared?.handedOverSize === undefined) await tokens.settled();
   await keys.settled();
   const probe = new TokenProbe(
     tokens.all,
@@ -294,6 +309,7 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     clock: consumption.clock,
     log,
   });
+  opened.defer(() => publication.close());
 
   const parts: Parts = {
     ...onTokens,
@@ -321,9 +337,10 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     generation,
     refusedHandshakes,
     requests: new RequestCounter(),
+    control,
     notServing: () =>
       obstaclesToServing({
-        isClosing,
+        isClosing: isClosing || control?.isDraining === true,
         auditFailure: audit.failure?.message,
         tokens: tokens.all,
         isTokenFrozen: (name) => freezes.isFrozen('token', name),
@@ -336,7 +353,8 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     isClosing = true;
   });
   const report = new StatusReport(parts);
-  const closing = opened.move();
+  const closing = workers.move();
+  const writing = closing.use(opened.move());
 
   return {
     config,
@@ -362,6 +380,10 @@ export async function openCore(config: LastmileConfig, log: Log): Promise<Core> 
     refusedPeer: (peer) => refusalNotes.note(peer),
     router: (connections) => routerOf(parts, { report, metrics, connections }),
     listensThrough: (gateways) => report.gatewaysAre(gateways),
+    closePool: () => pool.close(),
+    store,
+    writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.ledgerOf(name) },
+    release: () => writing.disposeAsync(),
     close: () => closing.disposeAsync(),
   };
 }

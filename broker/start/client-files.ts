@@ -11,12 +11,11 @@ import { followReach, maintainedAddresses, type Reach } from '../init/client-pro
 import { InitError } from '../init/init-error.ts';
 import { requireDevelopmentInstance } from '../init/instance.ts';
 import type { Log } from '../telemetry/log.ts';
-import type { Listening } from './listening.ts';
 
 /** The profiles of a development instance say how the broker is reached now, whatever lastmile.yaml said before. */
 export async function keepProfilesCurrent(
   config: LastmileConfig,
-  listening: Pick<Listening, 'workloads' | 'control'>,
+  listening: { readonly workloads: string; readonly control: string },
   log: Log,
 ): Promise<void> {
   const names = await followReach(config.directory, await reachOf(config, listening));
@@ -65,7 +64,7 @@ export async function addClientTo({
 /** How clients reach a broker with this configuration. */
 async function reachOf(
   config: LastmileConfig,
-  { workloads, control }: Pick<Listening, 'workloads' | 'control'>,
+  { workloads, control }: Readonly<Record<'workloads' | 'control', string>>,
 ): Promise<Reach> {
   const { raw } = new X509Certificate(await readFile(config.broker.certificate));
   const uris = parseCertificate(raw).alternativeNames.map((name) => name.uniformResourceIdentifier);

@@ -1,6 +1,7 @@
 /** Puts the keys of the catalog in front of the tokens that have them. */
 
 import type { CertificateProfile } from '../../policy/decision.ts';
+import type { AuditLog } from '../audit/entry/entry.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { EncryptionCounter } from '../keys/gcm-uses.ts';
 import { KeyAdministration } from '../keys/key-administration.ts';
@@ -9,10 +10,8 @@ import { KeyLifecycle } from '../keys/lifecycle/key-lifecycle.ts';
 import { distinctPublicKeys } from '../keys/public-keys.ts';
 import { TokenKeys } from '../keys/token-keys.ts';
 import { issuerObjection } from '../policy-in-force/issuer-terms.ts';
-import type { StateStore } from '../state/database.ts';
-import { EncryptionRows } from '../state/encryption-rows.ts';
+import type { EncryptionStore } from '../state/encryption-rows.ts';
 import type { Freezes } from '../state/freezes.ts';
-import { asPort } from '../state/port.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenPool } from '../tokens/token-pool.ts';
@@ -27,35 +26,52 @@ export interface KeysOnTokens {
   readonly lifecycle: KeyLifecycle;
 }
 
-export function keysOnTokens(options: {
+/** Tokens with the keys that are proven on them: what a broker can have before it has the log. */
+export interface ProvenKeys extends Pick<KeysOnTokens, 'tokens' | 'encryptions' | 'keys'> {
+  /** Called after every change of what is usable. */
+  onChange: () => void;
+}
+
+export function provenKeys(options: {
   readonly config: LastmileConfig;
   readonly tokens: ConfiguredTokens;
-  readonly store: StateStore;
+  readonly catalog: KeyCatalog;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly counts: EncryptionStore;
+  readonly log: Log;
+}): ProvenKeys {
+  const { config, tokens, catalog, audit, counts, log } = options;
+  const encryptions = new EncryptionCounter(counts, (key, reserved) =>
+    log('warn', 'an AES-GCM key is half used up: create a new version', { key, reserved }),
+  );
+  const proven = { tokens, encryptions, onChange: (): void => undefined };
+  const keys = new TokenKeys({
+    tokens: tokens.all,
+    catalog,
+    audit,
+    origin: config.audit.origin,
+    encryptions,
+    log,
+    onChange: () => proven.onChange(),
+  });
+  return Object.assign(proven, { keys });
+}
+
+export function keysOnTokens(options: {
+  readonly config: LastmileConfig;
+  readonly proven: ProvenKeys;
   readonly catalog: KeyCatalog;
   readonly signedLog: SignedLog;
   readonly freezes: Freezes;
   /** Of a workload's place in the queue. */
   readonly weight: (workload: string) => number;
   readonly certificateProfiles: () => readonly CertificateProfile[];
-  readonly log: Log;
 }): KeysOnTokens {
-  const { config, tokens, store, catalog, signedLog, freezes, weight, certificateProfiles, log } = options;
-  const encryptions = new EncryptionCounter(asPort(new EncryptionRows(store)), (key, reserved) =>
-    log('warn', 'an AES-GCM key is half used up: create a new version', { key, reserved }),
-  );
-  let pump = (): void => undefined;
-  const keys = new TokenKeys({
-    tokens: tokens.all,
-    catalog,
-    audit: signedLog.audit,
-    origin: config.audit.origin,
-    encryptions,
-    log,
-    onChange: () => pump(),
-  });
+  const { config, proven, catalog, signedLog, freezes, weight, certificateProfiles } = options;
+  const { tokens, encryptions, keys } = proven;
   tokens.proveWith(keys);
   const pool = new TokenPool(keys, freezes, weight);
-  pump = () => pool.pump();
+  proven.onChange = () => pool.pump();
   const administration = new KeyAdministration(catalog, keys, encryptions, config.audit.key, () =>
     signedLog.connectSigner(keys),
   );

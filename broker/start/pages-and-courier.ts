@@ -15,14 +15,12 @@ import type { Notice, NoticeType } from '../courier/notice.ts';
 import { type Courier, type CourierStatus, startCourier } from '../courier/parent/courier-supervisor.ts';
 import { DEFAULT_RETRIES } from '../courier/protocol.ts';
 import type { GatewayEvents } from '../gateway/parent/gateway-supervisor.ts';
-import { type HttpsConfiguration, httpsOrigin } from '../gateway/protocol.ts';
+import { httpsOrigin } from '../gateway/protocol.ts';
 import { sha256Text } from '../keys/algorithms.ts';
 import type { Log } from '../telemetry/log.ts';
 
 /** What the control gateway needs to serve the pages. */
-export interface PagesWiring extends Required<Pick<GatewayEvents, 'onPage' | 'onPagesGone'>> {
-  readonly configuration: HttpsConfiguration;
-}
+export type PagesWiring = { readonly [Name in 'onPage' | 'onPagesGone']: NonNullable<GatewayEvents[Name]> };
 
 interface PagesNeeds {
   readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
@@ -86,12 +84,6 @@ export function openPagesAndCourier(
       if (pages === undefined || party === undefined) return undefined;
       const served = approverPages(needs, party, log);
       return {
-        configuration: {
-          host: pages.address.host,
-          port: pages.address.port,
-          name: pages.name,
-          publicPort: pages.publicPort,
-        },
         onPage: (call) => served.call(call),
         onPagesGone: () => served.gatewayGone(),
       };

@@ -1,7 +1,9 @@
 /** What a running broker is put together from, for the files beside this one that join the parts to each other. */
 
+import type { BrokerControl } from '../api/control/broker-service.ts';
 import type { KeyUse } from '../api/workload/key-use.ts';
 import type { ApprovalService } from '../approvals/approval-service.ts';
+import type { Sequencer } from '../audit/sequencer.ts';
 import type { RotationPlans } from '../bulk/rotation-plans.ts';
 import type { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -14,17 +16,32 @@ import type { Destructions } from '../keys/destruction/destructions.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Rotations } from '../keys/rotation/rotations.ts';
-import type { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
+import type { CompiledPolicy, PolicyHolder } from '../policy-in-force/policy-in-force.ts';
+import type { StateStore } from '../state/database.ts';
 import type { Freezes } from '../state/freezes.ts';
+import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { RequestCounter } from '../telemetry/request-counter.ts';
-import type { KeysOnTokens } from './keys-on-tokens.ts';
+import type { SignatureVerifier } from '../verify/signature-verifier.ts';
+import type { KeysOnTokens, ProvenKeys } from './keys-on-tokens.ts';
 import type { PagesAndCourier } from './pages-and-courier.ts';
 import type { PublicationService } from './publication.ts';
 import type { SignedLog } from './signed-log.ts';
 import type { SoftwareGeneration } from './software-generation.ts';
 import type { StateInStep } from './state-in-step.ts';
+
+/** What the new broker of an upgrade has opened ahead of time. `store` has the lock. */
+export interface Prepared extends Pick<Parts, 'tls' | 'catalog'> {
+  readonly store: StateStore;
+  readonly writes: RestrictionWrites;
+  readonly verifier: SignatureVerifier;
+  readonly policy: CompiledPolicy;
+  /** Entries that the old broker has left; undefined: it died. */
+  readonly handedOverSize: number | undefined;
+  /** Once the state is in step with the log. Undefined: the workers went by a state that has changed since, and were ended. */
+  adoptTokens(audit: Sequencer): Promise<ProvenKeys | undefined>;
+}
 
 export interface Parts extends KeysOnTokens {
   readonly config: LastmileConfig;
@@ -51,6 +68,7 @@ export interface Parts extends KeysOnTokens {
   readonly generation: SoftwareGeneration;
   readonly refusedHandshakes: RefusedHandshakes;
   readonly requests: RequestCounter;
+  readonly control: BrokerControl | undefined;
   /** Why no key is used, in words; empty while the broker serves. */
   readonly notServing: () => readonly string[];
 }

@@ -5,7 +5,8 @@ import { systemClock } from '../audit/write/clock.ts';
 import type { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { configuredUsers } from '../config/process-users.ts';
-import { formatAddress } from '../config/values.ts';
+import type { DrainOptions } from '../gateway/parent/listener-process.ts';
+import type { ListeningSocket } from '../gateway/parent/listening-sockets.ts';
 import { PublicationGateway } from '../gateway/parent/publication-gateway.ts';
 import { type Answer, httpsOrigin, type Refusal } from '../gateway/protocol.ts';
 import type { TlsInForce } from '../in-force/tls-in-force.ts';
@@ -13,7 +14,11 @@ import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { Publication } from '../keys/publication/publication.ts';
 import type { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import type { Log } from '../telemetry/log.ts';
+import { within } from './process/within.ts';
 import type { SignedLog } from './signed-log.ts';
+
+/** A token that hangs keeps no broker from publishing the rest. */
+const CRLS_MS = 2_000;
 
 interface PublicationServiceOptions {
   readonly config: Pick<LastmileConfig, 'listen' | 'limits' | 'isolation' | 'policy'>;
@@ -25,11 +30,9 @@ interface PublicationServiceOptions {
   readonly log: Log;
 }
 
-interface ServingPublication {
+export interface ServingPublication {
   readonly gateway: PublicationGateway;
-  /** `address:port`. */
-  readonly address: string;
-  stop(): Promise<void>;
+  stop(options?: DrainOptions): Promise<void>;
 }
 
 export class PublicationService {
@@ -58,6 +61,11 @@ export class PublicationService {
     return this.#answers;
   }
 
+  /** Makes and vouches for no more documents. The gateway serves those it has until they run out, or it is stopped. */
+  close(): void {
+    this.#publication.close();
+  }
+
   placeOf(key: string): string {
     return this.#publication.placeOf(key);
   }
@@ -70,6 +78,7 @@ export class PublicationService {
   async listen(
     tls: Pick<TlsInForce, 'material' | 'follow'>,
     refused: (reason: Refusal, count: number) => void,
+    on: { readonly socket: ListeningSocket | undefined; readonly isWaiting: boolean },
   ): Promise<ServingPublication | undefined> {
     const { log, config } = this.#options;
     const { limits, isolation } = config;
@@ -77,6 +86,7 @@ export class PublicationService {
     if (publication === undefined) return undefined;
     const { address, name, publicPort } = publication;
     const gateway = new PublicationGateway({
+      ...on,
       configuration: {
         ...address,
         name,
@@ -96,15 +106,16 @@ export class PublicationService {
       const origin = httpsOrigin(name, publicPort ?? port);
       await this.#publication.open(origin, gateway);
       await this.#options.certificates.publishTo({ origin, outlet: () => gateway.outlet() });
+      // Until the CRLs are there too, the old broker's gateway has better answers.
+      if (on.isWaiting) await within(CRLS_MS, this.#options.certificates.refresh(false));
+      gateway.accept();
       this.#gateway = gateway;
       return {
         gateway,
-        address: formatAddress({ host: address.host, port }),
-        stop: async () => {
+        stop: async (options) => {
           unfollow();
           this.#publication.close();
-          await gateway.drain();
-          await gateway.stop();
+          await gateway.drain(options);
         },
       };
     } catch (error) {

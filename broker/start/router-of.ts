@@ -67,6 +67,7 @@ export function routerOf(
         policies: () => policy,
         approvals: () => approvals,
         clock: consumption.clock,
+        control: parts.control,
       }),
     ]),
     audit,

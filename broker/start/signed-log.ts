@@ -93,6 +93,7 @@ export async function openSignedLog(options: {
   readonly config: Pick<LastmileConfig, 'audit' | 'state'>;
   readonly store: StateStore;
   readonly catalog: KeyCatalog;
+  readonly handedOverSize?: number | undefined;
   readonly log: Log;
 }): Promise<SignedLog> {
   const { config, store, catalog, log } = options;
@@ -112,6 +113,7 @@ export async function openSignedLog(options: {
     // The catalog comes before the log: a history that none of these keys signed is not to be signed by one of them.
     verifierKeys: verifierKeysIn(catalog, config),
     signedTree: signedTrees.last,
+    handedOverSize: options.handedOverSize,
     onSigned: (tree) => rememberSigned(() => signedTrees.signed(tree)),
     indexPath: join(config.state, 'audit-index.db'),
     onWarning: (message, error) => log('warn', message, { error: String(error) }),

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { treeRoot } from '../../hsm-adapters/processes/isolation.ts';
 import type { AuditLog, EntryDraft } from '../audit/entry/entry.ts';
-import { VERSION } from '../cli/shared/context.ts';
 import type { Log } from '../telemetry/log.ts';
+import { VERSION } from '../telemetry/version.ts';
 
 const SOURCES = ['broker', 'policy', 'hsm-adapters'];
 
@@ -50,7 +50,7 @@ export class SoftwareGeneration {
   async announce(): Promise<void> {
     const { audit, configSha256, policyHash, trustBundle, tokens } = this.#options;
     for (const token of tokens) this.#announced.set(token, tokenFingerprint(token));
-    this.#program ??= await describeProgram(treeRoot());
+    this.#program ??= await describeProgram();
     const draft = softwareGeneration({
       program: this.#program,
       configSha256,
@@ -82,14 +82,19 @@ export class SoftwareGeneration {
   }
 }
 
-async function describeProgram(root: string): Promise<Record<string, string>> {
-  return {
+let thisProgram: Record<string, string> | undefined;
+
+/** Reads every file of the build and Node itself, the first time. */
+export async function describeProgram(): Promise<Record<string, string>> {
+  const root = treeRoot();
+  thisProgram ??= {
     version: VERSION,
     build: buildDigest(root),
     lockfile: digestIfPresent(join(root, 'package-lock.json')),
     node: process.version,
     nodeBinary: await fileDigest(process.execPath),
   };
+  return thisProgram;
 }
 
 function softwareGeneration(options: {

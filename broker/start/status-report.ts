@@ -4,7 +4,6 @@ import { readFileSync } from 'node:fs';
 import type { Custody } from '../../hsm-adapters/adapter.ts';
 import { formatSourceIssue } from '../../policy/source/source-issue.ts';
 import { lastmile } from '../advice/command.ts';
-import { VERSION } from '../cli/shared/context.ts';
 import type { Gateway } from '../gateway/parent/gateway-supervisor.ts';
 import { REFUSALS } from '../gateway/protocol.ts';
 import { severalKeysIn } from '../keys/public-keys.ts';
@@ -13,6 +12,7 @@ import { issuerKeyWarnings, issuerWarnings } from '../policy-in-force/issuer-ter
 import type { KeyUseMethod } from '../proto/methods.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { tokenWarnings } from '../status/token-warnings.ts';
+import { VERSION } from '../telemetry/version.ts';
 import { courierWarnings, type PagesAndCourier } from './pages-and-courier.ts';
 import type { Parts } from './parts.ts';
 
@@ -45,7 +45,7 @@ export class StatusReport {
     if (audit.failure !== undefined) found.push(`audit log: ${audit.failure.message}: key use is stopped`);
     if (policy.refusal !== '')
       found.push('the policy file is not in force: the policy before it is (see policyRefusal)');
-    found.push(...tls.warnings());
+    found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));
     if (config.profile === 'development') found.push('development instance: its CA and PINs are files');
     if (!users.isIsolated) {
       found.push('processes not isolated: start the broker as root, and each gets a user of its own');

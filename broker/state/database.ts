@@ -7,9 +7,11 @@
  * itself: policy decides, the log tells.
  */
 
-import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { rm, writeFile } from 'node:fs/promises';
+import { backup, type DatabaseSync, type StatementSync } from 'node:sqlite';
 import { ForeignDatabaseError, type OwnDatabase } from '../files/own-database.ts';
 import { openPrivateDatabase } from '../files/private-database.ts';
+import { VERSION } from '../telemetry/version.ts';
 
 export class StateError extends Error {
   override readonly name = 'StateError';
@@ -222,13 +224,20 @@ const MIGRATIONS: readonly string[] = [
     revoked INTEGER NOT NULL, der BLOB NOT NULL
   ) STRICT;
   `,
+  // The version that last changed the schema. Older versions read it to say why they refuse: its form never changes.
+  `
+  CREATE TABLE written_by (one INTEGER PRIMARY KEY CHECK (one = 1), version TEXT NOT NULL) STRICT;
+  `,
 ];
+
+/** `PRAGMA user_version` of a state that this version has opened. */
+export const STATE_SCHEMA: number = MIGRATIONS.length;
 
 /** `LMst`. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d7374, tables: ['key_version', 'freeze', 'login_attempt'] };
 
 export class StateStore {
-  readonly #db: DatabaseSync;
+  #db!: DatabaseSync;
   readonly #statements = new Map<string, StatementSync>();
 
   /**
@@ -236,6 +245,10 @@ export class StateStore {
    * @throws StateError when another broker has it open, or it was written by a newer version or by something else
    */
   constructor(file: string, schema: 'brought up to date' | 'as it is' = 'brought up to date') {
+    this.#open(file, schema);
+  }
+
+  #open(file: string, schema: 'brought up to date' | 'as it is'): void {
     try {
       this.#db = openPrivateDatabase(file, OWN);
     } catch (cause) {
@@ -253,16 +266,21 @@ export class StateStore {
   #migrate(): void {
     const { user_version: found } = this.#db.prepare('PRAGMA user_version').get() as { user_version: number };
     if (found > MIGRATIONS.length) {
+      const [writer] =
+        this.#db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'written_by'").get() === undefined
+          ? []
+          : this.#db.prepare('SELECT version FROM written_by').all();
       throw new StateError(
-        `the state was written by a newer version of Lastmile (schema ${found}, this one knows ${MIGRATIONS.length}): run that version, or put back the copy of state.db from before the upgrade; what was shut out since is put right from the log`,
+        `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'which is not known'}, schema ${found}, and ${VERSION} knows ${MIGRATIONS.length}): run that version, or put back the copy of state.db from before the upgrade; what was shut out since is put right from the log`,
       );
     }
-    for (let version = found; version < MIGRATIONS.length; version++) {
+    // All or none: after a failure the version before can still open it.
+    if (found < MIGRATIONS.length)
       this.transaction(() => {
-        this.#db.exec(MIGRATIONS[version]!);
-        this.#db.exec(`PRAGMA user_version = ${version + 1}`);
+        for (const migration of MIGRATIONS.slice(found)) this.#db.exec(migration);
+        this.#db.exec(`PRAGMA user_version = ${MIGRATIONS.length}`);
+        this.#db.prepare('REPLACE INTO written_by VALUES (1, ?)').run(VERSION);
       });
-    }
     // Takes the exclusive lock now rather than at the first write.
     this.transaction(() => this.#db.exec('DELETE FROM freeze WHERE 0'));
   }
@@ -291,9 +309,32 @@ export class StateStore {
     return statement;
   }
 
-  close(): void {
-    this.#db.close();
+  /** Writes a consistent copy, off the event loop, while the state stays in use. To be awaited before `close`. */
+  async copyTo(file: string): Promise<void> {
+    await removeStateCopy(file);
+    await writeFile(file, '', { mode: 0o600, flag: 'wx' });
+    await backup(this.#db, file);
   }
+
+  /** Every write throws from now on, until `switchTo`. */
+  makeReadOnly(): void {
+    this.#db.exec('PRAGMA query_only = ON');
+  }
+
+  /** Closes its file and opens another: everything that was built on this store goes on with that. @throws StateError */
+  switchTo(file: string): void {
+    this.close();
+    this.#open(file, 'brought up to date');
+  }
+
+  close(): void {
+    this.#statements.clear();
+    if (this.#db.isOpen) this.#db.close();
+  }
+}
+
+export async function removeStateCopy(file: string): Promise<void> {
+  for (const suffix of ['-wal', '-journal', '']) await rm(file + suffix, { force: true });
 }
 
 function notOpened(file: string, cause: unknown): StateError {

@@ -84,12 +84,7 @@ export async function startMetrics({
     { AggregationType },
     { PrometheusExporter, PrometheusSerializer },
     { metrics: globalMetrics },
-  ] = await Promise.all([
-    import('@opentelemetry/sdk-node'),
-    import('@opentelemetry/sdk-metrics'),
-    import('@opentelemetry/exporter-prometheus'),
-    import('@opentelemetry/api'),
-  ]);
+  ] = await loadMetricsSdk();
   const reader = new PrometheusExporter({ preventServerStart: true });
   const sdk = new NodeSDK({
     serviceName: 'lastmile',
@@ -241,4 +236,14 @@ async function requireOwn(file: string): Promise<void> {
 function notThere(error: unknown): undefined {
   if (!isFileMissing(error)) throw error;
   return undefined;
+}
+
+/** Takes some hundred milliseconds the first time. */
+export function loadMetricsSdk() {
+  return Promise.all([
+    import('@opentelemetry/sdk-node'),
+    import('@opentelemetry/sdk-metrics'),
+    import('@opentelemetry/exporter-prometheus'),
+    import('@opentelemetry/api'),
+  ]);
 }

@@ -1,6 +1,7 @@
 /** The tokens of lastmile.yaml: each behind a worker process of its own, what becomes of it on record. */
 
 import type { TokenAdapter, TokenConfig } from '../../hsm-adapters/adapter.ts';
+import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
 import { createTokenAdapter } from '../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { systemClock } from '../audit/write/clock.ts';
@@ -30,10 +31,10 @@ interface ConfiguredTokensOptions {
   readonly users: ProcessUsers;
   readonly store: StateStore;
   readonly writes: RestrictionWrites;
-  readonly audit: Sequencer;
+  readonly audit: Pick<Sequencer, 'append'> & { readonly reader: Pick<Sequencer['reader'], 'query'> };
   readonly log: Log;
-  /** Then nobody is to be alarmed by what the tokens do. */
-  readonly isClosing: () => boolean;
+  /** The ledger that a token's workers go by, where that is not simply this broker's own. */
+  readonly viaLedger?: (name: string, own: LoginLedger) => LoginLedger;
 }
 
 /**
@@ -49,7 +50,8 @@ export class ConfiguredTokens {
   readonly #writes: RestrictionWrites;
   readonly #journal: TokenJournal;
   readonly #log: Log;
-  readonly #isClosing: () => boolean;
+  /** Then nobody is to be alarmed by what the tokens do. */
+  #isClosing = false;
 
   /** Starts their workers. One that an operator took out of service stays so. */
   static async open(options: ConfiguredTokensOptions): Promise<ConfiguredTokens> {
@@ -67,7 +69,6 @@ export class ConfiguredTokens {
     this.#store = store;
     this.#writes = writes;
     this.#log = log;
-    this.#isClosing = options.isClosing;
     this.#options = options;
     this.#ledger = new StoredLedger({ store, labels: new KnownTokenRows(options.store), writes, untold });
     this.#journal = new TokenJournal({
@@ -84,7 +85,8 @@ export class ConfiguredTokens {
       start: (config, isDrained, objection) =>
         createTokenAdapter({
           config,
-          ledger: this.#journal.ledger(this.#ledger, config.name),
+          ledger:
+            this.#options.viaLedger?.(config.name, this.ledgerOf(config.name)) ?? this.ledgerOf(config.name),
           // The user id stays with the token, whose files belong to it; the groups are those of the settings.
           user: user && { ...user, groups: users.roles.worker(0, config.groups)?.groups ?? [] },
           pipelining: PIPELINING + 2,
@@ -118,12 +120,17 @@ export class ConfiguredTokens {
     return await this.#named(name).replaceWorker(config, trialMs);
   }
 
+  /** This broker's record of a token's logins, in state and log. */
+  ledgerOf(name: string): LoginLedger {
+    return this.#journal.ledger(this.#ledger, name);
+  }
+
   /** From now on what becomes of them is on record. `onState` hears of every change. */
   watch(onState: (token: TokenAdapter) => void): void {
     for (const token of this.all) {
       this.#journal.watch(token);
       token.watch(() => {
-        const isExpected = token.state === 'ready' || token.state === 'starting' || this.#isClosing();
+        const isExpected = token.state === 'ready' || token.state === 'starting' || this.#isClosing;
         this.#log(isExpected ? 'info' : 'warn', `token ${token.state}`, {
           token: token.name,
           ...(token.advice === undefined ? {} : { advice: token.advice }),
@@ -209,7 +216,9 @@ export class ConfiguredTokens {
   }
 
   /** Writes what it still has, while the log is open. What the tokens do from now on is not told. */
-  closeJournal(): void {
+  async closeJournal(): Promise<void> {
+    this.#isClosing = true;
+    await this.#ledger.close();
     this.#journal.close();
   }
 

@@ -14,6 +14,9 @@ interface StoredLedgerOptions {
   readonly untold: ReadonlySet<string>;
 }
 
+/** A login that has no outcome so long after its attempt will get none: its worker has died or hangs. */
+const LOGIN_MS = 5_000;
+
 /**
  * A token counts wrong PINs and then locks; every worker and every restart holds the same PIN, so one wrong PIN must cost one
  * try in all (`tokens unblock` clears it). A token that returned wrong bytes is no better for a restart of the broker.
@@ -22,20 +25,36 @@ interface StoredLedgerOptions {
  */
 export class StoredLedger implements LoginLedger {
   readonly #options: StoredLedgerOptions;
+  /** Logins under way, by serial. */
+  readonly #open = new Map<string, PromiseWithResolvers<void>>();
+  #isClosed = false;
 
   constructor(options: StoredLedgerOptions) {
     this.#options = options;
   }
 
-  recordAttempt(
+  /** Admits no further login, and waits for those under way: the next broker would count an attempt without an outcome as spent. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([...this.#open.values()].map(({ promise }) => promise));
+  }
+
+  async recordAttempt(
     tokenSerial: string,
     pinReference: string,
     isUncounted: boolean,
   ): Promise<number | 'rejected' | 'unfinished'> {
     const { store, writes } = this.#options;
-    return writes.inTurn(`login ${tokenSerial}`, () =>
+    if (this.#isClosed) throw new Error('the broker is ending');
+    const attempt = await writes.inTurn(`login ${tokenSerial}`, () =>
       store.beginLogin(tokenSerial, pinReference, isUncounted),
     );
+    if (typeof attempt === 'number') {
+      const login = Promise.withResolvers<void>();
+      setTimeout(login.resolve, LOGIN_MS).unref();
+      this.#open.set(tokenSerial, login);
+    }
+    return attempt;
   }
 
   async recordOutcome(
@@ -47,6 +66,7 @@ export class StoredLedger implements LoginLedger {
     const write = (): Promise<void> => store.putLoginOutcome(tokenSerial, pinReference, outcome);
     if (outcome === 'rejected') await writes.forbid(`login ${tokenSerial}`, write);
     else await writes.inTurn(`login ${tokenSerial}`, write);
+    this.#open.get(tokenSerial)?.resolve();
   }
 
   async lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'> {

@@ -1,7 +1,7 @@
 /** Chooses a token for each operation, and holds back what the tokens have no room for. */
 
 import { isServing, type OperationContext, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
-import { Failure } from '../failure/failure.ts';
+import { brokerEnding, Failure } from '../failure/failure.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
 import type { Binding, TokenKeys } from '../keys/token-keys.ts';
 import type { Freezes } from '../state/freezes.ts';
@@ -80,6 +80,7 @@ export class TokenPool {
   #waiting = 0;
   #sweep: NodeJS.Timeout | undefined;
   #turn = 0;
+  #isClosed = false;
 
   constructor(keys: TokenKeys, freezes: Freezes, weightOf: (subject: string) => number = () => 1) {
     this.#keys = keys;
@@ -163,6 +164,12 @@ export class TokenPool {
     if (isPlace(binding)) {
       this.health(token).ended(binding.stay, verdictOf(error), performance.now(), error);
     }
+    this.pump();
+  }
+
+  /** Nothing more leaves for a token: what waits for one is refused, as is what comes later. */
+  close(): void {
+    this.#isClosed = true;
     this.pump();
   }
 
@@ -282,6 +289,7 @@ export class TokenPool {
     only: ReadonlySet<string> | undefined,
     now: number,
   ): readonly Binding[] {
+    if (this.#isClosed) throw brokerEnding();
     const bound = version === undefined ? this.#anyToken() : this.#keys.bindings(version.id);
     const all = only === undefined ? bound : bound.filter(({ token }) => only.has(token.info?.serial ?? ''));
     const isCandidate = (binding: Binding): boolean =>

@@ -149,7 +149,7 @@ describe('what starts a broker', () => {
   test.each(['package.json', 'deploy/container/lastmile.sh', 'deploy/systemd/lastmile.service'])(
     '%s lets nobody open its inspector by SIGUSR1',
     (path) => {
-      const starts = [...read(path).matchAll(/node (\S+) \S*broker\/main\.[jt]s/g)];
+      const starts = [...read(path).matchAll(/node (\S+) (?:--\S+ )*\S*broker\/main\.[jt]s/g)];
       expect(starts.map((match) => match[1])).toEqual(['--disable-sigusr1']);
     },
   );

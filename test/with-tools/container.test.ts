@@ -6,7 +6,6 @@ import {
   existsSync,
   mkdirSync,
   mkdtempSync,
-  openSync,
   readFileSync,
   renameSync,
   rmSync,
@@ -17,6 +16,8 @@ import { dirname, join, relative } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { HEAP_FLAGS } from '../../broker/start/process/heap-flags.ts';
+import { notifySocket } from '../fakes/notify-socket.ts';
 
 const REPOSITORY = fileURLToPath(new URL('../../', import.meta.url));
 const read = (path: string): string => readFileSync(join(REPOSITORY, path), 'utf8');
@@ -195,31 +196,25 @@ describe('the systemd unit', { timeout: 300_000 }, () => {
         .replaceAll('/usr/local/bin/node', process.execPath)
         .replaceAll('/opt/lastmile', inImage('/opt/lastmile')),
     );
-    const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', file], {
-      encoding: 'utf8',
-    });
-    expect([status, stderr.split('\n').filter((line) => line.includes('lastmile.service'))]).toEqual([0, []]);
+    writeFileSync(inImage('/lastmile.socket'), read('deploy/systemd/lastmile.socket'));
+    const { status, stderr } = spawnSync(
+      'systemd-analyze',
+      ['verify', '--man=no', file, inImage('/lastmile.socket')],
+      {
+        encoding: 'utf8',
+      },
+    );
+    expect([status, stderr.split('\n').filter((line) => line.includes('lastmile.s'))]).toEqual([0, []]);
   });
 
-  test('N17: is active once requests are taken, and fails with a broker that ends before', async () => {
-    const [, line = ''] = /^ExecStartPost=\/bin\/sh -c '(.*)'$/m.exec(unit) ?? [];
-    const [, output = ''] = /^StandardOutput=append:(.*)$/m.exec(unit) ?? [];
-    // What an earlier start said counts for nothing, and what this one says is not taken away.
-    expect(valuesOf('ExecStartPre')).toEqual(['+/bin/rm', '-f', output]);
-    const said = inImage('/said');
-    const isActive = (pid: number): Promise<unknown[]> =>
-      once(
-        spawn('/bin/sh', ['-c', line.replaceAll(output, said)], {
-          env: { MAINPID: String(pid) },
-          stdio: 'ignore',
-        }),
-        'exit',
-      );
-    writeFileSync(said, '');
-    const fails = spawn(process.execPath, ['-e', ''], { stdio: 'ignore' });
-    expect(await isActive(fails.pid!)).toEqual([1, null]);
-    await serving([openSync(said, 'a')], async (broker) => {
-      expect(await isActive(broker.pid!)).toEqual([0, null]);
+  test('N17: is active once requests are taken', async () => {
+    expect(['Type', 'NotifyAccess', 'KillMode'].flatMap(valuesOf)).toEqual(['notify', 'all', 'mixed']);
+    expect(valuesOf('ExecStart')).toEqual(expect.arrayContaining([...HEAP_FLAGS]));
+    using systemd = await notifySocket(inImage('/notify'));
+    await serving([inImage('/notify')], async () => {
+      expect(await systemd.next()).toMatch(/^READY=1 /);
+      // The build, not TypeScript.
+      expect(lastmile('upgrade', '--reason', 'a test')).toContain('main.js');
       expect(JSON.parse(lastmile(...healthCheck()))).toMatchObject({ state: 'serving' });
     });
   });
@@ -239,14 +234,14 @@ const healthCheck = (): readonly string[] =>
     .split(' ')
     .concat('--timeout', '60');
 
-/** The container's own process, until `use` is done. Its output goes to the file that is given; then nobody waits for it here. */
+/** The container's own process, until `use` is done. With a socket to notify, nobody waits for it here. */
 async function serving(
-  [output]: readonly number[],
+  [notified]: readonly string[],
   use: (broker: ChildProcess) => void | Promise<void>,
 ): Promise<void> {
   const child = spawn(inImage('/usr/local/bin/lastmile-entrypoint'), ['serve'], {
-    env: env(),
-    stdio: ['ignore', output ?? 'pipe', 'inherit'],
+    env: { ...env(), NOTIFY_SOCKET: notified },
+    stdio: ['ignore', notified === undefined ? 'pipe' : 'ignore', 'inherit'],
   });
   const ended = once(child, 'exit');
   try {

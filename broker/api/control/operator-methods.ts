@@ -3,7 +3,7 @@
 import type { MethodDecision, PolicySet } from '../../../policy/decision.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
-import { Failure } from '../../failure/failure.ts';
+import { brokerEnding, Failure } from '../../failure/failure.ts';
 import { type Note, recordedChange } from '../../failure/recorded-change.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { AdminMethod, AuditMethod } from '../../proto/methods.ts';
@@ -53,7 +53,6 @@ export interface OperatorMethods {
 }
 
 const MAX_REASON_BYTES = 256;
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**
  * The one way into Admin and Audit: the same default deny as key use, by `roles`, and the entries around what is done.
@@ -152,17 +151,17 @@ export function operatorOf({ caller }: Permission): string {
 export async function whileWanted<T>(call: Call, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const controller = new AbortController();
   const cancel = (): void => controller.abort(new Failure('CANCELLED', 'the caller went away'));
-  const left = Math.min(Math.max(0, call.answerBy - performance.now()), MAX_TIMER_MS);
-  const timer = setTimeout(
-    () => controller.abort(new Failure('DEADLINE_EXCEEDED', 'the deadline passed')),
-    left,
+  const cancelWait = call.atAnswerTime(() =>
+    controller.abort(
+      call.isHurried ? brokerEnding() : new Failure('DEADLINE_EXCEEDED', 'the deadline passed'),
+    ),
   );
   if (call.aborted) cancel();
   call.addEventListener('abort', cancel);
   try {
     return await work(controller.signal);
   } finally {
-    clearTimeout(timer);
+    cancelWait();
     call.removeEventListener('abort', cancel);
   }
 }

@@ -2,7 +2,7 @@
 
 import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
 import { Call } from '../../consumption/repeat/call.ts';
-import { asFailure, Failure } from '../../failure/failure.ts';
+import { asFailure, brokerEnding, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
@@ -13,7 +13,7 @@ import { encodeStatus, NO_SUCH_SERVICE, wireStatus } from './status.ts';
 import { Turns } from './turns.ts';
 
 /** One undecoded request, from whatever carried it here. */
-interface IncomingRequest {
+export interface IncomingRequest {
   readonly connection: number;
   readonly method: number;
   /** `performance.now()`, milliseconds. */
@@ -21,7 +21,7 @@ interface IncomingRequest {
   readonly payload: Uint8Array;
 }
 
-interface Reply {
+export interface Reply {
   ok(bytes: Uint8Array): void;
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs?: number): void;
 }
@@ -81,6 +81,9 @@ export class Router {
   readonly #workloads = new Map<string, Open>();
   readonly #turns = new Turns();
   #allBytes = 0;
+  #isHurried = false;
+  #isClosed = false;
+  readonly #whenIdle: (() => void)[] = [];
 
   constructor(options: RouterOptions) {
     this.#options = options;
@@ -104,10 +107,51 @@ export class Router {
     return this.#open.size;
   }
 
+  /** The broker is ending: calls stop waiting for approvals and the like. Resolves when no request is open. */
+  hurry(): Promise<void> {
+    this.#isHurried = true;
+    for (const begun of this.#open.values()) {
+      for (const call of begun?.calls ?? []) call.hurry();
+      begun?.answerNow?.();
+    }
+    return this.#open.size === 0 ? Promise.resolve() : new Promise((resolve) => this.#whenIdle.push(resolve));
+  }
+
+  /** The same, and every request that has not been begun is answered BUSY, `performed: no`. */
+  close(): Promise<void> {
+    this.#isClosed = true;
+    for (const [reply, begun] of this.#open) {
+      if (begun !== undefined) continue;
+      refuse(reply, brokerEnding());
+      this.#forget(reply);
+    }
+    return this.hurry();
+  }
+
+  /** After `close`: answers what is still open with `performed: unknown`, and cancels it. */
+  abandon(): void {
+    for (const reply of this.#open.keys()) {
+      refuse(
+        reply,
+        new Failure(
+          'TOKEN_UNREACHABLE',
+          'this broker ended before the result was there: ask again with the same request_id',
+          { performed: 'unknown' },
+        ),
+      );
+      this.cancel(reply);
+    }
+  }
+
+  #forget(reply: Reply): void {
+    this.#open.delete(reply);
+    if (this.#isHurried && this.#open.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
+  }
+
   cancel(reply: Reply): void {
     const begun = this.#open.get(reply);
     if (begun === undefined) {
-      this.#open.delete(reply);
+      this.#forget(reply);
       return;
     }
     begun.isCancelled = true;
@@ -116,19 +160,20 @@ export class Router {
   }
 
   handle(request: IncomingRequest, reply: Reply): void {
+    if (this.#isClosed) {
+      refuse(reply, brokerEnding());
+      return;
+    }
     const method = methodByNumber(request.method);
     const caller = this.#callers.get(request.connection);
     if (method === undefined || caller === undefined) {
-      this.#fail(reply, new Failure('SVID_MISSING', 'the connection has no verified identity'));
+      refuse(reply, new Failure('SVID_MISSING', 'the connection has no verified identity'));
       return;
     }
     const { id } = caller.identity.spiffeId;
     const size = request.payload.length;
     if (!this.#take(id, size, method)) {
-      this.#fail(
-        reply,
-        new Failure('BUSY', 'too many bytes of requests are waiting: slow down and try again'),
-      );
+      refuse(reply, new Failure('BUSY', 'too many bytes of requests are waiting: slow down and try again'));
       return;
     }
     const begun = performance.now();
@@ -151,12 +196,13 @@ export class Router {
     this.#open.set(reply, own);
     const newCall = (deadline: number): Call => {
       const call = new Call(deadline);
+      if (this.#isHurried) call.hurry();
       own.calls.push(call);
       return call;
     };
     // Not before the work is over: what was cancelled may still be waiting with all its bytes.
     const over = (): void => {
-      this.#open.delete(reply);
+      this.#forget(reply);
       this.#give(id, request.payload.length, method);
       // Refusals of a stream's messages are answers, too.
       if (this.#options.audit.isOverQuota(id)) this.#options.onOverQuota(request.connection);
@@ -166,7 +212,7 @@ export class Router {
       const isPatient = method.isWatch && performance.now() - begun >= PATIENT_MS;
       const isPaid = reason === undefined && (isPatient || !FREE.has(method.name));
       // Nobody waits for what was cancelled: held back, it would be held for as long as its caller likes.
-      const waitMs = isPaid || own.isCancelled ? 0 : this.#refusalWaits(id, method);
+      const waitMs = isPaid || own.isCancelled || this.#isHurried ? 0 : this.#refusalWaits(id, method);
       const answered = (): void => {
         answer();
         over();
@@ -202,11 +248,11 @@ export class Router {
         if (failure.reason === 'INTERNAL')
           this.#options.onInternalError(method.path, failure.cause ?? failure);
         if (!(failure instanceof Unreadable)) {
-          end(failure.reason, () => this.#fail(reply, failure));
+          end(failure.reason, () => refuse(reply, failure));
           return;
         }
         this.#recordUnreadable(method, caller, failure).then((told) =>
-          end(told.reason, () => this.#fail(reply, told)),
+          end(told.reason, () => refuse(reply, told)),
         );
       },
     );
@@ -297,14 +343,14 @@ export class Router {
         reply.fail(NO_SUCH_SERVICE.code, NO_SUCH_SERVICE.message, encodeStatus(NO_SUCH_SERVICE));
       else reply.ok(bytes);
     } catch (error) {
-      this.#fail(reply, asFailure(error));
+      refuse(reply, asFailure(error));
     }
   }
+}
 
-  #fail(reply: Reply, failure: Failure): void {
-    const status = wireStatus(failure);
-    reply.fail(status.code, status.message, encodeStatus(status), status.retryAfterMs);
-  }
+export function refuse(reply: Reply, failure: Failure): void {
+  const status = wireStatus(failure);
+  reply.fail(status.code, status.message, encodeStatus(status), status.retryAfterMs);
 }
 
 function fromAudit(error: AuditError): Failure {

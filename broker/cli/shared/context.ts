@@ -1,14 +1,8 @@
-/** The surroundings of `lastmile` commands: version, streams, what main.ts does for them, and how they end. */
+/** The surroundings of `lastmile` commands: streams, what main.ts does for them, and how they end. */
 
-import { readFileSync } from 'node:fs';
 import type { Readable, Writable } from 'node:stream';
 import type { PolicyCheck } from '../../../policy/load/check.ts';
 import type { DoctorOptions, DoctorReport } from './doctor-report.ts';
-
-/** Of this Lastmile, as its package says it: of the command line and of the broker that it starts. */
-export const VERSION: string = (
-  JSON.parse(readFileSync(new URL('../../../package.json', import.meta.url), 'utf8')) as { version: string }
-).version;
 
 /** What `lastmile` commands may touch: handed in by main.ts, and by tests. */
 export interface CliContext {

@@ -66,6 +66,8 @@ export class LastmileError extends Error {
  */
 export function isRetryable(error: unknown, isNamed = false): error is LastmileError {
   if (!(error instanceof LastmileError)) return false;
+  // The call waited for approvals at a broker that has ended: it goes on waiting at the next one.
+  if (error.reason === 'APPROVAL_REQUIRED') return error.metadata['ask_again'] === 'true';
   const mayPass = isTransient(error.reason) || error.reason === 'BROKER_UNREACHABLE';
   if (error.performed === 'no') return mayPass;
   return isNamed && (mayPass || error.reason === 'CONNECTION_LOST');

@@ -6,6 +6,7 @@ import type { RequestUse } from './request-use.ts';
 /** For an answer to be written, sent and read: `Call.answerBy`. */
 const LEAST_ROOM_MS = 250;
 const MOST_ROOM_MS = 2000;
+const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**
  * One request's time and life. It is its own signal and its own context: an AbortController for each of ten
@@ -22,6 +23,8 @@ export class Call implements CancelSignal, OperationContext {
   /** What its earlier tries took and did, where the caller gave the request an id. */
   request: RequestUse | undefined;
   #isCancelled = false;
+  #isHurried = false;
+  #waits: Set<() => void> | undefined;
   readonly #listeners: (() => void)[] = [];
 
   constructor(deadline: number) {
@@ -37,6 +40,28 @@ export class Call implements CancelSignal, OperationContext {
     const time = Math.max(0, this.deadline - this.started);
     const room = Math.min(MOST_ROOM_MS, Math.max(LEAST_ROOM_MS, time / 10));
     return this.deadline - Math.min(room, time / 2);
+  }
+
+  /** Calls `end` at `answerBy`, or as soon as the call is hurried. @returns cancels that */
+  atAnswerTime(end: () => void): () => void {
+    const left = this.#isHurried ? 0 : this.answerBy - performance.now();
+    const timer = setTimeout(end, Math.min(Math.max(0, left), MAX_TIMER_MS));
+    this.#waits ??= new Set();
+    this.#waits.add(end);
+    return () => {
+      clearTimeout(timer);
+      this.#waits?.delete(end);
+    };
+  }
+
+  /** This broker is ending: the call waits for nothing that its caller can as well wait for at the next one. */
+  hurry(): void {
+    this.#isHurried = true;
+    for (const end of this.#waits ?? []) end();
+  }
+
+  get isHurried(): boolean {
+    return this.#isHurried;
   }
 
   get signal(): CancelSignal {

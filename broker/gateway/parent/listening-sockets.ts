@@ -3,7 +3,7 @@
  * outlives its gateways, so while one is being replaced new connections wait in the kernel and are not refused.
  */
 
-import { type AddressInfo, BoundSocket } from 'node:net';
+import { type AddressInfo, BoundSocket, Socket, SocketAddress } from 'node:net';
 import { formatAddress, type ListenAddress } from '../../config/values.ts';
 
 /** The port cannot be had, or a process died before it listened. */
@@ -49,4 +49,24 @@ export function bindSocket({ host, port }: ListenAddress): ListeningSocket {
   } catch (error) {
     throw cannotListen({ host, port }, error as NodeJS.ErrnoException);
   }
+}
+
+/** A socket that this process was started with. @throws GatewayError when the descriptor is no TCP socket */
+export function inheritSocket(descriptor: number): ListeningSocket {
+  try {
+    // Never read: this only asks the kernel for its address.
+    const socket = new Socket({ fd: descriptor, readable: false, writable: false });
+    const at = socket.address();
+    if (!('port' in at)) throw new Error('it has no port');
+    return { host: at.address, port: at.port, descriptor, close: () => void socket.destroy() };
+  } catch (error) {
+    throw new GatewayError(`descriptor ${descriptor} is not a TCP socket: ${(error as Error).message}`);
+  }
+}
+
+/** Port 0 stands for any. */
+export function isAt(socket: ListenAddress, { host, port }: ListenAddress): boolean {
+  const normal = (address: string): string =>
+    new SocketAddress({ address, family: address.includes(':') ? 'ipv6' : 'ipv4' }).address;
+  return normal(socket.host) === normal(host) && (port === 0 || port === socket.port);
 }

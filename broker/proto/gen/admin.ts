@@ -29,6 +29,8 @@ import type { DeactivateKeyVersionRequest as _lastmile_v1_DeactivateKeyVersionRe
 import type { DeactivateKeyVersionResponse as _lastmile_v1_DeactivateKeyVersionResponse, DeactivateKeyVersionResponse__Output as _lastmile_v1_DeactivateKeyVersionResponse__Output } from './lastmile/v1/DeactivateKeyVersionResponse.ts';
 import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest, DestroyKeyVersionRequest__Output as _lastmile_v1_DestroyKeyVersionRequest__Output } from './lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { DestroyKeyVersionResponse as _lastmile_v1_DestroyKeyVersionResponse, DestroyKeyVersionResponse__Output as _lastmile_v1_DestroyKeyVersionResponse__Output } from './lastmile/v1/DestroyKeyVersionResponse.ts';
+import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBrokerRequest__Output as _lastmile_v1_DrainBrokerRequest__Output } from './lastmile/v1/DrainBrokerRequest.ts';
+import type { DrainBrokerResponse as _lastmile_v1_DrainBrokerResponse, DrainBrokerResponse__Output as _lastmile_v1_DrainBrokerResponse__Output } from './lastmile/v1/DrainBrokerResponse.ts';
 import type { DrainTokenRequest as _lastmile_v1_DrainTokenRequest, DrainTokenRequest__Output as _lastmile_v1_DrainTokenRequest__Output } from './lastmile/v1/DrainTokenRequest.ts';
 import type { DrainTokenResponse as _lastmile_v1_DrainTokenResponse, DrainTokenResponse__Output as _lastmile_v1_DrainTokenResponse__Output } from './lastmile/v1/DrainTokenResponse.ts';
 import type { ExplainPolicyRequest as _lastmile_v1_ExplainPolicyRequest, ExplainPolicyRequest__Output as _lastmile_v1_ExplainPolicyRequest__Output } from './lastmile/v1/ExplainPolicyRequest.ts';
@@ -47,6 +49,8 @@ import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetRe
 import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from './lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from './lastmile/v1/GetStatusRequest.ts';
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from './lastmile/v1/GetStatusResponse.ts';
+import type { GetUpgradeRequest as _lastmile_v1_GetUpgradeRequest, GetUpgradeRequest__Output as _lastmile_v1_GetUpgradeRequest__Output } from './lastmile/v1/GetUpgradeRequest.ts';
+import type { GetUpgradeResponse as _lastmile_v1_GetUpgradeResponse, GetUpgradeResponse__Output as _lastmile_v1_GetUpgradeResponse__Output } from './lastmile/v1/GetUpgradeResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from './lastmile/v1/ImportKeyRequest.ts';
 import type { ImportKeyResponse as _lastmile_v1_ImportKeyResponse, ImportKeyResponse__Output as _lastmile_v1_ImportKeyResponse__Output } from './lastmile/v1/ImportKeyResponse.ts';
 import type { IssuedCertificate as _lastmile_v1_IssuedCertificate, IssuedCertificate__Output as _lastmile_v1_IssuedCertificate__Output } from './lastmile/v1/IssuedCertificate.ts';
@@ -107,6 +111,8 @@ import type { ResumeRotationRequest as _lastmile_v1_ResumeRotationRequest, Resum
 import type { ResumeRotationResponse as _lastmile_v1_ResumeRotationResponse, ResumeRotationResponse__Output as _lastmile_v1_ResumeRotationResponse__Output } from './lastmile/v1/ResumeRotationResponse.ts';
 import type { RevokeCertificatesRequest as _lastmile_v1_RevokeCertificatesRequest, RevokeCertificatesRequest__Output as _lastmile_v1_RevokeCertificatesRequest__Output } from './lastmile/v1/RevokeCertificatesRequest.ts';
 import type { RevokeCertificatesResponse as _lastmile_v1_RevokeCertificatesResponse, RevokeCertificatesResponse__Output as _lastmile_v1_RevokeCertificatesResponse__Output } from './lastmile/v1/RevokeCertificatesResponse.ts';
+import type { RollBackBrokerRequest as _lastmile_v1_RollBackBrokerRequest, RollBackBrokerRequest__Output as _lastmile_v1_RollBackBrokerRequest__Output } from './lastmile/v1/RollBackBrokerRequest.ts';
+import type { RollBackBrokerResponse as _lastmile_v1_RollBackBrokerResponse, RollBackBrokerResponse__Output as _lastmile_v1_RollBackBrokerResponse__Output } from './lastmile/v1/RollBackBrokerResponse.ts';
 import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, RollBackRotationRequest__Output as _lastmile_v1_RollBackRotationRequest__Output } from './lastmile/v1/RollBackRotationRequest.ts';
 import type { RollBackRotationResponse as _lastmile_v1_RollBackRotationResponse, RollBackRotationResponse__Output as _lastmile_v1_RollBackRotationResponse__Output } from './lastmile/v1/RollBackRotationResponse.ts';
 import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyRequest__Output as _lastmile_v1_RotateKeyRequest__Output } from './lastmile/v1/RotateKeyRequest.ts';
@@ -130,6 +136,8 @@ import type { UndrainTokenRequest as _lastmile_v1_UndrainTokenRequest, UndrainTo
 import type { UndrainTokenResponse as _lastmile_v1_UndrainTokenResponse, UndrainTokenResponse__Output as _lastmile_v1_UndrainTokenResponse__Output } from './lastmile/v1/UndrainTokenResponse.ts';
 import type { UnfreezeRequest as _lastmile_v1_UnfreezeRequest, UnfreezeRequest__Output as _lastmile_v1_UnfreezeRequest__Output } from './lastmile/v1/UnfreezeRequest.ts';
 import type { UnfreezeResponse as _lastmile_v1_UnfreezeResponse, UnfreezeResponse__Output as _lastmile_v1_UnfreezeResponse__Output } from './lastmile/v1/UnfreezeResponse.ts';
+import type { UpgradeBrokerRequest as _lastmile_v1_UpgradeBrokerRequest, UpgradeBrokerRequest__Output as _lastmile_v1_UpgradeBrokerRequest__Output } from './lastmile/v1/UpgradeBrokerRequest.ts';
+import type { UpgradeBrokerResponse as _lastmile_v1_UpgradeBrokerResponse, UpgradeBrokerResponse__Output as _lastmile_v1_UpgradeBrokerResponse__Output } from './lastmile/v1/UpgradeBrokerResponse.ts';
 import type { WrappedKey as _lastmile_v1_WrappedKey, WrappedKey__Output as _lastmile_v1_WrappedKey__Output } from './lastmile/v1/WrappedKey.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
@@ -167,6 +175,8 @@ export interface ProtoGrpcType {
       DeactivateKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionResponse__Output>
       DestroyKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionRequest__Output>
       DestroyKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionResponse__Output>
+      DrainBrokerRequest: MessageTypeDefinition<_lastmile_v1_DrainBrokerRequest, _lastmile_v1_DrainBrokerRequest__Output>
+      DrainBrokerResponse: MessageTypeDefinition<_lastmile_v1_DrainBrokerResponse, _lastmile_v1_DrainBrokerResponse__Output>
       DrainTokenRequest: MessageTypeDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenRequest__Output>
       DrainTokenResponse: MessageTypeDefinition<_lastmile_v1_DrainTokenResponse, _lastmile_v1_DrainTokenResponse__Output>
       ExplainPolicyRequest: MessageTypeDefinition<_lastmile_v1_ExplainPolicyRequest, _lastmile_v1_ExplainPolicyRequest__Output>
@@ -185,6 +195,8 @@ export interface ProtoGrpcType {
       GetReadmissionResponse: MessageTypeDefinition<_lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionResponse__Output>
       GetStatusRequest: MessageTypeDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusRequest__Output>
       GetStatusResponse: MessageTypeDefinition<_lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusResponse__Output>
+      GetUpgradeRequest: MessageTypeDefinition<_lastmile_v1_GetUpgradeRequest, _lastmile_v1_GetUpgradeRequest__Output>
+      GetUpgradeResponse: MessageTypeDefinition<_lastmile_v1_GetUpgradeResponse, _lastmile_v1_GetUpgradeResponse__Output>
       ImportKeyRequest: MessageTypeDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyRequest__Output>
       ImportKeyResponse: MessageTypeDefinition<_lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyResponse__Output>
       IssuedCertificate: MessageTypeDefinition<_lastmile_v1_IssuedCertificate, _lastmile_v1_IssuedCertificate__Output>
@@ -245,6 +257,8 @@ export interface ProtoGrpcType {
       ResumeRotationResponse: MessageTypeDefinition<_lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationResponse__Output>
       RevokeCertificatesRequest: MessageTypeDefinition<_lastmile_v1_RevokeCertificatesRequest, _lastmile_v1_RevokeCertificatesRequest__Output>
       RevokeCertificatesResponse: MessageTypeDefinition<_lastmile_v1_RevokeCertificatesResponse, _lastmile_v1_RevokeCertificatesResponse__Output>
+      RollBackBrokerRequest: MessageTypeDefinition<_lastmile_v1_RollBackBrokerRequest, _lastmile_v1_RollBackBrokerRequest__Output>
+      RollBackBrokerResponse: MessageTypeDefinition<_lastmile_v1_RollBackBrokerResponse, _lastmile_v1_RollBackBrokerResponse__Output>
       RollBackRotationRequest: MessageTypeDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationRequest__Output>
       RollBackRotationResponse: MessageTypeDefinition<_lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationResponse__Output>
       RotateKeyRequest: MessageTypeDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyRequest__Output>
@@ -268,6 +282,8 @@ export interface ProtoGrpcType {
       UndrainTokenResponse: MessageTypeDefinition<_lastmile_v1_UndrainTokenResponse, _lastmile_v1_UndrainTokenResponse__Output>
       UnfreezeRequest: MessageTypeDefinition<_lastmile_v1_UnfreezeRequest, _lastmile_v1_UnfreezeRequest__Output>
       UnfreezeResponse: MessageTypeDefinition<_lastmile_v1_UnfreezeResponse, _lastmile_v1_UnfreezeResponse__Output>
+      UpgradeBrokerRequest: MessageTypeDefinition<_lastmile_v1_UpgradeBrokerRequest, _lastmile_v1_UpgradeBrokerRequest__Output>
+      UpgradeBrokerResponse: MessageTypeDefinition<_lastmile_v1_UpgradeBrokerResponse, _lastmile_v1_UpgradeBrokerResponse__Output>
       WrappedKey: MessageTypeDefinition<_lastmile_v1_WrappedKey, _lastmile_v1_WrappedKey__Output>
     }
   }

@@ -10,7 +10,7 @@ import { GatewayError } from '../../gateway/parent/listening-sockets.ts';
 import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT, hasInstance } from '../../init/instance.ts';
 import { createLog, type Log } from '../../telemetry/log.ts';
 import { signalled } from '../process/signalled.ts';
-import { type Serving, startServing } from '../serve.ts';
+import { type Service, startService } from '../service/serve.ts';
 import { makeDevelopmentInstance } from './development.ts';
 import { settlePorts } from './own-ports.ts';
 
@@ -49,14 +49,16 @@ export async function demonstrate(options: DemoOptions, stdout: NodeJS.WritableS
   if (!isStopped) {
     const serving = await startOnOwnPorts(join(directory, 'lastmile.yaml'), log, stdout);
     try {
-      stdout.write(`Lastmile serves workloads on ${serving.workloads}, operators on ${serving.control}\n`);
-      for (const warning of serving.core.warnings()) stdout.write(`  note  ${warning}\n`);
+      stdout.write(
+        `Lastmile serves workloads on ${serving.addresses.workloads}, operators on ${serving.addresses.control}\n`,
+      );
+      for (const warning of serving.warnings) stdout.write(`  note  ${warning}\n`);
       isRight = await showClient(directory, stdout, stopped);
       if (!isStopped) {
         stdout.write(isRight ? '\nEvery step held.\n' : '\nA step did not hold: see FAIL above.\n');
         if (!options.once && isRight) {
           stdout.write(nextSteps(shown));
-          await stopped;
+          await Promise.race([stopped, serving.ended]);
         }
       }
     } finally {
@@ -92,12 +94,12 @@ async function startOnOwnPorts(
   configPath: string,
   log: Log,
   stdout: NodeJS.WritableStream,
-): Promise<Serving> {
+): Promise<Service> {
   for (let attempt = 1; ; attempt++) {
     for (const { from, to } of await settlePorts(configPath))
       stdout.write(`Another program has ${from}: from now on it is ${to}, in lastmile.yaml\n`);
     try {
-      return await startServing(configPath, log);
+      return await startService(configPath, log);
     } catch (error) {
       const isTaken = error instanceof GatewayError && error.code === 'EADDRINUSE';
       if (!isTaken || attempt === MOST_STARTS) throw error;

@@ -41,8 +41,9 @@ export function keepHeapModest(program: Startable): void {
   const { execPath, execArgv, argv, env, execve } = program;
   const isMarked = env[MARK] !== undefined;
   delete env[MARK];
-  const given = new Set([...execArgv, ...(env['NODE_OPTIONS'] ?? '').split(/\s+/)].map(flagName));
-  const missing = HEAP_FLAGS.filter((flag) => !given.has(flagName(flag)));
+  // Node has marked the sockets of systemd close-on-exec by now: they would be lost. The unit names the flags itself.
+  if (env['LISTEN_FDS'] !== undefined) return;
+  const missing = missingHeapFlags(program);
   if (missing.length === 0 || isMarked || execve === undefined) return;
   try {
     execve(execPath, [execPath, ...execArgv, ...missing, ...argv.slice(1)], { ...env, [MARK]: '1' });
@@ -50,6 +51,11 @@ export function keepHeapModest(program: Startable): void {
     // More memory is no reason not to serve.
     program.emitWarning?.(`the heap is not kept modest: ${error instanceof Error ? error.message : error}`);
   }
+}
+
+export function missingHeapFlags({ execArgv, env }: Pick<Startable, 'execArgv' | 'env'>): readonly string[] {
+  const given = new Set([...execArgv, ...(env['NODE_OPTIONS'] ?? '').split(/\s+/)].map(flagName));
+  return HEAP_FLAGS.filter((flag) => !given.has(flagName(flag)));
 }
 
 /** V8 takes underscores for dashes. */

@@ -1,5 +1,7 @@
 /** Waits for the signal that ends a program, once for all its copies. */
 
+import { constants } from 'node:os';
+
 /** How long copies of one signal may take to arrive: a person who asks again is slower. */
 const ONE_WISH_MS = 1_000;
 
@@ -16,7 +18,11 @@ export function signalled(signals: readonly NodeJS.Signals[]): Promise<NodeJS.Si
       isFirst = false;
       resolve(signal);
       setTimeout(() => {
-        for (const name of signals) process.off(name, handler);
+        for (const name of signals) {
+          // The kernel drops a signal that process 1, as in a container, has no handler for.
+          if (process.pid === 1) process.once(name, () => process.exit(128 + constants.signals[name]));
+          process.off(name, handler);
+        }
       }, ONE_WISH_MS).unref();
     };
     for (const name of signals) process.on(name, handler);

@@ -25,6 +25,8 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'approvals accept-state': 'needs a state that the log contradicts',
   init: 'makes the instance',
   serve: 'is what runs',
+  upgrade: 'needs a second build',
+  drain: 'ends the instance',
   demo: 'is npm start itself',
   doctor: 'needs no instance',
 };

@@ -17,9 +17,9 @@ import { runLastmile } from '../../fakes/instance.ts';
 
 /** In the order in which they are opened. The tokens come before the log: one of them signs its last checkpoint. */
 const PARTS = [
-  StateStore,
   SignatureVerifier,
   ConfiguredTokens,
+  StateStore,
   Sequencer,
   StateInStep,
   RefusedHandshakes,

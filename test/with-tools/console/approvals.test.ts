@@ -77,7 +77,7 @@ tokens:
   gateway = await startFakeBroker(
     {
       role: 'control',
-      pages: pages.configuration,
+      pages: { ...config.listen.pages!.address, name: 'localhost' },
       tls: {
         certificate: svid.certificatePem,
         key: svid.keyPem,

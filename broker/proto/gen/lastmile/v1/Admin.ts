@@ -26,6 +26,8 @@ import type { DeactivateKeyVersionRequest as _lastmile_v1_DeactivateKeyVersionRe
 import type { DeactivateKeyVersionResponse as _lastmile_v1_DeactivateKeyVersionResponse, DeactivateKeyVersionResponse__Output as _lastmile_v1_DeactivateKeyVersionResponse__Output } from '../../lastmile/v1/DeactivateKeyVersionResponse.ts';
 import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest, DestroyKeyVersionRequest__Output as _lastmile_v1_DestroyKeyVersionRequest__Output } from '../../lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { DestroyKeyVersionResponse as _lastmile_v1_DestroyKeyVersionResponse, DestroyKeyVersionResponse__Output as _lastmile_v1_DestroyKeyVersionResponse__Output } from '../../lastmile/v1/DestroyKeyVersionResponse.ts';
+import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBrokerRequest__Output as _lastmile_v1_DrainBrokerRequest__Output } from '../../lastmile/v1/DrainBrokerRequest.ts';
+import type { DrainBrokerResponse as _lastmile_v1_DrainBrokerResponse, DrainBrokerResponse__Output as _lastmile_v1_DrainBrokerResponse__Output } from '../../lastmile/v1/DrainBrokerResponse.ts';
 import type { DrainTokenRequest as _lastmile_v1_DrainTokenRequest, DrainTokenRequest__Output as _lastmile_v1_DrainTokenRequest__Output } from '../../lastmile/v1/DrainTokenRequest.ts';
 import type { DrainTokenResponse as _lastmile_v1_DrainTokenResponse, DrainTokenResponse__Output as _lastmile_v1_DrainTokenResponse__Output } from '../../lastmile/v1/DrainTokenResponse.ts';
 import type { ExplainPolicyRequest as _lastmile_v1_ExplainPolicyRequest, ExplainPolicyRequest__Output as _lastmile_v1_ExplainPolicyRequest__Output } from '../../lastmile/v1/ExplainPolicyRequest.ts';
@@ -42,6 +44,8 @@ import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetRe
 import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from '../../lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from '../../lastmile/v1/GetStatusRequest.ts';
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from '../../lastmile/v1/GetStatusResponse.ts';
+import type { GetUpgradeRequest as _lastmile_v1_GetUpgradeRequest, GetUpgradeRequest__Output as _lastmile_v1_GetUpgradeRequest__Output } from '../../lastmile/v1/GetUpgradeRequest.ts';
+import type { GetUpgradeResponse as _lastmile_v1_GetUpgradeResponse, GetUpgradeResponse__Output as _lastmile_v1_GetUpgradeResponse__Output } from '../../lastmile/v1/GetUpgradeResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from '../../lastmile/v1/ImportKeyRequest.ts';
 import type { ImportKeyResponse as _lastmile_v1_ImportKeyResponse, ImportKeyResponse__Output as _lastmile_v1_ImportKeyResponse__Output } from '../../lastmile/v1/ImportKeyResponse.ts';
 import type { ListCertificatesRequest as _lastmile_v1_ListCertificatesRequest, ListCertificatesRequest__Output as _lastmile_v1_ListCertificatesRequest__Output } from '../../lastmile/v1/ListCertificatesRequest.ts';
@@ -88,6 +92,8 @@ import type { ResumeRotationRequest as _lastmile_v1_ResumeRotationRequest, Resum
 import type { ResumeRotationResponse as _lastmile_v1_ResumeRotationResponse, ResumeRotationResponse__Output as _lastmile_v1_ResumeRotationResponse__Output } from '../../lastmile/v1/ResumeRotationResponse.ts';
 import type { RevokeCertificatesRequest as _lastmile_v1_RevokeCertificatesRequest, RevokeCertificatesRequest__Output as _lastmile_v1_RevokeCertificatesRequest__Output } from '../../lastmile/v1/RevokeCertificatesRequest.ts';
 import type { RevokeCertificatesResponse as _lastmile_v1_RevokeCertificatesResponse, RevokeCertificatesResponse__Output as _lastmile_v1_RevokeCertificatesResponse__Output } from '../../lastmile/v1/RevokeCertificatesResponse.ts';
+import type { RollBackBrokerRequest as _lastmile_v1_RollBackBrokerRequest, RollBackBrokerRequest__Output as _lastmile_v1_RollBackBrokerRequest__Output } from '../../lastmile/v1/RollBackBrokerRequest.ts';
+import type { RollBackBrokerResponse as _lastmile_v1_RollBackBrokerResponse, RollBackBrokerResponse__Output as _lastmile_v1_RollBackBrokerResponse__Output } from '../../lastmile/v1/RollBackBrokerResponse.ts';
 import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, RollBackRotationRequest__Output as _lastmile_v1_RollBackRotationRequest__Output } from '../../lastmile/v1/RollBackRotationRequest.ts';
 import type { RollBackRotationResponse as _lastmile_v1_RollBackRotationResponse, RollBackRotationResponse__Output as _lastmile_v1_RollBackRotationResponse__Output } from '../../lastmile/v1/RollBackRotationResponse.ts';
 import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyRequest__Output as _lastmile_v1_RotateKeyRequest__Output } from '../../lastmile/v1/RotateKeyRequest.ts';
@@ -104,6 +110,8 @@ import type { UndrainTokenRequest as _lastmile_v1_UndrainTokenRequest, UndrainTo
 import type { UndrainTokenResponse as _lastmile_v1_UndrainTokenResponse, UndrainTokenResponse__Output as _lastmile_v1_UndrainTokenResponse__Output } from '../../lastmile/v1/UndrainTokenResponse.ts';
 import type { UnfreezeRequest as _lastmile_v1_UnfreezeRequest, UnfreezeRequest__Output as _lastmile_v1_UnfreezeRequest__Output } from '../../lastmile/v1/UnfreezeRequest.ts';
 import type { UnfreezeResponse as _lastmile_v1_UnfreezeResponse, UnfreezeResponse__Output as _lastmile_v1_UnfreezeResponse__Output } from '../../lastmile/v1/UnfreezeResponse.ts';
+import type { UpgradeBrokerRequest as _lastmile_v1_UpgradeBrokerRequest, UpgradeBrokerRequest__Output as _lastmile_v1_UpgradeBrokerRequest__Output } from '../../lastmile/v1/UpgradeBrokerRequest.ts';
+import type { UpgradeBrokerResponse as _lastmile_v1_UpgradeBrokerResponse, UpgradeBrokerResponse__Output as _lastmile_v1_UpgradeBrokerResponse__Output } from '../../lastmile/v1/UpgradeBrokerResponse.ts';
 
 export interface AdminClient extends grpc.Client {
   AcceptClock(argument: _lastmile_v1_AcceptClockRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptClockResponse__Output>): grpc.ClientUnaryCall;
@@ -214,6 +222,15 @@ export interface AdminClient extends grpc.Client {
   destroyKeyVersion(argument: _lastmile_v1_DestroyKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DestroyKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   destroyKeyVersion(argument: _lastmile_v1_DestroyKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_DestroyKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   
+  DrainBroker(argument: _lastmile_v1_DrainBrokerRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
+  DrainBroker(argument: _lastmile_v1_DrainBrokerRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
+  DrainBroker(argument: _lastmile_v1_DrainBrokerRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
+  DrainBroker(argument: _lastmile_v1_DrainBrokerRequest, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
+  drainBroker(argument: _lastmile_v1_DrainBrokerRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
+  drainBroker(argument: _lastmile_v1_DrainBrokerRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
+  drainBroker(argument: _lastmile_v1_DrainBrokerRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
+  drainBroker(argument: _lastmile_v1_DrainBrokerRequest, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
+  
   DrainToken(argument: _lastmile_v1_DrainTokenRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DrainTokenResponse__Output>): grpc.ClientUnaryCall;
   DrainToken(argument: _lastmile_v1_DrainTokenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DrainTokenResponse__Output>): grpc.ClientUnaryCall;
   DrainToken(argument: _lastmile_v1_DrainTokenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DrainTokenResponse__Output>): grpc.ClientUnaryCall;
@@ -285,6 +302,15 @@ export interface AdminClient extends grpc.Client {
   getStatus(argument: _lastmile_v1_GetStatusRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetStatusResponse__Output>): grpc.ClientUnaryCall;
   getStatus(argument: _lastmile_v1_GetStatusRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetStatusResponse__Output>): grpc.ClientUnaryCall;
   getStatus(argument: _lastmile_v1_GetStatusRequest, callback: grpc.requestCallback<_lastmile_v1_GetStatusResponse__Output>): grpc.ClientUnaryCall;
+  
+  GetUpgrade(argument: _lastmile_v1_GetUpgradeRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
+  GetUpgrade(argument: _lastmile_v1_GetUpgradeRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
+  GetUpgrade(argument: _lastmile_v1_GetUpgradeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
+  GetUpgrade(argument: _lastmile_v1_GetUpgradeRequest, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
+  getUpgrade(argument: _lastmile_v1_GetUpgradeRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
+  getUpgrade(argument: _lastmile_v1_GetUpgradeRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
+  getUpgrade(argument: _lastmile_v1_GetUpgradeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
+  getUpgrade(argument: _lastmile_v1_GetUpgradeRequest, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
   
   ImportKey(argument: _lastmile_v1_ImportKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ImportKeyResponse__Output>): grpc.ClientUnaryCall;
   ImportKey(argument: _lastmile_v1_ImportKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ImportKeyResponse__Output>): grpc.ClientUnaryCall;
@@ -493,6 +519,15 @@ export interface AdminClient extends grpc.Client {
   revokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
   revokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
   
+  RollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
+  RollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
+  RollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
+  RollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
+  rollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
+  rollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
+  rollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
+  rollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
+  
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
   RollBackRotation(argument: _lastmile_v1_RollBackRotationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackRotationResponse__Output>): grpc.ClientUnaryCall;
@@ -565,6 +600,15 @@ export interface AdminClient extends grpc.Client {
   unfreeze(argument: _lastmile_v1_UnfreezeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_UnfreezeResponse__Output>): grpc.ClientUnaryCall;
   unfreeze(argument: _lastmile_v1_UnfreezeRequest, callback: grpc.requestCallback<_lastmile_v1_UnfreezeResponse__Output>): grpc.ClientUnaryCall;
   
+  UpgradeBroker(argument: _lastmile_v1_UpgradeBrokerRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_UpgradeBrokerResponse__Output>): grpc.ClientUnaryCall;
+  UpgradeBroker(argument: _lastmile_v1_UpgradeBrokerRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_UpgradeBrokerResponse__Output>): grpc.ClientUnaryCall;
+  UpgradeBroker(argument: _lastmile_v1_UpgradeBrokerRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_UpgradeBrokerResponse__Output>): grpc.ClientUnaryCall;
+  UpgradeBroker(argument: _lastmile_v1_UpgradeBrokerRequest, callback: grpc.requestCallback<_lastmile_v1_UpgradeBrokerResponse__Output>): grpc.ClientUnaryCall;
+  upgradeBroker(argument: _lastmile_v1_UpgradeBrokerRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_UpgradeBrokerResponse__Output>): grpc.ClientUnaryCall;
+  upgradeBroker(argument: _lastmile_v1_UpgradeBrokerRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_UpgradeBrokerResponse__Output>): grpc.ClientUnaryCall;
+  upgradeBroker(argument: _lastmile_v1_UpgradeBrokerRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_UpgradeBrokerResponse__Output>): grpc.ClientUnaryCall;
+  upgradeBroker(argument: _lastmile_v1_UpgradeBrokerRequest, callback: grpc.requestCallback<_lastmile_v1_UpgradeBrokerResponse__Output>): grpc.ClientUnaryCall;
+  
 }
 
 export interface AdminHandlers extends grpc.UntypedServiceImplementation {
@@ -592,6 +636,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   DestroyKeyVersion: grpc.handleUnaryCall<_lastmile_v1_DestroyKeyVersionRequest__Output, _lastmile_v1_DestroyKeyVersionResponse>;
   
+  DrainBroker: grpc.handleUnaryCall<_lastmile_v1_DrainBrokerRequest__Output, _lastmile_v1_DrainBrokerResponse>;
+  
   DrainToken: grpc.handleUnaryCall<_lastmile_v1_DrainTokenRequest__Output, _lastmile_v1_DrainTokenResponse>;
   
   ExplainPolicy: grpc.handleUnaryCall<_lastmile_v1_ExplainPolicyRequest__Output, _lastmile_v1_ExplainPolicyResponse>;
@@ -607,6 +653,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   GetReadmission: grpc.handleUnaryCall<_lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse>;
   
   GetStatus: grpc.handleUnaryCall<_lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse>;
+  
+  GetUpgrade: grpc.handleUnaryCall<_lastmile_v1_GetUpgradeRequest__Output, _lastmile_v1_GetUpgradeResponse>;
   
   ImportKey: grpc.handleUnaryCall<_lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse>;
   
@@ -654,6 +702,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   RevokeCertificates: grpc.handleUnaryCall<_lastmile_v1_RevokeCertificatesRequest__Output, _lastmile_v1_RevokeCertificatesResponse>;
   
+  RollBackBroker: grpc.handleUnaryCall<_lastmile_v1_RollBackBrokerRequest__Output, _lastmile_v1_RollBackBrokerResponse>;
+  
   RollBackRotation: grpc.handleUnaryCall<_lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse>;
   
   RotateKey: grpc.handleUnaryCall<_lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse>;
@@ -670,6 +720,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   Unfreeze: grpc.handleUnaryCall<_lastmile_v1_UnfreezeRequest__Output, _lastmile_v1_UnfreezeResponse>;
   
+  UpgradeBroker: grpc.handleUnaryCall<_lastmile_v1_UpgradeBrokerRequest__Output, _lastmile_v1_UpgradeBrokerResponse>;
+  
 }
 
 export interface AdminDefinition extends grpc.ServiceDefinition {
@@ -685,6 +737,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   CreateKey: MethodDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyResponse, _lastmile_v1_CreateKeyRequest__Output, _lastmile_v1_CreateKeyResponse__Output>
   DeactivateKeyVersion: MethodDefinition<_lastmile_v1_DeactivateKeyVersionRequest, _lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionRequest__Output, _lastmile_v1_DeactivateKeyVersionResponse__Output>
   DestroyKeyVersion: MethodDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionRequest__Output, _lastmile_v1_DestroyKeyVersionResponse__Output>
+  DrainBroker: MethodDefinition<_lastmile_v1_DrainBrokerRequest, _lastmile_v1_DrainBrokerResponse, _lastmile_v1_DrainBrokerRequest__Output, _lastmile_v1_DrainBrokerResponse__Output>
   DrainToken: MethodDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenResponse, _lastmile_v1_DrainTokenRequest__Output, _lastmile_v1_DrainTokenResponse__Output>
   ExplainPolicy: MethodDefinition<_lastmile_v1_ExplainPolicyRequest, _lastmile_v1_ExplainPolicyResponse, _lastmile_v1_ExplainPolicyRequest__Output, _lastmile_v1_ExplainPolicyResponse__Output>
   Freeze: MethodDefinition<_lastmile_v1_FreezeRequest, _lastmile_v1_FreezeResponse, _lastmile_v1_FreezeRequest__Output, _lastmile_v1_FreezeResponse__Output>
@@ -693,6 +746,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   GetPolicy: MethodDefinition<_lastmile_v1_GetPolicyRequest, _lastmile_v1_GetPolicyResponse, _lastmile_v1_GetPolicyRequest__Output, _lastmile_v1_GetPolicyResponse__Output>
   GetReadmission: MethodDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse__Output>
   GetStatus: MethodDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse__Output>
+  GetUpgrade: MethodDefinition<_lastmile_v1_GetUpgradeRequest, _lastmile_v1_GetUpgradeResponse, _lastmile_v1_GetUpgradeRequest__Output, _lastmile_v1_GetUpgradeResponse__Output>
   ImportKey: MethodDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse__Output>
   ListCertificates: MethodDefinition<_lastmile_v1_ListCertificatesRequest, _lastmile_v1_ListCertificatesResponse, _lastmile_v1_ListCertificatesRequest__Output, _lastmile_v1_ListCertificatesResponse__Output>
   ListFreezes: MethodDefinition<_lastmile_v1_ListFreezesRequest, _lastmile_v1_ListFreezesResponse, _lastmile_v1_ListFreezesRequest__Output, _lastmile_v1_ListFreezesResponse__Output>
@@ -716,6 +770,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ResumeRotation: MethodDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse__Output>
   ResumeRotationPlan: MethodDefinition<_lastmile_v1_ResumeRotationPlanRequest, _lastmile_v1_ResumeRotationPlanResponse, _lastmile_v1_ResumeRotationPlanRequest__Output, _lastmile_v1_ResumeRotationPlanResponse__Output>
   RevokeCertificates: MethodDefinition<_lastmile_v1_RevokeCertificatesRequest, _lastmile_v1_RevokeCertificatesResponse, _lastmile_v1_RevokeCertificatesRequest__Output, _lastmile_v1_RevokeCertificatesResponse__Output>
+  RollBackBroker: MethodDefinition<_lastmile_v1_RollBackBrokerRequest, _lastmile_v1_RollBackBrokerResponse, _lastmile_v1_RollBackBrokerRequest__Output, _lastmile_v1_RollBackBrokerResponse__Output>
   RollBackRotation: MethodDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse__Output>
   RotateKey: MethodDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse__Output>
   StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>
@@ -724,4 +779,5 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   UnblockToken: MethodDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenResponse, _lastmile_v1_UnblockTokenRequest__Output, _lastmile_v1_UnblockTokenResponse__Output>
   UndrainToken: MethodDefinition<_lastmile_v1_UndrainTokenRequest, _lastmile_v1_UndrainTokenResponse, _lastmile_v1_UndrainTokenRequest__Output, _lastmile_v1_UndrainTokenResponse__Output>
   Unfreeze: MethodDefinition<_lastmile_v1_UnfreezeRequest, _lastmile_v1_UnfreezeResponse, _lastmile_v1_UnfreezeRequest__Output, _lastmile_v1_UnfreezeResponse__Output>
+  UpgradeBroker: MethodDefinition<_lastmile_v1_UpgradeBrokerRequest, _lastmile_v1_UpgradeBrokerResponse, _lastmile_v1_UpgradeBrokerRequest__Output, _lastmile_v1_UpgradeBrokerResponse__Output>
 }

@@ -1,0 +1,47 @@
+/** Admin's methods on the broker itself. None of them takes a path: a caller chooses when the program changes, never to which. */
+
+import { Failure } from '../../failure/failure.ts';
+import type { DrainBrokerRequest__Output } from '../../proto/gen/lastmile/v1/DrainBrokerRequest.ts';
+import type { UpgradeBrokerRequest__Output } from '../../proto/gen/lastmile/v1/UpgradeBrokerRequest.ts';
+import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';
+
+export interface BrokerControl {
+  readonly isDraining: boolean;
+  /** Begins an upgrade or a roll-back. @throws Failure CONFLICT */
+  replace(by: 'installed' | 'previous'): Promise<{ readonly id: string; readonly program: string }>;
+  /** Fails health checks from now on, and ends the service after so long. @throws Failure CONFLICT */
+  drain(afterMs: number): void;
+  /** GetUpgradeResponse of admin.proto. */
+  describe(): object;
+  warnings(): readonly string[];
+}
+
+const MAX_DRAIN_SECONDS = 3600;
+
+export function serveBroker({ serve, change, position }: OperatorMethods, broker: BrokerControl): void {
+  for (const [method, by] of [
+    ['UpgradeBroker', 'installed'],
+    ['RollBackBroker', 'previous'],
+  ] as const)
+    serve<UpgradeBrokerRequest__Output>('Admin', method, async ({ reason }, permission) => {
+      requireReason(reason);
+      const { value, leafIndex } = await change(permission, { why: bounded(reason) }, async (note) => {
+        const { id, program } = await broker.replace(by);
+        note({ upgrade: id, program });
+        return { id, program };
+      });
+      return { ...value, log: position(leafIndex) };
+    });
+
+  serve('Admin', 'GetUpgrade', () => broker.describe());
+
+  serve<DrainBrokerRequest__Output>('Admin', 'DrainBroker', async ({ reason, afterSeconds }, permission) => {
+    requireReason(reason);
+    if (afterSeconds > MAX_DRAIN_SECONDS)
+      throw new Failure('REQUEST_INVALID', 'a drain takes an hour at most');
+    const { leafIndex } = await change(permission, { why: bounded(reason), afterSeconds }, () =>
+      broker.drain(afterSeconds * 1000),
+    );
+    return { log: position(leafIndex) };
+  });
+}

@@ -1,0 +1,70 @@
+/** Stands in for the router while a new broker's gateways accept already and the old broker still has the log. */
+
+import { Failure } from '../../failure/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
+import { type IncomingRequest, type Reply, type Router, refuse } from './router.ts';
+
+export type Routing = Pick<Router, 'opened' | 'noteClient' | 'closed' | 'handle' | 'cancel'>;
+
+const MAX_BYTES_PER_WORKLOAD = 16 << 20;
+const MAX_BYTES = 128 << 20;
+/** Counted for each request beside its payload. */
+const OVERHEAD_BYTES = 1024;
+
+/** Deadlines keep running: they are points in time, and the gateway cancels a request whose deadline has passed. */
+export class HeldRequests implements Routing {
+  readonly #callers = new Map<number, Caller>();
+  readonly #held = new Map<Reply, { readonly request: IncomingRequest; readonly spiffeId: string }>();
+  readonly #bytes = new Map<string, number>();
+  #allBytes = 0;
+
+  opened(connection: number, caller: Caller): void {
+    this.#callers.set(connection, caller);
+  }
+
+  noteClient(connection: number, client: string): void {
+    const caller = this.#callers.get(connection);
+    if (caller !== undefined) caller.client ??= client;
+  }
+
+  closed(connection: number): void {
+    this.#callers.delete(connection);
+  }
+
+  handle(request: IncomingRequest, reply: Reply): void {
+    const spiffeId = this.#callers.get(request.connection)?.identity.spiffeId.id ?? '';
+    const size = request.payload.length + OVERHEAD_BYTES;
+    if (
+      (this.#bytes.get(spiffeId) ?? 0) + size > MAX_BYTES_PER_WORKLOAD ||
+      this.#allBytes + size > MAX_BYTES
+    ) {
+      refuse(reply, new Failure('BUSY', 'too many requests wait for this broker to start: try again'));
+      return;
+    }
+    this.#count(spiffeId, size);
+    // Copied: the payload is a view that would keep a larger buffer alive.
+    this.#held.set(reply, { request: { ...request, payload: Buffer.from(request.payload) }, spiffeId });
+  }
+
+  cancel(reply: Reply): void {
+    const held = this.#held.get(reply);
+    if (held === undefined) return;
+    this.#held.delete(reply);
+    this.#count(held.spiffeId, -held.request.payload.length - OVERHEAD_BYTES);
+  }
+
+  /** Passes on the open connections, then the requests in the order in which they came. */
+  releaseTo(router: Pick<Routing, 'opened' | 'handle'>): void {
+    for (const [connection, caller] of this.#callers) router.opened(connection, caller);
+    this.#callers.clear();
+    for (const [reply, { request }] of this.#held) {
+      this.cancel(reply);
+      router.handle(request, reply);
+    }
+  }
+
+  #count(spiffeId: string, bytes: number): void {
+    this.#bytes.set(spiffeId, (this.#bytes.get(spiffeId) ?? 0) + bytes);
+    this.#allBytes += bytes;
+  }
+}

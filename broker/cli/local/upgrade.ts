@@ -1,0 +1,106 @@
+/** `lastmile upgrade` and `lastmile drain`: replace or end the broker that runs. */
+
+import { setTimeout as pause } from 'node:timers/promises';
+import type { Command } from 'commander';
+import { lastmile } from '../../advice/command.ts';
+import type { ControlClient } from '../../client/control-client.ts';
+import { isRetryable, LastmileError } from '../../client/transport/errors.ts';
+import { delay } from '../input/arguments.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { fields, json, printable, write } from '../shared/output.ts';
+
+interface Flags extends ConnectionFlags {
+  readonly reason: string;
+  readonly back?: boolean;
+  readonly after: number;
+}
+
+const POLL_MS = 200;
+/** A broker that has to start again after a failed hand-over is not heard for a while. */
+const SILENCE_MS = 90_000;
+
+export function addUpgrade(program: Command, context: CliContext): void {
+  const upgrade = program
+    .command('upgrade')
+    .summary('replace the running broker, or roll that back')
+    .description(
+      'Replaces the running broker by the build that is installed now, without a failed request: by what the path that it was started with leads to. If that build cannot take over, the old one serves on. For operators.',
+    )
+    .requiredOption('--reason <text>', 'goes into the log')
+    .option('--back', 'roll back to the build that served before the last upgrade')
+    .addHelpText(
+      'after',
+      '\nExamples:\n  lastmile upgrade --reason "0.2.0, CHG-1234"\n  lastmile upgrade --back --reason "slower, INC-77"\n',
+    )
+    .action((flags: Flags) => atControl(context, flags, (client) => replace(context, client, flags)));
+  withConnection(upgrade, context);
+
+  const drain = program
+    .command('drain')
+    .summary('take the broker out of service, and end it')
+    .description(
+      'The broker fails health checks at once and serves on until load balancers have noticed. Then it finishes its calls and ends, as on SIGTERM. For operators.',
+    )
+    .requiredOption('--reason <text>', 'goes into the log')
+    .option('--after <duration>', 'how long it serves on, such as 15s', delay, 0)
+    .addHelpText('after', '\nExample:\n  lastmile drain --after 5s --reason "kernel update"\n')
+    .action(async (flags: Flags) => {
+      const { reason, after: afterSeconds } = flags;
+      const { log } = await atControl(context, flags, (client) =>
+        client.admin('DrainBroker', { reason, afterSeconds }),
+      );
+      const text = `The broker fails health checks, and ends ${afterSeconds === 0 ? 'now' : `in ${afterSeconds} s`} (log entry ${log?.leafIndex}).\n`;
+      await write(context.stdout, flags.json === true ? json({ afterSeconds, log }) : text);
+    });
+  withConnection(drain, context);
+}
+
+async function replace(context: CliContext, client: ControlClient, flags: Flags): Promise<void> {
+  const isBack = flags.back === true;
+  // Whoever may not hear how it ends learns that before it begins.
+  await client.admin('GetUpgrade', {});
+  const { id, program, log } = await client.admin(isBack ? 'RollBackBroker' : 'UpgradeBroker', {
+    reason: flags.reason,
+  });
+  if (flags.json !== true) await write(context.stderr, `starting ${printable(program)}\n`);
+  const now = await outcomeOf(client, id);
+  const serves = `${now.program} (${now.version}) serves`;
+  if (now.id !== id)
+    throw new CliError(
+      EXIT.failed,
+      `the upgrade was interrupted, and a broker was started afresh: ${serves}`,
+      { advice: `the broker's output says why; ${lastmile`status`} says how it is` },
+    );
+  if (now.state === 'failed') {
+    const again = isBack ? lastmile`upgrade --back --reason '…'` : lastmile`upgrade --reason '…'`;
+    throw new LastmileError(
+      'CONFLICT',
+      `${program} has not taken over: ${now.problem}. ${serves} on; when that is mended, ${again}`,
+      { code: 'FAILED_PRECONDITION', performed: 'no' },
+    );
+  }
+  const text = fields([
+    ['serving', now.program],
+    ['version', now.version],
+    ['process', now.pid],
+    ['log entry', log?.leafIndex],
+    ['way back', now.previous === '' ? '' : lastmile`upgrade --back --reason '…'`],
+    ['next', isBack ? `have ${now.installed} lead to this build again: a restart runs what it leads to` : ''],
+  ]);
+  await write(context.stdout, flags.json === true ? json({ ...now, log }) : text);
+}
+
+/** Asks whichever broker answers, until the upgrade has ended. */
+async function outcomeOf(client: ControlClient, id: string) {
+  for (let heardAt = performance.now(); ; await pause(POLL_MS)) {
+    try {
+      const now = await client.admin('GetUpgrade', {});
+      if (now.id !== id || now.state !== 'running') return now;
+      heardAt = performance.now();
+    } catch (error) {
+      const mayPass = (error instanceof LastmileError && error.performed === 'unknown') || isRetryable(error);
+      if (!mayPass || performance.now() - heardAt > SILENCE_MS) throw error;
+    }
+  }
+}

@@ -1,0 +1,24 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+
+export interface GetUpgradeResponse {
+  'version'?: (string);
+  'program'?: (string);
+  'pid'?: (number);
+  'installed'?: (string);
+  'previous'?: (string);
+  'id'?: (string);
+  'state'?: (string);
+  'problem'?: (string);
+}
+
+export interface GetUpgradeResponse__Output {
+  'version': (string);
+  'program': (string);
+  'pid': (number);
+  'installed': (string);
+  'previous': (string);
+  'id': (string);
+  'state': (string);
+  'problem': (string);
+}

@@ -1,0 +1,10 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+
+export interface RollBackBrokerRequest {
+  'reason'?: (string);
+}
+
+export interface RollBackBrokerRequest__Output {
+  'reason': (string);
+}

@@ -1,0 +1,59 @@
+/** The new broker's side of an upgrade: see ../upgrade/messages.ts. */
+
+import type { LastmileConfig } from '../../config/config.ts';
+import { removeStateCopy } from '../../state/database.ts';
+import { openCore } from '../broker.ts';
+import { Gateways } from '../listening.ts';
+import { type Offer, reached } from '../upgrade/messages.ts';
+import { Relay } from '../upgrade/relay.ts';
+import { beginServing, type Serving, type Surroundings } from './serving.ts';
+import { openStandby } from './standby.ts';
+
+/**
+ * If the old broker dies, this one goes on from wherever it is, and recovers the log as any start does.
+ *
+ * @returns undefined when it was told to stop before it held requests
+ * @throws why it cannot take over; it has let go of everything then
+ */
+export async function takeOver(
+  config: LastmileConfig,
+  offer: Offer,
+  around: Surroundings,
+): Promise<Serving | undefined> {
+  const { link, sockets, control, log } = around;
+  const { peer } = link;
+  control.cameBy(offer);
+  const relay = new Relay(peer);
+  await using opened = new AsyncDisposableStack();
+  const standby = opened.use(await openStandby(config, offer, relay, log));
+  reached('logging-in', log);
+  // Not cut short by a stop, and before anything else can fail: a login that was begun gets its outcome on record.
+  const proving = () => Promise.race([standby.report(), peer.gone.then(() => [])]);
+  await proving();
+  const gateways = opened.adopt(
+    await Gateways.start({ config, tls: standby.tls, sockets, isWaiting: true, log }),
+    (open) => open.stop(),
+  );
+  await standby.tls.startWatching();
+  peer.send('ready', { tokens: await proving() });
+  reached('ready', log);
+  await Promise.race([peer.expect('accept'), link.stopped]);
+  if (link.isStopped) return undefined;
+
+  relay.pause();
+  gateways.accept();
+  peer.send('holding', {});
+  reached('holding', log);
+  const released = await peer.expect('released');
+  const prepared = await standby.lock(released?.logSize);
+  reached('locked', log);
+  const core = opened.adopt(await openCore(config, log, { control, prepared }), (open) => open.close());
+  await core.announce();
+  gateways.answer('workload', core);
+  reached('answering', log);
+  await removeStateCopy(offer.stateCopy);
+  const serving = await beginServing(core, gateways, around);
+  opened.move();
+  peer.send('serving', {});
+  return serving;
+}

@@ -1,0 +1,82 @@
+/** A broker with its gateways in front of it: how it begins to serve when no other does, and how it ends. */
+
+import type { LastmileConfig } from '../../config/config.ts';
+import type { Log } from '../../telemetry/log.ts';
+import { type Core, openCore } from '../broker.ts';
+import { Gateways } from '../listening.ts';
+import { closeSockets, type Sockets } from '../process/sockets.ts';
+import type { ServingPublication } from '../publication.ts';
+import type { Control } from '../upgrade/control.ts';
+import type { Link } from '../upgrade/link.ts';
+
+/** For requests that have come to leave for a token, when no broker follows. */
+const STOP_GRACE_MS = 5_000;
+
+/** What a broker's process has for all its life. */
+export interface Surroundings {
+  readonly link: Link;
+  readonly sockets: Sockets;
+  readonly control: Control;
+  readonly log: Log;
+}
+
+export interface Serving {
+  readonly core: Core;
+  readonly gateways: Gateways;
+  readonly publication: ServingPublication | undefined;
+}
+
+/**
+ * Resolves when requests are taken.
+ *
+ * @param isListening gateways have listened on the sockets before: connections wait there until these have something to answer
+ */
+export async function startServing(
+  config: LastmileConfig,
+  around: Surroundings,
+  isListening: boolean,
+): Promise<Serving> {
+  const { sockets, control, log } = around;
+  await using opened = new AsyncDisposableStack();
+  const core = opened.adopt(await openCore(config, log, { control }), (open) => open.close());
+  await core.announce();
+  const gateways = opened.adopt(
+    await Gateways.start({ config, tls: core.tls, sockets, isWaiting: false, log }),
+    (open) => open.stop(),
+  );
+  gateways.answer('workload', core);
+  const serving = await beginServing(core, gateways, around, isListening);
+  opened.move();
+  return serving;
+}
+
+/** What comes after workloads are answered. Operators come last: what they withdraw has to leave the publication at once. */
+export async function beginServing(
+  core: Core,
+  gateways: Gateways,
+  { sockets }: Surroundings,
+  isListening = true,
+): Promise<Serving> {
+  await core.policy.startWatching();
+  await core.tls.startWatching();
+  const publication = await core.publication.listen(core.tls, core.refused, {
+    socket: sockets.get('publication'),
+    isWaiting: isListening,
+  });
+  core.listensThrough(publication === undefined ? gateways.all : [...gateways.all, publication.gateway]);
+  gateways.answer('control', core);
+  return { core, gateways, publication };
+}
+
+/** Stops accepting, lets calls finish, closes the log, and ends every process. */
+export async function stopServing(
+  { core, gateways, publication }: Serving,
+  { sockets }: Surroundings,
+): Promise<void> {
+  const finished = Promise.all([gateways.finish(core, STOP_GRACE_MS), publication?.stop()]);
+  // New connections are refused from here on, and go to another replica, instead of waiting for nobody.
+  closeSockets(sockets);
+  await finished;
+  await gateways.stop();
+  await core.close();
+}

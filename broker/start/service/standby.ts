@@ -1,0 +1,184 @@
+/**
+ * Everything slow about a start, done while another broker serves and without writing to its state or log: the formats are checked,
+ * the policy is compiled, the tokens are logged into, the keys proven. `openCore` goes on from here once the lock is free.
+ */
+
+import { copyFile, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { lastmile } from '../../advice/command.ts';
+import { recover } from '../../audit/recovery.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import type { LastmileConfig } from '../../config/config.ts';
+import { processUsers } from '../../config/process-users.ts';
+import { TlsInForce } from '../../in-force/tls-in-force.ts';
+import { KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
+import { isGivenUp } from '../../keys/key-state.ts';
+import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
+import { policyHash } from '../../policy-in-force/history.ts';
+import { type CompiledPolicy, compileInForce } from '../../policy-in-force/policy-in-force.ts';
+import { STATE_SCHEMA, StateStore } from '../../state/database.ts';
+import { EncryptionRows } from '../../state/encryption-rows.ts';
+import { KeyRows } from '../../state/key-rows.ts';
+import { SignedTreeMemory } from '../../state/log-rows.ts';
+import { asPort } from '../../state/port.ts';
+import { RestrictionWrites } from '../../state/restriction-writes.ts';
+import type { Log } from '../../telemetry/log.ts';
+import { loadMetricsSdk } from '../../telemetry/metrics.ts';
+import { ConfiguredTokens } from '../../tokens/configured-tokens.ts';
+import { SignatureVerifier } from '../../verify/signature-verifier.ts';
+import { provenKeys } from '../keys-on-tokens.ts';
+import type { Prepared } from '../parts.ts';
+import { verifierKeysIn } from '../signed-log.ts';
+import { describeProgram } from '../software-generation.ts';
+import { checkLogFormat } from '../upgrade/log-format.ts';
+import type { Offer, TokenReport } from '../upgrade/messages.ts';
+import type { Relay } from '../upgrade/relay.ts';
+
+/** The writer removes segments and partial tiles under a reader's hands: only what fails every time is the log's fault. */
+const LOG_READS = 8;
+
+interface Standby extends AsyncDisposable {
+  readonly tls: TlsInForce;
+  /** Resolves when every token has had its chance, and its keys are proven. */
+  report(): Promise<readonly TokenReport[]>;
+  /** @throws StateError when another broker has the lock */
+  lock(handedOverSize: number | undefined): Promise<Prepared>;
+}
+
+/** @throws when this version cannot go on with the state, the log or the policy; then no token was logged into */
+export async function openStandby(
+  config: LastmileConfig,
+  offer: Offer,
+  relay: Relay,
+  log: Log,
+): Promise<Standby> {
+  await using opened = new AsyncDisposableStack();
+  if (config.state !== offer.stateDirectory || config.audit.directory !== offer.logDirectory)
+    throw new Error('`state` or `audit.directory` has changed in lastmile.yaml: that takes a restart');
+  await checkLogFormat(config.audit.directory);
+  // What the old version can be started with again, once this one has changed the schema.
+  if (offer.stateSchema < STATE_SCHEMA)
+    await copyFile(offer.stateCopy, join(config.state, `state.schema-${offer.stateSchema}.db`));
+  // Opening it rehearses the migrations.
+  const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
+  store.makeReadOnly();
+  const catalog = await KeyCatalog.open(asPort(new KeyRows(store)));
+  await readLog(config, store, catalog);
+  const policy = await compilePolicy(config, offer.policyHash);
+  const tls = opened.adopt(await TlsInForce.open({ config, log }), (open) => open.close());
+  await describeProgram();
+  if (config.telemetry.metricsFile !== undefined) await loadMetricsSdk();
+  const verifier = opened.adopt(new SignatureVerifier({ isIdleInline: true }), (open) => open.close());
+  const writes = new RestrictionWrites();
+  const users = await processUsers(config);
+  const tokens = opened.adopt(
+    await ConfiguredTokens.open({
+      config,
+      users,
+      store,
+      writes,
+      audit: relay.audit,
+      log,
+      viaLedger: (name, own) => relay.ledger(name, own),
+    }),
+    (open) => open.close(),
+  );
+  const proven = provenKeys({ config, tokens, catalog, audit: relay.audit, counts: relay.encryptions, log });
+  const before = { tokens: tokenRows(store), versions: catalog.all() };
+
+  const adoptTokens = async (audit: Sequencer) => {
+    const isCurrent = tokenRows(store) === before.tokens;
+    relay.writeWith({
+      audit,
+      encryptions: asPort(new EncryptionRows(store)),
+      ledgerOf: (name) => tokens.ledgerOf(name),
+    });
+    if (isCurrent) {
+      await proveChanged(proven.keys, before.versions, catalog.all());
+      return proven;
+    }
+    log('warn', 'a token was drained, blocked or changed during the upgrade: the workers are started again');
+    await tokens.closeJournal();
+    await tokens.close();
+    return undefined;
+  };
+  const closing = opened.move();
+  return {
+    tls,
+    report: async () => {
+      await tokens.settled();
+      await proven.keys.settled();
+      return tokens.all.map((token) => ({
+        name: token.name,
+        problem: isLoggedIn(token) ? '' : (token.advice ?? `it is ${token.state}`),
+        unusable: [...proven.keys.report(token).unusable],
+      }));
+    },
+    lock: async (handedOverSize) => {
+      store.switchTo(join(config.state, 'state.db'));
+      await catalog.reload();
+      return { tls, store, catalog, policy, verifier, writes, handedOverSize, adoptTokens };
+    },
+    [Symbol.asyncDispose]: () => closing.disposeAsync(),
+  };
+}
+
+/** What a start checks of the log, to its last entry. */
+async function readLog(config: LastmileConfig, store: StateStore, catalog: KeyCatalog): Promise<void> {
+  const { origin, directory } = config.audit;
+  const known = {
+    origin,
+    verifierKeys: verifierKeysIn(catalog, config),
+    signedTree: new SignedTreeMemory(store, origin).last,
+  };
+  for (let read = 1; ; read++) {
+    try {
+      await recover({ ...known, storage: new FileStorage(directory), isReadOnly: true });
+      return;
+    } catch (error) {
+      if (read === LOG_READS) throw error;
+    }
+  }
+}
+
+async function compilePolicy(config: LastmileConfig, inForce: string): Promise<CompiledPolicy> {
+  const { policy: file, administrators, trustDomain } = config;
+  const bytes = await readFile(file);
+  if (policyHash(bytes) !== inForce)
+    throw new Error(
+      `${file} is not the policy in force: mend it, or put back what ${lastmile`policy show`} prints`,
+    );
+  return compileInForce(bytes, { file, administrators, trustDomain });
+}
+
+/** What workers were started by and do not look up again: every table about tokens and PINs, but that of the keys' objects. */
+function tokenRows(store: StateStore): string {
+  const tables = store
+    .sql(
+      "SELECT name FROM sqlite_schema WHERE type = 'table' AND (name GLOB 'token_*' OR name GLOB 'pin_*') AND name != 'token_object' ORDER BY name",
+    )
+    .all();
+  return JSON.stringify(tables.map(({ name }) => store.sql(`SELECT * FROM ${name}`).all()));
+}
+
+/** Key versions that were made, moved or given up since the copy of the state was taken. */
+async function proveChanged(
+  keys: TokenKeys,
+  before: readonly KeyVersion[],
+  now: readonly KeyVersion[],
+): Promise<void> {
+  const byPlace = (versions: readonly KeyVersion[]) =>
+    new Map(
+      versions
+        .filter(({ state }) => !isGivenUp(state))
+        .map((one) => [
+          `${one.id} ${one.objects.map(({ tokenSerial, ckaId }) => [tokenSerial, ckaId])}`,
+          one,
+        ]),
+    );
+  const [was, is] = [byPlace(before), byPlace(now)];
+  for (const [place, version] of was) if (!is.has(place)) keys.forget(version);
+  for (const [place, version] of is)
+    if (!was.has(place)) await Promise.all(version.objects.map((object) => keys.proveNow(version, object)));
+}

@@ -1,0 +1,100 @@
+/** A broker's connection to the keeper, and through the keeper to the other broker of an upgrade. */
+
+import type { FromKeeper, PeerMessages, ToKeeper } from './messages.ts';
+
+type Post = (message: ToKeeper) => void;
+
+/** The other broker. */
+export class Peer {
+  readonly #post: Post;
+  readonly #gone = Promise.withResolvers<string>();
+  readonly #received = new Map<string, PromiseWithResolvers<object>>();
+  readonly #listeners = new Map<string, (body: never) => void>();
+  #failure: string | undefined;
+  #isGone = false;
+
+  constructor(post: Post) {
+    this.#post = post;
+    this.on('failed', ({ why }) => {
+      this.#failure = why;
+    });
+  }
+
+  /** Resolves to why it ended, once it has let go of every lock. */
+  get gone(): Promise<string> {
+    return this.#gone.promise;
+  }
+
+  send<Name extends keyof PeerMessages>(name: Name, body: PeerMessages[Name]): void {
+    // The keeper would bring it to the broker of the next upgrade.
+    if (!this.#isGone) this.#post({ type: 'peer', name, body });
+  }
+
+  /** The message of that name, whether it has come or will; undefined: the peer is gone without it. */
+  expect<Name extends keyof PeerMessages>(name: Name): Promise<PeerMessages[Name] | undefined> {
+    return Promise.race([
+      this.#slot(name).promise as Promise<PeerMessages[Name]>,
+      this.gone.then(() => undefined),
+    ]);
+  }
+
+  on<Name extends keyof PeerMessages>(name: Name, listener: (body: PeerMessages[Name]) => void): void {
+    this.#listeners.set(name, listener);
+  }
+
+  /** Has it stopped, and killed after `graceMs`. */
+  end(graceMs: number): Promise<string> {
+    if (!this.#isGone) this.#post({ type: 'end-peer', graceMs });
+    return this.gone;
+  }
+
+  receive(message: FromKeeper): void {
+    if (message.type === 'peer') {
+      this.#listeners.get(message.name)?.(message.body as never);
+      this.#slot(message.name).resolve(message.body);
+    } else if (message.type === 'peer-gone') {
+      this.#isGone = true;
+      this.#gone.resolve(
+        this.#failure ?? `it ended with ${message.how}; what it printed is in the broker's output`,
+      );
+    }
+  }
+
+  #slot(name: string): PromiseWithResolvers<object> {
+    if (!this.#received.has(name)) this.#received.set(name, Promise.withResolvers());
+    return this.#received.get(name)!;
+  }
+}
+
+export class Link {
+  readonly post: Post;
+  /** At first the broker before this one, if there is one. */
+  peer: Peer;
+  onHangUp: () => void = () => undefined;
+  isStopped = false;
+  readonly #stopped = Promise.withResolvers<undefined>();
+
+  constructor(post: Post) {
+    this.post = post;
+    this.peer = new Peer(post);
+  }
+
+  /** Resolves when this broker is to end. */
+  get stopped(): Promise<undefined> {
+    return this.#stopped.promise;
+  }
+
+  startPeer(program: string): Peer {
+    this.peer = new Peer(this.post);
+    this.post({ type: 'start-peer', program });
+    return this.peer;
+  }
+
+  receive(message: FromKeeper): void {
+    if (message.type === 'stop') {
+      this.isStopped = true;
+      this.#stopped.resolve(undefined);
+    } else if (message.type === 'hang-up') this.onHangUp();
+    else this.peer.receive(message);
+  }
+}

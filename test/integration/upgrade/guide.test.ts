@@ -1,0 +1,138 @@
+/** deploy/upgrade.md from top to bottom, each command as it is written, under load. */
+
+import { execSync } from 'node:child_process';
+import { readFileSync, symlinkSync } from 'node:fs';
+import { appendFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { STEPS } from '../../../broker/start/upgrade/messages.ts';
+import { words } from '../../conformance/lastmile-program.ts';
+import { Builds, upgrade } from '../../fakes/builds.ts';
+import type { RunningInstance } from '../../fakes/instance.ts';
+import { entries, operator, PAYMENTS, refusal, status, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import {
+  descendants,
+  findings,
+  isRunning,
+  KEY,
+  Load,
+  publicKeyOf,
+  wholeLog,
+} from '../../fault/broker/harness.ts';
+import { startTreasury, writeProfiles } from '../approvals/treasury.ts';
+
+const guide = readFileSync(new URL('../../../deploy/upgrade.md', import.meta.url), 'utf8');
+const lines = [...guide.matchAll(/^```sh\n(.*?)\n```/gms)].flatMap(([, block]) => block!.split('\n'));
+const message = Buffer.from('a message');
+const builds = new Builds();
+let instance: RunningInstance;
+let client: LastmileClient;
+let admin: ControlClient;
+let load: Load;
+
+beforeAll(async () => {
+  const limited = `  - { id: twice, workloads: ["${PAYMENTS}"], keys: [limited/key], operations: [sign], limits: [{ max: 2, per: 1d, by: key }] }\n`;
+  const treasury = await startTreasury((directory) => appendFile(join(directory, 'policy.yaml'), limited));
+  instance = await builds.adopt(treasury.instance);
+  await writeProfiles(instance);
+  symlinkSync(instance.directory, join(builds.directory, '.lastmile'));
+  [client, admin] = await Promise.all([workload(instance, 'payments'), operator(instance)]);
+  for (const key of ['limited/key', 'treasury/batch'])
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+  load = new Load(client, 'upgrade', 2);
+});
+
+afterAll(async () => {
+  await load?.stop();
+  client?.close();
+  admin?.close();
+  await instance?.stop();
+  builds[Symbol.dispose]();
+});
+
+/** Runs the guide's next line. */
+async function next(): Promise<string> {
+  const line = lines.shift()!;
+  if (!line.startsWith('lastmile '))
+    return execSync(line.replace('/opt', builds.directory), { encoding: 'utf8' });
+  const { code, out, err } = await typeIn(builds.directory, words(line).slice(1));
+  expect(code, `${line}\n${err}\n${instance.output()}`).toBe(0);
+  return out;
+}
+
+const sign = (key: string, options = {}) => client.sign({ key, algorithm: 'ES256', message }, options);
+const warnings = async (): Promise<string> => (await status(admin)).warnings.join('\n');
+
+it('names the steps that the code has', () => {
+  expect([...guide.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, step]) => step)).toEqual(Object.keys(STEPS));
+});
+
+it('is for operators alone, and knows no way back before the first upgrade', async () => {
+  await using auditor = await operator(instance, 'auditor');
+  for (const method of ['UpgradeBroker', 'RollBackBroker', 'DrainBroker'] as const)
+    expect((await refusal(auditor.admin(method, { reason: 'why not' }))).reason).toBe('POLICY_DENIED');
+  expect((await upgrade(instance, '--back')).err).toMatch(/serves on; it has not replaced another build/);
+});
+
+it('upgrades: a limit stays spent, and a call that waits for an approval gets its signature', async () => {
+  await sign('limited/key');
+  const { approval = '' } = (await refusal(sign('treasury/batch'))).metadata;
+  const retried: unknown[] = [];
+  const waiting = sign('treasury/batch', {
+    waitForApproval: true,
+    deadlineMs: 100_000,
+    onRetry: (_: number, error: unknown) => retried.push(error),
+  });
+  const before = descendants(instance.pid);
+  builds.make('0.2.0');
+  await next();
+  expect(await next()).toContain(builds.programOf('0.2.0'));
+
+  expect(before.filter(isRunning)).toEqual([]);
+  expect(retried).toMatchObject([{ reason: 'APPROVAL_REQUIRED', performed: 'no', metadata: { approval } }]);
+  const approve = [
+    'approvals',
+    'approve',
+    approval,
+    '--as',
+    'alice',
+    '--ssh-key',
+    join(instance.directory, 'approvers/alice'),
+    '--yes',
+  ];
+  expect(await typeIn(builds.directory, approve)).toMatchObject({ code: 0 });
+  expect((await waiting).signature).toHaveLength(64);
+  await sign('limited/key');
+  expect((await refusal(sign('limited/key'))).reason).toBe('RATE_LIMITED');
+}, 120_000);
+
+it('rolls back, and leaves no process more than the first upgrade did', async () => {
+  const processes = descendants(instance.pid).length;
+  expect(await next()).toContain(builds.programOf('0.1.0'));
+  expect(descendants(instance.pid)).toHaveLength(processes);
+  expect(await warnings()).toContain('which a restart would run');
+  await next();
+  expect(await warnings()).not.toContain('which a restart would run');
+  expect((await next()).match(/broker\.upgrade/g)).toHaveLength(2);
+  expect((await upgrade(instance, '--back')).err).toContain('it has not replaced another build');
+}, 120_000);
+
+it('has failed no request; each signature is in the log, which each broker closed in order', async () => {
+  await load.stop();
+  expect(load.errors).toEqual([]);
+  expect(findings(load.held, await publicKeyOf(client), await wholeLog(admin))).toEqual([]);
+  const opened = await entries(admin, { operation: 'log.open', limit: 2 });
+  expect(opened.map(({ detail }) => detail?.['previous'])).toEqual(['closed', 'closed']);
+});
+
+it('drains: serves on while it fails health checks, then ends with all its processes', async () => {
+  const processes = descendants(instance.pid);
+  await next();
+  const [{ state }] = await Promise.all([status(admin), sign(KEY)]);
+  expect(state).toBe('not-serving');
+  expect(await instance.ended).toBe(0);
+  expect([processes.filter(isRunning), lines]).toEqual([[], []]);
+});
