@@ -346,6 +346,8 @@ export interface TokenConfig {
   readonly serial?: string | undefined;
   readonly label?: string | undefined;
   readonly pin: PinReference;
+  /** What the PIN is to be changed to. */
+  readonly nextPin?: PinReference | undefined;
   readonly require?: TokenRequirement | undefined;
   readonly sessions: number;
   /** Working directory of the worker: SoftHSM's configuration has relative paths. */

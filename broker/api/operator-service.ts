@@ -15,6 +15,7 @@ import { serveReadmission } from './control/keys/readmission-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
 import { type PolicyVersions, servePolicies } from './control/policy-service.ts';
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
+import { serveWorkers, type WorkerServices } from './control/worker-service.ts';
 import type { Handler } from './wire/handler.ts';
 
 /** What all of Admin and Audit needs; each area says what of it. */
@@ -22,6 +23,7 @@ export interface OperatorServices
   extends OperatorMethodsServices,
     KeyServices,
     TokenServices,
+    WorkerServices,
     FreezeServices,
     AuditServices {
   readonly destructions: DestructionServices['destructions'];
@@ -56,6 +58,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveKeyDestruction(methods, services);
   serveCertificates(methods, services);
   serveTokens(methods, services);
+  serveWorkers(methods, services);
   serveReadmission(methods, services);
   serveFreezes(methods, services);
   servePolicies(methods, services.policies, services);

@@ -116,7 +116,10 @@ function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void
     const same = matches.get(match);
     if (same !== undefined) findings.add(path, `is the same token as ${quoteSource(same)}`);
     matches.set(match, token.name);
-    checkPin(token, [...path, 'pin'], findings);
+    checkPin(token.pin, [...path, 'pin'], findings);
+    if (token.next_pin !== undefined) checkPin(token.next_pin, [...path, 'next_pin'], findings);
+    if (JSON.stringify(token.next_pin) === JSON.stringify(token.pin))
+      findings.add([...path, 'next_pin'], 'is the same as `pin`: remove it');
     for (const name of Object.keys(token.environment)) {
       findings.add([...path, 'environment', name], environmentFinding(name));
     }
@@ -132,7 +135,7 @@ function checkProfiles(tokens: readonly TokenDocument[], findings: Findings): vo
   }
 }
 
-function checkPin({ pin }: TokenDocument, path: YamlPath, findings: Findings): void {
+function checkPin(pin: TokenDocument['pin'], path: YamlPath, findings: Findings): void {
   const given = Object.values(pin).filter((value) => value !== undefined).length;
   if (given !== 1) findings.add(path, 'needs exactly one of `file`, `credential` and `command`');
   const program = pin.command?.[0];

@@ -201,6 +201,7 @@ function toConfig(document: ConfigDocument, file: string, sha256: string): Lastm
       serial: token.serial,
       label: token.label,
       pin: pinReference(token.pin, at),
+      nextPin: token.next_pin && pinReference(token.next_pin, at),
       require: token.require,
       sessions: token.sessions,
       directory: at(token.directory),

@@ -57,6 +57,11 @@ const token = z.strictObject({
     .optional()
     .describe('The label of the token. Refused at start when two have it.'),
   pin,
+  next_pin: pin
+    .optional()
+    .describe(
+      `Where the PIN comes from that ${commandName('tokens change-pin')} gives the token. It is used from that change on, until you make it \`pin\`.`,
+    ),
   require: z
     .strictObject({
       firmware: z

@@ -65,6 +65,14 @@ async function patientConfigured(
     const names = config.tokens.map((other) => other.name).join(', ');
     throw new CliError(EXIT.usage, `${path} has no token \`${name}\`; there are: ${names}`);
   }
+  if (token.nextPin !== undefined)
+    throw new CliError(
+      EXIT.usage,
+      `token ${name} has a \`next_pin\`, so \`pin\` may be wrong by now, and is not tried`,
+      {
+        advice: `${lastmile`status`} says which is right: leave only that one in ${path}`,
+      },
+    );
   const { module, label, require, pin, directory, environment, groups } = token;
   const user = (await workerUsers(config))[at];
   const profile = options.profile ?? token.profile;

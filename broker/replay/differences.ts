@@ -11,6 +11,7 @@ const DIFFERENCES = {
   drain: ['a token out of service', 'tokens out of service'],
   quarantine: ['a finding against a token', 'findings against tokens'],
   login: ['a login that is not to be tried again', 'logins that are not to be tried again'],
+  pin: ['a hold or a change of a PIN', 'holds and changes of PINs'],
   'known-token': ['which token a label stands for', 'which tokens labels stand for'],
   device: ['firmware and mode of a token', 'firmwares and modes of tokens'],
   'restored-replica': ['a replica that was bound again', 'replicas that were bound again'],

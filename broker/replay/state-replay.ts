@@ -19,6 +19,7 @@ import { LogRows } from '../state/log-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
 import { MinDecryptRows } from '../state/rotation/min-decrypt-rows.ts';
+import { PinRows } from '../state/rotation/pin-rows.ts';
 import { PlanRows } from '../state/rotation/plan-rows.ts';
 import { RotationRows } from '../state/rotation/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../state/token-rows.ts';
@@ -27,6 +28,7 @@ import type { Differences, Replayer } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 import { DestructionReplay, EncryptionReplay, KeySettingsReplay, RotationReplay } from './keys.ts';
 import { MinDecryptReplay } from './min-decrypt.ts';
+import { PinReplay } from './pins.ts';
 import { PlanReplay } from './rotation-plans.ts';
 import {
   DeviceReplay,
@@ -97,6 +99,7 @@ function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): re
     new FreezeReplay(new FreezeRows(store)),
     new TokenReplay(tokens),
     new LoginReplay(tokens),
+    new PinReplay(new PinRows(store)),
     new KnownTokenReplay(new KnownTokenRows(store), labels),
     new DeviceReplay(new KnownTokenRows(store)),
     // First: the last replica of a version is not taken off.

@@ -10,6 +10,7 @@ const BROKER = join(import.meta.dirname, '..');
 const HOLDERS: Readonly<Record<HeldBy, { readonly file: string; readonly says: string }>> = {
   freezes: { file: 'replay/state-replay.ts', says: 'new FreezeReplay(' },
   tokens: { file: 'replay/state-replay.ts', says: 'new TokenReplay(' },
+  pins: { file: 'replay/state-replay.ts', says: 'new PinReplay(' },
   logins: { file: 'replay/state-replay.ts', says: 'new LoginReplay(' },
   'known-tokens': { file: 'replay/state-replay.ts', says: 'new KnownTokenReplay(' },
   replicas: { file: 'replay/state-replay.ts', says: 'new ReplicaReplay(' },

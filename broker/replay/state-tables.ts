@@ -7,6 +7,7 @@ export type HeldBy =
   | 'freezes'
   | 'tokens'
   | 'logins'
+  | 'pins'
   | 'known-tokens'
   | 'replicas'
   | 'key-settings'
@@ -46,6 +47,14 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     at: harmless('is for people'),
   },
   token_device: { name: key, serial: key, firmware: held('known-tokens'), mode: held('known-tokens') },
+  token_pin: {
+    serial: key,
+    number: held('pins'),
+    held: held('pins'),
+    step: held('pins'),
+    old: held('pins'),
+    next: held('pins'),
+  },
   token_drain: { name: key, at: held('tokens') },
   token_finding: { token_serial: key, finding: held('tokens'), at: harmless('is for people') },
   token_known: { name: key, label: key, serial: held('known-tokens'), at: harmless('is for people') },

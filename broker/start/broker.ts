@@ -250,6 +250,8 @@ export async function openCore(
   tokens.watch((token) => generation.tokenChanged(token));
   // A token that is away has had its chances already, and requests are held meanwhile.
   if (adopted === undefined || prepared?.handedOverSize === undefined) await tokens.settled();
+  opened.defer(() => tokens.workers.close());
+  await tokens.workers.begin();
   await keys.settled();
   const probe = new TokenProbe(
     tokens.all,
@@ -382,7 +384,7 @@ export async function openCore(
     listensThrough: (gateways) => report.gatewaysAre(gateways),
     closePool: () => pool.close(),
     store,
-    writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.ledgerOf(name) },
+    writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
     release: () => writing.disposeAsync(),
     close: () => closing.disposeAsync(),
   };

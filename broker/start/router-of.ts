@@ -63,6 +63,7 @@ export function routerOf(
         acceptToken: (name, serial) => tokens.accept(name, serial),
         drainToken: (name, check) => tokens.drain(name, check),
         undrainToken: (name) => tokens.undrain(name),
+        workers: () => tokens.workers,
         tokenLoad: (token) => pool.load(token),
         policies: () => policy,
         approvals: () => approvals,

@@ -50,7 +50,7 @@ export class StatusReport {
     if (!users.isIsolated) {
       found.push('processes not isolated: start the broker as root, and each gets a user of its own');
     }
-    found.push(...tokenWarnings({ tokens, catalog, keys }));
+    found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
     const held = (custody: Custody): string =>
       tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
     const [software, unknown] = [held('software'), held('unknown')];

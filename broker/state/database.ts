@@ -228,6 +228,12 @@ const MIGRATIONS: readonly string[] = [
   `
   CREATE TABLE written_by (one INTEGER PRIMARY KEY CHECK (one = 1), version TEXT NOT NULL) STRICT;
   `,
+  `
+  CREATE TABLE token_pin (
+    serial TEXT PRIMARY KEY, number INTEGER NOT NULL, held INTEGER NOT NULL, step TEXT NOT NULL, old TEXT NOT NULL,
+    next TEXT NOT NULL
+  ) STRICT;
+  `,
 ];
 
 /** `PRAGMA user_version` of a state that this version has opened. */

@@ -8,17 +8,20 @@ import { systemClock } from '../audit/write/clock.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ProcessUsers } from '../config/process-users.ts';
 import { Failure } from '../failure/failure.ts';
-import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
+import type { TokenKeys } from '../keys/token-keys.ts';
 import type { StateStore } from '../state/database.ts';
 import { asPort } from '../state/port.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
+import { PinRows } from '../state/rotation/pin-rows.ts';
 import { KnownTokenRows, TokenRows, type TokenStore } from '../state/token-rows.ts';
 import type { Log } from '../telemetry/log.ts';
 import { acceptToken } from './accept-token.ts';
 import { StoredLedger } from './login-ledger.ts';
 import { TokenJournal } from './token-journal.ts';
 import { PIPELINING } from './token-pool.ts';
-import { type Swapped, SwappingToken } from './workers/swapping-token.ts';
+import { PinsInForce } from './workers/pins-in-force.ts';
+import type { Swapped, SwappingToken } from './workers/swapping-token.ts';
+import { TokenWorkers } from './workers/token-workers.ts';
 
 const SETTLE_MS = 10_000;
 /** Times a token may end before it serves: one may be bad luck, and the others are wanted. */
@@ -27,7 +30,7 @@ const CHANCES = 2;
 const DRAINS = 'drain';
 
 interface ConfiguredTokensOptions {
-  readonly config: Pick<LastmileConfig, 'tokens'>;
+  readonly config: Pick<LastmileConfig, 'tokens' | 'profile' | 'isolation' | 'state'>;
   readonly users: ProcessUsers;
   readonly store: StateStore;
   readonly writes: RestrictionWrites;
@@ -43,6 +46,7 @@ interface ConfiguredTokensOptions {
  */
 export class ConfiguredTokens {
   readonly all: readonly SwappingToken[];
+  readonly workers: TokenWorkers;
   readonly #options: ConfiguredTokensOptions;
   readonly #ledger: StoredLedger;
   #keys: TokenKeys | undefined;
@@ -56,7 +60,12 @@ export class ConfiguredTokens {
   /** Starts their workers. One that an operator took out of service stays so. */
   static async open(options: ConfiguredTokensOptions): Promise<ConfiguredTokens> {
     const store = asPort(new TokenRows(options.store));
-    return new ConfiguredTokens(options, store, await learnFromLog(options), await store.drains());
+    const pins = await PinsInForce.open({
+      store: asPort(new PinRows(options.store)),
+      known: new KnownTokenRows(options.store),
+      audit: options.audit,
+    });
+    return new ConfiguredTokens(options, store, await learnFromLog(options), await store.drains(), pins);
   }
 
   private constructor(
@@ -64,6 +73,7 @@ export class ConfiguredTokens {
     store: TokenStore,
     untold: ReadonlySet<string>,
     drained: ReadonlySet<string>,
+    pins: PinsInForce,
   ) {
     const { config, users, writes, audit, log } = options;
     this.#store = store;
@@ -71,6 +81,15 @@ export class ConfiguredTokens {
     this.#log = log;
     this.#options = options;
     this.#ledger = new StoredLedger({ store, labels: new KnownTokenRows(options.store), writes, untold });
+    this.workers = new TokenWorkers({
+      config,
+      pins,
+      audit,
+      log,
+      tokens: () => this.all,
+      keys: () => this.#keys!,
+      ledger: (name) => this.ledgerOf(name),
+    });
     this.#journal = new TokenJournal({
       audit,
       clock: systemClock,
@@ -80,24 +99,19 @@ export class ConfiguredTokens {
   }
 
   #start(first: TokenConfig, user: ProcessUsers['workers'][number], isDrained: boolean): SwappingToken {
-    const { audit, users, log } = this.#options;
-    return new SwappingToken(first, isDrained, {
-      start: (config, isDrained, objection) =>
-        createTokenAdapter({
-          config,
-          ledger:
-            this.#options.viaLedger?.(config.name, this.ledgerOf(config.name)) ?? this.ledgerOf(config.name),
-          // The user id stays with the token, whose files belong to it; the groups are those of the settings.
-          user: user && { ...user, groups: users.roles.worker(0, config.groups)?.groups ?? [] },
-          pipelining: PIPELINING + 2,
-          isDrained,
-          objection,
-          log: (line) => log('warn', line, { token: config.name }),
-        }),
-      keys: () => this.#keys!,
-      audit,
-      log,
-    });
+    const { users, log } = this.#options;
+    return this.workers.open(first, isDrained, ({ config, ...rest }) =>
+      createTokenAdapter({
+        ...rest,
+        config,
+        ledger:
+          this.#options.viaLedger?.(config.name, this.ledgerOf(config.name)) ?? this.ledgerOf(config.name),
+        // The user id stays with the token, whose files belong to it; the groups are those of the settings.
+        user: user && { ...user, groups: users.roles.worker(0, config.groups)?.groups ?? [] },
+        pipelining: PIPELINING + 2,
+        log: (line) => log('warn', line, { token: config.name }),
+      }),
+    );
   }
 
   /** Before the first `reconfigure`. The keys are made after the tokens, of which they need the list. */
@@ -112,12 +126,12 @@ export class ConfiguredTokens {
 
   /**
    * Gives a token a fresh worker with these settings, without a gap: see `SwappingToken`. Resolves at the swap. The old worker
-   * stands by for `trialMs` (default 30 s), and takes over again if the new one fails. The caller has checked the files.
+   * stands by for `trialMs` (default 30 s), and takes over again if the new one fails.
    *
    * @throws Failure CONFLICT when the new worker fails before the swap: nothing has changed
    */
   async reconfigure(name: string, config: TokenConfig, trialMs?: number): Promise<Swapped> {
-    return await this.#named(name).replaceWorker(config, trialMs);
+    return await this.workers.reconfigure(this.#named(name), config, trialMs);
   }
 
   /** This broker's record of a token's logins, in state and log. */
@@ -173,11 +187,7 @@ export class ConfiguredTokens {
 
   /** Lets a login be tried again. @throws Failure */
   async unblock(name: string): Promise<void> {
-    const token = this.#named(name);
-    // The login that failed may be that of a second worker, while the first one serves.
-    if (token.failure !== undefined && isLoggedIn(token))
-      await this.#journal.ledger(this.#ledger, name).clear(token.info!.serial);
-    await token.unblock();
+    await this.workers.unblock(this.#named(name));
   }
 
   /** Another token has taken the place of the known one, and an operator says that it may. @throws Failure */
@@ -246,7 +256,9 @@ async function learnFromLog({
   store,
   audit,
   log,
-}: Pick<ConfiguredTokensOptions, 'config' | 'store' | 'audit' | 'log'>): Promise<ReadonlySet<string>> {
+}: Pick<ConfiguredTokensOptions, 'store' | 'audit' | 'log'> & {
+  readonly config: Pick<LastmileConfig, 'tokens'>;
+}): Promise<ReadonlySet<string>> {
   const rows = new KnownTokenRows(store);
   const wanted = new Map(
     config.tokens.flatMap(({ name, label }) =>

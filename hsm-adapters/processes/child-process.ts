@@ -28,6 +28,8 @@ export interface ChildSpec {
    * parent's end: to hand it on to another process. After the call that end is closed here.
    */
   readonly wireDescriptor5?: ((parentEnd: Duplex) => void) | undefined;
+  /** The same for descriptor 6. */
+  readonly wireDescriptor6?: ChildSpec['wireDescriptor5'];
   /** Listening sockets of this process that the child gets as well, numbered on from its last pipe. */
   readonly sockets?: readonly number[] | undefined;
 }
@@ -219,7 +221,8 @@ export class SupervisedChild {
   #spawn(): void {
     this.#starts += 1;
     const { role, name, user, flags, entry, env, cwd, sockets = [] } = this.#spec;
-    const wire = this.#spec.wireDescriptor5;
+    const wires = [this.#spec.wireDescriptor5, this.#spec.wireDescriptor6];
+    while (wires.length > 0 && wires.at(-1) === undefined) wires.pop();
     const argument = JSON.stringify(user === undefined ? { role, name } : { role, name, user });
     const command = [process.execPath, ...flags, fileURLToPath(entry), argument];
     let child: ChildProcess;
@@ -227,15 +230,7 @@ export class SupervisedChild {
       child = startProcess('/bin/sh', ['-c', WITHOUT_CORE_FILES, ...command], {
         cwd,
         env,
-        stdio: [
-          'ignore',
-          'pipe',
-          'pipe',
-          'pipe',
-          'pipe',
-          ...(wire === undefined ? [] : ['pipe' as const]),
-          ...sockets,
-        ],
+        stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe', ...wires.map(() => 'pipe' as const), ...sockets],
         // A group of its own: Ctrl-C in a terminal reaches the broker alone, which then ends its children in order.
         detached: true,
       });
@@ -253,15 +248,15 @@ export class SupervisedChild {
       this.#state = 'running';
       return;
     }
-    const [, stdout, stderr, pipe, lifeline, extra] = child.stdio as unknown as readonly [
+    const [, stdout, stderr, pipe, lifeline, ...extra] = child.stdio as unknown as readonly [
       null,
       Readable,
       Readable,
       Duplex,
       Duplex,
-      Duplex | undefined,
+      ...Duplex[],
     ];
-    if (wire !== undefined && extra !== undefined) this.#wire(extra);
+    for (const [i, wire] of wires.entries()) this.#wire(extra[i]!, 5 + i, wire);
     const now = () => this.#timers.now();
     forwardLines(stdout, this.#handlers.log, now);
     forwardLines(stderr, this.#handlers.log, now);
@@ -296,13 +291,13 @@ export class SupervisedChild {
     this.#handlers.started(channel);
   }
 
-  #wire(parentEnd: Duplex): void {
+  #wire(parentEnd: Duplex, descriptor: number, wire: ChildSpec['wireDescriptor5']): void {
     // A child that is gone before it has read tells so by its exit.
     parentEnd.on('error', () => parentEnd.destroy());
     try {
-      this.#spec.wireDescriptor5?.(parentEnd);
+      wire?.(parentEnd);
     } catch (cause) {
-      this.#handlers.log(`descriptor 5 leads nowhere: ${asError(cause).message}`);
+      this.#handlers.log(`descriptor ${descriptor} leads nowhere: ${asError(cause).message}`);
     } finally {
       parentEnd.destroy();
     }

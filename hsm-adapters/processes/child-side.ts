@@ -79,11 +79,30 @@ export function connectToParent(handlers: FrameHandlers): FrameChannel {
   });
 }
 
+/** The longest that `outlivingParent` keeps a process whose parent is gone. */
+export const OUTLIVE_MS = 30_000;
+/** 1 while `outlivingParent` runs. Shared with the lifeline's thread. */
+const outliving = new Int32Array(new SharedArrayBuffer(4));
+
+/** Runs a synchronous call that must not be cut off: if the parent dies meanwhile, this process dies after the call. */
+export function outlivingParent(call: () => void): void {
+  Atomics.store(outliving, 0, 1);
+  try {
+    call();
+  } finally {
+    Atomics.store(outliving, 0, 0);
+    Atomics.notify(outliving, 0);
+  }
+}
+
 // Runs in a thread of its own: it must not depend on the main thread's event loop, which a module can block for good.
 const LIFELINE_SOURCE = `
 const { Socket } = require('node:net');
-const { parentPort } = require('node:worker_threads');
-const die = () => process.kill(process.pid, 'SIGKILL');
+const { parentPort, workerData } = require('node:worker_threads');
+const die = () => {
+  Atomics.wait(workerData, 0, 1, ${OUTLIVE_MS});
+  process.kill(process.pid, 'SIGKILL');
+};
 const socket = new Socket({ fd: ${LIFELINE_DESCRIPTOR}, readable: true, writable: false });
 socket.on('end', die).on('error', die).on('close', die).resume();
 parentPort.postMessage('watching');
@@ -96,6 +115,7 @@ parentPort.postMessage('watching');
 export async function startLifeline(): Promise<void> {
   const thread = new Worker(LIFELINE_SOURCE, {
     eval: true,
+    workerData: outliving,
     env: {},
     execArgv: [],
     resourceLimits: { maxOldGenerationSizeMb: 8, maxYoungGenerationSizeMb: 1 },

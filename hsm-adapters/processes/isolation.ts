@@ -55,19 +55,23 @@ export function publicationFlags(root: string): string[] {
 interface WorkerFiles {
   /** Absent when the PIN comes through a descriptor. */
   readonly pinFile?: string | undefined;
+  /** Of a worker that changes the PIN: the next one is read, the receipt written. */
+  readonly nextPinFile?: string | undefined;
+  readonly receipt?: string | undefined;
   /** The PKCS#11 library: its digest goes into the software generation. */
   readonly module: string;
 }
 
 /** For a token worker. Everything but loading native code that is already open is dropped before the module runs. */
 export function workerFlags(root: string, files: WorkerFiles, code: RoleCode = WORKER_CODE): string[] {
-  const granted = files.pinFile === undefined ? [files.module] : [files.module, files.pinFile];
+  const granted = [files.module, files.pinFile, files.nextPinFile].filter((file) => file !== undefined);
   return [
     ...EVERY_ROLE,
     '--allow-addons',
     '--allow-worker',
     '--disable-warning=SecurityWarning',
     ...reads([...codePaths(root, code), ...granted.flatMap(withTarget)]),
+    ...grants('--allow-fs-write', files.receipt === undefined ? [] : withTarget(files.receipt)),
   ];
 }
 

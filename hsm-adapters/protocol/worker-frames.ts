@@ -61,10 +61,17 @@ export interface WorkerStart {
   readonly label?: string | undefined;
   /** With a label: the serial that it is known to stand for. Of several tokens with the label it is the one. */
   readonly known?: string | undefined;
-  /** Where the PIN comes from: a path, read as the user the worker was started as, or descriptor 5. */
-  readonly pin: { readonly file: string } | { readonly descriptor: 5 };
+  /** Where the PIN comes from: a path, read as the user the worker was started as, or a descriptor. */
+  readonly pin: { readonly file: string } | { readonly descriptor: 5 | 6 };
   readonly sessions: number;
+  /** Of a worker that is to change the PIN: where the next one comes from, and the path of its receipt. */
+  readonly change?: { readonly next: WorkerStart['pin']; readonly receipt: string } | undefined;
 }
+
+/** How far C_SetPIN came. A receipt is one of these, a space and the worker's process id, padded with spaces to `RECEIPT_BYTES`. */
+export const PIN_RECEIPTS = ['unsent', 'begun', 'changed', 'refused'] as const;
+export type PinReceipt = (typeof PIN_RECEIPTS)[number];
+export const RECEIPT_BYTES = 32;
 
 export interface WorkerFailure {
   readonly reason: AdapterReason;
@@ -107,6 +114,8 @@ export type AdministrationRequest =
     }
   | { readonly op: 'destroy'; readonly query: ObjectQuery }
   | { readonly op: 'destroy-bound'; readonly ref: number; readonly publicKey: string }
+  /** C_SetPIN, as `WorkerStart.change` says. */
+  | { readonly op: 'change-pin' }
   /** The token's flags again (PIN counters), without a login. */
   | { readonly op: 'inspect' };
 

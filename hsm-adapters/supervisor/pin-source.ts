@@ -13,7 +13,7 @@ export interface PinSource {
   readonly start: WorkerStart['pin'];
   /** Granted to the worker for reading. */
   readonly file: string | undefined;
-  /** Runs the command, its standard output being the worker's descriptor 5. */
+  /** Runs the command, its standard output being the worker's descriptor 5 (6 for the next PIN). */
   readonly wire: ((parentEnd: Duplex) => void) | undefined;
 }
 
@@ -25,7 +25,7 @@ export function pinSource(
 ): PinSource {
   switch (reference.kind) {
     case 'file':
-      return fromFile(`file:${reference.path}`, reference.path);
+      return fromFile(pinName(reference), reference.path);
     case 'credential': {
       if (credentialsDirectory === undefined || credentialsDirectory === '') {
         throw new Error(
@@ -35,13 +35,13 @@ export function pinSource(
       if (!/^[\w.-]+$/.test(reference.name) || /^\.+$/.test(reference.name)) {
         throw new Error(`PIN \`${reference.name}\`: not the name of a systemd credential`);
       }
-      return fromFile(`credential:${reference.name}`, join(credentialsDirectory, reference.name));
+      return fromFile(pinName(reference), join(credentialsDirectory, reference.name));
     }
     case 'command': {
       const { argv } = reference;
       if (argv.length === 0) throw new Error('PIN: the command is empty');
       return {
-        reference: `command:${JSON.stringify(argv)}`,
+        reference: pinName(reference),
         start: { descriptor: 5 },
         file: undefined,
         wire: (parentEnd) => runPinCommand(argv, parentEnd, log),
@@ -50,6 +50,12 @@ export function pinSource(
     default:
       return reference satisfies never;
   }
+}
+
+/** `PinSource.reference`; empty for none. */
+export function pinName(pin: PinReference | undefined): string {
+  if (pin === undefined) return '';
+  return `${pin.kind}:${pin.kind === 'file' ? pin.path : pin.kind === 'credential' ? pin.name : JSON.stringify(pin.argv)}`;
 }
 
 function fromFile(reference: string, file: string): PinSource {

@@ -38,14 +38,19 @@ import { RemoteOperations } from './remote-operations.ts';
 import { type Decode, RequestTable } from './request-table.ts';
 import { obstaclesTo } from './token-files.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
-import { readFailure, readLoginOutcome, readTokenInfo } from './worker-messages.ts';
-import { startMessage, workerSpec } from './worker-start.ts';
+import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
+import { type PinOrder, startMessage, workerSpec } from './worker-start.ts';
 
 /** What the supervisor needs of its worker process: `SupervisedChild`, or a fake in tests. */
 export type WorkerProcess = Pick<
   SupervisedChild,
   'start' | 'stop' | 'kill' | 'pid' | 'uid' | 'restarts' | 'startedOn' | 'consecutiveFailures'
 >;
+
+export interface PinChanger extends TokenAdapter {
+  /** C_SetPIN, once, in a worker that was started with `pinReceipt`. After an AdapterError the receipt says what happened. */
+  changePin(): Promise<void>;
+}
 
 interface TokenAdapterOptions {
   readonly config: TokenConfig;
@@ -62,6 +67,8 @@ interface TokenAdapterOptions {
   readonly isDrained?: boolean | undefined;
   /** Asked before every login: why this device gets no PIN now. It is then blocked until `reconnect` or `unblock`. */
   readonly objection?: ((found: TokenInfo) => string | undefined) | undefined;
+  /** The worker is to change the PIN to `config.nextPin`, and to note in this file how far it came (`pin-receipt.ts`). */
+  readonly pinReceipt?: string | undefined;
   readonly startWorker?: ((spec: ChildSpec, handlers: ChildHandlers) => WorkerProcess) | undefined;
 }
 
@@ -89,13 +96,14 @@ const PROBATION = 16;
  *
  * A crash of the broker takes the worker with it; what was in flight may have happened.
  */
-class TokenSupervisor implements TokenAdapter {
+class TokenSupervisor implements PinChanger {
   readonly administration: TokenAdministration;
   readonly #config: TokenConfig;
   readonly #log: (line: string) => void;
   readonly #timers: Timers;
   readonly #pipelining: number;
   readonly #pin: PinSource;
+  readonly #pinOrder: PinOrder | undefined;
   readonly #gate: LoginGate;
   readonly #objection: TokenAdapterOptions['objection'];
   /** Of the worker. */
@@ -135,6 +143,8 @@ class TokenSupervisor implements TokenAdapter {
     this.#isDrained = options.isDrained ?? false;
     this.#pipelining = options.pipelining ?? DEFAULT_PIPELINING;
     this.#pin = pinSource(config.pin, this.#log);
+    if (options.pinReceipt !== undefined && config.nextPin !== undefined)
+      this.#pinOrder = { next: pinSource(config.nextPin, this.#log), receipt: options.pinReceipt };
     this.#gate = new LoginGate(config, ledger, this.#pin, profile.pinFlagsReliable, this.#log);
     this.#status = new TokenStatus(config.name, this.#log);
     this.#requests = new RequestTable(this.#timers, {
@@ -153,7 +163,7 @@ class TokenSupervisor implements TokenAdapter {
       options.startWorker ??
       ((worker, handlers) =>
         new SupervisedChild(worker, handlers, { timers: this.#timers, restartPolicy: RESTARTS }));
-    this.#worker = startWorker(workerSpec(config, this.#pin, user, options.root), {
+    this.#worker = startWorker(workerSpec(config, this.#pin, user, options.root, this.#pinOrder), {
       started: (channel) => this.#started(channel),
       frame: (type, id, payload) => this.#receive(type, id, payload),
       exited: (exit) => this.#exited(exit),
@@ -232,6 +242,10 @@ class TokenSupervisor implements TokenAdapter {
 
   random(bytes: number, context: OperationContext): Promise<Uint8Array> {
     return this.#operations.random(bytes, context);
+  }
+
+  changePin(): Promise<void> {
+    return this.#administer({ op: 'change-pin' }, readNothing);
   }
 
   watch(listener: (token: TokenAdapter) => void): () => void {
@@ -385,7 +399,11 @@ class TokenSupervisor implements TokenAdapter {
 
   #started(channel: FrameChannel): void {
     this.#channel = channel;
-    channel.send(WorkerFrame.Start, 0, startMessage(this.#config, this.#pin, this.#gate.knownSerial));
+    channel.send(
+      WorkerFrame.Start,
+      0,
+      startMessage(this.#config, this.#pin, this.#gate.knownSerial, this.#pinOrder),
+    );
     const limitMs = Math.max(LEAST_START_LIMIT_MS, this.#config.hangLimitMs);
     this.#cancelStartLimit = this.#timers.after(limitMs, () =>
       this.#replaceWorker(`not ready ${limitMs} ms after its start`),
@@ -580,7 +598,7 @@ class TokenSupervisor implements TokenAdapter {
 }
 
 /** Starts the worker of one token. Throws when the configuration cannot work; the token itself may be away. */
-export function createTokenAdapter(options: TokenAdapterOptions): TokenAdapter {
+export function createTokenAdapter(options: TokenAdapterOptions): PinChanger {
   return new TokenSupervisor(options);
 }
 

@@ -7,6 +7,12 @@ import { entryUrl, treeRoot, workerFlags } from '../processes/isolation.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 import type { PinSource } from './pin-source.ts';
 
+/** Of a worker that is to change the PIN. */
+export interface PinOrder {
+  readonly next: PinSource;
+  readonly receipt: string;
+}
+
 /**
  * What a token's worker process is started with, and the first thing it is told. Decided by the configuration alone,
  * so it is the same for every worker of that token. Owns nothing.
@@ -16,21 +22,34 @@ export function workerSpec(
   pin: PinSource,
   user: ChildUser | undefined,
   root: string = treeRoot(),
+  order?: PinOrder,
 ): ChildSpec {
+  const files = {
+    module: config.module,
+    pinFile: pin.file,
+    nextPinFile: order?.next.file,
+    receipt: order?.receipt,
+  };
   return {
     role: 'token-worker',
     name: config.name,
     entry: entryUrl('hsm-adapters/pkcs11/worker/worker', root),
-    flags: [...workerFlags(root, { module: config.module, pinFile: pin.file }), '--max-semi-space-size=2'],
+    flags: [...workerFlags(root, files), '--max-semi-space-size=2'],
     env: workerEnvironment(config),
     cwd: config.directory,
     user,
     wireDescriptor5: pin.wire,
+    wireDescriptor6: order?.next.wire,
   };
 }
 
 /** The payload of Start. `known`: the serial that the label stands for, as far as that is known. */
-export function startMessage(config: TokenConfig, pin: PinSource, known: string | undefined): Buffer {
+export function startMessage(
+  config: TokenConfig,
+  pin: PinSource,
+  known: string | undefined,
+  order?: PinOrder,
+): Buffer {
   const { name, module, profile, serial, label, sessions } = config;
   const start: WorkerStart = {
     token: name,
@@ -39,6 +58,10 @@ export function startMessage(config: TokenConfig, pin: PinSource, known: string 
     ...(label === undefined ? { serial } : { label, known }),
     pin: pin.start,
     sessions,
+    change: order && {
+      next: order.next.wire === undefined ? order.next.start : { descriptor: 6 },
+      receipt: order.receipt,
+    },
   };
   return Buffer.from(JSON.stringify(start));
 }

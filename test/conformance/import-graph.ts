@@ -189,6 +189,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/tokens/': {
     local: [
       'broker/tokens/workers/',
+      // The receipt of a PIN change is durable before the change begins.
+      FILES,
       'broker/keys/',
       'broker/state/',
       FAILURE,

@@ -64,6 +64,9 @@ export function operatorServicesOf(
     },
     undrainToken: async (name) => named(name).undrain(),
     tokenLoad: (token) => fixture.pool.load(token),
+    workers: () => {
+      throw new Error('not asked here');
+    },
     plans: () => {
       throw new Error('not asked here');
     },

@@ -10,6 +10,7 @@ import { atControl, type ConnectionFlags, withConnection } from '../shared/conne
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { eachOf } from '../shared/each-of.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { addTokenChanges } from '../tokens/token-changes.ts';
 import { addReadmit } from './token-readmit.ts';
 
 interface ReasonFlags extends ConnectionFlags {
@@ -128,6 +129,7 @@ export function addTokens(program: Command, context: CliContext): void {
   withConnection(unblock, context);
   addAccept(tokens, context);
   addReadmit(tokens, context);
+  addTokenChanges(tokens, context);
 }
 
 function addAccept(tokens: Command, context: CliContext): void {

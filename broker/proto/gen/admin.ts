@@ -15,6 +15,8 @@ import type { BindKeyVersionResponse as _lastmile_v1_BindKeyVersionResponse, Bin
 import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from './lastmile/v1/CancelRotationPlanRequest.ts';
 import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from './lastmile/v1/CancelRotationPlanResponse.ts';
 import type { CertificateSelection as _lastmile_v1_CertificateSelection, CertificateSelection__Output as _lastmile_v1_CertificateSelection__Output } from './lastmile/v1/CertificateSelection.ts';
+import type { ChangePinRequest as _lastmile_v1_ChangePinRequest, ChangePinRequest__Output as _lastmile_v1_ChangePinRequest__Output } from './lastmile/v1/ChangePinRequest.ts';
+import type { ChangePinResponse as _lastmile_v1_ChangePinResponse, ChangePinResponse__Output as _lastmile_v1_ChangePinResponse__Output } from './lastmile/v1/ChangePinResponse.ts';
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from './lastmile/v1/CheckPolicyRequest.ts';
 import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPolicyResponse__Output as _lastmile_v1_CheckPolicyResponse__Output } from './lastmile/v1/CheckPolicyResponse.ts';
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from './lastmile/v1/ClockStatus.ts';
@@ -51,6 +53,8 @@ import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusReques
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from './lastmile/v1/GetStatusResponse.ts';
 import type { GetUpgradeRequest as _lastmile_v1_GetUpgradeRequest, GetUpgradeRequest__Output as _lastmile_v1_GetUpgradeRequest__Output } from './lastmile/v1/GetUpgradeRequest.ts';
 import type { GetUpgradeResponse as _lastmile_v1_GetUpgradeResponse, GetUpgradeResponse__Output as _lastmile_v1_GetUpgradeResponse__Output } from './lastmile/v1/GetUpgradeResponse.ts';
+import type { HoldLoginsRequest as _lastmile_v1_HoldLoginsRequest, HoldLoginsRequest__Output as _lastmile_v1_HoldLoginsRequest__Output } from './lastmile/v1/HoldLoginsRequest.ts';
+import type { HoldLoginsResponse as _lastmile_v1_HoldLoginsResponse, HoldLoginsResponse__Output as _lastmile_v1_HoldLoginsResponse__Output } from './lastmile/v1/HoldLoginsResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from './lastmile/v1/ImportKeyRequest.ts';
 import type { ImportKeyResponse as _lastmile_v1_ImportKeyResponse, ImportKeyResponse__Output as _lastmile_v1_ImportKeyResponse__Output } from './lastmile/v1/ImportKeyResponse.ts';
 import type { IssuedCertificate as _lastmile_v1_IssuedCertificate, IssuedCertificate__Output as _lastmile_v1_IssuedCertificate__Output } from './lastmile/v1/IssuedCertificate.ts';
@@ -70,6 +74,8 @@ import type { ListRotationPlansRequest as _lastmile_v1_ListRotationPlansRequest,
 import type { ListRotationPlansResponse as _lastmile_v1_ListRotationPlansResponse, ListRotationPlansResponse__Output as _lastmile_v1_ListRotationPlansResponse__Output } from './lastmile/v1/ListRotationPlansResponse.ts';
 import type { ListRotationsRequest as _lastmile_v1_ListRotationsRequest, ListRotationsRequest__Output as _lastmile_v1_ListRotationsRequest__Output } from './lastmile/v1/ListRotationsRequest.ts';
 import type { ListRotationsResponse as _lastmile_v1_ListRotationsResponse, ListRotationsResponse__Output as _lastmile_v1_ListRotationsResponse__Output } from './lastmile/v1/ListRotationsResponse.ts';
+import type { ListTokenChangesRequest as _lastmile_v1_ListTokenChangesRequest, ListTokenChangesRequest__Output as _lastmile_v1_ListTokenChangesRequest__Output } from './lastmile/v1/ListTokenChangesRequest.ts';
+import type { ListTokenChangesResponse as _lastmile_v1_ListTokenChangesResponse, ListTokenChangesResponse__Output as _lastmile_v1_ListTokenChangesResponse__Output } from './lastmile/v1/ListTokenChangesResponse.ts';
 import type { ListTokensRequest as _lastmile_v1_ListTokensRequest, ListTokensRequest__Output as _lastmile_v1_ListTokensRequest__Output } from './lastmile/v1/ListTokensRequest.ts';
 import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensResponse__Output as _lastmile_v1_ListTokensResponse__Output } from './lastmile/v1/ListTokensResponse.ts';
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
@@ -98,6 +104,8 @@ import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersi
 import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from './lastmile/v1/RaiseMinDecryptVersionResponse.ts';
 import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTokenRequest__Output as _lastmile_v1_ReadmitTokenRequest__Output } from './lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from './lastmile/v1/ReadmitTokenResponse.ts';
+import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from './lastmile/v1/ReleaseLoginsRequest.ts';
+import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from './lastmile/v1/ReleaseLoginsResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from './lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from './lastmile/v1/ReloadPolicyResponse.ts';
 import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from './lastmile/v1/ReplenishKeyRequest.ts';
@@ -126,8 +134,11 @@ import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest,
 import type { StartRotationPlanResponse as _lastmile_v1_StartRotationPlanResponse, StartRotationPlanResponse__Output as _lastmile_v1_StartRotationPlanResponse__Output } from './lastmile/v1/StartRotationPlanResponse.ts';
 import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest, SuspendKeyVersionRequest__Output as _lastmile_v1_SuspendKeyVersionRequest__Output } from './lastmile/v1/SuspendKeyVersionRequest.ts';
 import type { SuspendKeyVersionResponse as _lastmile_v1_SuspendKeyVersionResponse, SuspendKeyVersionResponse__Output as _lastmile_v1_SuspendKeyVersionResponse__Output } from './lastmile/v1/SuspendKeyVersionResponse.ts';
+import type { SwapModuleRequest as _lastmile_v1_SwapModuleRequest, SwapModuleRequest__Output as _lastmile_v1_SwapModuleRequest__Output } from './lastmile/v1/SwapModuleRequest.ts';
+import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleResponse__Output as _lastmile_v1_SwapModuleResponse__Output } from './lastmile/v1/SwapModuleResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from './lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from './lastmile/v1/TakeOffReplicasResponse.ts';
+import type { TokenChange as _lastmile_v1_TokenChange, TokenChange__Output as _lastmile_v1_TokenChange__Output } from './lastmile/v1/TokenChange.ts';
 import type { TokenOutage as _lastmile_v1_TokenOutage, TokenOutage__Output as _lastmile_v1_TokenOutage__Output } from './lastmile/v1/TokenOutage.ts';
 import type { TokenStatus as _lastmile_v1_TokenStatus, TokenStatus__Output as _lastmile_v1_TokenStatus__Output } from './lastmile/v1/TokenStatus.ts';
 import type { UnblockTokenRequest as _lastmile_v1_UnblockTokenRequest, UnblockTokenRequest__Output as _lastmile_v1_UnblockTokenRequest__Output } from './lastmile/v1/UnblockTokenRequest.ts';
@@ -161,6 +172,8 @@ export interface ProtoGrpcType {
       CancelRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanRequest__Output>
       CancelRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanResponse__Output>
       CertificateSelection: MessageTypeDefinition<_lastmile_v1_CertificateSelection, _lastmile_v1_CertificateSelection__Output>
+      ChangePinRequest: MessageTypeDefinition<_lastmile_v1_ChangePinRequest, _lastmile_v1_ChangePinRequest__Output>
+      ChangePinResponse: MessageTypeDefinition<_lastmile_v1_ChangePinResponse, _lastmile_v1_ChangePinResponse__Output>
       CheckPolicyRequest: MessageTypeDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyRequest__Output>
       CheckPolicyResponse: MessageTypeDefinition<_lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyResponse__Output>
       ClockStatus: MessageTypeDefinition<_lastmile_v1_ClockStatus, _lastmile_v1_ClockStatus__Output>
@@ -197,6 +210,8 @@ export interface ProtoGrpcType {
       GetStatusResponse: MessageTypeDefinition<_lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusResponse__Output>
       GetUpgradeRequest: MessageTypeDefinition<_lastmile_v1_GetUpgradeRequest, _lastmile_v1_GetUpgradeRequest__Output>
       GetUpgradeResponse: MessageTypeDefinition<_lastmile_v1_GetUpgradeResponse, _lastmile_v1_GetUpgradeResponse__Output>
+      HoldLoginsRequest: MessageTypeDefinition<_lastmile_v1_HoldLoginsRequest, _lastmile_v1_HoldLoginsRequest__Output>
+      HoldLoginsResponse: MessageTypeDefinition<_lastmile_v1_HoldLoginsResponse, _lastmile_v1_HoldLoginsResponse__Output>
       ImportKeyRequest: MessageTypeDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyRequest__Output>
       ImportKeyResponse: MessageTypeDefinition<_lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyResponse__Output>
       IssuedCertificate: MessageTypeDefinition<_lastmile_v1_IssuedCertificate, _lastmile_v1_IssuedCertificate__Output>
@@ -216,6 +231,8 @@ export interface ProtoGrpcType {
       ListRotationPlansResponse: MessageTypeDefinition<_lastmile_v1_ListRotationPlansResponse, _lastmile_v1_ListRotationPlansResponse__Output>
       ListRotationsRequest: MessageTypeDefinition<_lastmile_v1_ListRotationsRequest, _lastmile_v1_ListRotationsRequest__Output>
       ListRotationsResponse: MessageTypeDefinition<_lastmile_v1_ListRotationsResponse, _lastmile_v1_ListRotationsResponse__Output>
+      ListTokenChangesRequest: MessageTypeDefinition<_lastmile_v1_ListTokenChangesRequest, _lastmile_v1_ListTokenChangesRequest__Output>
+      ListTokenChangesResponse: MessageTypeDefinition<_lastmile_v1_ListTokenChangesResponse, _lastmile_v1_ListTokenChangesResponse__Output>
       ListTokensRequest: MessageTypeDefinition<_lastmile_v1_ListTokensRequest, _lastmile_v1_ListTokensRequest__Output>
       ListTokensResponse: MessageTypeDefinition<_lastmile_v1_ListTokensResponse, _lastmile_v1_ListTokensResponse__Output>
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
@@ -244,6 +261,8 @@ export interface ProtoGrpcType {
       RaiseMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
       ReadmitTokenRequest: MessageTypeDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenRequest__Output>
       ReadmitTokenResponse: MessageTypeDefinition<_lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenResponse__Output>
+      ReleaseLoginsRequest: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsRequest__Output>
+      ReleaseLoginsResponse: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsResponse__Output>
       ReloadPolicyRequest: MessageTypeDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyRequest__Output>
       ReloadPolicyResponse: MessageTypeDefinition<_lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyResponse__Output>
       ReplenishKeyRequest: MessageTypeDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyRequest__Output>
@@ -272,8 +291,11 @@ export interface ProtoGrpcType {
       StartRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanResponse__Output>
       SuspendKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionRequest__Output>
       SuspendKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionResponse__Output>
+      SwapModuleRequest: MessageTypeDefinition<_lastmile_v1_SwapModuleRequest, _lastmile_v1_SwapModuleRequest__Output>
+      SwapModuleResponse: MessageTypeDefinition<_lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleResponse__Output>
       TakeOffReplicasRequest: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasRequest__Output>
       TakeOffReplicasResponse: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasResponse__Output>
+      TokenChange: MessageTypeDefinition<_lastmile_v1_TokenChange, _lastmile_v1_TokenChange__Output>
       TokenOutage: MessageTypeDefinition<_lastmile_v1_TokenOutage, _lastmile_v1_TokenOutage__Output>
       TokenStatus: MessageTypeDefinition<_lastmile_v1_TokenStatus, _lastmile_v1_TokenStatus__Output>
       UnblockTokenRequest: MessageTypeDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenRequest__Output>

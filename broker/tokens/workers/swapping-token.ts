@@ -10,7 +10,7 @@ import type { Log } from '../../telemetry/log.ts';
 import { ReplaceableToken, TokenWorker } from './replaceable-token.ts';
 
 /** Each is a line of the operator's log. None is durable: after a crash the broker loads what lastmile.yaml names. */
-const SWAP_STEPS = ['starting', 'proving', 'swapped', 'kept'] as const;
+export const SWAP_STEPS = ['starting', 'proving', 'swapped', 'kept'] as const;
 
 /** How long the old worker stands by after a swap, unless the caller says otherwise. */
 const TRIAL_MS = 30_000;
@@ -20,7 +20,7 @@ const CATCH_UP_MS = 250;
 const LEAST_PROOFS = 32;
 
 /** Why a device that a worker has found gets no PIN; undefined: it may. */
-type LoginObjection = (found: TokenInfo) => string | undefined;
+export type LoginObjection = (found: TokenInfo) => string | undefined;
 
 interface SwappingOptions {
   /** Starts a supervised worker. Throws when the settings cannot work. */
@@ -63,9 +63,7 @@ export class SwappingToken extends ReplaceableToken {
    * @throws Failure CONFLICT: nothing has changed
    */
   replaceWorker(config?: TokenConfig, trialMs: number = TRIAL_MS): Promise<Swapped> {
-    return this.#turns.inTurn('swap', async () => {
-      await this.#endTrial?.();
-      await started(this);
+    return this.betweenSwaps(async () => {
       const old = this.current;
       try {
         const swapped = await this.#replace(old, config ?? old.config, trialMs);
@@ -79,6 +77,15 @@ export class SwappingToken extends ReplaceableToken {
       } finally {
         this.#candidate = undefined;
       }
+    });
+  }
+
+  /** Runs `work` when the token has one worker, and that one is not logging in. */
+  betweenSwaps<T>(work: () => Promise<T>): Promise<T> {
+    return this.#turns.inTurn('swap', async () => {
+      await this.#endTrial?.();
+      await started(this);
+      return await work();
     });
   }
 
@@ -151,13 +158,14 @@ export class SwappingToken extends ReplaceableToken {
       void old.adapter.close();
     });
     this.guard = (finding) => {
-      // `reconnect`: an operator has the device read again, and the old login must not stand in for that.
-      if (next.adapter.state === 'starting') return void old.adapter.close();
-      wentBack = finding ?? troubleOf(next.adapter);
-      if (wentBack === undefined) return;
+      const trouble = finding ?? troubleOf(next.adapter);
+      if (trouble === undefined) return;
       unwatch();
       end();
       this.guard = undefined;
+      // `reconnect`: an operator has the device read again, and the old login must not stand in for that.
+      if (next.adapter.state === 'starting') return void old.adapter.close();
+      wentBack = trouble;
       // A worker that serves blocks itself only for a finding.
       const isFinding = next.adapter.state === 'blocked';
       this.swap(old);
@@ -238,7 +246,7 @@ function troubleOf(adapter: TokenAdapter): string | undefined {
 }
 
 /** Resolves when the token serves, is blocked or is down. Its supervisor bounds the time. */
-function started(token: TokenAdapter): Promise<void> {
+export function started(token: TokenAdapter): Promise<void> {
   return new Promise((resolve) => {
     const look = (): void => {
       if (token.state === 'starting') return;

@@ -208,6 +208,10 @@ export class Cryptoki {
     this.#sync('C_InitPIN', () => this.#native.C_InitPIN(session, pin));
   }
 
+  setPin(session: SessionHandle, old: string, next: string): void {
+    this.#sync('C_SetPIN', () => this.#native.C_SetPIN(session, old, next));
+  }
+
   openSession(slot: SlotHandle, access: 'read-only' | 'read-write'): SessionHandle {
     const flags = access === 'read-write' ? CKF.SERIAL_SESSION | CKF.RW_SESSION : CKF.SERIAL_SESSION;
     return this.#sync('C_OpenSession', () => this.#native.C_OpenSession(slot, flags)) as SessionHandle;

@@ -28,7 +28,7 @@ export class Pin {
     this.#bytes = bytes;
   }
 
-  /** Reads a file, or descriptor 5 to its end. One line feed at the end is not part of the PIN. */
+  /** Reads a file, or a descriptor to its end. One line feed at the end is not part of the PIN. */
   static read(source: WorkerStart['pin']): Pin {
     const descriptor = 'file' in source ? openFile(source.file) : source.descriptor;
     const buffer = Buffer.allocUnsafeSlow(MAX_PIN_BYTES + 1);
@@ -62,6 +62,15 @@ export class Pin {
     } finally {
       this.#bytes.fill(0);
     }
+  }
+
+  /** For one more use. */
+  copy(): Pin {
+    return new Pin(Buffer.from(new Uint8Array(this.#bytes).buffer));
+  }
+
+  equals(other: Pin): boolean {
+    return this.#bytes.equals(other.#bytes);
   }
 
   forget(): void {

@@ -75,7 +75,7 @@ function decodeJson(payload: Buffer): Readonly<Record<string, unknown>> {
 }
 
 export function decodeStart(payload: Buffer): WorkerStart {
-  const { token, module, profile, serial, label, known, pin, sessions } = decodeJson(payload);
+  const { token, module, profile, serial, label, known, pin, sessions, change } = decodeJson(payload);
   const text = (value: unknown): value is string => typeof value === 'string' && value !== '';
   const choice = (value: unknown): value is string | undefined => value === undefined || text(value);
   if (
@@ -91,10 +91,24 @@ export function decodeStart(payload: Buffer): WorkerStart {
   if (!Number.isSafeInteger(sessions) || (sessions as number) < 1 || (sessions as number) >= ANY_SESSION) {
     throw new FrameError('Start has no number of sessions');
   }
-  const { file, descriptor } = (pin ?? {}) as Readonly<Record<string, unknown>>;
-  const source = text(file) ? { file } : descriptor === 5 ? ({ descriptor } as const) : undefined;
-  if (source === undefined) throw new FrameError('Start says nothing about the PIN');
-  return { token, module, profile, serial, label, known, pin: source, sessions: sessions as number };
+  const source = (value: unknown, own: 5 | 6): WorkerStart['pin'] => {
+    const { file, descriptor } = (value ?? {}) as Readonly<Record<string, unknown>>;
+    if (text(file)) return { file };
+    if (descriptor !== own) throw new FrameError('Start says nothing about the PIN');
+    return { descriptor: own };
+  };
+  const start = {
+    token,
+    module,
+    profile,
+    serial,
+    label,
+    known,
+    pin: source(pin, 5),
+    sessions: sessions as number,
+  };
+  const { next, receipt } = (change ?? {}) as Readonly<Record<string, unknown>>;
+  return text(receipt) ? { ...start, change: { next: source(next, 6), receipt } } : start;
 }
 
 /** `inspect` reads the token's flags again. The result goes into DoneJson; bytes in it are base64. */
@@ -104,6 +118,7 @@ export function administer(
     readonly administration: Administration;
     readonly admission: Admission;
     readonly inspect: () => unknown;
+    readonly changePin?: (() => void) | undefined;
   },
 ): unknown {
   const request = decodeJson(payload) as unknown as AdministrationRequest;
@@ -148,6 +163,11 @@ export function administer(
       return null;
     case 'destroy-bound':
       administration.destroyBound(admission.bound(request.ref), bytes(request.publicKey));
+      return null;
+    case 'change-pin':
+      if (parts.changePin === undefined)
+        throw new FrameError('this worker was not started to change the PIN');
+      parts.changePin();
       return null;
     case 'inspect':
       return parts.inspect();

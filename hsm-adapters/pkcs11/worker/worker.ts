@@ -19,6 +19,7 @@ import { CkrError, type Cryptoki, type SessionHandle } from '../cryptoki/cryptok
 import { Administration } from '../objects/administration.ts';
 import { modeOf } from '../objects/mode.ts';
 import { login, Pin } from '../sessions/login.ts';
+import { type PinChange, preparePinChange } from '../sessions/pin-change.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
 import { describeToken, type FoundToken } from '../sessions/token.ts';
 import { openForUse, openPool, reachToken } from '../sessions/token-access.ts';
@@ -59,6 +60,7 @@ interface Loaded {
   readonly token: FoundToken;
   readonly info: TokenInfo;
   readonly pin: Pin;
+  readonly change: PinChange | undefined;
 }
 
 interface Serving {
@@ -70,6 +72,7 @@ interface Serving {
   /** Open for good: closing a token's last session logs out. */
   readonly anchor: SessionHandle;
   readonly inspect: () => TokenInfo;
+  readonly changePin: (() => void) | undefined;
 }
 
 type State = { readonly kind: 'new' } | Loaded | Serving | { readonly kind: 'over' };
@@ -143,20 +146,21 @@ function begin(start: WorkerStart): void {
     }
     // As the user this was started as: the PIN file need not be readable for the worker's own.
     const pin = Pin.read(start.pin);
+    const change = start.change && preparePinChange(pin, start.change);
     const moduleSha256 = crypto.createHash('sha256').update(fs.readFileSync(start.module)).digest('hex');
     dropPrivileges(child.user);
     dropPermissions(['fs', 'child', 'worker', 'net', 'addon', 'wasi']);
     const { cryptoki, token } = reachToken(start.module, profile, start);
     const mode = modeOf(cryptoki, token.slot, profile);
     const info = describeToken(cryptoki, token, profile, { sessions: start.sessions, moduleSha256, mode });
-    state = { kind: 'found', cryptoki, profile, token, info, pin };
+    state = { kind: 'found', cryptoki, profile, token, info, pin, change };
     channel.send(WorkerFrame.Found, 0, encodeJson(info));
   } catch (error) {
     gone(failureOf(error));
   }
 }
 
-function logIn({ cryptoki, profile, token, info, pin }: Loaded): void {
+function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
   try {
     const anchor = openForUse(cryptoki, token.slot, profile);
     const result = login(cryptoki, anchor, pin);
@@ -198,7 +202,8 @@ function logIn({ cryptoki, profile, token, info, pin }: Loaded): void {
     const administration = new Administration(cryptoki, token.slot, profile);
     const inspect = () =>
       describeToken(cryptoki, { ...token, raw: cryptoki.tokenInfo(token.slot) }, profile, info);
-    state = { kind: 'serving', cryptoki, admission, administration, pool, anchor, inspect };
+    const changePin = change && (() => change(cryptoki, token.slot));
+    state = { kind: 'serving', cryptoki, admission, administration, pool, anchor, inspect, changePin };
     reportLoad(pool);
   } catch (error) {
     pin.forget();

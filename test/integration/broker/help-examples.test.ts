@@ -18,6 +18,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'keys import': 'needs an object that other tools made',
   'keys take-off': 'needs a token that is gone',
   'tokens unblock': 'needs a refused PIN',
+  'tokens change-pin': 'needs a next PIN',
   'tokens accept': 'needs another token under a known label',
   'policy propose': 'needs governance',
   'audit accept': 'needs a log that was cut, and no broker',

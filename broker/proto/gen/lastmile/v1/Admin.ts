@@ -14,6 +14,8 @@ import type { BindKeyVersionRequest as _lastmile_v1_BindKeyVersionRequest, BindK
 import type { BindKeyVersionResponse as _lastmile_v1_BindKeyVersionResponse, BindKeyVersionResponse__Output as _lastmile_v1_BindKeyVersionResponse__Output } from '../../lastmile/v1/BindKeyVersionResponse.ts';
 import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from '../../lastmile/v1/CancelRotationPlanRequest.ts';
 import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from '../../lastmile/v1/CancelRotationPlanResponse.ts';
+import type { ChangePinRequest as _lastmile_v1_ChangePinRequest, ChangePinRequest__Output as _lastmile_v1_ChangePinRequest__Output } from '../../lastmile/v1/ChangePinRequest.ts';
+import type { ChangePinResponse as _lastmile_v1_ChangePinResponse, ChangePinResponse__Output as _lastmile_v1_ChangePinResponse__Output } from '../../lastmile/v1/ChangePinResponse.ts';
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from '../../lastmile/v1/CheckPolicyRequest.ts';
 import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPolicyResponse__Output as _lastmile_v1_CheckPolicyResponse__Output } from '../../lastmile/v1/CheckPolicyResponse.ts';
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from '../../lastmile/v1/CompromiseKeyVersionRequest.ts';
@@ -46,6 +48,8 @@ import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusReques
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from '../../lastmile/v1/GetStatusResponse.ts';
 import type { GetUpgradeRequest as _lastmile_v1_GetUpgradeRequest, GetUpgradeRequest__Output as _lastmile_v1_GetUpgradeRequest__Output } from '../../lastmile/v1/GetUpgradeRequest.ts';
 import type { GetUpgradeResponse as _lastmile_v1_GetUpgradeResponse, GetUpgradeResponse__Output as _lastmile_v1_GetUpgradeResponse__Output } from '../../lastmile/v1/GetUpgradeResponse.ts';
+import type { HoldLoginsRequest as _lastmile_v1_HoldLoginsRequest, HoldLoginsRequest__Output as _lastmile_v1_HoldLoginsRequest__Output } from '../../lastmile/v1/HoldLoginsRequest.ts';
+import type { HoldLoginsResponse as _lastmile_v1_HoldLoginsResponse, HoldLoginsResponse__Output as _lastmile_v1_HoldLoginsResponse__Output } from '../../lastmile/v1/HoldLoginsResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from '../../lastmile/v1/ImportKeyRequest.ts';
 import type { ImportKeyResponse as _lastmile_v1_ImportKeyResponse, ImportKeyResponse__Output as _lastmile_v1_ImportKeyResponse__Output } from '../../lastmile/v1/ImportKeyResponse.ts';
 import type { ListCertificatesRequest as _lastmile_v1_ListCertificatesRequest, ListCertificatesRequest__Output as _lastmile_v1_ListCertificatesRequest__Output } from '../../lastmile/v1/ListCertificatesRequest.ts';
@@ -62,6 +66,8 @@ import type { ListRotationPlansRequest as _lastmile_v1_ListRotationPlansRequest,
 import type { ListRotationPlansResponse as _lastmile_v1_ListRotationPlansResponse, ListRotationPlansResponse__Output as _lastmile_v1_ListRotationPlansResponse__Output } from '../../lastmile/v1/ListRotationPlansResponse.ts';
 import type { ListRotationsRequest as _lastmile_v1_ListRotationsRequest, ListRotationsRequest__Output as _lastmile_v1_ListRotationsRequest__Output } from '../../lastmile/v1/ListRotationsRequest.ts';
 import type { ListRotationsResponse as _lastmile_v1_ListRotationsResponse, ListRotationsResponse__Output as _lastmile_v1_ListRotationsResponse__Output } from '../../lastmile/v1/ListRotationsResponse.ts';
+import type { ListTokenChangesRequest as _lastmile_v1_ListTokenChangesRequest, ListTokenChangesRequest__Output as _lastmile_v1_ListTokenChangesRequest__Output } from '../../lastmile/v1/ListTokenChangesRequest.ts';
+import type { ListTokenChangesResponse as _lastmile_v1_ListTokenChangesResponse, ListTokenChangesResponse__Output as _lastmile_v1_ListTokenChangesResponse__Output } from '../../lastmile/v1/ListTokenChangesResponse.ts';
 import type { ListTokensRequest as _lastmile_v1_ListTokensRequest, ListTokensRequest__Output as _lastmile_v1_ListTokensRequest__Output } from '../../lastmile/v1/ListTokensRequest.ts';
 import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensResponse__Output as _lastmile_v1_ListTokensResponse__Output } from '../../lastmile/v1/ListTokensResponse.ts';
 import type { LowerMinDecryptVersionRequest as _lastmile_v1_LowerMinDecryptVersionRequest, LowerMinDecryptVersionRequest__Output as _lastmile_v1_LowerMinDecryptVersionRequest__Output } from '../../lastmile/v1/LowerMinDecryptVersionRequest.ts';
@@ -80,6 +86,8 @@ import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersi
 import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from '../../lastmile/v1/RaiseMinDecryptVersionResponse.ts';
 import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTokenRequest__Output as _lastmile_v1_ReadmitTokenRequest__Output } from '../../lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from '../../lastmile/v1/ReadmitTokenResponse.ts';
+import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from '../../lastmile/v1/ReleaseLoginsRequest.ts';
+import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from '../../lastmile/v1/ReleaseLoginsResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from '../../lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from '../../lastmile/v1/ReloadPolicyResponse.ts';
 import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from '../../lastmile/v1/ReplenishKeyRequest.ts';
@@ -102,6 +110,8 @@ import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest,
 import type { StartRotationPlanResponse as _lastmile_v1_StartRotationPlanResponse, StartRotationPlanResponse__Output as _lastmile_v1_StartRotationPlanResponse__Output } from '../../lastmile/v1/StartRotationPlanResponse.ts';
 import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest, SuspendKeyVersionRequest__Output as _lastmile_v1_SuspendKeyVersionRequest__Output } from '../../lastmile/v1/SuspendKeyVersionRequest.ts';
 import type { SuspendKeyVersionResponse as _lastmile_v1_SuspendKeyVersionResponse, SuspendKeyVersionResponse__Output as _lastmile_v1_SuspendKeyVersionResponse__Output } from '../../lastmile/v1/SuspendKeyVersionResponse.ts';
+import type { SwapModuleRequest as _lastmile_v1_SwapModuleRequest, SwapModuleRequest__Output as _lastmile_v1_SwapModuleRequest__Output } from '../../lastmile/v1/SwapModuleRequest.ts';
+import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleResponse__Output as _lastmile_v1_SwapModuleResponse__Output } from '../../lastmile/v1/SwapModuleResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from '../../lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from '../../lastmile/v1/TakeOffReplicasResponse.ts';
 import type { UnblockTokenRequest as _lastmile_v1_UnblockTokenRequest, UnblockTokenRequest__Output as _lastmile_v1_UnblockTokenRequest__Output } from '../../lastmile/v1/UnblockTokenRequest.ts';
@@ -167,6 +177,15 @@ export interface AdminClient extends grpc.Client {
   cancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   cancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   cancelRotationPlan(argument: _lastmile_v1_CancelRotationPlanRequest, callback: grpc.requestCallback<_lastmile_v1_CancelRotationPlanResponse__Output>): grpc.ClientUnaryCall;
+  
+  ChangePin(argument: _lastmile_v1_ChangePinRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ChangePinResponse__Output>): grpc.ClientUnaryCall;
+  ChangePin(argument: _lastmile_v1_ChangePinRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ChangePinResponse__Output>): grpc.ClientUnaryCall;
+  ChangePin(argument: _lastmile_v1_ChangePinRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ChangePinResponse__Output>): grpc.ClientUnaryCall;
+  ChangePin(argument: _lastmile_v1_ChangePinRequest, callback: grpc.requestCallback<_lastmile_v1_ChangePinResponse__Output>): grpc.ClientUnaryCall;
+  changePin(argument: _lastmile_v1_ChangePinRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ChangePinResponse__Output>): grpc.ClientUnaryCall;
+  changePin(argument: _lastmile_v1_ChangePinRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ChangePinResponse__Output>): grpc.ClientUnaryCall;
+  changePin(argument: _lastmile_v1_ChangePinRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ChangePinResponse__Output>): grpc.ClientUnaryCall;
+  changePin(argument: _lastmile_v1_ChangePinRequest, callback: grpc.requestCallback<_lastmile_v1_ChangePinResponse__Output>): grpc.ClientUnaryCall;
   
   CheckPolicy(argument: _lastmile_v1_CheckPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CheckPolicyResponse__Output>): grpc.ClientUnaryCall;
   CheckPolicy(argument: _lastmile_v1_CheckPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CheckPolicyResponse__Output>): grpc.ClientUnaryCall;
@@ -312,6 +331,15 @@ export interface AdminClient extends grpc.Client {
   getUpgrade(argument: _lastmile_v1_GetUpgradeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
   getUpgrade(argument: _lastmile_v1_GetUpgradeRequest, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
   
+  HoldLogins(argument: _lastmile_v1_HoldLoginsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
+  HoldLogins(argument: _lastmile_v1_HoldLoginsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
+  HoldLogins(argument: _lastmile_v1_HoldLoginsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
+  HoldLogins(argument: _lastmile_v1_HoldLoginsRequest, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
+  holdLogins(argument: _lastmile_v1_HoldLoginsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
+  holdLogins(argument: _lastmile_v1_HoldLoginsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
+  holdLogins(argument: _lastmile_v1_HoldLoginsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
+  holdLogins(argument: _lastmile_v1_HoldLoginsRequest, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
+  
   ImportKey(argument: _lastmile_v1_ImportKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ImportKeyResponse__Output>): grpc.ClientUnaryCall;
   ImportKey(argument: _lastmile_v1_ImportKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ImportKeyResponse__Output>): grpc.ClientUnaryCall;
   ImportKey(argument: _lastmile_v1_ImportKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ImportKeyResponse__Output>): grpc.ClientUnaryCall;
@@ -383,6 +411,15 @@ export interface AdminClient extends grpc.Client {
   listRotations(argument: _lastmile_v1_ListRotationsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListRotationsResponse__Output>): grpc.ClientUnaryCall;
   listRotations(argument: _lastmile_v1_ListRotationsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListRotationsResponse__Output>): grpc.ClientUnaryCall;
   listRotations(argument: _lastmile_v1_ListRotationsRequest, callback: grpc.requestCallback<_lastmile_v1_ListRotationsResponse__Output>): grpc.ClientUnaryCall;
+  
+  ListTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
+  ListTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
+  ListTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
+  ListTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
+  listTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
+  listTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
+  listTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
+  listTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
   
   ListTokens(argument: _lastmile_v1_ListTokensRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokensResponse__Output>): grpc.ClientUnaryCall;
   ListTokens(argument: _lastmile_v1_ListTokensRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListTokensResponse__Output>): grpc.ClientUnaryCall;
@@ -464,6 +501,15 @@ export interface AdminClient extends grpc.Client {
   readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
   readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
   readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
+  
+  ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
+  ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
+  ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
+  ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
+  releaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
+  releaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
+  releaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
+  releaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
   
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
@@ -564,6 +610,15 @@ export interface AdminClient extends grpc.Client {
   suspendKeyVersion(argument: _lastmile_v1_SuspendKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SuspendKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   suspendKeyVersion(argument: _lastmile_v1_SuspendKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_SuspendKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   
+  SwapModule(argument: _lastmile_v1_SwapModuleRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
+  SwapModule(argument: _lastmile_v1_SwapModuleRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
+  SwapModule(argument: _lastmile_v1_SwapModuleRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
+  SwapModule(argument: _lastmile_v1_SwapModuleRequest, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
+  swapModule(argument: _lastmile_v1_SwapModuleRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
+  swapModule(argument: _lastmile_v1_SwapModuleRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
+  swapModule(argument: _lastmile_v1_SwapModuleRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
+  swapModule(argument: _lastmile_v1_SwapModuleRequest, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
+  
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
@@ -624,6 +679,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   CancelRotationPlan: grpc.handleUnaryCall<_lastmile_v1_CancelRotationPlanRequest__Output, _lastmile_v1_CancelRotationPlanResponse>;
   
+  ChangePin: grpc.handleUnaryCall<_lastmile_v1_ChangePinRequest__Output, _lastmile_v1_ChangePinResponse>;
+  
   CheckPolicy: grpc.handleUnaryCall<_lastmile_v1_CheckPolicyRequest__Output, _lastmile_v1_CheckPolicyResponse>;
   
   CompromiseKeyVersion: grpc.handleUnaryCall<_lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse>;
@@ -656,6 +713,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   GetUpgrade: grpc.handleUnaryCall<_lastmile_v1_GetUpgradeRequest__Output, _lastmile_v1_GetUpgradeResponse>;
   
+  HoldLogins: grpc.handleUnaryCall<_lastmile_v1_HoldLoginsRequest__Output, _lastmile_v1_HoldLoginsResponse>;
+  
   ImportKey: grpc.handleUnaryCall<_lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse>;
   
   ListCertificates: grpc.handleUnaryCall<_lastmile_v1_ListCertificatesRequest__Output, _lastmile_v1_ListCertificatesResponse>;
@@ -671,6 +730,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   ListRotationPlans: grpc.handleUnaryCall<_lastmile_v1_ListRotationPlansRequest__Output, _lastmile_v1_ListRotationPlansResponse>;
   
   ListRotations: grpc.handleUnaryCall<_lastmile_v1_ListRotationsRequest__Output, _lastmile_v1_ListRotationsResponse>;
+  
+  ListTokenChanges: grpc.handleUnaryCall<_lastmile_v1_ListTokenChangesRequest__Output, _lastmile_v1_ListTokenChangesResponse>;
   
   ListTokens: grpc.handleUnaryCall<_lastmile_v1_ListTokensRequest__Output, _lastmile_v1_ListTokensResponse>;
   
@@ -689,6 +750,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   RaiseMinDecryptVersion: grpc.handleUnaryCall<_lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse>;
   
   ReadmitToken: grpc.handleUnaryCall<_lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse>;
+  
+  ReleaseLogins: grpc.handleUnaryCall<_lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse>;
   
   ReloadPolicy: grpc.handleUnaryCall<_lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse>;
   
@@ -712,6 +775,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   SuspendKeyVersion: grpc.handleUnaryCall<_lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse>;
   
+  SwapModule: grpc.handleUnaryCall<_lastmile_v1_SwapModuleRequest__Output, _lastmile_v1_SwapModuleResponse>;
+  
   TakeOffReplicas: grpc.handleUnaryCall<_lastmile_v1_TakeOffReplicasRequest__Output, _lastmile_v1_TakeOffReplicasResponse>;
   
   UnblockToken: grpc.handleUnaryCall<_lastmile_v1_UnblockTokenRequest__Output, _lastmile_v1_UnblockTokenResponse>;
@@ -731,6 +796,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ActivatePolicy: MethodDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse__Output>
   BindKeyVersion: MethodDefinition<_lastmile_v1_BindKeyVersionRequest, _lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionRequest__Output, _lastmile_v1_BindKeyVersionResponse__Output>
   CancelRotationPlan: MethodDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanRequest__Output, _lastmile_v1_CancelRotationPlanResponse__Output>
+  ChangePin: MethodDefinition<_lastmile_v1_ChangePinRequest, _lastmile_v1_ChangePinResponse, _lastmile_v1_ChangePinRequest__Output, _lastmile_v1_ChangePinResponse__Output>
   CheckPolicy: MethodDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyRequest__Output, _lastmile_v1_CheckPolicyResponse__Output>
   CompromiseKeyVersion: MethodDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse__Output>
   CreateCsr: MethodDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrRequest__Output, _lastmile_v1_CreateCsrResponse__Output>
@@ -747,6 +813,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   GetReadmission: MethodDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse__Output>
   GetStatus: MethodDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse__Output>
   GetUpgrade: MethodDefinition<_lastmile_v1_GetUpgradeRequest, _lastmile_v1_GetUpgradeResponse, _lastmile_v1_GetUpgradeRequest__Output, _lastmile_v1_GetUpgradeResponse__Output>
+  HoldLogins: MethodDefinition<_lastmile_v1_HoldLoginsRequest, _lastmile_v1_HoldLoginsResponse, _lastmile_v1_HoldLoginsRequest__Output, _lastmile_v1_HoldLoginsResponse__Output>
   ImportKey: MethodDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse__Output>
   ListCertificates: MethodDefinition<_lastmile_v1_ListCertificatesRequest, _lastmile_v1_ListCertificatesResponse, _lastmile_v1_ListCertificatesRequest__Output, _lastmile_v1_ListCertificatesResponse__Output>
   ListFreezes: MethodDefinition<_lastmile_v1_ListFreezesRequest, _lastmile_v1_ListFreezesResponse, _lastmile_v1_ListFreezesRequest__Output, _lastmile_v1_ListFreezesResponse__Output>
@@ -755,6 +822,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ListPolicies: MethodDefinition<_lastmile_v1_ListPoliciesRequest, _lastmile_v1_ListPoliciesResponse, _lastmile_v1_ListPoliciesRequest__Output, _lastmile_v1_ListPoliciesResponse__Output>
   ListRotationPlans: MethodDefinition<_lastmile_v1_ListRotationPlansRequest, _lastmile_v1_ListRotationPlansResponse, _lastmile_v1_ListRotationPlansRequest__Output, _lastmile_v1_ListRotationPlansResponse__Output>
   ListRotations: MethodDefinition<_lastmile_v1_ListRotationsRequest, _lastmile_v1_ListRotationsResponse, _lastmile_v1_ListRotationsRequest__Output, _lastmile_v1_ListRotationsResponse__Output>
+  ListTokenChanges: MethodDefinition<_lastmile_v1_ListTokenChangesRequest, _lastmile_v1_ListTokenChangesResponse, _lastmile_v1_ListTokenChangesRequest__Output, _lastmile_v1_ListTokenChangesResponse__Output>
   ListTokens: MethodDefinition<_lastmile_v1_ListTokensRequest, _lastmile_v1_ListTokensResponse, _lastmile_v1_ListTokensRequest__Output, _lastmile_v1_ListTokensResponse__Output>
   LowerMinDecryptVersion: MethodDefinition<_lastmile_v1_LowerMinDecryptVersionRequest, _lastmile_v1_LowerMinDecryptVersionResponse, _lastmile_v1_LowerMinDecryptVersionRequest__Output, _lastmile_v1_LowerMinDecryptVersionResponse__Output>
   PauseRotation: MethodDefinition<_lastmile_v1_PauseRotationRequest, _lastmile_v1_PauseRotationResponse, _lastmile_v1_PauseRotationRequest__Output, _lastmile_v1_PauseRotationResponse__Output>
@@ -764,6 +832,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ProposePolicy: MethodDefinition<_lastmile_v1_ProposePolicyRequest, _lastmile_v1_ProposePolicyResponse, _lastmile_v1_ProposePolicyRequest__Output, _lastmile_v1_ProposePolicyResponse__Output>
   RaiseMinDecryptVersion: MethodDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
   ReadmitToken: MethodDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse__Output>
+  ReleaseLogins: MethodDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse__Output>
   ReloadPolicy: MethodDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse__Output>
   ReplenishKey: MethodDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyResponse, _lastmile_v1_ReplenishKeyRequest__Output, _lastmile_v1_ReplenishKeyResponse__Output>
   ResumeKeyVersion: MethodDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse__Output>
@@ -775,6 +844,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   RotateKey: MethodDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse__Output>
   StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>
   SuspendKeyVersion: MethodDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse__Output>
+  SwapModule: MethodDefinition<_lastmile_v1_SwapModuleRequest, _lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleRequest__Output, _lastmile_v1_SwapModuleResponse__Output>
   TakeOffReplicas: MethodDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasRequest__Output, _lastmile_v1_TakeOffReplicasResponse__Output>
   UnblockToken: MethodDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenResponse, _lastmile_v1_UnblockTokenRequest__Output, _lastmile_v1_UnblockTokenResponse__Output>
   UndrainToken: MethodDefinition<_lastmile_v1_UndrainTokenRequest, _lastmile_v1_UndrainTokenResponse, _lastmile_v1_UndrainTokenRequest__Output, _lastmile_v1_UndrainTokenResponse__Output>

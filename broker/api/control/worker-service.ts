@@ -1,0 +1,90 @@
+/** Admin's methods that change a token's PIN or module. Neither a PIN nor a path comes through them: lastmile.yaml names both. */
+
+import { Failure } from '../../failure/failure.ts';
+import { isLoggedIn } from '../../keys/token-keys.ts';
+import type { ChangePinRequest__Output } from '../../proto/gen/lastmile/v1/ChangePinRequest.ts';
+import type { HoldLoginsRequest__Output } from '../../proto/gen/lastmile/v1/HoldLoginsRequest.ts';
+import type { ReleaseLoginsRequest__Output } from '../../proto/gen/lastmile/v1/ReleaseLoginsRequest.ts';
+import type { SwapModuleRequest__Output } from '../../proto/gen/lastmile/v1/SwapModuleRequest.ts';
+import type { SwappingToken } from '../../tokens/workers/swapping-token.ts';
+import type { TokenWorkers } from '../../tokens/workers/token-workers.ts';
+import { bounded, type OperatorMethods, type Permission, requireReason } from './operator-methods.ts';
+
+export interface WorkerServices {
+  readonly workers: () => TokenWorkers;
+}
+
+const MAX_TRIAL_SECONDS = 3600;
+
+export function serveWorkers(
+  { serve, change, position }: OperatorMethods,
+  { workers }: WorkerServices,
+): void {
+  async function ofToken(
+    request: HoldLoginsRequest__Output,
+    permission: Permission,
+    more: Record<string, string | boolean>,
+    run: (token: SwappingToken) => Promise<void>,
+  ): Promise<object> {
+    requireReason(request.reason);
+    const token = workers().named(request.token);
+    const detail = {
+      token: token.name,
+      serial: token.knownSerial ?? '',
+      why: bounded(request.reason),
+      ...more,
+    };
+    const { leafIndex } = await change(permission, detail, () => run(token), { kind: 'token' });
+    return { log: position(leafIndex), token: token.name };
+  }
+
+  serve<ChangePinRequest__Output>('Admin', 'ChangePin', (request, permission) => {
+    const { othersHold } = request;
+    return ofToken(request, permission, { othersHold }, (token) => workers().pins.change(token, othersHold));
+  });
+  serve<HoldLoginsRequest__Output>('Admin', 'HoldLogins', (request, permission) =>
+    ofToken(request, permission, {}, (token) => workers().pins.hold(token)),
+  );
+  serve<ReleaseLoginsRequest__Output>('Admin', 'ReleaseLogins', (request, permission) => {
+    const { use } = request;
+    if (use !== 'pin' && use !== 'next_pin')
+      throw new Failure('REQUEST_INVALID', '`use` is `pin` or `next_pin`');
+    return ofToken(request, permission, { use }, (token) => workers().pins.release(token, use));
+  });
+  serve<SwapModuleRequest__Output>(
+    'Admin',
+    'SwapModule',
+    async ({ tokens, reason, trialSeconds }, permission) => {
+      requireReason(reason);
+      if (tokens.length === 0 || trialSeconds > MAX_TRIAL_SECONDS)
+        throw new Failure('REQUEST_INVALID', 'a swap needs a token, and its trial takes an hour at most');
+      const named = [...new Set(tokens.map((word) => workers().named(word)))];
+      const { value, leafIndex } = await change(
+        permission,
+        { tokens: named.map(({ name }) => name), trialSeconds, why: bounded(reason) },
+        () => workers().modules.swap(named, trialSeconds * 1000),
+        { kind: 'token' },
+      );
+      return { log: position(leafIndex), tokens: value.map(({ name }) => name) };
+    },
+  );
+  serve('Admin', 'ListTokenChanges', () => ({
+    tokens: workers().tokens.map((token) => {
+      const { serial, step, isHeld, isRunning, problem, advice } = workers().pins.describe(token);
+      return {
+        token: token.name,
+        serial,
+        held: isHeld,
+        pinStep: step,
+        pinRunning: isRunning,
+        pinProblem: problem,
+        pinAdvice: advice,
+        moduleSha256: token.info?.moduleSha256 ?? '',
+        swapPending: workers().modules.isPending(token),
+        swapProblem: isLoggedIn(token)
+          ? workers().modules.problem(token)
+          : `it is ${token.state}: ${token.advice ?? ''}`,
+      };
+    }),
+  }));
+}

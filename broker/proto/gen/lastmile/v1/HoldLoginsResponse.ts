@@ -1,0 +1,13 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from '../../lastmile/v1/LogPosition.ts';
+
+export interface HoldLoginsResponse {
+  'log'?: (_lastmile_v1_LogPosition | null);
+  'token'?: (string);
+}
+
+export interface HoldLoginsResponse__Output {
+  'log': (_lastmile_v1_LogPosition__Output | null);
+  'token': (string);
+}

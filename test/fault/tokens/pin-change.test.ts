@@ -1,0 +1,239 @@
+import { appendFileSync, chmodSync, copyFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest';
+import { AuditError } from '../../../broker/audit/entry/entry.ts';
+import type { Entry } from '../../../broker/audit/entry/entry-format.ts';
+import { Differences } from '../../../broker/replay/differences.ts';
+import { PinReplay } from '../../../broker/replay/pins.ts';
+import { StateStore } from '../../../broker/state/database.ts';
+import { asPort } from '../../../broker/state/port.ts';
+import { PinRows } from '../../../broker/state/rotation/pin-rows.ts';
+import { PinsInForce } from '../../../broker/tokens/workers/pins-in-force.ts';
+import type { SwappingToken } from '../../../broker/tokens/workers/swapping-token.ts';
+import { TokenWorkers } from '../../../broker/tokens/workers/token-workers.ts';
+import type { PinReference } from '../../../hsm-adapters/adapter.ts';
+import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
+import { PIN_LINES, SWAP_LINES } from '../../fakes/change-steps.ts';
+import { FakeLog } from '../../fakes/fake-log.ts';
+import { FAKE_CONFIG, FakeLedger } from '../../fakes/fake-token-worker.ts';
+import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { MODULE, makeDirectory, makeToken, TestWorker } from '../../integration/pkcs11/soft-token.ts';
+import { becomes, KeyUseUnderLoad } from './harness.ts';
+
+const soft = makeToken(makeDirectory(), 'demo');
+const module = new FaultyCryptoki(MODULE);
+const rows = new PinRows(new StateStore(':memory:'));
+const [audit, ledger] = [new FakeLog(), new FakeLedger()];
+const config = {
+  profile: 'development' as 'development' | 'production',
+  isolation: { uidBase: 64_000 },
+  state: soft.directory,
+};
+let [pins, workers, token, all] = [] as unknown as [
+  PinsInForce,
+  TokenWorkers,
+  SwappingToken,
+  KeyUseUnderLoad,
+];
+let onLine: (line: string) => unknown = () => undefined;
+/** The step that the state has no room for. */
+let fullAt = '';
+let [next, round, wrongPins] = ['', 0, 0];
+
+beforeAll(async () => {
+  const store = asPort(rows);
+  pins = await PinsInForce.open({
+    store: {
+      all: () => store.all(),
+      put: (row) => (row.step === fullAt ? Promise.reject(new Error('disk full')) : store.put(row)),
+    },
+    known: ledger,
+    audit,
+  });
+  workers = new TokenWorkers({
+    config,
+    pins,
+    audit,
+    tokens: () => [token],
+    keys: () => all.keys,
+    ledger: () => ledger,
+    log: (_, line) => void onLine(line),
+  });
+  token = workers.open(
+    {
+      ...FAKE_CONFIG,
+      module: module.module,
+      profile: 'softhsm2',
+      pin: { kind: 'file', path: soft.pinFile },
+      directory: soft.directory,
+      environment: { SOFTHSM2_CONF: 'softhsm2.conf', ...module.environment },
+      hangLimitMs: 10_000,
+    },
+    false,
+    (options) => createTokenAdapter({ ...options, ledger, log: () => undefined }),
+  );
+  all = new KeyUseUnderLoad([token], []);
+  await all.begin([['app/sign', 'ES256']]);
+});
+beforeEach(async () => {
+  next = `${soft.directory}/pin-${++round}`;
+  writeFileSync(next, `secret-${round}\n`, { mode: 0o600 });
+  const { swaps } = token;
+  await offer({ kind: 'file', path: next });
+  expect(token.swaps).toBe(swaps);
+  wrongPins = module.wrongPins;
+});
+afterEach(async () => {
+  onLine = () => undefined;
+  module.heal();
+  expect(module.wrongPins).toBe(wrongPins);
+  await all.recovered();
+  expect((await all.sign()).failure).toBeUndefined();
+  expect(JSON.stringify([audit.entries, workers.warnings()])).not.toContain('secret-');
+});
+afterAll(async () => {
+  await workers.close();
+  await all.close();
+  module.remove();
+  rmSync(soft.directory, { recursive: true });
+});
+
+/** lastmile.yaml as the operator leaves it: the PIN in force is `pin`. */
+const offer = (nextPin: PinReference | undefined, pin = pins.pinOf(token.current.config)) =>
+  workers.reconfigure(token, { ...token.current.config, pin, nextPin }, 0);
+const until = (is: () => boolean) => vi.waitUntil(is, { timeout: 50_000, interval: 10 });
+async function ended(begun: Promise<void> = workers.pins.change(token, true)) {
+  await begun;
+  await until(() => !workers.pins.describe(token).isRunning);
+  return workers.pins.describe(token);
+}
+const DONE = { step: 'done', problem: '' };
+const failed = (why: RegExp) => ({ step: 'none', problem: expect.stringMatching(why) });
+
+it('waits for the word, changes the PIN once under load, refuses a second plan, and never sends the old PIN again', async () => {
+  await offer({ kind: 'command', argv: ['/bin/cat', next] });
+  const waiting = await ended(workers.pins.change(token, false));
+  expect([waiting.advice, module.calls('C_SetPIN')]).toEqual([
+    expect.stringContaining(`tokens hold ${soft.serial}`),
+    0,
+  ]);
+  const load = all.load(2, () => workers.pins.describe(token).step === 'done');
+  const first = ended();
+  await expect(workers.pins.change(token, true)).rejects.toMatchObject({ reason: 'CONFLICT' });
+  await expect(workers.pins.hold(token)).rejects.toMatchObject({ reason: 'CONFLICT' });
+  expect([await first, await ended(), module.calls('C_SetPIN')]).toMatchObject([DONE, DONE, 1]);
+  expect((await load).flatMap(({ failure }) => failure ?? [])).toEqual([]);
+  await expect(offer(undefined, token.current.config.pin)).rejects.toThrow('is not sent any more');
+  const outsider = new TestWorker(soft);
+  expect(await outsider.logIn()).toMatchObject({ outcome: 'rejected' });
+  await outsider.exited;
+});
+
+it.each<[string, () => unknown, RegExp]>([
+  ['is too short', () => writeFileSync(next, '1'), /refused the next PIN.*CKR_PIN_LEN_RANGE/],
+  ['is the present one', () => writeFileSync(next, 'secret-1'), /is the same/],
+  ['is not there', () => rmSync(next), /ENOENT/],
+])('leaves the PIN as it is when the next one %s', async (_, prepare, why) => {
+  prepare();
+  expect(await ended()).toMatchObject(failed(why));
+});
+
+it('finds out by one login what came of a C_SetPIN without an answer', async () => {
+  module.crash('C_SetPIN');
+  expect(await ended()).toMatchObject(failed(/one wrong login/));
+  wrongPins++;
+  module.fail('C_SetPIN', 'CKR_DEVICE_ERROR', 1, 'after');
+  expect(await ended()).toMatchObject(DONE);
+});
+
+it('tries a PIN that is wrong by now once, and goes on with the one that the operator names', async () => {
+  const stale = `${soft.directory}/pin-${round - 1}`;
+  copyFileSync(stale, next);
+  writeFileSync(stale, 'no longer right');
+  for (const _ of [1, 2]) expect(await ended()).toMatchObject(failed(/rejected.*tokens release/));
+  wrongPins++;
+  expect(await ended(workers.pins.release(token, 'next_pin'))).toMatchObject(DONE);
+});
+
+it('goes on after a full disk at each step, and calls C_SetPIN once, not before it is on record', async () => {
+  const calls = module.calls('C_SetPIN');
+  fullAt = 'changing';
+  await expect(ended()).rejects.toThrow('disk full');
+  fullAt = 'changed';
+  audit.rejection = () => new AuditError('AUDIT_UNAVAILABLE', 'disk full');
+  await expect(ended()).rejects.toThrow('disk full');
+  await ended(Promise.resolve());
+  expect(module.calls('C_SetPIN')).toBe(calls);
+  audit.rejection = () => undefined;
+  expect(await ended()).toMatchObject({ step: 'changing', problem: expect.stringContaining('disk full') });
+  await expect(token.replaceWorker()).rejects.toThrow('logins are held');
+  await expect(offer(undefined)).rejects.toThrow('while its PIN is being changed');
+  fullAt = 'done';
+  expect(await ended()).toMatchObject({ step: 'changed', problem: expect.stringContaining('disk full') });
+  fullAt = '';
+  expect([await ended(), module.calls('C_SetPIN')]).toMatchObject([DONE, calls + 1]);
+});
+
+it.each([...PIN_LINES.slice(1), ...SWAP_LINES.slice(0, -1)])(
+  'comes to its end when the worker is killed at "%s"',
+  async (at) => {
+    let killed: number | undefined;
+    onLine = (line) => {
+      if (line !== at || killed !== undefined) return;
+      killed = token.worker!.pid;
+      process.kill(killed, 'SIGKILL');
+    };
+    await ended();
+    // As the timer does.
+    expect(await ended(workers.pins.goOn(token))).toMatchObject(DONE);
+    await until(() => token.worker?.pid !== killed);
+    expect(killed).toBeDefined();
+  },
+);
+
+it('a hold keeps the sessions and lets no worker log in, also over an older state', async () => {
+  await ended(workers.pins.hold(token));
+  const logins = module.calls('C_Login');
+  expect((await all.sign()).failure).toBeUndefined();
+  await expect(ended()).rejects.toThrow('logins are held');
+  process.kill(token.worker!.pid, 'SIGKILL');
+  await becomes(token, ({ state }) => state === 'blocked');
+  await workers.unblock(token);
+  await becomes(token, ({ state }) => state === 'blocked');
+  expect([token.advice, module.calls('C_Login')]).toEqual([
+    expect.stringContaining('tokens release'),
+    logins,
+  ]);
+  await expect(
+    workers.ledgerForSuccessor(token.name).recordAttempt(soft.serial, 'file:/pin', true),
+  ).rejects.toThrow('logins are held');
+  const older = new PinRows(new StateStore(':memory:'));
+  const replay = new PinReplay(older);
+  for (const draft of audit.entries) replay.look(draft as Entry);
+  replay.settle(new Differences());
+  expect(older.all()).toEqual(rows.all());
+  expect(await ended(workers.pins.release(token, 'pin'))).toMatchObject(DONE);
+});
+
+it('a changed module file gets no PIN by a change of the PIN, nor while others can write it; then it is taken up by itself', async () => {
+  const { swaps } = token;
+  copyFileSync(module.module, `${module.module}.new`);
+  appendFileSync(`${module.module}.new`, 'next version');
+  renameSync(`${module.module}.new`, module.module);
+  const logins = module.calls('C_Login');
+  expect(await ended()).toMatchObject(failed(/swap-module/));
+  config.profile = 'production';
+  chmodSync(module.module, 0o777);
+  await workers.modules.look();
+  expect(workers.modules.isPending(token)).toBe(false);
+  await workers.modules.look();
+  await until(() => !workers.modules.isPending(token));
+  expect([workers.modules.problem(token), module.calls('C_Login')]).toEqual([
+    expect.stringContaining(module.module),
+    logins,
+  ]);
+  chmodSync(module.module, 0o755);
+  chmodSync(module.environment['FAULTY_CONTROL']!, 0o644);
+  for (const _ of [1, 2]) await workers.modules.look();
+  await until(() => token.swaps > swaps);
+  expect(workers.modules.problem(token)).toBe('');
+});

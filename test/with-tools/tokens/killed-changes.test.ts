@@ -1,0 +1,174 @@
+/** PINs and modules of a whole instance are changed, and its broker is killed at every step, at tokens that really lock. */
+
+import { createHash } from 'node:crypto';
+import { copyFileSync, readFileSync, symlinkSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { words } from '../../conformance/lastmile-program.ts';
+import { PIN_LINES, SWAP_LINES } from '../../fakes/change-steps.ts';
+import {
+  configureNextPins,
+  installNextVersion,
+  keepNextPins,
+  ownModule,
+  runTokens,
+  typeTokens,
+  writeNextPins,
+} from '../../fakes/changing-tokens.ts';
+import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { allowPayments, operator, status, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { edit, verifyAudit } from '../../fault/broker/harness.ts';
+import { MODULE } from '../../integration/pkcs11/soft-token.ts';
+import { startOpenCryptoki } from '../modules/opencryptoki-module.ts';
+import { startTpm2 } from '../modules/tpm2-module.ts';
+
+const IN_THE_CALL = 'C_SetPIN';
+let instance: RunningInstance;
+
+/** Resolves when the broker says the line from now on. */
+const nextSays = (line: string) => instance.says(new RegExp(`^[^]{${instance.output().length},}${line}`));
+
+async function killAt(moment: Promise<void>, line: string): Promise<void> {
+  const typed = typeTokens(instance.directory, line);
+  await moment;
+  await instance.end('SIGKILL');
+  [instance] = await Promise.all([instance.serveAgain(), typed]);
+}
+
+async function changes() {
+  await using admin = await operator(instance);
+  return (await admin.admin('ListTokenChanges', {})).tokens;
+}
+
+async function sign(key: string, algorithm: string): Promise<void> {
+  await using client = await workload(instance, 'payments', { deadlineMs: 30_000 });
+  expect(
+    (await client.sign({ key, algorithm, message: Buffer.from('still there') })).signature.length,
+  ).toBeGreaterThan(0);
+}
+
+describe.each([
+  { name: 'openCryptoki', start: startOpenCryptoki, algorithm: 'RS256' },
+  { name: 'a TPM', start: startTpm2, algorithm: 'ES256' },
+])('the PIN of $name', ({ start, algorithm }) => {
+  const opened = new AsyncDisposableStack();
+  /** In front of the real module: it counts. */
+  let front: FaultyCryptoki;
+  beforeAll(async () => {
+    const real = opened.adopt(await start(), (module) => module.stop()).tokens[0]!;
+    front = opened.adopt(new FaultyCryptoki(real.module), (module) => module.remove());
+    instance = await startInstance({
+      prepare: async (directory) => {
+        const config = join(directory, 'lastmile.yaml');
+        copyFileSync((real.pin as { path: string }).path, join(directory, 'secrets/token-c.pin'));
+        const settings = [
+          `module: ${front.module}`,
+          `profile: ${real.profile}`,
+          `label: ${real.label}`,
+          'pin: { file: secrets/token-c.pin }',
+          `environment: ${JSON.stringify({ ...real.environment, ...front.environment })}`,
+        ];
+        edit(config, / {2}- name: b\n( {4}.*\n)+/, `  - name: c\n    ${settings.join('\n    ')}\n`);
+        // The TPM's bus knows only users that have a name.
+        edit(config, 'mode: auto', 'mode: shared');
+        configureNextPins(directory);
+        await allowPayments(directory, 'locking', 'locking/**');
+      },
+    });
+    opened.defer(async () => void (await instance.stop()));
+    await using admin = await operator(instance);
+    await admin.admin(
+      'CreateKey',
+      { key: 'locking/key', algorithms: [algorithm], tokens: ['c'] },
+      { deadlineMs: 30_000 },
+    );
+  }, 120_000);
+  afterAll(() => opened.disposeAsync());
+
+  it.each([...PIN_LINES, IN_THE_CALL])(
+    'is changed once, with no wrong login, when the broker is killed at "%s"',
+    async (at) => {
+      const { directory } = instance;
+      const [calls, isWaiting] = [front.calls('C_SetPIN'), at.endsWith('waiting')];
+      writeNextPins(directory, 'c');
+      front.delay('C_SetPIN', at === IN_THE_CALL ? 2000 : 0);
+      await killAt(
+        at === IN_THE_CALL ? front.called(at, 1) : nextSays(at),
+        `change-pin c${isWaiting ? '' : ' --others-hold'}`,
+      );
+      if (isWaiting) {
+        expect((await changes())[1]!.pinStep).toBe('waiting');
+        await runTokens(directory, 'change-pin c --others-hold');
+      }
+      await vi.waitUntil(async () => !(await changes())[1]!.pinRunning, { timeout: 60_000 });
+      expect((await changes())[1], instance.output()).toMatchObject({ pinStep: 'done', pinProblem: '' });
+      await sign('locking/key', algorithm);
+      await keepNextPins(directory, 'c');
+      expect([front.calls('C_SetPIN') - calls, front.wrongPins]).toEqual([1, 0]);
+    },
+  );
+
+  it('leaves a sound log', async () => {
+    expect(JSON.parse(await verifyAudit(instance))).toMatchObject({ isSound: true });
+  });
+});
+
+describe('two tokens of one module', () => {
+  let module: ReturnType<typeof ownModule>;
+  const digest = (): string => createHash('sha256').update(readFileSync(module.file)).digest('hex');
+  beforeAll(async () => {
+    module = ownModule();
+    instance = await startInstance({
+      prepare: async (directory) => {
+        module.configure(directory);
+        configureNextPins(directory);
+      },
+    });
+  });
+  afterEach(async () => {
+    await sign('payments/jwt', 'ES256');
+    const serving = { moduleSha256: digest(), swapProblem: '' };
+    expect(await changes()).toMatchObject([serving, serving]);
+  });
+  afterAll(async () => {
+    await instance.stop();
+    module[Symbol.dispose]();
+  });
+
+  it('do what the guide says, with the new software generation on record', async () => {
+    const cwd = dirname(instance.directory);
+    symlinkSync(instance.directory, join(cwd, '.lastmile'));
+    const guide = readFileSync(new URL('../../../deploy/rotation.md', import.meta.url), 'utf8');
+    const sections = guide.replaceAll('91aa03c4f6b27e58', (await changes())[1]!.serial).split('\n## ');
+    const follow = async (title: string): Promise<void> => {
+      for (const line of sections.find((text) => text.startsWith(title))!.match(/(?<=^lastmile ).*/gm)!)
+        expect(await typeIn(cwd, words(line)), line).toMatchObject({ code: 0, err: '' });
+    };
+    writeNextPins(instance.directory, 'a', 'b');
+    await follow("Change a token's PIN");
+    installNextVersion(module.file);
+    await follow('Swap the PKCS#11 module');
+    const { out } = await typeIn(cwd, words('audit list --operation start --limit 1 --json'));
+    expect(out.split(digest())).toHaveLength(3);
+  });
+
+  it('a module that fails at the first is not tried at the second', async () => {
+    installNextVersion(module.file, '/bin/true');
+    expect(await typeTokens(instance.directory, 'swap-module a')).toMatchObject({
+      code: 1,
+      err: expect.stringMatching(/cannot load.*not tried/s),
+    });
+    await using admin = await operator(instance);
+    expect((await status(admin)).warnings.join()).toContain('token a: it keeps its old worker');
+    installNextVersion(module.file, MODULE);
+    await runTokens(instance.directory, 'swap-module a --trial 0s');
+  });
+
+  it.each(SWAP_LINES)('serve with the new one when the broker is killed at "%s"', async (at) => {
+    installNextVersion(module.file);
+    await killAt(nextSays(at), 'swap-module a --trial 0s');
+    expect(JSON.parse(await verifyAudit(instance))).toMatchObject({ isSound: true });
+  });
+});
