@@ -107,6 +107,8 @@ function* foresee(
     if (isReservedKeyName(key)) return "the broker's own: the log is known by it, and no plan replaces it";
     if (version.state === 'suspended')
       return `suspended: ${lastmile`keys compromise KEY@VERSION --reason '…'`} keeps it from coming back`;
+    if (version.state === 'pre-activation')
+      return `not in use yet, and a rotation would activate it: give it up with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
     if (version !== catalog.find(key, 0))
       return `replaced before, and still active for who names it: ${lastmile`keys deactivate KEY@VERSION --reason '…'`}`;
     if (planned !== undefined && planned.version < version.version && !(isSure && selection.isOfPast))
@@ -120,8 +122,14 @@ function* foresee(
       ? `rotates already: ${lastmile`keys rotation list`}`
       : `plan ${rotation.plan} has it: ${lastmile`rotate status ${rotation.plan}`}`;
   };
+  const inUse = catalog.find(key, 0);
+  // Where the version in use is affected, its line tells of the next one.
+  const isNextListed = inUse === undefined || isAffected(inUse) === false;
   for (const version of catalog.versions(key)) {
-    const answer = (version.state === 'active' || version.state === 'suspended') && isAffected(version);
+    const { state } = version;
+    const answer =
+      (state === 'active' || state === 'suspended' || (state === 'pre-activation' && isNextListed)) &&
+      isAffected(version);
     if (answer === false) continue;
     const why = hindrance(version, answer === true);
     yield why === undefined

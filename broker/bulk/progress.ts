@@ -3,11 +3,13 @@
 import { lastmile } from '../advice/command.ts';
 import type { Rotation } from '../keys/rotation/step.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../state/rotation/plan-rows.ts';
+import type { FirmwareHistory } from '../tokens/firmware-history.ts';
 import { endOf, type MakingTime } from './estimate.ts';
-import type { PlanSources } from './sources.ts';
+import { affectedToken } from './selectors.ts';
+import { flawOf, type PlanSources } from './sources.ts';
 
 interface KeyProgress extends PlanKey {
-  /** `not-replaced`: its rotation was rolled back or cancelled. */
+  /** `not-replaced`: its rotation was rolled back or cancelled, or what took its place is no better. */
   readonly state: 'queued' | 'under-way' | 'waits' | 'replaced' | 'not-replaced';
   readonly why: string;
   /** Until the next version is in use. */
@@ -27,13 +29,28 @@ export function progressOf(
   plan: PlanRow,
   obstacles: ReadonlyMap<string, string>,
   makingTime: MakingTime,
+  history: FirmwareHistory | undefined,
   { catalog, rotations, clock }: PlanSources,
 ): Progress {
+  const isAffected = affectedToken(plan.selectors);
   const keys = plan.keys.map((one): KeyProgress => {
     const rotation = rotations().of(one.key);
     if (rotation?.plan !== plan.id || rotation.step === 'deactivate') {
-      const isReplaced = (catalog.find(one.key, 0)?.version ?? 0) > one.version;
-      return { ...one, state: isReplaced ? 'replaced' : 'not-replaced', why: '' };
+      const inUse = catalog.find(one.key, 0);
+      if (inUse === undefined || inUse.version <= one.version)
+        return {
+          ...one,
+          state: 'not-replaced',
+          why: inUse === undefined ? 'no version is in use' : 'rolled back or cancelled',
+        };
+      // The successor of a compromised or lost version is made at once, on whatever tokens there are.
+      const flaw = flawOf(inUse, plan.algorithm, isAffected, history);
+      if (flaw === undefined) return { ...one, state: 'replaced', why: '' };
+      return {
+        ...one,
+        state: 'not-replaced',
+        why: `the version in use now is ${flaw}: start the plan once more, with --again`,
+      };
     }
     const isQueued = rotation.step === 'queued';
     const why = rotation.isPaused

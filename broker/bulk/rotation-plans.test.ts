@@ -210,7 +210,8 @@ describe('a plan', () => {
     await broker.admin('CompromiseKeyVersion', { key: 'app/b', version: 1, reason });
     expect([inUse(), states(plan)]).toEqual([
       [1, 2, 2],
-      ['waits', 'replaced'],
+      // Its successor could not wait for good firmware.
+      ['waits', 'not-replaced'],
     ]);
   });
 
@@ -285,6 +286,98 @@ lifecycle: [{ id: guarded, methods: [Admin.${method}], keys: [app/b, app/c, more
       await expect(start('app/*', { noWait: true })).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
       await start('app/*');
       expect([inUse(), broker.inUse('more')]).toEqual([[2, 2, 2], 1]);
+    },
+  );
+});
+
+describe('what happens to a key beside its plan', () => {
+  const key = 'app/a';
+  const shown = async (plan: string) =>
+    (await broker.admin<{ plans: { groups: object[] }[] }>('ListRotationPlans', { plan })).plans[0]!.groups;
+  async function updateTokens(): Promise<void> {
+    broker.firmwareIs('7.9', '7.9');
+    await broker.pass(MINUTE);
+  }
+  async function exchangeTwo(): Promise<void> {
+    broker.keys.tokens[1]!.initialiseAgain('spare');
+    await broker.admin('ReadmitToken', { token: 'two', accept: 'spare/1.0/unknown', reason });
+    await broker.keys.keys.settled();
+  }
+
+  it('an affected next version is named, though the one in use is not affected', async () => {
+    await updateTokens();
+    await broker.admin('RotateKey', { key, reason });
+    expect((await foresee('born-on:firmware=7.9')).groups).toMatchObject([
+      saying('left-out', 'not in use yet', 'app/a@2'),
+    ]);
+  });
+
+  it.each([
+    ['affected too', OLD, {}],
+    ['not for ES384', 'algorithm=ES256', { algorithm: 'ES384', verifiersChecked: 'asked' }],
+  ])(
+    'a version that is %s is neither activated nor counted as a replacement',
+    async (why, selector, more) => {
+      const { plan } = await broker.admin<Started>('StartRotationPlan', {
+        settings: settings(`${key} ${selector}`, more),
+        reason,
+      });
+      await broker.admin('PrepareKeyVersion', { key, reason });
+      await updateTokens();
+      expect(await shown(plan)).toMatchObject([saying('waits', why, 'app/a@1')]);
+      await broker.admin('CompromiseKeyVersion', { key, version: 1, reason });
+      await broker.start();
+      expect(await shown(plan)).toMatchObject([saying('not-replaced', why, 'app/a@1')]);
+      await start(`${key} ${selector}`, { ...more, again: true });
+      expect([broker.inUse(key), states(plan)]).toEqual([3, ['replaced']]);
+    },
+  );
+
+  it.each(['Suspend', 'Deactivate'])(
+    '%s while it is queued: the plan does not put it back into use',
+    async (verb) => {
+      await start(OLD);
+      await broker.admin(`${verb}KeyVersion`, { key, version: 1, reason });
+      await updateTokens();
+      expect(inUse()).toEqual([undefined, 2, 2]);
+    },
+  );
+
+  it('no version is made on a frozen token', async () => {
+    const { freezes } = broker.keys;
+    await freezes.put({ kind: 'token', subject: 'two', reason, by: 'alice', since: '' });
+    expect(await shown((await start(key)).plan)).toMatchObject([saying('waits', 'frozen', 'app/a@1')]);
+    await freezes.lift(freezes.get('token', 'two')!);
+    await broker.pass(MINUTE);
+    expect(broker.inUse(key)).toBe(2);
+  });
+
+  it('a next version that has lost a replica is not made again on a spare with bad firmware', async () => {
+    await updateTokens();
+    await start(`${key} ${OLD}`, { overlapSeconds: 30 });
+    await exchangeTwo();
+    broker.firmwareIs('7.9', '7.7');
+    await broker.admin('ReplenishKey', { key, reason });
+    await broker.pass(MINUTE);
+    expect(broker.states(key)).toEqual(['active', 'deactivated']);
+    await updateTokens();
+    await broker.pass(MINUTE);
+    expect(broker.inUse(key)).toBe(3);
+  });
+
+  it.each(['queued', 'made on the lost device', 'made on the new device'])(
+    'a key that no token has any more does not sit out the overlap: its next version is %s',
+    async (when) => {
+      await broker.keys.create('sole', 'ES256', { tokens: ['two'] });
+      await start(`sole ${OLD}`, { overlapSeconds: 86_400 });
+      if (when === 'made on the lost device') await updateTokens();
+      await exchangeTwo();
+      if (when === 'made on the new device') await updateTokens();
+      expect(await broker.admin('GetReadmission', { token: 'two' })).toMatchObject({
+        toReplace: expect.arrayContaining(['sole']),
+      });
+      await broker.admin('ReplenishKey', { key: 'sole', reason });
+      expect(broker.inUse('sole')).toBeGreaterThan(1);
     },
   );
 });

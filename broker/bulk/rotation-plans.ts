@@ -65,7 +65,13 @@ export class RotationPlans {
 
   /** @throws Failure REQUEST_INVALID when there is no such plan */
   progress(id: string): Progress {
-    return progressOf(this.#planOf(id), this.#obstacles, this.#measured.value, this.#options);
+    return progressOf(
+      this.#planOf(id),
+      this.#obstacles,
+      this.#measured.value,
+      this.#history?.value,
+      this.#options,
+    );
   }
 
   warnings(): readonly string[] {
@@ -79,7 +85,7 @@ export class RotationPlans {
   ): Promise<{ readonly keys: readonly Foreseen[]; readonly makingTime: MakingTime }> {
     const known = {
       ...this.#options,
-      history: await this.#historyNow(signal),
+      history: await this.readHistory(signal),
       earlier: [...this.#plans.values()],
     };
     return { makingTime: await this.#measure(signal), keys: await forecast(question, known, signal) };
@@ -171,7 +177,7 @@ export class RotationPlans {
           this.#late.add(plan.id);
           onLate(plan);
         }
-        const key = this.#nextOf(plan, await this.#historyNow(signal));
+        const key = this.#nextOf(plan, await this.readHistory(signal));
         if (key === undefined || signal.aborted) continue;
         await rotations().release(key);
         if (clock.now() - this.#measured.at > MEASURE_MS) await this.#measure(signal);
@@ -207,7 +213,8 @@ export class RotationPlans {
       : next;
   }
 
-  async #historyNow(signal: AbortSignal): Promise<FirmwareHistory> {
+  /** Brings up to date what `progress` knows of the tokens that versions were made on. @throws as `forecast` does */
+  async readHistory(signal: AbortSignal): Promise<FirmwareHistory> {
     const generation = this.#options.generation();
     if (this.#history?.generation !== generation)
       this.#history = { generation, value: await FirmwareHistory.read(this.#options.reader, signal) };

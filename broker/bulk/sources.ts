@@ -1,6 +1,7 @@
 /** What bulk plans ask: the catalog, the tokens, the policy and the log. They change keys through `Rotations` alone. */
 
 import type { KeyTerms } from '../../policy/decision.ts';
+import { lastmile } from '../advice/command.ts';
 import type { LogReader } from '../audit/ask/log-reader.ts';
 import { Failure } from '../failure/failure.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
@@ -8,6 +9,7 @@ import type { KeyAdministration } from '../keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import type { Rotations } from '../keys/rotation/rotations.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
+import type { Freezes } from '../state/freezes.ts';
 import type { RotationRow } from '../state/rotation/rotation-rows.ts';
 import type { FirmwareHistory } from '../tokens/firmware-history.ts';
 import type { affectedToken } from './selectors.ts';
@@ -18,6 +20,7 @@ export interface PlanSources {
   readonly administration: Pick<KeyAdministration, 'checkNext'>;
   readonly rotations: () => Pick<Rotations, 'of' | 'list' | 'release' | 'changedInStore'>;
   readonly consumers: Pick<KeyConsumers, 'unawareOf'>;
+  readonly freezes: Pick<Freezes, 'isFrozen'>;
   readonly terms: (key: string) => KeyTerms | undefined;
   /** Whether a certificate profile issues with this version. */
   readonly isIssuer: (version: KeyVersion) => boolean;
@@ -25,16 +28,45 @@ export interface PlanSources {
   readonly clock: { readonly now: () => number };
 }
 
+/** Why a version is not what a plan is to put into use; undefined: it is. `algorithm`: empty where any will do. */
+export function flawOf(
+  version: KeyVersion,
+  algorithm: string,
+  isAffected: ReturnType<typeof affectedToken>,
+  history: FirmwareHistory | undefined,
+): string | undefined {
+  if (isAffected !== undefined && history?.bornOn(version).some(isAffected)) return 'affected too';
+  return algorithm === '' || version.algorithms.some((one) => one === algorithm)
+    ? undefined
+    : `not for ${algorithm}`;
+}
+
 /** Why the next version cannot be made now, or would be as affected as the one that it replaces; undefined: it can. */
 export function obstacleTo(
   { key, algorithm }: Pick<RotationRow, 'key' | 'algorithm'>,
   isAffected: ReturnType<typeof affectedToken>,
   history: FirmwareHistory,
-  { catalog, administration }: PlanSources,
+  { catalog, administration, freezes }: PlanSources,
 ): string | undefined {
-  if (catalog.versions(key).at(-1)?.state === 'pre-activation') return undefined;
+  const versions = catalog.versions(key);
+  // A compromised version wants a successor. One that an operator has suspended or deactivated does not.
+  if (
+    catalog.find(key, 0) === undefined &&
+    versions.findLast(({ state }) => state !== 'pre-activation')?.compromisedAt === ''
+  )
+    return `an operator: it was taken out of use; ${lastmile`keys rotation roll-back KEY --reason '…'`} takes it out of the plan`;
+  const next = versions.at(-1);
+  if (next?.state === 'pre-activation') {
+    const flaw = flawOf(next, algorithm, isAffected, history);
+    return (
+      flaw &&
+      `an operator: its next version is made already and is ${flaw}: give that up with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`
+    );
+  }
   try {
     const { holders } = administration.checkNext(key, [], algorithm);
+    const frozen = holders.find(({ name }) => freezes.isFrozen('token', name));
+    if (frozen !== undefined) return `token ${frozen.name}, which is frozen`;
     if (isAffected === undefined) return undefined;
     // By the log, and not by what the token says: that is what the next plan will go by.
     const unfit = holders.filter(({ knownSerial = '' }) => {

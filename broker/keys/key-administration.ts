@@ -137,7 +137,7 @@ export class KeyAdministration {
     tokens: readonly string[],
     algorithm = '',
   ): { readonly next: NewKeyRequest; readonly holders: readonly TokenAdapter[] } {
-    const newest = replaceable(this.#catalog, name);
+    const newest = replaceable(this.#catalog, name, algorithm);
     const holders = this.#tokens(tokens.length === 0 ? holdersOf(newest, this.#keys) : tokens);
     const next = nextKey(newest, algorithm);
     refuseLacking(next, holders);

@@ -81,16 +81,29 @@ export function checkNewKey(
 }
 
 /**
- * The newest version of a key that can have another one.
+ * `modelOf` a key that can have another version.
  *
  * @throws Failure REQUEST_INVALID when there is no such key; CONFLICT when its next version is there already
  */
-export function replaceable(catalog: Pick<KeyCatalog, 'versions'>, name: string): KeyVersion {
-  const newest = catalog.versions(name).at(-1);
+export function replaceable(catalog: Pick<KeyCatalog, 'versions'>, name: string, algorithm = ''): KeyVersion {
+  const newest = modelOf(catalog.versions(name), algorithm);
   if (newest === undefined || isReservedKeyName(name)) throw invalid('there is no such key of workloads');
   if (newest.state === 'pre-activation')
     throw new Failure('CONFLICT', `${newest.id} is prepared already, and not active yet`);
   return newest;
+}
+
+/**
+ * The version whose settings and tokens the next one gets: the newest. After a switch to another algorithm that was rolled back or
+ * given up it is the version in use, so that the other algorithm comes back only where `algorithm` names it.
+ */
+export function modelOf(versions: readonly KeyVersion[], algorithm = ''): KeyVersion | undefined {
+  const newest = versions.at(-1);
+  const inUse = versions.findLast(({ state }) => state === 'active');
+  if (inUse === undefined || newest?.state === 'pre-activation') return newest;
+  return newest?.algorithms.every((one) => one === algorithm || inUse.algorithms.includes(one))
+    ? newest
+    : inUse;
 }
 
 /**

@@ -267,6 +267,7 @@ export async function openCore(
       catalog,
       policy,
       consumers,
+      freezes,
       onChange: (key) => keyUse.watch.changed(key),
       tell: (type, data) => pagesAndCourier.tell(type, { origin: audit.origin, ...data }),
       audit,

@@ -234,6 +234,10 @@ const MIGRATIONS: readonly string[] = [
     next TEXT NOT NULL
   ) STRICT;
   `,
+  `
+  ALTER TABLE rotation ADD COLUMN overrules INTEGER NOT NULL DEFAULT 0;
+  ALTER TABLE rotation_plan ADD COLUMN algorithm TEXT NOT NULL DEFAULT '';
+  `,
 ];
 
 /** `PRAGMA user_version` of a state that this version has opened. */

@@ -30,31 +30,28 @@ export async function lookAgain(keys: TokenKeys, token: TokenAdapter): Promise<v
 
 /**
  * What gives a key a version on all of its tokens again. `begin`: a rotation. `redo`: its rotation makes the next version once more,
- * for that has lost a replica too. `wait`: its rotation as it is. `none`: it has one, or nothing is made with the key.
+ * for that has lost a replica too. `hurry`: its rotation stops waiting, for no token has the version in use. `wait`: its rotation
+ * as it is. `none`: it has one, or nothing is made with the key.
  */
 export function remedyFor(
   { catalog, keys }: Sources,
   key: string,
   rotation: Rotation | undefined,
-): 'begin' | 'redo' | 'wait' | 'none' {
+): 'begin' | 'redo' | 'hurry' | 'wait' | 'none' {
   const isShort = (version: KeyVersion | undefined): boolean =>
     version !== undefined && lostOn(version, keys).length > 0;
+  const inUse = catalog.find(key, 0);
   // A new rotation takes over from one that only keeps the version before.
   if (rotation === undefined || givesWay(rotation)) {
-    const inUse = catalog.find(key, 0);
     return isShort(inUse) && inUse?.decryptOnly === false && !isReservedKeyName(key) ? 'begin' : 'none';
   }
   // Before its first step is on record, a rotation takes over a version that is prepared.
   const next = rotation.version === 0 ? preparedVersion(catalog, key) : catalog.find(key, rotation.version);
   // Whoever has suspended the next version does not want another one in use.
-  return isShort(next) && next?.state !== 'suspended' ? 'redo' : 'wait';
-}
-
-/** A rotation that has waited for the token. A key in a bulk plan waits for its turn, and for good firmware, as long as any token has it. */
-export function isToBePrepared({ catalog, keys }: Sources, rotation: Rotation | undefined): boolean {
-  if (rotation?.step !== 'queued') return rotation?.version === 0;
-  const inUse = catalog.find(rotation.key, 0);
-  return inUse !== undefined && isLost(inUse, keys);
+  if (next?.state === 'suspended') return 'wait';
+  if (isShort(next)) return 'redo';
+  const isDown = inUse !== undefined && isLost(inUse, keys);
+  return isDown && (rotation.version === 0 || rotation.waitMs !== undefined) ? 'hurry' : 'wait';
 }
 
 export function preparedVersion(catalog: KeyCatalog, key: string): KeyVersion | undefined {
@@ -99,7 +96,7 @@ export function describeReadmission(
     toReplace: [...new Set(versions.map(({ name }) => name))].filter((key) => {
       const rotation = rotationOf.get(key);
       const remedy = remedyFor(sources, key, rotation);
-      return remedy === 'wait' ? isToBePrepared(sources, rotation) : remedy !== 'none';
+      return remedy === 'wait' ? rotation?.step === 'prepare' : remedy !== 'none';
     }),
     formerSerials: token.devices
       .map(({ serial }) => serial)

@@ -12,7 +12,7 @@ const HEADINGS: Readonly<Record<string, string>> = {
   'needs-person': 'needs a person',
   'left-out': 'left out',
   'under-way': 'under way',
-  'not-replaced': 'rolled back or cancelled',
+  'not-replaced': 'not replaced',
 };
 
 interface Shown {

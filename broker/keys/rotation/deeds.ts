@@ -10,6 +10,7 @@ import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../key-administration.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
+import { requireAccepted, switchesTo } from './algorithm-switch.ts';
 import { waitForConsumers } from './awareness.ts';
 import { madeWith } from './made-with.ts';
 import { AUTOMATIC, type RotationRequest } from './plan.ts';
@@ -19,7 +20,7 @@ export interface DeedOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'awaitNext'>;
   /** `keys` of the policy in force. */
   readonly terms: (key: string) => KeyTerms | undefined;
-  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'follow'>;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'follow'>;
   readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
   readonly keySetAges: KeySetAgeStore;
@@ -46,7 +47,7 @@ export const DEEDS: Record<
 > = {
   async prepare(row, options) {
     const { catalog, clock, terms, keySetAges } = options;
-    const { version } = await prepareNext(row, options);
+    const next = await prepareNext(row, options);
     const since = clock.now();
     // Nobody has to get used to what takes the place of none.
     const published = catalog.find(row.key, 0) === undefined ? undefined : terms(row.key)?.publication;
@@ -54,7 +55,9 @@ export const DEEDS: Record<
       published === undefined ? 0 : await keySetAges.handOut(published.as, published.maxAgeMs, since);
     return {
       ...row,
-      version,
+      version: next.version,
+      // Of one that an operator prepared, in case it has to be made again.
+      algorithm: switchesTo(next, catalog) ?? row.algorithm,
       step: 'activate',
       since,
       overlapMs: Math.max(row.overlapMs, Math.ceil(cachedUntil - since)),
@@ -66,6 +69,7 @@ export const DEEDS: Record<
     const next = catalog.find(row.key, row.version);
     if (next !== undefined && next.state !== 'active') {
       waitForConsumers(row, options);
+      requireAccepted(next, catalog, terms(row.key), row.overruleWorkloads ? undefined : options.consumers);
       const windows = row.by === AUTOMATIC ? terms(row.key)?.rotation.windows : undefined;
       if (windows?.isOpen(clock.now(), clock.doubtMs()) === false)
         return { awaited: `the window ${windows.text}` };

@@ -19,9 +19,11 @@ export const AUTOMATIC = 'lastmile';
 export interface LostVersion extends Pick<RotationRow, 'key' | 'version' | 'by' | 'reason'> {
   /** Until then: what was out of use before is not brought into use by this. */
   readonly wasActive: boolean;
+  /** No token has the version in use: the overlap is this at most, in milliseconds, and neither a workload nor a plan is waited for. */
+  readonly hurryMs?: number | undefined;
 }
 
-export interface RotationRequest extends Pick<RotationRow, 'key' | 'by' | 'reason'> {
+export interface RotationRequest extends Pick<RotationRow, 'key' | 'by' | 'reason' | 'overruleWorkloads'> {
   /** Undefined: as the policy says; a day for keys that sign, no time for others. */
   readonly overlapMs?: number | undefined;
   /** Undefined: as the policy says; as long as what the one before has made lives. */
@@ -54,6 +56,7 @@ export function planOf(
     by,
     reason,
     algorithm,
+    overruleWorkloads: request.overruleWorkloads,
     plan: '',
     version: 0,
     step: 'prepare',
@@ -74,6 +77,14 @@ export const URGENT = {
   algorithm: '',
   plan: '',
 } as const;
+
+/** The rotation from its beginning. A bulk plan has to give it another turn: the token may now be one that the plan avoids. */
+export function restarted(row: RotationRow, since: number, hurryMs: LostVersion['hurryMs']): RotationRow {
+  const again = { ...row, version: 0, step: 'prepare', since };
+  if (hurryMs !== undefined)
+    return { ...again, overlapMs: Math.min(row.overlapMs, hurryMs), waitMs: undefined };
+  return row.plan === '' ? again : { ...again, step: 'queued' };
+}
 
 /** Milliseconds. @throws Failure REQUEST_INVALID */
 function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: PlanOptions): number {

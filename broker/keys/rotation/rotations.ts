@@ -13,7 +13,7 @@ import type { Log } from '../../telemetry/log.ts';
 import { whyDue } from './automatic.ts';
 import { pausedOrResumed, Unaware } from './awareness.ts';
 import { bring, DEEDS, type DeedOptions, prepareNext, type Wait } from './deeds.ts';
-import { AUTOMATIC, type LostVersion, planOf, type RotationRequest, URGENT } from './plan.ts';
+import { AUTOMATIC, type LostVersion, planOf, type RotationRequest, restarted, URGENT } from './plan.ts';
 import { dueAt, type Rotation, rotatesAlready, type Step } from './step.ts';
 
 export interface RotationsOptions extends DeedOptions {
@@ -205,7 +205,7 @@ export class Rotations {
    * is none; where it was the next one itself, another is made. Resolves when that is done, or it is known what it waits for; never
    * rejects: the version is given up, whatever becomes of this.
    */
-  async replaceLost({ version, wasActive, ...lost }: LostVersion): Promise<void> {
+  async replaceLost({ version, wasActive, hurryMs, ...lost }: LostVersion): Promise<void> {
     const { store, catalog, clock, log } = this.#options;
     const { key } = lost;
     try {
@@ -215,7 +215,9 @@ export class Rotations {
         if (!isUrgent && planned?.version !== version) return false;
         const again = { version: 0, step: 'prepare', since: clock.now() };
         const row: RotationRow =
-          isUrgent || planned === undefined ? { ...lost, ...again, ...URGENT } : { ...planned, ...again };
+          isUrgent || planned === undefined
+            ? { ...lost, ...again, ...URGENT }
+            : restarted(planned, again.since, hurryMs);
         if (await store.begin(row)) this.#remember(key, row);
         else await this.#change(row);
         return true;

@@ -16,7 +16,7 @@ type Needs = Pick<
   RotationsOptions,
   'catalog' | 'consumers' | 'administration' | 'lifecycle' | 'audit' | 'clock' | 'onChange' | 'log'
 > &
-  Pick<RotationPlansOptions, 'keys' | 'reader' | 'generation'> & {
+  Pick<RotationPlansOptions, 'keys' | 'freezes' | 'reader' | 'generation'> & {
     readonly store: StateStore;
     readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
     /** Never fails. */

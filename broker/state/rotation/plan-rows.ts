@@ -14,6 +14,8 @@ export interface PlanTerms {
   readonly deadline: number;
   /** Keys between the making of their next version and its use, at a time; 0: any number. */
   readonly atMost: number;
+  /** That it switches its keys to; empty: each keeps its own. */
+  readonly algorithm: string;
   readonly isPaused: boolean;
   readonly by: string;
   readonly reason: string;
@@ -45,7 +47,7 @@ export class PlanRows {
   all(): readonly PlanRow[] {
     const rows = this.#store
       .sql(
-        `SELECT id, selectors, started_at AS startedAt, deadline, at_most AS atMost, paused, by, reason
+        `SELECT id, selectors, started_at AS startedAt, deadline, at_most AS atMost, paused, by, reason, algorithm
          FROM rotation_plan ORDER BY started_at, id`,
       )
       .all() as unknown as readonly (Omit<PlanTerms, 'selectors' | 'isPaused'> & {
@@ -69,14 +71,24 @@ export class PlanRows {
    * @returns the keys that it has taken; the others rotate already
    */
   add(plan: PlanTerms, keys: readonly (PlanKey & { readonly rotation: RotationRow })[]): readonly string[] {
-    const { id, selectors, startedAt, deadline, atMost, isPaused, by, reason } = plan;
+    const { id, selectors, startedAt, deadline, atMost, isPaused, by, reason, algorithm } = plan;
     const rotations = new RotationRows(this.#store);
     return this.#store.transaction(() => {
       const taken = keys.filter(({ rotation }) => rotations.begin(rotation));
       if (taken.length > 0)
         this.#store
-          .sql('INSERT INTO rotation_plan VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING')
-          .run(id, JSON.stringify(selectors), startedAt, deadline, atMost, Number(isPaused), by, reason);
+          .sql('INSERT INTO rotation_plan VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING')
+          .run(
+            id,
+            JSON.stringify(selectors),
+            startedAt,
+            deadline,
+            atMost,
+            Number(isPaused),
+            by,
+            reason,
+            algorithm,
+          );
       for (const { key, version, place } of taken)
         this.#store.sql('INSERT INTO rotation_plan_key VALUES (?, ?, ?, ?)').run(id, key, version, place);
       return taken.map(({ key }) => key);

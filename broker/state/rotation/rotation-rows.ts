@@ -23,6 +23,8 @@ export interface RotationRow {
   readonly reason: string;
   /** Of the next version; empty: the same. */
   readonly algorithm: string;
+  /** It switches to `algorithm` whatever workloads have stated. */
+  readonly overruleWorkloads?: true | undefined;
   /** Id of the bulk plan that it belongs to; empty: none. */
   readonly plan: string;
 }
@@ -35,9 +37,10 @@ export function givesWay({ step, isPaused }: RotationRow): boolean {
   return step === 'deactivate' && !isPaused;
 }
 
-const COLUMNS = 'version, step, since, overlap_ms, keep_ms, wait_ms, paused, by, reason, algorithm, plan';
+const COLUMNS =
+  'version, step, since, overlap_ms, keep_ms, wait_ms, paused, by, reason, algorithm, plan, overrules';
 const VALUES =
-  ':version, :step, :since, :overlapMs, :keepMs, :waitMs, :paused, :by, :reason, :algorithm, :plan';
+  ':version, :step, :since, :overlapMs, :keepMs, :waitMs, :paused, :by, :reason, :algorithm, :plan, :overrules';
 
 function valuesOf(row: RotationRow): Record<string, string | number | null> {
   const {
@@ -62,6 +65,7 @@ function valuesOf(row: RotationRow): Record<string, string | number | null> {
     keepMs,
     waitMs,
     paused: Number(row.isPaused),
+    overrules: row.overruleWorkloads ? 1 : 0,
     by,
     reason,
     algorithm,
@@ -80,19 +84,21 @@ export class RotationRows {
     const rows = this.#store
       .sql(
         `SELECT key, version, step, since, overlap_ms AS overlapMs, keep_ms AS keepMs, wait_ms AS waitMs, paused, by, reason,
-           algorithm, plan
+           algorithm, plan, overrules
          FROM rotation ORDER BY key`,
       )
       .all() as unknown as readonly (Omit<RotationRow, 'keepMs' | 'waitMs' | 'isPaused'> & {
       readonly keepMs: number | null;
       readonly waitMs: number | null;
       readonly paused: number;
+      readonly overrules: number;
     })[];
-    return rows.map(({ paused, keepMs, waitMs, ...row }) => ({
+    return rows.map(({ paused, overrules, keepMs, waitMs, ...row }) => ({
       ...row,
       keepMs: keepMs ?? undefined,
       waitMs: waitMs ?? undefined,
       isPaused: paused === 1,
+      overruleWorkloads: overrules === 1 || undefined,
     }));
   }
 

@@ -38,6 +38,7 @@ export function describeRotationStore(name: string, make: () => RotationStore): 
         since: 1_700_000_000_001,
         isPaused: true,
         algorithm: 'ES384',
+        overruleWorkloads: true,
       });
       expect(await store.change(changed)).toBe(true);
       expect(await store.all()).toEqual([changed, row('b', { keepMs: 5, waitMs: 6 })]);
@@ -69,6 +70,7 @@ export function planOfKeys(id: string, keys: readonly string[]): Parameters<Plan
       startedAt: 5,
       deadline: 6,
       atMost: 7,
+      algorithm: 'ES384',
       isPaused: false,
       by: 'alice',
       reason: 'advisory',

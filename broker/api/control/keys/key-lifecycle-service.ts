@@ -8,6 +8,7 @@ import {
   TRANSITIONS,
   type Transition,
 } from '../../../keys/lifecycle/key-lifecycle.ts';
+import { requireAccepted } from '../../../keys/rotation/algorithm-switch.ts';
 import type { PrepareKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/PrepareKeyVersionRequest.ts';
 import type { SuspendKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/SuspendKeyVersionRequest.ts';
 import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
@@ -88,7 +89,9 @@ export function serveKeyLifecycle(
               },
               note,
               async () => {
-                services.lifecycle.check(way, key, version);
+                const current = services.lifecycle.check(way, key, version);
+                if (way === 'activate')
+                  requireAccepted(current, services.catalog, services.policy().keyTerms(key));
                 if (isReplaced) await services.rotations.prepareSuccessor(lost, SUCCESSOR_MS);
                 wasActive = services.catalog.find(key, version)?.state === 'active';
                 return services.lifecycle.change(way, key, version);

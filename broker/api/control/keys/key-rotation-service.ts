@@ -69,7 +69,7 @@ export function serveKeyRotations(
               overlapMs,
               keepMs,
               isUrgent: noWait,
-              algorithm: other.algorithm ?? '',
+              ...other,
             }),
         ),
       { key: bounded(key) },

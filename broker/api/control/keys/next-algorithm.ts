@@ -5,7 +5,8 @@ import { lastmile } from '../../../advice/command.ts';
 import { Failure } from '../../../failure/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
-import { nextKey } from '../../../keys/new-key-request.ts';
+import { modelOf, nextKey } from '../../../keys/new-key-request.ts';
+import { audienceAgainst, some, workloadsAgainst } from '../../../keys/rotation/algorithm-switch.ts';
 import { LOOKBACK_MS } from '../../../keys/rotation/awareness.ts';
 import { bounded } from '../operator-methods.ts';
 
@@ -25,9 +26,6 @@ interface Services {
   readonly policy: () => PolicySet;
 }
 
-/** Workloads that a refusal names; all are counted. */
-const NAMED = 3;
-
 /**
  * What the entry, and people who have to agree, are told of it; nothing where the algorithm stays.
  *
@@ -38,34 +36,28 @@ export function nextAlgorithm(
   { catalog, consumers, policy }: Services,
   { key, algorithm, verifiersChecked, overruleWorkloads = false }: Asked,
 ): { readonly algorithm?: string; readonly verifiersChecked?: string; readonly overruleWorkloads?: true } {
-  const newest = catalog.versions(key).at(-1);
-  if (algorithm === '' || newest === undefined) return {};
-  const [next] = nextKey(newest, algorithm).algorithms;
-  const { algorithms, id, state } = newest;
+  const model = modelOf(catalog.versions(key));
+  if (algorithm === '' || model === undefined) return {};
+  const [next] = nextKey(model, algorithm).algorithms;
+  const { algorithms, id, state } = model;
   if (next === undefined || algorithms.includes(next)) return {};
   if (state === 'pre-activation')
     throw new Failure('CONFLICT', `${id} is prepared already, for ${algorithms.join(', ')}`);
-  const { publication, rotation } = policy().keyTerms(key) ?? {};
-  for (const { audience, algorithms: taken } of publication?.verifiers ?? []) {
-    if (!taken.includes(next))
-      throw new Failure(
-        'REQUEST_INVALID',
-        `${audience} takes ${taken.join(', ')} and not ${next}, as \`verifiers\` of the policy says`,
-      );
-  }
+  const terms = policy().keyTerms(key);
+  const { publication, rotation } = terms ?? {};
+  const audience = audienceAgainst(next, terms);
+  if (audience !== undefined) throw new Failure('REQUEST_INVALID', audience);
   const vouched =
     verifiersChecked.trim() === ''
       ? undefined
       : { algorithm: next, verifiersChecked: bounded(verifiersChecked) };
   if (vouched !== undefined && overruleWorkloads) return { ...vouched, overruleWorkloads };
   const { verifiers, hasOthers } = consumers.verifiersOf(key, rotation?.lookbackMs ?? LOOKBACK_MS);
-  const against = verifiers
-    .filter(({ accepts }) => accepts?.includes(next) === false)
-    .map(({ workload, accepts }) => `${workload} (${accepts?.join(', ') || 'none'})`);
-  if (against.length > 0)
+  const against = workloadsAgainst(next, key, verifiers);
+  if (against !== undefined)
     throw new Failure(
       'REQUEST_INVALID',
-      `${next} is not among the algorithms stated by ${some(against)}: see ${lastmile`keys consumers ${key}`} and update them, or go on without them: ${lastmile`keys rotate ${key} --algorithm ${next} --overrule-workloads --verifiers-checked '…' --reason '…'`}`,
+      `${against}: ${lastmile`keys rotate ${key} --algorithm ${next} --overrule-workloads --verifiers-checked '…' --reason '…'`}`,
     );
   if (vouched !== undefined) return vouched;
   const silent = [
@@ -79,8 +71,4 @@ export function nextAlgorithm(
     'REQUEST_INVALID',
     `whoever verifies with ${key} has to know ${next} before it is used, and no algorithms are stated for ${some(silent)}: look, and say how you know, as in ${lastmile`keys rotate ${key} --algorithm ${next} --verifiers-checked '…' --reason '…'`}`,
   );
-}
-
-function some(names: readonly string[]): string {
-  return `${names.slice(0, NAMED).join(', ')}${names.length > NAMED ? ` and ${names.length - NAMED} more` : ''}`;
 }

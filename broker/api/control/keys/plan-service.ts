@@ -69,6 +69,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
       startedAt: clock.now(),
       deadline,
       atMost,
+      algorithm: found.keys.map(({ rotation }) => rotation?.algorithm).find(Boolean) ?? '',
       isPaused: false,
     };
     const policy = services.policy();
@@ -111,11 +112,14 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
     return { plan: plan.id, forecast, notBegun: notBegun.size, log: position(leafIndex) };
   });
 
-  serve<{ readonly plan: string }>('Admin', 'ListRotationPlans', ({ plan }) => ({
-    plans: (plan === '' ? plans().ids() : [plan]).map((id) =>
-      describePlan(plans().progress(id), plan === '' ? 'in short' : 'with its keys'),
-    ),
-  }));
+  serve<{ readonly plan: string }>('Admin', 'ListRotationPlans', async ({ plan }, _permission, call) => {
+    await whileWanted(call, (signal) => plans().readHistory(signal));
+    return {
+      plans: (plan === '' ? plans().ids() : [plan]).map((id) =>
+        describePlan(plans().progress(id), plan === '' ? 'in short' : 'with its keys'),
+      ),
+    };
+  });
 
   for (const [method, verb] of [
     ['PauseRotationPlan', 'pause'],

@@ -10,13 +10,7 @@ import type { GetReadmissionRequest__Output } from '../../../proto/gen/lastmile/
 import type { ReadmitTokenRequest__Output } from '../../../proto/gen/lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReplenishKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ReplenishKeyRequest.ts';
 import { acceptToken } from '../../../tokens/accept-token.ts';
-import {
-  describeReadmission,
-  isToBePrepared,
-  lookAgain,
-  preparedVersion,
-  remedyFor,
-} from '../../../tokens/readmission.ts';
+import { describeReadmission, lookAgain, preparedVersion, remedyFor } from '../../../tokens/readmission.ts';
 import { bindCopy, findCopy } from '../../../tokens/restored-replica.ts';
 import {
   bounded,
@@ -121,31 +115,32 @@ async function replenish(
     throw new Failure('REQUEST_INVALID', 'there is no key of that name');
   const asked = { key, by: operatorOf(permission), reason: bounded(request.reason) };
   const rotation = rotations.list().find((one) => one.key === key);
-  const prepareAgain = (version: number) => rotations.replaceLost({ ...asked, version, wasActive: false });
+  const prepareAgain = (version: number, hurryMs?: number) =>
+    rotations.replaceLost({ ...asked, version, hurryMs, wasActive: false });
   const remedy = remedyFor(services, key, rotation);
   note({ remedy });
   // It has waited for the token, and need not wait for its next try.
-  if (remedy === 'wait' && isToBePrepared(services, rotation)) await prepareAgain(0);
+  if (remedy === 'wait' && rotation?.step === 'prepare') await prepareAgain(0);
   if (remedy === 'wait' || remedy === 'none') return;
-  const terms = remedy === 'begin' ? termsOf(services, request) : undefined;
-  const wanted = terms ?? { inPlaceOf: rotation!.version };
+  const inUse = catalog.find(key, 0);
+  // No token serves the version in use: every moment of waiting fails requests.
+  const isDown = inUse !== undefined && isLost(inUse, keys);
+  const terms = remedy === 'begin' || isDown ? termsOf(services, request, isDown) : undefined;
+  const wanted = { ...terms, ...(remedy === 'begin' ? {} : { inPlaceOf: rotation!.version }) };
   note(wanted);
   await withAgreement(services, permission, { method: 'Admin.RotateKey', key, wanted }, note, async () => {
     const prepared = preparedVersion(catalog, key);
     if (prepared !== undefined && lostOn(prepared, keys).length > 0)
       note({ settings: settingsOf(await lifecycle.change('deactivate', key, prepared.version)) });
     if (remedy === 'begin') await rotations.begin({ ...asked, ...terms });
-    else if (rotation!.step !== 'queued' || isToBePrepared(services, rotation))
-      await prepareAgain(rotation!.version);
+    else await prepareAgain(rotation!.version, terms?.overlapMs);
   });
 }
 
 /** One overlap is given for all keys of a token: a published key gets no less than its verifiers may cache it. */
-function termsOf({ catalog, keys, policy }: LifecycleServices, request: ReplenishKeyRequest__Output) {
+function termsOf({ policy }: LifecycleServices, request: ReplenishKeyRequest__Output, isDown: boolean) {
   const { key, noWait } = request;
   const { overlapMs, keepMs } = timesOf(request);
-  // No token serves the version in use: every moment of waiting fails requests.
-  const isDown = isLost(catalog.find(key, 0)!, keys);
   const shortestMs = policy().keyTerms(key)?.publication?.maxAgeMs ?? 0;
   return {
     ...(overlapMs === undefined && !isDown ? {} : { overlapMs: Math.max(shortestMs, overlapMs ?? 0) }),

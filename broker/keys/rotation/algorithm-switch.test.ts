@@ -1,0 +1,80 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+
+const key = 'app/a';
+const HOUR = 3_600_000;
+const SWITCH = { algorithm: 'ES384', verifiersChecked: 'asked', overlapSeconds: 600, noWait: true };
+
+let broker: RotatingFixture;
+beforeEach(async () => {
+  broker = new RotatingFixture();
+  await broker.keys.create(key, 'ES256');
+  await broker.start();
+});
+afterEach(() => broker.close());
+
+const admin = (method: string, more: object = {}) => broker.admin(method, { key, reason: 'x', ...more });
+const inUse = () => `${broker.inUse(key)} ${broker.keys.catalog.find(key, 0)?.algorithms}`;
+const problem = () => broker.rotating.rotations.of(key)?.problem;
+const workloadObjects = () =>
+  broker.keys.consumers.looked('spiffe://example.org/shop', {}, key, 2, ['ES256']);
+const bankTakes = (algorithms: string) =>
+  broker.policyIs(
+    `keys: [{ id: a, keys: [${key}], publish: { as: app, verifiers: [{ audience: bank, algorithms: [${algorithms}] }] } }]`,
+  );
+
+it('an audience that objects during the overlap holds the activation until the policy changes', async () => {
+  await admin('RotateKey', { ...SWITCH, overruleWorkloads: true });
+  bankTakes('ES256');
+  await broker.pass(HOUR);
+  expect([inUse(), problem()]).toEqual(['1 ES256', expect.stringContaining('bank takes ES256')]);
+  await expect(admin('ActivateKeyVersion', { version: 2 })).rejects.toThrow('bank takes ES256');
+  bankTakes('ES256, ES384');
+  await broker.pass(HOUR);
+  expect(inUse()).toBe('2 ES384');
+});
+
+it.each([
+  ['ActivateKeyVersion', 2],
+  ['CompromiseKeyVersion', 1],
+])('a workload that objects during the overlap holds the rotation, and not %s', async (method, version) => {
+  await admin('RotateKey', SWITCH);
+  workloadObjects();
+  await broker.pass(HOUR);
+  expect([inUse(), problem()]).toEqual(['1 ES256', expect.stringMatching(/shop.*keys activate app\/a@2/)]);
+  await admin(method, { version });
+  await broker.pass(HOUR);
+  expect([inUse(), problem()]).toEqual(['2 ES384', undefined]);
+});
+
+it.each(['RotateKey', 'StartRotationPlan'])(
+  'workloads that %s has overruled stay so over a restart',
+  async (method) => {
+    const settings = { ...SWITCH, overruleWorkloads: true, selectors: [key] };
+    workloadObjects();
+    await admin(method, { ...settings, settings });
+    await broker.start();
+    await broker.pass(0);
+    await broker.pass(HOUR);
+    expect(inUse()).toBe('2 ES384');
+  },
+);
+
+it.each(['RotateKey', 'CompromiseKeyVersion'])(
+  '%s does not bring back an algorithm that was given up',
+  async (method) => {
+    await admin('RotateKey', { ...SWITCH, overlapSeconds: 0 });
+    await admin('SuspendKeyVersion', { version: 2 });
+    await expect(admin('RotateKey', { algorithm: 'ES384' })).rejects.toThrow('--verifiers-checked');
+    await admin(method, { version: 1, overlapSeconds: 0 });
+    expect(inUse()).toBe('3 ES256');
+  },
+);
+
+it('a prepared version that has to be made again keeps its algorithm', async () => {
+  await admin('PrepareKeyVersion', SWITCH);
+  await admin('RotateKey', { overlapSeconds: 60 });
+  await admin('CompromiseKeyVersion', { version: 2 });
+  await broker.pass(HOUR);
+  expect(inUse()).toBe('3 ES384');
+});
