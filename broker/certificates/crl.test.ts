@@ -205,6 +205,18 @@ describe('an issuer', () => {
     expect(await ca.verdict(leaf)).toBe('revoked');
   });
 
+  it.each([-48, 1])(
+    'lists to its end a certificate forged with the serial of a revoked one that expires in %d h',
+    async (hours) => {
+      await revokeLeaf();
+      // The row is now that of the honest certificate, and `leaf` is what somebody with the PIN made.
+      ca.store.sql('UPDATE certificate SET not_after = ?').run(Math.floor(ca.clock.now()) + hours * HOUR);
+      const counts = [(await revokeLeaf()).revoked, (await revokeLeaf()).revoked];
+      for (const _ of [1, 2]) await ca.pass(72 * HOUR);
+      expect([await ca.crlText(leaf), counts]).toEqual([expect.stringContaining(leaf.serialNumber), [1, 0]]);
+    },
+  );
+
   it('releases no certificate that it cannot remember', async () => {
     vi.spyOn(CertificateRows.prototype, 'add').mockImplementationOnce(() => {
       throw new Error('the disk is full');

@@ -36,10 +36,14 @@ export async function findNamed(
     const isSerial = typeof one === 'string';
     const serial = serialOf(isSerial ? one : one.x509.serialNumber);
     const withSerial = await store.select({ serial, liveAt }, OF_ONE_SERIAL);
-    const found = withSerial.filter(({ issuerName }) => isSerial || issuerName === one.issuerName);
+    const ours = isSerial ? undefined : adopt(one.x509, serial, issuers);
+    // A forger can copy the serial of a certificate that expires sooner, and whose entry then leaves the CRL.
+    const found = withSerial.filter(
+      ({ issuerName, notAfter }) =>
+        isSerial || (issuerName === one.issuerName && notAfter >= (ours?.notAfter ?? 0)),
+    );
     for (const row of found) rows.set(row.change, row);
     if (found.length > 0) continue;
-    const ours = isSerial ? undefined : adopt(one.x509, serial, issuers);
     if (ours === undefined || ours.notAfter < liveAt) unknown.push(serial);
     else adopted.set(`${ours.authorityKeyId} ${serial}`, ours);
   }

@@ -152,7 +152,9 @@ async function report(context: CliContext, flags: RevokeFlags, outcome: Outcome)
   const { certificates, revoked, unknown } = outcome;
   const isDone = flags.dryRun !== true;
   const keyIds = new Set(certificates.map(({ authorityKeyId }) => authorityKeyId));
-  const crls = outcome.crls.filter(({ authorityKeyId }) => keyIds.has(authorityKeyId));
+  // A command that is run again selects nothing, and what it revoked before may still be on no CRL.
+  const isRepeated = certificates.length + unknown.length === 0;
+  const crls = outcome.crls.filter(({ authorityKeyId }) => isRepeated || keyIds.has(authorityKeyId));
   const unlisted = certificates.filter(
     (one) => !crls.some((crl) => crl.authorityKeyId === one.authorityKeyId),
   );

@@ -42,7 +42,7 @@ export type Revocation = {
   readonly reasonCode: number;
   /** By `authorityKeyId`. */
   readonly serials: { readonly [authorityKeyId: string]: readonly string[] };
-  /** Those of them that have no row yet. */
+  /** Those of them that have no row yet. One takes the place of a row with its serial that expires sooner. */
   readonly adopted: readonly IssuedCertificate[];
 };
 
@@ -103,7 +103,11 @@ export class CertificateRows {
       `REPLACE INTO certificate (${ISSUED}, revoked_at, reason_code)
        SELECT ${ISSUED}, ?, ? FROM certificate WHERE serial = ? AND authority_key_id = ? AND revoked_at = 0`,
     );
+    const removeShorter = this.#store.sql(
+      'DELETE FROM certificate WHERE serial = ? AND authority_key_id = ? AND not_after < ?',
+    );
     return this.#store.transaction(() => {
+      for (const one of adopted) removeShorter.run(one.serial, one.authorityKeyId, one.notAfter);
       this.add(adopted);
       return Object.entries(serials).flatMap(([keyId, ofKey]) =>
         ofKey.filter((serial) => replace.run(at, reasonCode, serial, keyId).changes > 0),

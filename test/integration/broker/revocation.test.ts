@@ -63,6 +63,12 @@ test('what is revoked is refused by OpenSSL when the command ends', async () => 
   expect(run()).toContain('1 would be revoked');
   expect(run(guide[0]!.replace(' --yes', ''), 2)).toContain('--yes');
   expect(await verdicts()).toBe('revoked revoked good');
+  // Run again, it selects nothing, and the CRL is missing all the same.
+  await using admin = await operator(instance);
+  const issuer = { key: 'payments/ca', version: 1, reason: 'incident' };
+  await admin.admin('SuspendKeyVersion', issuer);
+  for (const _ of [1, 2]) expect(run(guide[0]!, 1)).toContain('signs no CRL');
+  await admin.admin('ResumeKeyVersion', issuer);
   run();
   leaves.push((await ca.issue()).leaf);
   expect(await verdicts()).toBe('revoked revoked revoked good');
