@@ -28,8 +28,8 @@ export class Answers {
     return answer;
   }
 
-  /** Every signature, JWT and distinct MAC, with what the broker has now of the version that made it. */
-  async verify(table: Table, client: LastmileClient): Promise<void> {
+  /** Every signature, JWT and distinct MAC, with what the broker has now of the version that made it. MACs of a compromised one are refused. */
+  async verify(table: Table, client: LastmileClient, admin: ControlClient): Promise<void> {
     for (const answers of Map.groupBy(this.#kept, ({ key, version }) => `${key}@${version}`).values()) {
       const { key, version } = answers[0]!;
       let publicKeys: Promise<readonly KeyObject[]> | undefined;
@@ -44,10 +44,14 @@ export class Answers {
           });
         if (mac === undefined || macs.has(mac.join())) continue;
         macs.add(mac.join());
-        await table.count(
-          VERIFIED,
-          async (counted) => (await client.verifyMac({ key, version, message: MESSAGE, mac }, counted)).valid,
-        );
+        await table.count(VERIFIED, async (counted) => {
+          const { versions } = await admin.admin('GetKey', { key });
+          const isCompromised = versions.some(
+            (one) => one.version === version && one.state === 'compromised',
+          );
+          const verifying = client.verifyMac({ key, version, message: MESSAGE, mac }, counted);
+          return isCompromised ? verifying.then(() => false, isCompromisedRefusal) : (await verifying).valid;
+        });
       }
     }
   }
@@ -72,6 +76,9 @@ export class Answers {
     }
   }
 }
+
+export const isCompromisedRefusal = ({ message }: Error): boolean =>
+  message.includes('this version of the key is compromised');
 
 const VERIFIED = 'all signatures, JWTs and MACs, in the end';
 const digest = (content: string | Uint8Array): string => hash('sha256', content, 'base64url');

@@ -5,7 +5,7 @@ import { createRemoteJWKSet, errors, jwtVerify } from 'jose';
 import type { CallOptions, LastmileClient, Signed } from '../../broker/client/client.ts';
 import type { ControlClient } from '../../broker/client/control-client.ts';
 import type { PythonVerifier } from '../fakes/python-verifier.ts';
-import { Answers, isSignedBy, MESSAGE } from './answers.ts';
+import { Answers, isCompromisedRefusal, isSignedBy, MESSAGE } from './answers.ts';
 import { type Request, Table } from './table.ts';
 
 export const AUDIENCE = 'https://bank.example';
@@ -53,28 +53,27 @@ export class Loads {
         this.#isSigned(await stream.sign(signing(), counted)),
       ),
       ...MINTING.map((key) =>
-        this.#repeat(`JWTs of ${key}, read by jose`, 2, async (counted) => {
-          const mint = async (): Promise<boolean> => {
+        this.#repeat(
+          `JWTs of ${key}, read by jose`,
+          2,
+          againIfWithdrawn(async (counted) => {
             const jwt = await this.#mint(key, counted);
             const { payload } = await jwtVerify(jwt, keys, { issuer: this.#issuer, audience: AUDIENCE });
             return payload.aud === AUDIENCE;
-          };
-          try {
-            return await mint();
-          } catch (error) {
-            if (!(error instanceof errors.JWKSNoMatchingKey)) throw error;
-            counted.onRetry(1, error);
-            return mint();
-          }
-        }),
+          }),
+        ),
       ),
       ...MINTING.map(
         (key) =>
           python &&
-          this.#repeat(`JWTs of ${key}, read by PyJWT`, 1, async (counted) => {
-            const { aud } = await python.verify(await this.#mint(key, counted));
-            return aud === AUDIENCE;
-          }),
+          this.#repeat(
+            `JWTs of ${key}, read by PyJWT`,
+            1,
+            againIfWithdrawn(async (counted) => {
+              const { aud } = await python.verify(await this.#mint(key, counted));
+              return aud === AUDIENCE;
+            }),
+          ),
       ),
       this.#repeat('encryptions, and what was encrypted before', 4, async (counted) => {
         const made = await client.encrypt({ key: ENCRYPTING, plaintext: MESSAGE }, counted);
@@ -84,12 +83,16 @@ export class Loads {
           counted,
         );
       }),
-      this.#repeat('MACs', 4, async (counted) => {
-        const asked = { key: MAC, message: MESSAGE };
-        const { mac, version } = this.#answers.keep(MAC, 'mac', await client.mac(asked, counted));
-        const verified = await client.verifyMac({ ...asked, version, mac }, counted);
-        return this.#answers.keep(MAC, 'verify-mac', verified).valid;
-      }),
+      this.#repeat(
+        'MACs',
+        4,
+        againIfWithdrawn(async (counted) => {
+          const asked = { key: MAC, message: MESSAGE };
+          const { mac, version } = this.#answers.keep(MAC, 'mac', await client.mac(asked, counted));
+          const verified = await client.verifyMac({ ...asked, version, mac }, counted);
+          return this.#answers.keep(MAC, 'verify-mac', verified).valid;
+        }),
+      ),
     ]);
     stream.end();
     watched.abort();
@@ -134,7 +137,7 @@ export class Loads {
   /** After `run`: all that was made still holds, whichever version made it, and the log tells of all of it. */
   async checkAll(admin: ControlClient): Promise<void> {
     await this.readAll();
-    await this.#answers.verify(this.table, this.#client);
+    await this.#answers.verify(this.table, this.#client, admin);
     await this.#answers.findInLog(this.table, admin);
   }
 
@@ -172,6 +175,18 @@ export class Loads {
     }
     return isSignedBy(await key, MESSAGE, signature);
   }
+}
+
+/** What a version made just before it was compromised is rightly refused: its workload makes another, once. */
+function againIfWithdrawn(run: Request): Request {
+  return (counted) =>
+    run(counted).catch((error: Error) => {
+      const isUnpublished =
+        error instanceof errors.JWKSNoMatchingKey || error.message.includes('Unable to find a signing key');
+      if (!isUnpublished && !isCompromisedRefusal(error)) throw error;
+      counted.onRetry(1, error);
+      return run(counted);
+    });
 }
 
 function signing() {

@@ -39,7 +39,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
     const versions = new Map<string, number>();
     for (let round = 0; round < rounds; round++) {
       await Promise.all([replaceEach(admin, versions), certificates.replaceIssuer(versions)]);
-      await giveUp(admin, versions);
+      for (const key of [SIGNING, MAC, ...MINTING]) await giveUp(admin, key, versions);
       await moveAway(admin, loads);
       await Promise.all([zeroiseAndReadmit(instance, admin, 'b'), certificates.certifyNext()]);
     }
@@ -80,11 +80,15 @@ async function replaceEach(admin: ControlClient, versions: Map<string, number>):
 }
 
 /** The only version that is in use: its successor is. */
-async function giveUp(admin: ControlClient, versions: Map<string, number>): Promise<void> {
-  const { versions: known } = await admin.admin('GetKey', { key: SIGNING });
+async function giveUp(admin: ControlClient, key: string, versions: Map<string, number>): Promise<void> {
+  const { versions: known } = await admin.admin('GetKey', { key });
   const version = known.findLast(({ state }) => state === 'active')!.version;
-  const { active } = await admin.admin('CompromiseKeyVersion', { key: SIGNING, version, reason: 'incident' });
-  versions.set(SIGNING, active);
+  const { active } = await admin.admin(
+    'CompromiseKeyVersion',
+    { key, version, reason: 'incident' },
+    GENERATING,
+  );
+  versions.set(key, active);
 }
 
 /** What a compromised version has encrypted goes to its successor, and then it opens nothing more. */

@@ -5,7 +5,7 @@ import type { CallOptions } from '../../broker/client/client.ts';
 export interface Row {
   readonly item: string;
   requests: number;
-  /** Calls that the client repeated by itself, and JWTs that were minted again because their key had just been withdrawn. */
+  /** Calls that the client repeated by itself, and JWTs and MACs that were made again because their key had just been withdrawn. */
   retries: number;
   /** The most retries that a single call needed. */
   mostRetries: number;

@@ -8,7 +8,12 @@ it('every kind of key is replaced and given up under load, and no request fails'
   expect(faultsOf(rows)).toEqual([]);
   for (const { item, requests } of rows) expect(requests, item).toBeGreaterThan(10);
   expect(rows.filter(({ item }) => /PyJWT|^all (sig|ans|cip)/.test(item))).toHaveLength(6);
-  expect(versions).toMatchObject({ 'payments/jwt': 3, 'payments/data': 2, 'minted/ed25519': 2 });
+  expect(versions).toMatchObject({
+    'payments/jwt': 3,
+    'payments/data': 2,
+    'payments/webhook': 3,
+    'minted/ed25519': 3,
+  });
   expect([rows.filter(({ item }) => item.includes('CRL')).length, versions['payments/ca']]).toEqual([2, 2]);
   expect(isLogSound).toBe(true);
 }, 240_000);
