@@ -48,6 +48,7 @@ const WAYS: Readonly<Record<string, <T extends object>(port: Port<T>) => Port<T>
 /** Tables of one broker alone, and why no other has a use for them. */
 const OWN: Readonly<Record<string, string>> = {
   token_device: 'which devices a name in lastmile.yaml has stood for is a matter of that machine too',
+  written_by: 'which version last changed the schema of this file',
   token_known: 'what a module shows under a label is a matter of the machine that it runs on',
   signed_tree: 'each broker has a log of its own',
   log_progress: 'each broker has a log of its own',
