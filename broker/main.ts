@@ -41,6 +41,10 @@ const context: CliContext = {
     const { addClientTo } = await import('./start/client-files.ts');
     return explained(() => addClientTo(client));
   },
+  checkConfig: async (file) => {
+    const { checkConfig } = await import('./start/config/check-config.ts');
+    return explained(() => checkConfig(file));
+  },
   doctor: async (options) => {
     const { diagnose } = await import('./doctor/doctor.ts');
     return explained(() => diagnose(options));

@@ -4,6 +4,7 @@ import { type AuditServices, serveAudit } from './control/audit-service.ts';
 import { type BrokerControl, serveBroker } from './control/broker-service.ts';
 import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
+import { type OperatorConfiguration, serveConfiguration } from './control/config-service.ts';
 import { type FreezeServices, serveFreezes } from './control/freeze-service.ts';
 import { type DestructionServices, serveKeyDestruction } from './control/keys/key-destruction-service.ts';
 import { serveKeyLifecycle } from './control/keys/key-lifecycle-service.ts';
@@ -32,6 +33,7 @@ export interface OperatorServices
   readonly status: () => Promise<object>;
   readonly plans: PlanServices['plans'];
   readonly policies: () => PolicyVersions;
+  readonly configuration: () => OperatorConfiguration;
   readonly clock: OperatorClock;
   /** Absent where no service runs, as in `lastmile init`. */
   readonly control?: BrokerControl | undefined;
@@ -62,6 +64,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveReadmission(methods, services);
   serveFreezes(methods, services);
   servePolicies(methods, services.policies, services);
+  serveConfiguration(methods, services.configuration);
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);
   serveAudit(methods, services);

@@ -181,6 +181,13 @@ export class Sequencer implements AuditLog {
     });
   }
 
+  /** A window of refusals that is open ends when it would have. */
+  setLimits(limits: Pick<AuditLimits, 'publishIntervalMs' | 'windowMs' | 'quotaBytesPerHour'>): void {
+    // In place: the schedule and the refusals read this object.
+    Object.assign(this.#limits, limits);
+    this.#schedule.now();
+  }
+
   get size(): number {
     return this.#publisher.durableSize;
   }

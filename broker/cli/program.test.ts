@@ -113,6 +113,9 @@ describe('help', () => {
       'policy propose',
       'policy activate',
       'policy reload',
+      'config check',
+      'config diff',
+      'config reload',
       'clock show',
       'clock accept',
       'audit list',
@@ -191,6 +194,7 @@ describe('help', () => {
         unfreeze [options] <kind> <subject...>  lift a freeze
         freezes [options]                       what is frozen
         policy                                  check, test, compare, rehearse, activate the policy
+        config                                  check, compare and reload lastmile.yaml
         clock                                   what time the broker thinks it is
         audit                                   read and verify the log
 

@@ -6,6 +6,7 @@ import { addApprovals } from './approver/approvals.ts';
 import { addCertificates } from './keys/certificates.ts';
 import { addKeys } from './keys/keys.ts';
 import { addClientVerbs } from './local/client.ts';
+import { addConfig } from './local/config.ts';
 import { addDemo } from './local/demo.ts';
 import { addDoctor } from './local/doctor.ts';
 import { addInit } from './local/init.ts';
@@ -86,6 +87,7 @@ export function buildProgram(context: CliContext): Command {
     addTokens,
     addFreeze,
     addPolicy,
+    addConfig,
     addClock,
     addAudit,
   ])

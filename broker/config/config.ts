@@ -8,6 +8,8 @@ import { parseYamlSource, type YamlPath, type YamlSource } from '../../policy/so
 import { formatSourceIssue, type SourceIssue } from '../../policy/source/source-issue.ts';
 import { readSource } from '../../policy/source/source-schema.ts';
 import type { Destination } from '../courier/protocol.ts';
+import type { LogLevel } from '../telemetry/log.ts';
+import type { Settings } from './changes.ts';
 import { checkDocument } from './checks.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { type HttpsListenerConfig, toDestination, toHttpsListener } from './pages-and-courier.ts';
@@ -76,8 +78,11 @@ export interface LastmileConfig {
     readonly metricsFile: string | undefined;
     readonly intervalMs: number;
   };
+  readonly logLevel: LogLevel;
   /** Every path above, and the file itself, with what each leads to. */
   readonly places: readonly Place[];
+  /** To compare it with another file. */
+  readonly settings: Settings;
 }
 
 /** A configuration that is refused: everything found wrong in it, each with file, line and column. */
@@ -90,21 +95,29 @@ export class ConfigError extends Error {
   }
 }
 
-const MAX_CONFIG_BYTES = 1024 * 1024;
+export const MAX_CONFIG_BYTES: number = 1024 * 1024;
 
 /**
  * Reads the file and looks at what it refers to: missing files, secrets that others can read, development keys in
  * production. A PIN file that is missing is that token's trouble, not the broker's: it is found by its worker.
  *
+ * @param bytes of the file, where the caller has read it
  * @throws ConfigError
  */
-export function loadConfig(path: string): LastmileConfig {
+export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
+  const { config, source } = parse(bytes, resolve(path), path);
+  const findings = new Issues(source);
+  lookAtPlaces(config.places, config, findings);
+  findings.throwIfAny();
+  return config;
+}
+
+function readBytes(path: string): Uint8Array {
   const file = resolve(path);
-  let bytes: Uint8Array;
   try {
     if (statSync(file).size > MAX_CONFIG_BYTES)
       throw new Error(`it is larger than ${MAX_CONFIG_BYTES} bytes`);
-    bytes = readFileSync(file);
+    return readFileSync(file);
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
     throw new ConfigError(
@@ -112,20 +125,15 @@ export function loadConfig(path: string): LastmileConfig {
       cause,
     );
   }
-  const { config, source } = parse(bytes, file, path);
-  const findings = new Issues(source);
-  lookAtPlaces(config.places, config, findings);
-  findings.throwIfAny();
-  return config;
 }
 
 /**
- * The same without looking at any file but the bytes given.
+ * As `loadConfig`, without looking at any file but the bytes given. `shown`: what messages call the file.
  *
  * @throws ConfigError
  */
-export function parseConfig(bytes: Uint8Array, options: { file: string }): LastmileConfig {
-  return parse(bytes, resolve(options.file), options.file).config;
+export function parseConfig(bytes: Uint8Array, options: { file: string; shown?: string }): LastmileConfig {
+  return parse(bytes, resolve(options.file), options.shown ?? options.file).config;
 }
 
 function parse(
@@ -141,7 +149,10 @@ function parse(
   const findings = new Issues(source);
   checkDocument(read.value, findings);
   findings.throwIfAny();
-  return { config: toConfig(read.value, file, createHash('sha256').update(bytes).digest('hex')), source };
+  return {
+    config: toConfig(read.value, source.value, file, createHash('sha256').update(bytes).digest('hex')),
+    source,
+  };
 }
 
 /** Collects everything that is wrong, each with its place in the file. */
@@ -162,7 +173,7 @@ class Issues implements Findings {
   }
 }
 
-function toConfig(document: ConfigDocument, file: string, sha256: string): LastmileConfig {
+function toConfig(document: ConfigDocument, written: unknown, file: string, sha256: string): LastmileConfig {
   const directory = dirname(file);
   const at = (path: string): string => resolve(directory, path);
   const { broker, listen, audit, isolation, limits, telemetry } = document;
@@ -225,6 +236,8 @@ function toConfig(document: ConfigDocument, file: string, sha256: string): Lastm
       metricsFile: telemetry.metrics_file === undefined ? undefined : at(telemetry.metrics_file),
       intervalMs: telemetry.interval,
     },
+    logLevel: telemetry.log_level,
+    settings: { parsed: document, written },
     places: [
       { kind: 'configuration', key: '', yaml: [], path: file },
       ...placesOf(configSchema, document, directory),

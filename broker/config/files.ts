@@ -3,6 +3,7 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, type Stats, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import type { TokenConfig } from '../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../policy/source/source.ts';
 import { pathWaySync } from '../files/path-way.ts';
 
@@ -21,6 +22,15 @@ export function findMissing(path: string): FileFinding {
   const found = status(path);
   if (found === undefined) return `there is no file ${path}`;
   return found.isFile() ? undefined : `${path} is not a file`;
+}
+
+/** What no worker of this token can do without. A start goes on with the other tokens; a reload is refused. */
+export function missingFilesOf({ name, module, pin, directory }: TokenConfig): readonly string[] {
+  return [
+    findMissing(module),
+    pin.kind === 'credential' ? undefined : findMissing(pin.kind === 'file' ? pin.path : pin.argv[0]!),
+    status(directory) === undefined ? `there is no directory ${directory}` : undefined,
+  ].flatMap((finding) => (finding === undefined ? [] : [`tokens[${name}]: ${finding}`]));
 }
 
 /** A secret must be the broker's or root's, and nobody else's to read. Nothing is found about what is not there. */

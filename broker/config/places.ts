@@ -153,7 +153,7 @@ function valueAt(document: unknown, path: YamlPath): unknown {
 }
 
 /** `['tokens', 0, 'pin', 'file']` as people write it: `tokens[0].pin.file`. */
-export function keyOf(path: YamlPath): string {
+function keyOf(path: YamlPath): string {
   return path
     .map((part, i) => (typeof part === 'number' ? `[${part}]` : i === 0 ? part : `.${part}`))
     .join('');

@@ -10,8 +10,13 @@ export interface ProcessUsers {
   readonly roles: RoleUsers;
   /** Of the token workers, in the order of lastmile.yaml. */
   readonly workers: readonly (ChildUser | undefined)[];
-  /** Every child process has a user of its own. */
-  readonly isIsolated: boolean;
+  /** For tokens that are added while the broker serves. `taken`: of all workers so far, removed ones too, whose files may remain. */
+  moreWorkers(
+    tokens: LastmileConfig['tokens'],
+    taken: ProcessUsers['workers'],
+  ): Promise<ProcessUsers['workers']>;
+  /** Whether every child process has a user of its own, with these workers. */
+  isIsolated(workers: ProcessUsers['workers']): boolean;
 }
 
 /** Users by role as lastmile.yaml wants them; undefined where there are none to be had. */
@@ -21,33 +26,37 @@ export function configuredUsers({ mode, uidBase }: LastmileConfig['isolation']):
 
 /** @throws Error when users of their own are wanted and cannot be had */
 export async function processUsers(config: LastmileConfig): Promise<ProcessUsers> {
-  const { isolation, courier, listen } = config;
+  const { isolation } = config;
   const roles = configuredUsers(isolation);
   if (isolation.mode === 'users' && roles.gateway === undefined) {
     throw new Error('isolation.mode is `users`, which needs the broker to be started as root');
   }
-  const workers = await workerUsers(config);
-  const all = [
-    roles.gateway,
-    roles.controlGateway,
-    ...workers,
-    ...(courier === undefined ? [] : [roles.courier]),
-    ...(listen.publication === undefined ? [] : [roles.publicationGateway]),
-  ];
-  return { roles, workers, isIsolated: isolationReport(all) === 'processes isolated by user id' };
+  const others = [roles.gateway, roles.controlGateway, roles.courier, roles.publicationGateway];
+  return {
+    roles,
+    workers: await workerUsers(config),
+    moreWorkers: (tokens, taken) => workerUsers({ isolation, tokens }, taken),
+    isIsolated: (workers) => isolationReport([...others, ...workers]) === 'processes isolated by user id',
+  };
 }
 
-/** Of the token workers, in the order of lastmile.yaml. */
-export function workerUsers({
-  isolation,
-  tokens,
-}: Pick<LastmileConfig, 'isolation' | 'tokens'>): Promise<readonly (ChildUser | undefined)[]> {
+/**
+ * Of the token workers, in the order of `tokens`: the user that owns the token's files. A token without files goes by its
+ * position, and has the first free number where that one is another token's or in `taken`.
+ */
+export async function workerUsers(
+  { isolation, tokens }: Pick<LastmileConfig, 'isolation' | 'tokens'>,
+  taken: ProcessUsers['workers'] = [],
+): Promise<ProcessUsers['workers']> {
   const roles = configuredUsers(isolation);
-  return Promise.all(
-    tokens.map(async (token, position) =>
-      roles.worker((await ownerAmongWorkers(token, isolation.uidBase)) ?? position, token.groups),
-    ),
-  );
+  const owners = await Promise.all(tokens.map((token) => ownerAmongWorkers(token, isolation.uidBase)));
+  const used = new Set([...owners, ...taken.map((user) => user && user.uid - isolation.uidBase - 10)]);
+  const numbers = owners.map((owner, position) => owner ?? (used.has(position) ? undefined : position));
+  let free = 0;
+  return tokens.map(({ groups }, position) => {
+    while (used.has(free) || numbers.includes(free)) free++;
+    return roles.worker(numbers[position] ?? free++, groups);
+  });
 }
 
 /**

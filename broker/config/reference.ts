@@ -8,6 +8,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { z } from 'zod';
 import { policySchema } from '../../policy/schema/schema.ts';
+import { needsRestart } from './changes.ts';
 import { configSchema } from './schema.ts';
 
 interface ReferenceFile {
@@ -75,7 +76,10 @@ Relative paths start at the directory of the file. Durations are written \`500ms
 \`64KiB\`, \`1MiB\`, \`2GiB\`. Files with secrets must be readable by nobody but their owner, which is root or the user that
 starts the broker.
 
-${table(config)}
+Keys that are *live* [change while the broker serves](rotation.md#change-the-configuration). A running broker refuses a file in which
+any other key has changed, and names the key.
+
+${table(config, howItChanges)}
 ## Policy
 
 What no rule allows is denied; a deny rule that matches wins. No identity may match both a rule that allows key use and a
@@ -85,9 +89,19 @@ not known.
 ${table(policy)}`;
 }
 
-function table(schema: SchemaNode): string {
-  const rows = [...describe(schema, '')].map((cells) => `| ${cells.map(escapeCell).join(' | ')} |\n`);
-  return `| Name | Value | Default | Meaning |\n| --- | --- | --- | --- |\n${rows.join('')}`;
+function howItChanges(key: string): string {
+  const why = needsRestart(key);
+  return why === undefined ? '' : why === '' ? 'live' : `restart: ${why}`;
+}
+
+function table(schema: SchemaNode, changes?: (key: string) => string): string {
+  const head = ['Name', 'Value', 'Default', ...(changes === undefined ? [] : ['Change']), 'Meaning'];
+  const rows = [...describe(schema, '')].map((cells) =>
+    changes === undefined ? cells : cells.toSpliced(3, 0, changes(cells[0].slice(1, -1))),
+  );
+  return [head, head.map(() => '---'), ...rows]
+    .map((cells) => `| ${cells.map(escapeCell).join(' | ')} |\n`)
+    .join('');
 }
 
 function* describe(schema: SchemaNode, prefix: string): Generator<readonly [string, string, string, string]> {

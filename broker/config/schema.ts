@@ -246,7 +246,7 @@ export const configSchema = z.strictObject({
     .min(1)
     .max(64)
     .describe(
-      'SPIFFE IDs that may call all of Admin and Audit, so that there is somebody before there are roles.',
+      'SPIFFE IDs that may call all of Admin and Audit, so that there is somebody before there are roles. While the policy has `governance`, adding one needs a restart.',
     ),
   policy: path('policy').describe('The policy file. Watched, and reloaded whole when it changes.'),
   state: path('state-directory').describe(
@@ -364,6 +364,12 @@ export const configSchema = z.strictObject({
           'File for metrics in the text format of Prometheus, for the textfile collector of a node exporter, such as `/var/lib/prometheus/node-exporter/lastmile.prom`. Its directory exists. Without it there are none.',
         ),
       interval: duration({ min: '1s', max: '1h' }).prefault('15s').describe('How often it is written.'),
+      log_level: z
+        .enum(['info', 'warn', 'error'])
+        .default('info')
+        .describe(
+          'The least level of the operator’s log on standard error, but for a few lines about starts and upgrades. The audit log has no levels.',
+        ),
     })
     .prefault({})
     .describe('What operators watch. Names no workload and no key.'),

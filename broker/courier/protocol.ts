@@ -15,6 +15,8 @@ import type { NoticeType } from './notice.ts';
  * | Full      | ← courier | notice | UTF-8: the destinations that it has no room for; on disk for the others |
  * | NotWritten| ← courier | notice | UTF-8: the system's error; it may be on disk for some |
  * | Outcome   | ← courier | queued | JSON `Outcome`; the id is how many deliveries are still to be made |
+ * | Try       | broker →  | 0      | as `Configure`: it reads the files, answers `Ready` or `Failed`, and leaves the queue alone |
+ * | Finish    | broker →  | 0      | –: it begins no more deliveries, and exits after those that are under way |
  */
 export const CourierFrame = {
   Configure: 1,
@@ -25,6 +27,8 @@ export const CourierFrame = {
   Full: 6,
   NotWritten: 7,
   Outcome: 8,
+  Try: 9,
+  Finish: 10,
 } as const;
 
 export interface WebhookDestination {

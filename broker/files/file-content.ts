@@ -1,7 +1,7 @@
 /** A file as it was when it was read, or why it could not be. */
 
 import { createHash } from 'node:crypto';
-import { constants } from 'node:fs';
+import { constants, statSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 
 /** What a file was when it was read. */
@@ -27,6 +27,16 @@ export async function readContent(path: string, maxBytes: number): Promise<FileC
     return { path, bytes, sha256: createHash('sha256').update(bytes).digest('hex'), problem: '' };
   } catch (error) {
     return { path, bytes: undefined, sha256: '', problem: problemOf(path, error) };
+  }
+}
+
+/** For a file that this process must not read: a text that changes when the file is written, replaced, or given another mode. */
+export function stampOf(path: string): string {
+  try {
+    const { dev, ino, size, ctimeNs } = statSync(path, { bigint: true });
+    return `${dev} ${ino} ${size} ${ctimeNs}`;
+  } catch (error) {
+    return problemOf(path, error);
   }
 }
 

@@ -10,6 +10,8 @@ export interface WatchedFilesOptions {
   readonly paths: readonly string[];
   /** Of each; a larger one counts as one that cannot be read. */
   readonly maxBytes: number;
+  /** In place of `readContent`. Files without `sha256` are compared by `problem`. */
+  readonly read?: ((path: string) => FileContent) | undefined;
   /** SHA-256 in hex by path, of what the caller has read before: other content is a change. */
   readonly known?: ReadonlyMap<string, string> | undefined;
   /**
@@ -80,6 +82,11 @@ export class WatchedFiles {
     return this.#next;
   }
 
+  /** The next look calls `changed`, whatever it finds. */
+  forget(): void {
+    this.#known.clear();
+  }
+
   close(): void {
     this.#isClosed = true;
     clearInterval(this.#interval);
@@ -90,14 +97,14 @@ export class WatchedFiles {
 
   async #lookOnce(): Promise<void> {
     if (this.#isClosed) return;
-    const { paths, maxBytes, changed, looked, onTrouble } = this.#options;
+    const { paths, maxBytes, changed, looked, onTrouble, read } = this.#options;
     try {
       await this.#watchWays();
     } catch (error) {
       onTrouble('directories of watched files cannot be looked at', error);
     }
     // After the watchers are there: what changes from now on is an event.
-    const files = await Promise.all(paths.map((path) => readContent(path, maxBytes)));
+    const files = await Promise.all(paths.map((path) => read?.(path) ?? readContent(path, maxBytes)));
     if (this.#isClosed) return;
     try {
       if (files.some((file) => this.#known.get(file.path) !== stateOf(file))) {

@@ -21,6 +21,7 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Refused         | ← gateway | count      | UTF-8 reason: so many handshakes were refused since the last such frame |
  * | Certificates    | broker →  | renewal    | JSON `TlsMaterial`: for new connections |
  * | Accept          | broker →  | 0          | –: a gateway that was started `isWaiting` accepts connections from now on |
+ * | Limits          | broker →  | renewal    | JSON `GatewayLimits`: for new connections and calls; answered by `Renewed` |
  * | Drain           | broker →  | milliseconds for connections that have asked nothing yet | –: stop accepting, finish, close |
  * | Draining        | ← gateway | 0          | –: it accepts no more, and has sent GOAWAY |
  * | PageCall        | ← gateway | page call  | JSON `PageCall` (proto/page-calls.ts) |
@@ -35,7 +36,7 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Answered        | ← gateway | count      | HTTP status: so many requests were answered so since the last such frame |
  *
  * The last four are the publication gateway's, which of the others knows those about its listener alone: Configure,
- * Listening, ListenFailed, Refused, Certificates, Renewed, Accept, Drain.
+ * Listening, ListenFailed, Refused, Certificates, Limits, Renewed, Accept, Drain.
  *
  * A message of SignStream is a Request of its own: the stream lives in the gateway, which keeps at most
  * `maxStreamInFlight` of them unanswered and stops reading the stream beyond that, or while its reader is slow.
@@ -67,6 +68,7 @@ export const EdgeFrame = {
   Updated: 24,
   Accept: 25,
   Draining: 26,
+  Limits: 27,
 } as const;
 
 /** How a gateway gets its connections. */
@@ -130,6 +132,16 @@ export interface GatewayConfiguration {
   /** Upper bound for every deadline, and the deadline of callers that give none. */
   readonly maxDeadlineMs: number;
 }
+
+/** What can change while a gateway serves. Lower ones end no connection that is open. */
+export type GatewayLimits = Pick<
+  GatewayConfiguration,
+  | 'maxConnections'
+  | 'maxConnectionsPerAddress'
+  | 'maxStreamInFlight'
+  | 'maxRequestsPerWorkload'
+  | 'maxDeadlineMs'
+>;
 
 /** What the publication gateway starts with. */
 export interface PublicationConfiguration extends HttpsConfiguration {

@@ -27,7 +27,7 @@ export interface StandingOptions {
     }): Promise<unknown>;
   };
   /** SPIFFE IDs of lastmile.yaml's administrators: a freeze does not keep them from lifting freezes. */
-  readonly administrators?: ReadonlySet<string> | undefined;
+  readonly administrators?: Pick<ReadonlySet<string>, 'has'> | undefined;
 }
 
 /** When the request came in. */

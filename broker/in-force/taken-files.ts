@@ -27,7 +27,7 @@ export type Outcome = 'kept' | 'taken' | 'refused' | 'put-back';
 
 /** What certain files say, as it was when they were last good. Files that cannot be used change nothing but `refusal`. */
 export class TakenFiles<T> {
-  readonly #options: TakenFilesOptions<T>;
+  #options: TakenFilesOptions<T>;
   #inForce: { readonly value: T; readonly sha256: readonly string[] };
   #refusal = '';
   #lastRefused = '';
@@ -77,6 +77,20 @@ export class TakenFiles<T> {
     this.#refusal = '';
     this.#lastRefused = '';
     return 'taken';
+  }
+
+  /**
+   * Reads the same thing from other paths.
+   *
+   * @returns what puts it into force
+   * @throws NotTaken
+   */
+  moveTo(places: readonly [Place, ...Place[]], files: ReadonlyMap<string, FileContent>): () => void {
+    const options = { ...this.#options, places };
+    const moved = new TakenFiles<T>({ ...options, read: (texts) => options.read(texts, this.value) }, files);
+    return () => {
+      [this.#options, this.#inForce, this.#refusal, this.#lastRefused] = [options, moved.#inForce, '', ''];
+    };
   }
 
   #digests(files: ReadonlyMap<string, FileContent>): readonly string[] {

@@ -3,6 +3,7 @@
 import type { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { LastmileConfig } from '../config/config.ts';
+import type { Prepared } from '../config/config-part.ts';
 import type { Place } from '../config/places.ts';
 import { type FileContent, readContent } from '../files/file-content.ts';
 import { WatchedFiles } from '../files/watched-files.ts';
@@ -64,7 +65,8 @@ export class TlsInForce {
   readonly #pages: TakenFiles<ServerCertificate> | undefined;
   readonly #publication: TakenFiles<ServerCertificate> | undefined;
   readonly #bundle: TakenFiles<{ readonly pem: string; readonly bundle: TrustBundle }>;
-  readonly #watched: WatchedFiles;
+  #watched: WatchedFiles;
+  #followed: Promise<unknown> = Promise.resolve();
   readonly #followers = new Set<TlsFollower>();
   readonly #counters = new Set<(authority: string) => number>();
   readonly #told: EndingsTold;
@@ -110,15 +112,19 @@ export class TlsInForce {
       },
       files,
     );
-    this.#watched = new WatchedFiles({
+    this.#watched = this.#watcher();
+  }
+
+  #watcher(): WatchedFiles {
+    return new WatchedFiles({
       paths: this.#all().flatMap(({ places }) => places.map(({ path }) => path)),
       maxBytes: MAX_BYTES,
       // Every time: what was refused for the time, or for a file's mode, becomes good without a change of content.
       looked: (contents) => {
         this.#offer(contents);
-        this.#told.tell(this.endings(), now());
+        this.#told.tell(this.endings(), this.#now());
       },
-      onTrouble: (message, error) => log('warn', message, { error: String(error) }),
+      onTrouble: (message, error) => this.#log('warn', message, { error: String(error) }),
     });
   }
 
@@ -187,6 +193,34 @@ export class TlsInForce {
     return this.#watched.look();
   }
 
+  /** Settles when new connections get what came into force last. */
+  followed(): Promise<unknown> {
+    return this.#followed;
+  }
+
+  /** Files at other paths have to pass the same checks as a replaced file. @throws NotTaken */
+  async prepare(next: Pick<LastmileConfig, 'places'>): Promise<Prepared | undefined> {
+    const moves: (() => void)[] = [];
+    for (const taken of this.#all()) {
+      const places = taken.places.map(({ key }) => next.places.find((place) => place.key === key)!);
+      if (places.every(({ path }, i) => path === taken.places[i]!.path)) continue;
+      const files = await Promise.all(places.map(({ path }) => readContent(path, MAX_BYTES)));
+      moves.push(
+        taken.moveTo(places as [Place, ...Place[]], new Map(files.map((file) => [file.path, file]))),
+      );
+    }
+    if (moves.length === 0) return undefined;
+    return {
+      commit: () => {
+        const before = this.bundleSha256;
+        for (const move of moves) move();
+        this.#watched.close();
+        this.#watched = this.#watcher();
+        return Promise.all([this.#tell({ isBundleNew: this.bundleSha256 !== before }), this.startWatching()]);
+      },
+    };
+  }
+
   close(): void {
     this.#watched.close();
     this.#followers.clear();
@@ -198,14 +232,15 @@ export class TlsInForce {
     );
   }
 
+  refusals(): readonly string[] {
+    return this.#all().flatMap(({ places: [place], refusal }) =>
+      refusal === '' ? [] : [`${place.key}: the file is not in force, the one before it is: ${refusal}`],
+    );
+  }
+
   warnings(): readonly string[] {
     const now = this.#now();
-    return [
-      ...this.#all().flatMap(({ places: [place], refusal }) =>
-        refusal === '' ? [] : [`${place.key}: the file is not in force, the one before it is: ${refusal}`],
-      ),
-      ...this.endings().flatMap((ending) => endingWarning(ending, now) ?? []),
-    ];
+    return [...this.refusals(), ...this.endings().flatMap((ending) => endingWarning(ending, now) ?? [])];
   }
 
   /** Everything whose end somebody would notice. */
@@ -227,7 +262,7 @@ export class TlsInForce {
     ];
   }
 
-  #all(): readonly Pick<TakenFiles<unknown>, 'places' | 'sha256' | 'refusal'>[] {
+  #all(): readonly Pick<TakenFiles<unknown>, 'places' | 'sha256' | 'refusal' | 'moveTo'>[] {
     return [this.#broker, this.#pages, this.#publication, this.#bundle].filter(
       (taken) => taken !== undefined,
     );
@@ -244,11 +279,15 @@ export class TlsInForce {
     for (const taken of [this.#pages, this.#publication])
       if (taken !== undefined) this.#take(taken, files, lines, ends);
     if (lines.length === 0) return;
-    const followed = [...this.#followers].map((follower) => follower({ isBundleNew: bundle === 'taken' }));
     // Whoever reads such a line may connect by the new file at once.
-    void Promise.all(followed).then(() => {
+    void this.#tell({ isBundleNew: bundle === 'taken' }).then(() => {
       for (const line of lines) line();
     });
+  }
+
+  #tell(change: TlsChange): Promise<unknown> {
+    this.#followed = Promise.all([...this.#followers].map((follower) => follower(change)));
+    return this.#followed;
   }
 
   #take<T>(

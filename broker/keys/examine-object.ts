@@ -1,6 +1,7 @@
 /** Finds the object of a key version on a token, compares its attributes with the catalog, and proves it by use. */
 
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import type { AuditLog } from '../audit/entry/entry.ts';
 import type { Log } from '../telemetry/log.ts';
 import { differenceFrom, kindOf } from './expected-attributes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
@@ -60,5 +61,36 @@ export async function examineObject(
       isTrouble: isPassing(error),
       isMissing: reason === 'KEY_MISSING_ON_TOKEN',
     };
+  }
+}
+
+/** Writes the `key-proof` entry. Where that fails, the operator's log says so. */
+export async function recordProof(
+  token: TokenAdapter,
+  version: KeyVersion,
+  finding: string | undefined,
+  { audit, log }: { readonly audit: Pick<AuditLog, 'append'>; readonly log: Log },
+): Promise<void> {
+  try {
+    await audit.append({
+      kind: 'key-proof',
+      subject: 'lastmile',
+      operation: 'prove',
+      key: version.name,
+      version: version.version,
+      decision: finding === undefined ? 'allow' : 'deny',
+      performed: finding === undefined ? 'yes' : 'unknown',
+      detail: {
+        token: token.info?.serial ?? '',
+        custody: token.info?.custody ?? 'unknown',
+        login: token.loginGeneration,
+        ...(finding === undefined ? {} : { finding: finding.slice(0, 256) }),
+      },
+    });
+  } catch (error) {
+    log('error', 'a proof of a key is not on record', {
+      key: version.id,
+      error: String(error),
+    });
   }
 }

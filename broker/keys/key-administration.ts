@@ -351,7 +351,8 @@ export class KeyAdministration {
   }
 
   #tokens(names: readonly string[]): readonly TokenAdapter[] {
-    const all = this.#keys.tokens;
+    // A copy: tokens can be added while a key is made.
+    const all = [...this.#keys.tokens];
     const chosen =
       names.length === 0
         ? all

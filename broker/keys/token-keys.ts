@@ -9,7 +9,7 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { Log } from '../telemetry/log.ts';
-import { type Examined, examineObject } from './examine-object.ts';
+import { type Examined, examineObject, recordProof } from './examine-object.ts';
 import type { EncryptionCounter } from './gcm-uses.ts';
 import type { KeyCatalog, KeyVersion, TokenObject } from './key-catalog.ts';
 import { isGivenUp } from './key-state.ts';
@@ -71,19 +71,30 @@ export class TokenKeys {
 
   constructor(options: TokenKeysOptions) {
     this.#options = options;
-    for (const token of options.tokens) {
-      this.#states.set(token, {
-        generation: -1,
-        work: Promise.resolve(),
-        rounds: 0,
-        refs: new Map(),
-        unusable: new Map(),
-        unproven: new Set(),
-        endedWith: undefined,
-      });
-      token.watch((changed) => this.#changed(changed));
-      this.#changed(token);
-    }
+    for (const token of options.tokens) this.addToken(token);
+  }
+
+  /** One that has been added to `tokens`. */
+  addToken(token: TokenAdapter): void {
+    this.#states.set(token, {
+      generation: -1,
+      work: Promise.resolve(),
+      rounds: 0,
+      refs: new Map(),
+      unusable: new Map(),
+      unproven: new Set(),
+      endedWith: undefined,
+    });
+    token.watch((changed) => this.#changed(changed));
+    this.#changed(token);
+  }
+
+  /** One that has been taken out of `tokens`: nothing is bound to it any more. */
+  removeToken(token: TokenAdapter): void {
+    // Ends the proofs that are under way.
+    this.#states.get(token)!.generation = -1;
+    this.#states.delete(token);
+    this.#rebuild();
   }
 
   get tokens(): readonly TokenAdapter[] {
@@ -139,7 +150,8 @@ export class TokenKeys {
 
   /** Finds and proves every key of a token that is logged into. One that is proven already is used meanwhile. */
   proveAll(token: TokenAdapter): Promise<void> {
-    const state = this.#states.get(token)!;
+    const state = this.#states.get(token);
+    if (state === undefined) return Promise.resolve();
     const { generation } = state;
     state.rounds++;
     state.work = state.work.then(() => this.#bindAll(token, state, generation)).finally(() => state.rounds--);
@@ -164,7 +176,7 @@ export class TokenKeys {
         examined.finding !== undefined || isDeepStrictEqual(examined.bound, bound)
           ? examined.finding
           : 'it permits other mechanisms than before';
-      await this.#record(worker, version, finding);
+      await recordProof(worker, version, finding, this.#options);
       if (finding === undefined) has.add(bound.object);
       // Unless it was destroyed meanwhile.
       else if (refs?.has(key) === true) return `${key}: ${finding}`;
@@ -173,7 +185,7 @@ export class TokenKeys {
   }
 
   isProving(token: TokenAdapter): boolean {
-    return this.#states.get(token)!.rounds > 0;
+    return (this.#states.get(token)?.rounds ?? 0) > 0;
   }
 
   /** Finds and proves one object of the catalog now, whatever was known of it. False also where its token does not answer. */
@@ -189,7 +201,7 @@ export class TokenKeys {
   async examine(token: TokenAdapter, version: KeyVersion, object: TokenObject): Promise<Examined> {
     const examined = await examineObject(token, version, object, this.#options);
     if (examined.finding === undefined) token.administration.release(examined.bound.object);
-    await this.#record(token, version, examined.finding);
+    await recordProof(token, version, examined.finding, this.#options);
     return examined;
   }
 
@@ -272,7 +284,8 @@ export class TokenKeys {
   }
 
   #changed(token: TokenAdapter): void {
-    const state = this.#states.get(token)!;
+    const state = this.#states.get(token);
+    if (state === undefined) return;
     // A drained one too: the log's checkpoints are still signed there, and it may come back any moment.
     if (isLoggedIn(token) && token.loginGeneration !== state.generation) {
       state.generation = token.loginGeneration;
@@ -324,7 +337,7 @@ export class TokenKeys {
     // What was found under an earlier login says nothing of this one.
     const isCurrent = state.generation === generation;
     if (isCurrent) this.#note(token, state, version.id, examined);
-    await this.#record(token, version, examined.finding);
+    await recordProof(token, version, examined.finding, this.#options);
     return isCurrent && examined.finding === undefined;
   }
 
@@ -346,31 +359,6 @@ export class TokenKeys {
       why: examined.finding,
     });
     if (state.refs.delete(key)) this.#rebuild();
-  }
-
-  async #record(token: TokenAdapter, version: KeyVersion, finding: string | undefined): Promise<void> {
-    try {
-      await this.#options.audit.append({
-        kind: 'key-proof',
-        subject: 'lastmile',
-        operation: 'prove',
-        key: version.name,
-        version: version.version,
-        decision: finding === undefined ? 'allow' : 'deny',
-        performed: finding === undefined ? 'yes' : 'unknown',
-        detail: {
-          token: token.info?.serial ?? '',
-          custody: token.info?.custody ?? 'unknown',
-          login: token.loginGeneration,
-          ...(finding === undefined ? {} : { finding: finding.slice(0, 256) }),
-        },
-      });
-    } catch (error) {
-      this.#options.log('error', 'a proof of a key is not on record', {
-        key: version.id,
-        error: String(error),
-      });
-    }
   }
 
   #rebuild(): void {

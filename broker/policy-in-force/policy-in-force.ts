@@ -14,6 +14,7 @@ import { describeCheck, type PolicyCheck } from '../../policy/load/check.ts';
 import type { KnownNames } from '../../policy/load/idle-rules.ts';
 import { type LoadedPolicy, loadPolicy, MAX_POLICY_BYTES } from '../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../policy/source/source-issue.ts';
+import { commandName } from '../advice/command.ts';
 import type { AskedApprovals, Petition } from '../approvals/act/petition.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { Failure } from '../failure/failure.ts';
@@ -90,7 +91,7 @@ const RETRY_MS = 1000;
  * another one is proposed, agreed to, and activated by its hash.
  */
 export class PolicyHolder {
-  readonly #options: PolicyHolderOptions;
+  #options: PolicyHolderOptions;
   #policy: PolicySet;
   /** What the log says was activated last: another one where the file could not be written after it. */
   #recorded: KnownPolicy | undefined;
@@ -325,6 +326,50 @@ export class PolicyHolder {
           cause,
         });
       }
+    });
+  }
+
+  /**
+   * The policy in force with other `administrators` of lastmile.yaml, and what speaks against them. Under `governance` none is added
+   * while the broker serves: that would be a role that nobody has agreed to. Taking one away waits for nobody.
+   */
+  async tryAdministrators(
+    administrators: readonly string[],
+  ): Promise<{ readonly objections: readonly string[]; readonly loaded?: LoadedPolicy }> {
+    const { file, trustDomain, history } = this.#options;
+    const added = administrators.filter((id) => !this.#options.administrators.includes(id));
+    if (added.length > 0 && this.#policy.governance !== undefined)
+      return {
+        objections: [
+          `administrators: the policy has \`governance\`, so that ${added.join(', ')} cannot be added while the broker serves: give them a role by ${commandName('policy propose')}`,
+        ],
+      };
+    const bytes = await history.read(this.#policy.hash);
+    if (bytes === undefined) return { objections: [`administrators: ${NOT_COMPARED}`] };
+    const options = { file, administrators, trustDomain, isInForce: true };
+    const { loaded } = await readPolicy({ bytes, options, before: undefined });
+    return {
+      loaded,
+      objections: loaded.issues.map((issue) => `administrators: ${formatSourceIssue(issue)}`),
+    };
+  }
+
+  /** No other policy comes into force until `commit` or `undo` is called. @throws Error with the objections */
+  prepareAdministrators(administrators: readonly string[]): Promise<{ commit(): void; undo(): void }> {
+    return new Promise((prepared, refused) => {
+      this.#inTurn(async () => {
+        const { objections, loaded } = await this.tryAdministrators(administrators);
+        if (loaded === undefined || objections.length > 0) throw new Error(objections.join('; '));
+        const policy = compileLoadedPolicy(loaded, this.#policy.hash);
+        await new Promise<void>((decided) => {
+          const commit = (): void => {
+            this.#options = { ...this.#options, administrators };
+            this.#policy = policy;
+            decided();
+          };
+          prepared({ commit, undo: decided });
+        });
+      }).catch(refused);
     });
   }
 

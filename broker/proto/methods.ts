@@ -90,6 +90,8 @@ const ADMIN = [
   'RollBackBroker',
   'GetUpgrade',
   'DrainBroker',
+  'DiffConfiguration',
+  'ReloadConfiguration',
   'CheckPolicy',
   'ExplainPolicy',
   'ReloadPolicy',

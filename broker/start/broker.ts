@@ -15,6 +15,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { openConsumption } from '../consumption/open-consumption.ts';
 import { Failure } from '../failure/failure.ts';
+import type { ConfigInForce } from '../in-force/config-in-force.ts';
 import { FilesInForce } from '../in-force/files-in-force.ts';
 import { TlsInForce } from '../in-force/tls-in-force.ts';
 import { KeyConsumers } from '../keys/consumers/key-consumers.ts';
@@ -49,6 +50,7 @@ import { RequestCounter } from '../telemetry/request-counter.ts';
 import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
+import { followConfiguration, reloadAll } from './config/reloading.ts';
 import { openRotating } from './keys/rotating.ts';
 import { keysOnTokens, provenKeys } from './keys-on-tokens.ts';
 import type { Listenable } from './listening.ts';
@@ -58,7 +60,7 @@ import type { Parts, Prepared } from './parts.ts';
 import { PublicationService } from './publication.ts';
 import { routerOf } from './router-of.ts';
 import { openSignedLog } from './signed-log.ts';
-import { SoftwareGeneration } from './software-generation.ts';
+import { followGenerations } from './software-generation.ts';
 import { StateInStep } from './state-in-step.ts';
 import { StatusReport } from './status-report.ts';
 import { claimLogFormat } from './upgrade/log-format.ts';
@@ -66,6 +68,8 @@ import type { Writer } from './upgrade/relay.ts';
 
 /** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
 export interface Core extends Listenable {
+  /** `config` is its `current`. */
+  readonly configuration: ConfigInForce;
   readonly administration: KeyAdministration;
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
@@ -74,6 +78,8 @@ export interface Core extends Listenable {
   readonly warnings: () => readonly string[];
   /** Of files that count from the next start on alone. */
   readonly files: Pick<FilesInForce, 'warnings'>;
+  /** What `lastmile config reload` does. @throws Failure, AuditError */
+  readonly reload: (by: string) => Promise<unknown>;
   /** Writes the software generation; requests refer to it. */
   readonly announce: () => Promise<void>;
   readonly store: Pick<StateStore, 'copyTo'>;
@@ -191,24 +197,16 @@ export async function openCore(
     isFrozen,
     isTokenKey: (publicKey) => isOnToken(catalog, publicKey),
     relyingParty: pagesAndCourier.party,
-    notify: pagesAndCourier.notify,
+    get notify() {
+      return pagesAndCourier.notify;
+    },
     log,
   });
   opened.defer(() => people().close());
   const { unfounded } = await approvals.start(audit.reader);
   if (unfounded > 0) state.differences.add('approval', 'against which the log speaks', undefined, unfounded);
   await state.settle(encryptions);
-  const generation = new SoftwareGeneration({
-    audit,
-    configSha256: config.sha256,
-    policyHash: () => policy.current.hash,
-    trustBundle: () => tls.bundleSha256,
-    tokens: tokens.all,
-    log,
-  });
-  tls.follow(({ isBundleNew }) => {
-    if (isBundleNew) generation.trustBundleChanged();
-  });
+  const { configuration, generation } = followGenerations({ config, audit, policy, tls, tokens, log });
   const consumers = opened.adopt(
     await KeyConsumers.open({
       store: asPort(new ConsumerRows(store)),
@@ -222,7 +220,7 @@ export async function openCore(
   const keyUse: KeyUse = new KeyUse({
     onIssued: (certificate) => certificates.issued(certificate),
     policy: () => policy.current,
-    administrators: new Set(config.administrators),
+    administrators: { has: (id) => configuration.current.administrators.includes(id) },
     catalog,
     minDecrypt,
     keys,
@@ -320,7 +318,8 @@ export async function openCore(
     users,
     log,
     tls,
-    files: new FilesInForce({ config, tokens: tokens.all, courier: () => pagesAndCourier.courier?.status() }),
+    configuration,
+    files: new FilesInForce({ config: () => configuration.current, tokens: tokens.all }),
     signedLog,
     state,
     catalog,
@@ -351,7 +350,9 @@ export async function openCore(
   };
   const metrics = await metricsOf(parts);
   // While it can still be told what was; that nothing is served stays in the file.
-  opened.defer(() => metrics?.close());
+  opened.defer(() => metrics.close());
+  followConfiguration(parts);
+  opened.defer(() => configuration.close());
   opened.defer(() => {
     isClosing = true;
   });
@@ -360,7 +361,9 @@ export async function openCore(
   const writing = closing.use(opened.move());
 
   return {
-    config,
+    get config() {
+      return configuration.current;
+    },
     tls,
     administration,
     catalog,
@@ -369,6 +372,8 @@ export async function openCore(
     policy,
     warnings: () => report.warnings(),
     files: parts.files,
+    configuration,
+    reload: (by) => reloadAll(parts, by),
     announce: () => generation.announce(),
     pagesAndCourier,
     publication,

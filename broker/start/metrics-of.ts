@@ -5,10 +5,29 @@ import { shortages } from '../status/token-warnings.ts';
 import { type Metrics, startMetrics } from '../telemetry/metrics.ts';
 import type { Parts } from './parts.ts';
 
+/** Follows `telemetry` of lastmile.yaml. Counters go on over a change; the histogram of durations begins again. */
+export async function metricsOf(parts: Parts): Promise<Metrics> {
+  let metrics = await start(parts);
+  parts.configuration.follow(
+    ({ telemetry }) => telemetry,
+    async () => {
+      const old = metrics;
+      metrics = undefined;
+      await old?.close();
+      metrics = await start(parts);
+    },
+  );
+  return {
+    took: (method, milliseconds) => metrics?.took(method, milliseconds),
+    write: async () => await metrics?.write(),
+    close: async () => await metrics?.close(),
+  };
+}
+
 /** Undefined where lastmile.yaml names no file for them. */
-export async function metricsOf(parts: Parts): Promise<Metrics | undefined> {
-  const { config, log, requests, refusedHandshakes, tokens, pool, signedLog, catalog, keys } = parts;
-  const { metricsFile: file, intervalMs } = config.telemetry;
+async function start(parts: Parts): Promise<Metrics | undefined> {
+  const { configuration, log, requests, refusedHandshakes, tokens, pool, signedLog, catalog, keys } = parts;
+  const { metricsFile: file, intervalMs } = configuration.current.telemetry;
   if (file === undefined) return undefined;
   const { audit } = signedLog;
   return await startMetrics({

@@ -12,10 +12,10 @@ import { approvalDesk } from '../console/server/webauthn-desk.ts';
 import { ApproverPages } from '../console/server/webauthn-pages.ts';
 import { SignIns } from '../console/server/webauthn-sign-in.ts';
 import type { Notice, NoticeType } from '../courier/notice.ts';
-import { type Courier, type CourierStatus, startCourier } from '../courier/parent/courier-supervisor.ts';
-import { DEFAULT_RETRIES } from '../courier/protocol.ts';
+import type { Courier, CourierStatus } from '../courier/parent/courier-supervisor.ts';
 import type { GatewayEvents } from '../gateway/parent/gateway-supervisor.ts';
 import { httpsOrigin } from '../gateway/protocol.ts';
+import { CourierInForce } from '../in-force/courier-in-force.ts';
 import { sha256Text } from '../keys/algorithms.ts';
 import type { Log } from '../telemetry/log.ts';
 
@@ -32,11 +32,12 @@ interface PagesNeeds {
 export interface PagesAndCourier {
   /** Where passkeys are used; undefined: there are no pages, and no passkey counts. */
   readonly party: RelyingParty | undefined;
-  /** Undefined: nobody is told. */
+  /** Undefined: nobody is told at the moment. */
   readonly notify: ((notice: ApprovalNotice) => Promise<void>) | undefined;
   /** Never fails: `status` says it as well. */
   tell(type: Notice['type'], data: Notice['data']): void;
   readonly courier: Courier | undefined;
+  readonly inForce: CourierInForce;
   pages(needs: PagesNeeds): PagesWiring | undefined;
   /** The pages listen on this port: their origin is known, and passkeys count from now on. */
   pagesListen(port: number): void;
@@ -54,21 +55,24 @@ export function openPagesAndCourier(
   const known = pages?.publicPort ?? pages?.address.port ?? 0;
   if (pages !== undefined && known !== 0) origins.push(httpsOrigin(pages.name, known));
   const party = pages && { id: pages.name, origins };
-  const courier =
-    config.courier &&
-    startCourier({
-      configuration: { ...config.courier, ...DEFAULT_RETRIES },
-      queueDirectory: join(config.state, 'courier'),
-      user: users.courier,
-      root: treeRoot(),
-      log,
-    });
+  const inForce = new CourierInForce(config, {
+    queueDirectory: join(config.state, 'courier'),
+    user: users.courier,
+    root: treeRoot(),
+    log,
+  });
   return {
     party,
-    courier,
-    notify: courier && ((notice) => courier.tell(toNotice(notice, origins[0]))),
+    inForce,
+    get courier() {
+      return inForce.courier;
+    },
+    get notify() {
+      const { courier } = inForce;
+      return courier && ((notice: ApprovalNotice) => courier.tell(toNotice(notice, origins[0])));
+    },
     tell: (type, data) => {
-      courier
+      inForce.courier
         ?.tell({
           // The same after a restart: receivers drop what they know.
           id: sha256Text(Buffer.from(JSON.stringify([type, data]))),
@@ -91,9 +95,7 @@ export function openPagesAndCourier(
     pagesListen: (port) => {
       if (pages !== undefined && origins.length === 0) origins.push(httpsOrigin(pages.name, port));
     },
-    close: async () => {
-      await courier?.stop();
-    },
+    close: () => inForce.close(),
   };
 }
 

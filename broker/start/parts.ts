@@ -9,6 +9,7 @@ import type { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ProcessUsers } from '../config/process-users.ts';
 import type { OpenConsumption } from '../consumption/open-consumption.ts';
+import type { ConfigInForce } from '../in-force/config-in-force.ts';
 import type { FilesInForce } from '../in-force/files-in-force.ts';
 import type { TlsInForce } from '../in-force/tls-in-force.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
@@ -44,7 +45,9 @@ export interface Prepared extends Pick<Parts, 'tls' | 'catalog'> {
 }
 
 export interface Parts extends KeysOnTokens {
+  /** As at the start: for keys that need a restart. The others are in `configuration.current`. */
   readonly config: LastmileConfig;
+  readonly configuration: ConfigInForce;
   readonly users: ProcessUsers;
   readonly log: Log;
   readonly tls: TlsInForce;

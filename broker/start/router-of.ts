@@ -5,6 +5,7 @@ import { operatorHandlers } from '../api/operator-service.ts';
 import { Router } from '../api/wire/router.ts';
 import { keyUseHandlers } from '../api/workload/key-use-service.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
+import { reloadAll } from './config/reloading.ts';
 import type { ConnectionControl } from './listening.ts';
 import type { Parts } from './parts.ts';
 import type { StatusReport } from './status-report.ts';
@@ -18,7 +19,7 @@ export function routerOf(
     connections,
   }: {
     readonly report: StatusReport;
-    readonly metrics: Metrics | undefined;
+    readonly metrics: Metrics;
     readonly connections: ConnectionControl;
   },
 ): Router {
@@ -66,6 +67,10 @@ export function routerOf(
         workers: () => tokens.workers,
         tokenLoad: (token) => pool.load(token),
         policies: () => policy,
+        configuration: () => ({
+          reload: (by) => reloadAll(parts, by),
+          diff: (content, name) => parts.configuration.diff(content, name),
+        }),
         approvals: () => approvals,
         clock: consumption.clock,
         control: parts.control,
@@ -75,7 +80,7 @@ export function routerOf(
     serving: () => ({ keyUse: parts.notServing().length === 0 }),
     onEnd: ({ service, name }, reason, milliseconds) => {
       parts.requests.count(`${service}.${name}`, reason ?? 'OK');
-      metrics?.took(`${service}.${name}`, milliseconds);
+      metrics.took(`${service}.${name}`, milliseconds);
     },
     onOverQuota: (connection) => connections.reject(connection, 'too many refused requests'),
     onInternalError: (method, error) =>

@@ -7,6 +7,9 @@ import { join } from 'node:path';
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { treeRoot } from '../../hsm-adapters/processes/isolation.ts';
 import type { AuditLog, EntryDraft } from '../audit/entry/entry.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { ConfigInForce } from '../in-force/config-in-force.ts';
+import type { TlsInForce } from '../in-force/tls-in-force.ts';
 import type { Log } from '../telemetry/log.ts';
 import { VERSION } from '../telemetry/version.ts';
 
@@ -14,7 +17,7 @@ const SOURCES = ['broker', 'policy', 'hsm-adapters'];
 
 interface GenerationOptions {
   readonly audit: Pick<AuditLog, 'append'>;
-  readonly configSha256: string;
+  readonly configSha256: () => string;
   readonly policyHash: () => string;
   /** SHA-256, hex, of the trust bundle in force. */
   readonly trustBundle: () => string;
@@ -22,10 +25,35 @@ interface GenerationOptions {
   readonly log: Log;
 }
 
+/** The configuration in force, and the generations that it and the trust bundle begin when they change. */
+export function followGenerations(
+  sources: Pick<GenerationOptions, 'audit' | 'log'> & {
+    readonly config: LastmileConfig;
+    readonly policy: { readonly current: { readonly hash: string } };
+    readonly tls: TlsInForce;
+    readonly tokens: { readonly all: readonly TokenAdapter[] };
+  },
+): { readonly configuration: ConfigInForce; readonly generation: SoftwareGeneration } {
+  const { config, audit, policy, tls, tokens, log } = sources;
+  const configuration = new ConfigInForce({ config, audit, announce: () => generation.announce(), log });
+  const generation: SoftwareGeneration = new SoftwareGeneration({
+    audit,
+    configSha256: () => configuration.current.sha256,
+    policyHash: () => policy.current.hash,
+    trustBundle: () => tls.bundleSha256,
+    tokens: tokens.all,
+    log,
+  });
+  tls.follow(({ isBundleNew }) => {
+    if (isBundleNew) generation.trustBundleChanged();
+  });
+  return { configuration, generation };
+}
+
 /**
  * What decides: digests of the build, lockfile, Node, configuration, policy, trust bundle and modules, and what each token
- * says it is. One entry at every start, and again when a token comes back as another or other authorities are trusted; all
- * other entries refer to it.
+ * says it is. One entry at every start, and again when a token comes back as another, other authorities are trusted or
+ * lastmile.yaml changes; all other entries refer to it.
  */
 export class SoftwareGeneration {
   readonly #options: GenerationOptions;
@@ -49,11 +77,12 @@ export class SoftwareGeneration {
   /** Writes an entry. @throws AuditError */
   async announce(): Promise<void> {
     const { audit, configSha256, policyHash, trustBundle, tokens } = this.#options;
+    this.#announced.clear();
     for (const token of tokens) this.#announced.set(token, tokenFingerprint(token));
     this.#program ??= await describeProgram();
     const draft = softwareGeneration({
       program: this.#program,
-      configSha256,
+      configSha256: configSha256(),
       policyHash: policyHash(),
       trustBundle: trustBundle(),
       tokens,

@@ -46,8 +46,9 @@ export class StatusReport {
     if (policy.refusal !== '')
       found.push('the policy file is not in force: the policy before it is (see policyRefusal)');
     found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));
+    found.push(...this.#parts.configuration.warnings(), ...pagesAndCourier.inForce.refusals());
     if (config.profile === 'development') found.push('development instance: its CA and PINs are files');
-    if (!users.isIsolated) {
+    if (!users.isIsolated(this.#parts.tokens.users)) {
       found.push('processes not isolated: start the broker as root, and each gets a user of its own');
     }
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());

@@ -19,6 +19,8 @@ interface RefusedHandshakesOptions {
  * A crash loses the open window's counts, which the log's own entry at the next start says of all counts.
  */
 export class RefusedHandshakes {
+  /** Of the next window. */
+  windowMs: number;
   readonly #options: RefusedHandshakesOptions;
   readonly #sinceStart = new Map<Refusal, number>();
   readonly #window = new Map<Refusal, number>();
@@ -28,6 +30,7 @@ export class RefusedHandshakes {
 
   constructor(options: RefusedHandshakesOptions) {
     this.#options = options;
+    this.windowMs = options.windowMs;
   }
 
   get sinceStart(): ReadonlyMap<Refusal, number> {
@@ -51,7 +54,7 @@ export class RefusedHandshakes {
   }
 
   #schedule(): void {
-    this.#callOff ??= this.#options.clock.after(this.#options.windowMs, () => {
+    this.#callOff ??= this.#options.clock.after(this.windowMs, () => {
       this.#callOff = undefined;
       void this.#write();
     });

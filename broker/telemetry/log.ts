@@ -25,3 +25,18 @@ export function createLog(): Log {
   );
   return (level, message, fields) => logger[level](fields ?? {}, message);
 }
+
+const LEVELS: readonly LogLevel[] = ['info', 'warn', 'error'];
+
+/** A log that passes on the lines of level `first` and above, until another level is set. */
+export function fromLevel(first: LogLevel, log: Log): { log: Log; setLogLevel(level: LogLevel): void } {
+  let least = first;
+  return {
+    log: (level, message, fields) => {
+      if (LEVELS.indexOf(level) >= LEVELS.indexOf(least)) log(level, message, fields);
+    },
+    setLogLevel: (level) => {
+      least = level;
+    },
+  };
+}

@@ -2,7 +2,9 @@
 
 import type { TokenAdapter, TokenConfig } from '../../hsm-adapters/adapter.ts';
 import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
+import { pinSource } from '../../hsm-adapters/supervisor/pin-source.ts';
 import { createTokenAdapter } from '../../hsm-adapters/supervisor/token-supervisor.ts';
+import { workerSpec } from '../../hsm-adapters/supervisor/worker-start.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { systemClock } from '../audit/write/clock.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -45,8 +47,13 @@ interface ConfiguredTokensOptions {
  * a token signs the log's last checkpoint.
  */
 export class ConfiguredTokens {
-  readonly all: readonly SwappingToken[];
+  readonly #all: SwappingToken[] = [];
+  /** Always the same array, which changes when a token is added or removed: copy it to go through it across an `await`. */
+  readonly all: readonly SwappingToken[] = this.#all;
   readonly workers: TokenWorkers;
+  /** By name; of removed tokens too. */
+  readonly #users = new Map<string, ProcessUsers['workers'][number]>();
+  #onState: ((token: TokenAdapter) => void) | undefined;
   readonly #options: ConfiguredTokensOptions;
   readonly #ledger: StoredLedger;
   #keys: TokenKeys | undefined;
@@ -95,11 +102,13 @@ export class ConfiguredTokens {
       clock: systemClock,
       onFailure: (error) => log('error', 'what became of a token is not on record', { error: String(error) }),
     });
-    this.all = config.tokens.map((token, i) => this.#start(token, users.workers[i], drained.has(token.name)));
+    for (const [i, token] of config.tokens.entries())
+      this.#all.push(this.#start(token, users.workers[i], drained.has(token.name)));
   }
 
   #start(first: TokenConfig, user: ProcessUsers['workers'][number], isDrained: boolean): SwappingToken {
     const { users, log } = this.#options;
+    this.#users.set(first.name, user);
     return this.workers.open(first, isDrained, ({ config, ...rest }) =>
       createTokenAdapter({
         ...rest,
@@ -139,24 +148,73 @@ export class ConfiguredTokens {
     return this.#journal.ledger(this.#ledger, name);
   }
 
+  /** Of the workers, in the order of `all`. */
+  get users(): ProcessUsers['workers'] {
+    return this.all.map(({ name }) => this.#users.get(name));
+  }
+
+  /**
+   * What is known under a name holds for a token that is added under it: its serial, its drain, its refused logins.
+   *
+   * @returns what starts their workers
+   * @throws Error when one cannot be started
+   */
+  async prepareToAdd(tokens: readonly TokenConfig[]): Promise<() => readonly TokenAdapter[]> {
+    // Throws now what their start would throw when other parts have switched.
+    for (const config of tokens)
+      workerSpec(
+        config,
+        pinSource(config.pin, () => undefined),
+        undefined,
+      );
+    if ((await learnFromLog({ ...this.#options, config: { tokens } })).size > 0)
+      throw new Error(
+        'the log cannot be read, so that it is not known which devices the new tokens were before',
+      );
+    const others = [...this.#users].filter(([name]) => !tokens.some((token) => token.name === name));
+    const users = await this.#options.users.moreWorkers(
+      tokens,
+      others.map(([, user]) => user),
+    );
+    const drained = await this.#store.drains();
+    return () =>
+      tokens.map((config, i) => {
+        const token = this.#start(config, users[i], drained.has(config.name));
+        this.#all.push(token);
+        this.#watch(token);
+        // It may have been removed in the middle of a PIN change.
+        void this.workers.pins.goOn(token);
+        return token;
+      });
+  }
+
+  /** It gets nothing more. The caller closes it when it has answered what it has. */
+  remove(token: SwappingToken): void {
+    this.#all.splice(this.#all.indexOf(token), 1);
+    token.drain();
+  }
+
   /** From now on what becomes of them is on record. `onState` hears of every change. */
   watch(onState: (token: TokenAdapter) => void): void {
-    for (const token of this.all) {
-      this.#journal.watch(token);
-      token.watch(() => {
-        const isExpected = token.state === 'ready' || token.state === 'starting' || this.#isClosing;
-        this.#log(isExpected ? 'info' : 'warn', `token ${token.state}`, {
-          token: token.name,
-          ...(token.advice === undefined ? {} : { advice: token.advice }),
-        });
-        onState(token);
+    this.#onState = onState;
+    for (const token of this.all) this.#watch(token);
+  }
+
+  #watch(token: SwappingToken): void {
+    this.#journal.watch(token);
+    token.watch(() => {
+      if (!this.all.includes(token)) return;
+      const isExpected = token.state === 'ready' || token.state === 'starting' || this.#isClosing;
+      this.#log(isExpected ? 'info' : 'warn', `token ${token.state}`, {
+        token: token.name,
+        ...(token.advice === undefined ? {} : { advice: token.advice }),
       });
-    }
+      this.#onState?.(token);
+    });
   }
 
   /** Until every token serves, is blocked, or has had its chances. */
-  settled(): Promise<void> {
-    const tokens = this.all;
+  settled(tokens: readonly TokenAdapter[] = this.all): Promise<void> {
     const ends = new Map<TokenAdapter, number>();
     const isSettled = (): boolean =>
       tokens.every(

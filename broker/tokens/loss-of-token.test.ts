@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 import { KeyLifecycle } from '../keys/lifecycle/key-lifecycle.ts';
-import { lossesOf } from './loss-of-token.ts';
+import { lossesOf, strandedWithout } from './loss-of-token.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(() => {
@@ -58,4 +58,19 @@ it('counts an old version where only its token reads what it has made', async ()
 it('goes by how fast tokens are, where that is known of all', () => {
   expect(losses({ one: 1 })).toMatchObject({ one: { capacity: 0.5 }, two: { capacity: 0.5 } });
   expect(losses({ one: 1, two: 3 })).toMatchObject({ one: { capacity: 0.75 }, two: { capacity: 0.25 } });
+});
+
+it('tokens that are removed count neither on each other nor on a frozen one, and keep the key of the log', async () => {
+  await fixture.create('app/both', 'ES256');
+  await fixture.create('lastmile/log', 'Ed25519', { tokens: ['one'] });
+  const without = (...names: string[]) => [
+    ...strandedWithout(
+      fixture.tokens.filter(({ name }) => names.includes(name)),
+      fixture,
+    ).values(),
+  ];
+  expect([without('one'), without('two')]).toEqual([[['lastmile/log#1']], []]);
+  expect(without('one', 'two')).toEqual([['app/both#1', 'lastmile/log#1'], ['app/both#1']]);
+  await fixture.freezes.put({ kind: 'token', subject: 'one', reason: '', by: '', since: '' });
+  expect(without('two')).toEqual([['app/both#1']]);
 });

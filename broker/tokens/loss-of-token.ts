@@ -35,7 +35,8 @@ export function lossesOf({
     keys.tokens.flatMap((token) => (token.state === 'draining' ? [] : [[token, []]])),
   );
   for (const version of catalog.all()) {
-    if (!needsToken(version)) continue;
+    // A drained token goes on signing the log.
+    if (isReservedKeyName(version.name) || !needsToken(version)) continue;
     const holders = replicasOf(version, keys).filter(({ token }) => token !== undefined);
     const live = holders.filter(({ state, token }) => state === 'live' && serving.includes(token!));
     if (live.length > 1) continue;
@@ -57,9 +58,27 @@ export function lossesOf({
   );
 }
 
-/** Signatures are verified without one, and a drained token goes on signing the log. */
-function needsToken({ name, state, purpose }: KeyVersion): boolean {
-  if (isReservedKeyName(name)) return false;
+/** `name#version` of what no token would serve without all of `leaving`, by those of them that hold it. The log's key counts too. */
+export function strandedWithout<Token extends TokenAdapter>(
+  leaving: readonly Token[],
+  { catalog, keys, freezes }: Omit<LossSources, 'tokenLoad'>,
+): ReadonlyMap<Token, readonly string[]> {
+  const stranded = new Map<Token, string[]>();
+  if (leaving.length === 0) return stranded;
+  const stays = (token: TokenAdapter) =>
+    !leaving.some((one) => one === token) && !freezes.isFrozen('token', token.name);
+  for (const version of catalog.all().filter(needsToken)) {
+    const replicas = replicasOf(version, keys);
+    if (replicas.some(({ state, token }) => state === 'live' && stays(token!))) continue;
+    for (const token of leaving)
+      if (replicas.some((replica) => replica.token === token) && !keys.isRefuted(token, version.id))
+        stranded.set(token, [...(stranded.get(token) ?? []), version.id]);
+  }
+  return stranded;
+}
+
+/** Signatures are verified without one. */
+function needsToken({ state, purpose }: KeyVersion): boolean {
   const { makes, reads } = STATE_USES[state];
   return makes || state === 'pre-activation' || state === 'suspended' || (reads && purpose !== 'sign');
 }

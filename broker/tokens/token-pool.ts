@@ -1,5 +1,6 @@
 /** Chooses a token for each operation, and holds back what the tokens have no room for. */
 
+import { setTimeout as pause } from 'node:timers/promises';
 import { isServing, type OperationContext, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { brokerEnding, Failure } from '../failure/failure.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
@@ -171,6 +172,13 @@ export class TokenPool {
   close(): void {
     this.#isClosed = true;
     this.pump();
+  }
+
+  /** Of a token that is given nothing more: resolves when its places are given back. Polled, so that `release` has nothing to do for it. */
+  async forget(token: TokenAdapter): Promise<void> {
+    while ((this.#taken.get(token) ?? 0) > 0) await pause(SWEEP_MS);
+    this.#taken.delete(token);
+    this.#health.delete(token);
   }
 
   /** To be called whenever a token's state has changed. */

@@ -115,6 +115,8 @@ const ADMIN_METHODS = [
   'Admin.RollBackBroker',
   'Admin.GetUpgrade',
   'Admin.DrainBroker',
+  'Admin.DiffConfiguration',
+  'Admin.ReloadConfiguration',
   'Admin.CheckPolicy',
   'Admin.ExplainPolicy',
   'Admin.ReloadPolicy',

@@ -397,6 +397,11 @@ export const RULES: Readonly<Record<string, Rule>> = {
     local: [
       'broker/config/',
       'broker/courier/parent/',
+      'broker/courier/protocol.ts',
+      // Changes of lastmile.yaml are on record, one at a time.
+      ENTRY,
+      FAILURE,
+      'broker/state/restriction-writes.ts',
       'broker/gateway/protocol.ts',
       'broker/identity/',
       FILES,

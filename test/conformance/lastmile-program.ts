@@ -21,6 +21,7 @@ function program(): Command {
     demo: none,
     doctor: none,
     acceptLog: none,
+    checkConfig: none,
   });
 }
 

@@ -70,6 +70,9 @@ export function operatorServicesOf(
     plans: () => {
       throw new Error('not asked here');
     },
+    configuration: () => {
+      throw new Error('not asked here');
+    },
     policies: () => {
       throw new Error('not asked here');
     },

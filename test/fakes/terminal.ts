@@ -5,6 +5,7 @@ import { runCli } from '../../broker/cli/program.ts';
 import type { CliContext } from '../../broker/cli/shared/context.ts';
 import { profileFindingsOf } from '../../broker/policy-in-force/profile-check.ts';
 import { addClientTo } from '../../broker/start/client-files.ts';
+import { checkConfig } from '../../broker/start/config/check-config.ts';
 
 export interface Ended {
   readonly code: number;
@@ -35,6 +36,7 @@ async function run(cwd: string, argv: readonly string[], stdin = ''): Promise<En
     addClient: addClientTo,
     doctor: none,
     acceptLog: none,
+    checkConfig,
     demo: none,
   };
   return { code: await runCli(context, argv), ...said };

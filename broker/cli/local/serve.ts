@@ -15,7 +15,9 @@ export function addServe(program: Command, context: CliContext): void {
   program
     .command('serve')
     .summary('run the broker')
-    .description('Runs the broker until it is told to stop (SIGTERM). SIGHUP reads the policy again.')
+    .description(
+      'Runs the broker until it is told to stop (SIGTERM). SIGHUP reads configuration and policy again.',
+    )
     .addOption(instanceOption(context))
     .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
     .addHelpText('after', '\nExample:\n  lastmile serve --config /etc/lastmile/lastmile.yaml\n')

@@ -53,7 +53,7 @@ export function jsonOption(): Option {
 }
 
 /** Adds the options that all commands with a broker share. */
-export function withConnection(command: Command, context: CliContext): Command {
+export function withConnection(command: Command, context: CliContext, timeoutSeconds = 5): Command {
   return command
     .addOption(instanceOption(context))
     .option('--as <name>', 'who to be: a profile of the instance, client/<name>.json')
@@ -66,7 +66,7 @@ export function withConnection(command: Command, context: CliContext): Command {
     .addOption(
       new Option('--timeout <seconds>', 'how long to wait for an answer')
         .argParser(seconds)
-        .default(5000, '5'),
+        .default(timeoutSeconds * 1000, String(timeoutSeconds)),
     )
     .addOption(jsonOption());
 }

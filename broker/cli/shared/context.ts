@@ -25,6 +25,8 @@ export interface CliContext {
     readonly policy?: string | undefined;
     readonly kept: string;
   }>;
+  /** Checks a lastmile.yaml and the files that it names. `sha256` is hex. */
+  checkConfig(file: string): Promise<{ readonly sha256: string; readonly warnings: readonly string[] }>;
   /** Makes a development instance. */
   init(options: InitOptions): Promise<void>;
   /** Writes a first production configuration. Resolves to what is left to do, for people. */

@@ -1,5 +1,6 @@
 /** The program of the courier: configured through its pipe, it takes notices and reports what became of them. */
 
+import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import {
   connectToParent,
@@ -27,7 +28,11 @@ const channel = connectToParent({
   frame(type, id, payload) {
     switch (type) {
       case CourierFrame.Configure:
-        configure(JSON.parse(payload.toString('utf8')) as CourierConfiguration);
+      case CourierFrame.Try:
+        configure(JSON.parse(payload.toString('utf8')) as CourierConfiguration, type === CourierFrame.Try);
+        return;
+      case CourierFrame.Finish:
+        void dispatcher?.finish().then(() => channel.end());
         return;
       case CourierFrame.Tell:
         tell(id, readNotice(payload.toString('utf8')));
@@ -46,14 +51,17 @@ interface Credentials {
   readonly ca: string | undefined;
 }
 
-function configure(configuration: CourierConfiguration): void {
+function configure(configuration: CourierConfiguration, isTrial: boolean): void {
   const credentials = new Map<string, Credentials>();
   try {
     for (const destination of configuration.destinations) {
       if (destination.kind === 'webhook') credentials.set(destination.name, readCredentials(destination));
     }
     dropPrivileges(user);
-    start(configuration, credentials);
+    if (isTrial) {
+      for (const [name, { ca }] of credentials) if (ca !== undefined) checkRoots(name, ca);
+      channel.send(CourierFrame.Ready, 0);
+    } else start(configuration, credentials);
   } catch (error) {
     channel.send(CourierFrame.Failed, 0, Buffer.from(error instanceof Error ? error.message : String(error)));
     channel.end();
@@ -73,6 +81,16 @@ function readCredentials({
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
     throw new Error(`destination ${name}: ${secretFile} ${code ?? message}`, { cause });
+  }
+}
+
+/** TLS takes any text for roots, and then trusts nobody. */
+function checkRoots(destination: string, pem: string): void {
+  try {
+    for (const one of pem.match(/-----BEGIN CERTIFICATE-----[^-]*(-----END CERTIFICATE-----)?/g) ?? [pem])
+      new X509Certificate(one);
+  } catch (cause) {
+    throw new Error(`destination ${destination}: its \`ca\` is not a file of PEM certificates`, { cause });
   }
 }
 

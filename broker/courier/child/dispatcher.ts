@@ -38,6 +38,7 @@ export class Dispatcher {
   readonly #options: DispatcherOptions;
   readonly #lanes: ReadonlyMap<string, Lane>;
   readonly #attempts = new Map<string, number>();
+  #finished: (() => void) | undefined;
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
@@ -78,6 +79,16 @@ export class Dispatcher {
     return full;
   }
 
+  /** Begins no more deliveries: they stay on disk. Resolves when none is under way. */
+  finish(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#finished = () => {
+        if ([...this.#lanes.values()].every(({ underWay }) => underWay === 0)) resolve();
+      };
+      this.#finished();
+    });
+  }
+
   #enqueue(lane: Lane, delivery: Delivery): void {
     if (isUrgent(delivery.notice)) lane.waiting.unshift(delivery);
     else lane.waiting.push(delivery);
@@ -85,7 +96,8 @@ export class Dispatcher {
   }
 
   #pump(lane: Lane): void {
-    while (lane.underWay < MAX_UNDER_WAY) {
+    this.#finished?.();
+    while (this.#finished === undefined && lane.underWay < MAX_UNDER_WAY) {
       const delivery = lane.waiting.shift();
       if (delivery === undefined) return;
       lane.underWay += 1;

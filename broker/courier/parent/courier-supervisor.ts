@@ -3,6 +3,7 @@
 import { lchownSync, mkdirSync } from 'node:fs';
 import {
   type ChildExit,
+  type ChildSpec,
   type ChildUser,
   type RestartPolicy,
   SupervisedChild,
@@ -13,7 +14,7 @@ import type { Log } from '../../telemetry/log.ts';
 import { bodyOf, isUrgent, type Notice, readNotice } from '../notice.ts';
 import { type CourierConfiguration, CourierFrame, type Outcome } from '../protocol.ts';
 
-interface CourierOptions {
+export interface CourierOptions {
   readonly configuration: CourierConfiguration;
   /** Directory of the queue; made, and given to the courier's user. */
   readonly queueDirectory: string;
@@ -31,8 +32,6 @@ export interface CourierStatus {
   readonly uid: number;
   readonly isReady: boolean;
   readonly restarts: number;
-  /** Of its process, milliseconds since the epoch. */
-  readonly startedAt: number | undefined;
   /** Deliveries on disk, as last told. */
   readonly queued: number;
   /** Notices that the courier has not put on disk yet. */
@@ -71,8 +70,11 @@ export interface Courier {
    * @throws CourierError when it could not be written, too many wait already, or the courier is stopped: tell it again
    */
   tell(notice: Notice): Promise<void>;
-  /** Starts the process anew, which reads the secrets of its destinations again. */
-  renew(): void;
+  /**
+   * Has the process finish the deliveries that are under way, for two seconds at most, and starts another, which reads the files
+   * again and takes up the queue. Resolves when the old one is gone. `tryCourier` comes first.
+   */
+  replace(configuration: CourierConfiguration): Promise<void>;
   status(): CourierStatus;
   stop(): Promise<void>;
 }
@@ -81,6 +83,7 @@ export interface Courier {
 const MAX_UNTAKEN = 4_096;
 const RESERVED_FOR_URGENT = 256;
 const MAX_PENDING_BYTES = 64 << 20;
+const TRIAL_LIMIT_MS = 20_000;
 
 /**
  * The broker's side of the courier. A notice is kept until the courier has it on disk, and told again to the next
@@ -92,10 +95,57 @@ export function startCourier(options: CourierOptions): Courier {
   return new SupervisedCourier(options);
 }
 
+/** Has a process of its own read the files of a configuration; it delivers nothing. @throws Error with why no courier could work */
+export async function tryCourier(options: CourierOptions): Promise<void> {
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  const child = new SupervisedChild(specOf(options), {
+    started: (channel) =>
+      channel.send(CourierFrame.Try, 0, Buffer.from(JSON.stringify(options.configuration))),
+    frame: (type, _id, payload) =>
+      type === CourierFrame.Ready ? resolve() : reject(new Error(printable(payload))),
+    exited: ({ error }) => reject(new Error(`a new courier did not start: ${error?.message ?? 'it exited'}`)),
+    log: (line) => options.log('warn', line, { process: 'courier' }),
+  });
+  const limit = setTimeout(() => child.kill(new Error('no answer in time')), TRIAL_LIMIT_MS);
+  child.start();
+  try {
+    await promise;
+  } finally {
+    clearTimeout(limit);
+    await child.stop();
+  }
+}
+
+/** Makes the queue's directory too. For each new set of files: the grants name what their symbolic links lead to now. */
+function specOf({ root, user, queueDirectory, configuration }: CourierOptions): ChildSpec {
+  mkdirSync(queueDirectory, { recursive: true, mode: 0o700 });
+  // Not through a link: what that leads to would become the courier's.
+  if (user !== undefined) lchownSync(queueDirectory, user.uid, user.gid);
+  return {
+    role: 'courier',
+    name: 'courier',
+    entry: entryUrl('broker/courier/child/courier', root),
+    flags: courierFlags(root, {
+      queueDirectory,
+      files: configuration.destinations.flatMap((destination) =>
+        destination.kind === 'webhook'
+          ? [destination.secretFile, ...(destination.caFile === undefined ? [] : [destination.caFile])]
+          : [],
+      ),
+      hasHooks: configuration.destinations.some(({ kind }) => kind === 'hook'),
+    }),
+    env: { MALLOC_ARENA_MAX: '1' },
+    cwd: queueDirectory,
+    user,
+  };
+}
+
 class SupervisedCourier implements Courier {
-  readonly #options: CourierOptions;
-  readonly #child: SupervisedChild;
+  #options: CourierOptions;
+  #child: SupervisedChild;
   readonly #untaken = new Map<number, Untaken>();
+  /** Starts when the process has ended. */
+  #successor: SupervisedChild | undefined;
   #lastId = 0;
   #queued = 0;
   #lost = 0;
@@ -105,37 +155,22 @@ class SupervisedCourier implements Courier {
 
   constructor(options: CourierOptions) {
     this.#options = options;
-    const { root, user, queueDirectory, configuration, restartPolicy } = options;
-    mkdirSync(queueDirectory, { recursive: true, mode: 0o700 });
-    // Not through a link: what that leads to would become the courier's.
-    if (user !== undefined) lchownSync(queueDirectory, user.uid, user.gid);
-    this.#child = new SupervisedChild(
-      {
-        role: 'courier',
-        name: 'courier',
-        entry: entryUrl('broker/courier/child/courier', root),
-        flags: courierFlags(root, {
-          queueDirectory,
-          files: configuration.destinations.flatMap((destination) =>
-            destination.kind === 'webhook'
-              ? [destination.secretFile, ...(destination.caFile === undefined ? [] : [destination.caFile])]
-              : [],
-          ),
-          hasHooks: configuration.destinations.some(({ kind }) => kind === 'hook'),
-        }),
-        env: { MALLOC_ARENA_MAX: '1' },
-        cwd: queueDirectory,
-        user,
-      },
+    this.#child = this.#supervised();
+    this.#child.start();
+  }
+
+  #supervised(): SupervisedChild {
+    const { log, restartPolicy } = this.#options;
+    return new SupervisedChild(
+      specOf(this.#options),
       {
         started: (channel) => this.#started(channel),
         frame: (type, id, payload) => this.#frame(type, id, payload),
         exited: (exit) => this.#exited(exit),
-        log: (line) => options.log('warn', line, { process: 'courier' }),
+        log: (line) => log('warn', line, { process: 'courier' }),
       },
       restartPolicy === undefined ? {} : { restartPolicy },
     );
-    this.#child.start();
   }
 
   async tell(notice: Notice): Promise<void> {
@@ -158,8 +193,19 @@ class SupervisedCourier implements Courier {
     });
   }
 
-  renew(): void {
-    this.#child.kill(new Error('to read its secrets again'));
+  async replace(configuration: CourierConfiguration): Promise<void> {
+    this.#options = { ...this.#options, configuration };
+    const [old, next] = [this.#child, this.#supervised()];
+    this.#successor = next;
+    this.#isReady = false;
+    await old.stop({ farewell: (channel) => channel.send(CourierFrame.Finish, 0) });
+    // Of two calls that have waited for one process, the later one starts the next.
+    if (this.#isStopping || this.#successor !== next) return;
+    for (const name of this.#failing.keys())
+      if (!configuration.destinations.some((destination) => destination.name === name))
+        this.#failing.delete(name);
+    [this.#child, this.#successor] = [next, undefined];
+    next.start();
   }
 
   status(): CourierStatus {
@@ -168,7 +214,6 @@ class SupervisedCourier implements Courier {
       uid: this.#child.uid,
       isReady: this.#isReady,
       restarts: this.#child.restarts,
-      startedAt: this.#child.startedOn,
       queued: this.#queued,
       untaken: this.#untaken.size,
       lost: this.#lost,
@@ -193,6 +238,7 @@ class SupervisedCourier implements Courier {
       case CourierFrame.Ready: {
         const { queued } = JSON.parse(payload.toString('utf8')) as { queued: number };
         if (!Number.isSafeInteger(queued)) throw new Error('does not say what is queued');
+        if (this.#successor !== undefined) return;
         this.#isReady = true;
         this.#queued = queued;
         this.#options.log('info', 'courier ready', { queued });
@@ -264,7 +310,7 @@ class SupervisedCourier implements Courier {
 
   #exited({ code, signal, error }: ChildExit): void {
     this.#isReady = false;
-    if (this.#isStopping) return;
+    if (this.#isStopping || this.#successor !== undefined) return;
     this.#options.log('error', 'courier ended', {
       how: error?.message ?? (signal === null ? `exit code ${code}` : signal),
     });

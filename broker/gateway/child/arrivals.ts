@@ -24,14 +24,14 @@ export interface Arrival {
  * session afterwards: that is where grpc-js, and this, listen.
  */
 export class Arrivals {
-  readonly #maxDeadlineMs: number;
+  maxDeadlineMs: number;
   readonly #followed = new WeakSet<ServerHttp2Session>();
   /** Answered, not ended by their clients, and since when. */
   readonly #lingering = new Map<ServerHttp2Stream, number>();
   #current: Arrival | undefined;
 
   constructor(maxDeadlineMs: number) {
-    this.#maxDeadlineMs = maxDeadlineMs;
+    this.maxDeadlineMs = maxDeadlineMs;
   }
 
   /** To be called once, before the first connection. */
@@ -42,7 +42,7 @@ export class Arrivals {
       this.#followed.add(session as ServerHttp2Session);
       // One before grpc-js, one after it.
       session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
-        if (isBeyond(headers['grpc-timeout'], this.#maxDeadlineMs)) delete headers['grpc-timeout'];
+        if (isBeyond(headers['grpc-timeout'], this.maxDeadlineMs)) delete headers['grpc-timeout'];
         keepNoNeighbours(stream);
         this.#current = { stream, headerBytes: sizeOf(headers), userAgent: headers['user-agent'] };
       });

@@ -11,6 +11,7 @@ import { HEALTH_CHECK, METHODS, type ServiceName } from '../../proto/methods.ts'
 import {
   EdgeFrame,
   type GatewayConfiguration,
+  type GatewayLimits,
   type Inherited,
   type Refusal,
   type RefusedPeer,
@@ -63,6 +64,10 @@ const channel = connectToParent({
       case EdgeFrame.Reject:
         running?.listener.close(id);
         return;
+      case EdgeFrame.Limits:
+        running?.setLimits(JSON.parse(payload.toString('utf8')) as GatewayLimits);
+        channel.send(EdgeFrame.Renewed, id);
+        return;
       case EdgeFrame.Certificates:
         renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
         channel.send(EdgeFrame.Renewed, id);
@@ -87,6 +92,7 @@ interface Running {
   readonly listener: Listener;
   readonly pages: Pages | undefined;
   readonly calls: Calls;
+  setLimits(limits: GatewayLimits): void;
   drain(lingerMs: number): void;
 }
 
@@ -159,6 +165,13 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
     listener,
     pages,
     calls,
+    setLimits(limits) {
+      // In place: listener, workloads and calls read this object for each connection and call.
+      Object.assign(configuration, limits);
+      arrivals.maxDeadlineMs = limits.maxDeadlineMs;
+      listener.resize();
+      pages?.resize(Math.min(limits.maxConnections, limits.maxConnectionsPerAddress));
+    },
     drain(lingerMs) {
       drainStarted = true;
       lingersUntil = performance.now() + lingerMs;

@@ -90,6 +90,10 @@ export class HttpsListener {
     this.#isOpen = true;
   }
 
+  resize(maxConnections: number): void {
+    this.#connections.most = maxConnections;
+  }
+
   renew(tls: HttpsCertificate): void {
     this.#server.setSecureContext(secureContext(tls));
   }

@@ -86,7 +86,7 @@ export class Listener {
   constructor(configuration: GatewayConfiguration, handlers: ListenerHandlers) {
     this.#configuration = configuration;
     this.#handlers = handlers;
-    this.#strangers = new Strangers(Math.min(MAX_STRANGERS, Math.ceil(configuration.maxConnections / 2)));
+    this.#strangers = new Strangers(placesOfStrangers(configuration));
     const greetings = this.#greetings;
     this.#bundle = trustBundleFromPem(configuration.trustDomain, configuration.tls.trustBundle);
     this.#tls = createTlsServer({
@@ -158,6 +158,11 @@ export class Listener {
     for (const connection of this.#byNumber.values()) {
       if ('fault' in this.#judge(connection.chain)) connection.socket.destroy();
     }
+  }
+
+  /** The limits in its configuration have changed. */
+  resize(): void {
+    this.#strangers.most = placesOfStrangers(this.#configuration);
   }
 
   /** Ends connections that have been open for long without a single request. */
@@ -322,4 +327,8 @@ function chainOf(leaf: X509Certificate | undefined): Buffer[] {
 function secureContext(tls: TlsMaterial): { key: string; cert: string } {
   setDefaultCACertificates(tls.trustBundle);
   return { key: tls.key, cert: tls.certificate };
+}
+
+function placesOfStrangers({ maxConnections }: GatewayConfiguration): number {
+  return Math.min(MAX_STRANGERS, Math.ceil(maxConnections / 2));
 }

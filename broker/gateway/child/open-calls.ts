@@ -237,7 +237,6 @@ export class StreamCall implements OpenCall {
   readonly #context: CallContext;
   readonly #holding: Holding;
   readonly #inFlight = new Set<number>();
-  readonly #limit: number;
   /** Sizes of the messages that were announced and not handed to us yet. */
   readonly #arriving: number[] = [];
   /** Bytes that wait in the stream while it is not read, as they were counted last. */
@@ -254,7 +253,6 @@ export class StreamCall implements OpenCall {
     this.#desk = desk;
     this.#call = call;
     this.#context = context;
-    this.#limit = desk.configuration.maxStreamInFlight;
     this.#holding = new Holding(
       context,
       (bytes, isCompressed) => this.#announced(bytes, isCompressed),
@@ -354,7 +352,11 @@ export class StreamCall implements OpenCall {
   readonly #read = (): void => {
     if (this.#isReading || this.#halfClosed || this.#draining || this.#ended) return;
     const { workload } = this.#context.connection;
-    if (this.#inFlight.size + this.#untaken >= this.#limit || this.#desk.isCongested(this.#context)) return;
+    if (
+      this.#inFlight.size + this.#untaken >= this.#desk.configuration.maxStreamInFlight ||
+      this.#desk.isCongested(this.#context)
+    )
+      return;
     if (workload.isFull) {
       workload.whenNotFull(this.#read);
       return;

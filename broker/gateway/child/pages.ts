@@ -109,6 +109,10 @@ export class Pages {
     return this.#waiting.size === 0;
   }
 
+  resize(maxConnections: number): void {
+    this.#listener.resize(maxConnections);
+  }
+
   renew(tls: HttpsCertificate): void {
     this.#listener.renew(tls);
   }

@@ -14,6 +14,7 @@ import type { CertificateUpdate } from '../../proto/certificate-update.ts';
 import {
   type Answer,
   EdgeFrame,
+  type GatewayLimits,
   type Inherited,
   type PublicationConfiguration,
   type Refusal,
@@ -48,6 +49,10 @@ const channel = connectToParent({
         return;
       case EdgeFrame.Vouched:
         documents.vouched();
+        return;
+      case EdgeFrame.Limits:
+        listener?.resize((JSON.parse(payload.toString('utf8')) as GatewayLimits).maxConnections);
+        channel.send(EdgeFrame.Renewed, id);
         return;
       case EdgeFrame.Certificates:
         listener?.renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);

@@ -31,13 +31,14 @@ interface Stranger {
  * For who comes from another network with fewer, one goes in any case: whoever is quick enough would hold all places.
  */
 export class Strangers {
-  readonly #most: number;
+  /** How many places there are. */
+  most: number;
   /** By the addresses and ports of the connection, in the order in which they came. */
   readonly #all = new Map<string, Stranger>();
   readonly #perNetwork = new Map<string, number>();
 
   constructor(most: number) {
-    this.#most = most;
+    this.most = most;
   }
 
   get size(): number {
@@ -46,7 +47,7 @@ export class Strangers {
 
   /** More than half of the places are taken. */
   get isCrowded(): boolean {
-    return this.#all.size * 2 > this.#most;
+    return this.#all.size * 2 > this.most;
   }
 
   /** @returns whom there was no room for: `socket` itself, or the one that makes way for it; it is to be closed */
@@ -54,7 +55,7 @@ export class Strangers {
     const network = peerNetwork(address);
     let leaving: Socket | undefined;
     this.leave(key);
-    if (this.#all.size >= this.#most) {
+    if (this.#all.size >= this.most) {
       const oldest = this.#whoLeaves(network, now);
       if (oldest === undefined) return socket;
       leaving = this.#all.get(oldest)?.socket;

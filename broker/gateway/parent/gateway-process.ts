@@ -10,6 +10,7 @@ import {
   EdgeFrame,
   FAILURE_HEADER_BYTES,
   type GatewayConfiguration,
+  type GatewayLimits,
   MAX_REFUSED_PEER_BYTES,
   REFUSALS,
   REQUEST_HEADER_BYTES,
@@ -55,6 +56,9 @@ export class GatewayProcess {
   readonly #waiting = new Map<number, Reply>();
   readonly #pages: PageInlet | undefined;
   #instance = 0;
+  #maxDeadlineMs: number;
+  /** The highest `maxConnections` so far: connections outlast a lower one. */
+  #mostConnections: number;
   #onDraining: (() => void) | undefined;
 
   constructor(shared: Shared, index: number) {
@@ -62,6 +66,8 @@ export class GatewayProcess {
     this.#options = shared.options;
     const { root, user, restartPolicy, onPage, onRefused, log, configuration } = this.#options;
     const { role, pages, maxDeadlineMs } = configuration;
+    this.#maxDeadlineMs = maxDeadlineMs;
+    this.#mostConnections = configuration.maxConnections;
     this.#pages =
       onPage === undefined || pages === undefined
         ? undefined
@@ -101,6 +107,12 @@ export class GatewayProcess {
 
   renewCertificates(tls: TlsMaterial): Promise<void> {
     return this.#process.renewCertificates(tls);
+  }
+
+  setLimits(limits: GatewayLimits): Promise<void> {
+    this.#maxDeadlineMs = limits.maxDeadlineMs;
+    this.#mostConnections = Math.max(this.#mostConnections, limits.maxConnections);
+    return this.#process.setLimits(limits);
   }
 
   status(): ListenerProcessStatus {
@@ -179,10 +191,10 @@ export class GatewayProcess {
   }
 
   #opened(id: number, payload: Buffer): void {
-    const { maxConnections } = this.#options.configuration;
     if (this.#open.has(id)) throw new ProtocolError('opened a connection twice');
     // Twice: a closed connection's frame may come after the next one's.
-    if (this.#open.size >= 2 * maxConnections) throw new ProtocolError('opened more connections than it may');
+    if (this.#open.size >= 2 * this.#mostConnections)
+      throw new ProtocolError('opened more connections than it may');
     const peer = readPeer(payload);
     this.#open.add(id);
     this.#options.onOpen(this.#global(id), peer);
@@ -198,7 +210,7 @@ export class GatewayProcess {
     if (this.#waiting.has(id)) throw new ProtocolError('request under a number that is in use');
     if (this.#waiting.size >= MAX_WAITING)
       throw new ProtocolError('more requests than it may have in flight');
-    const left = Math.min(payload.readUInt32BE(5), this.#options.configuration.maxDeadlineMs);
+    const left = Math.min(payload.readUInt32BE(5), this.#maxDeadlineMs);
     const reply = new Reply(this.#waiting, id, this.#process);
     this.#waiting.set(id, reply);
     this.#options.onRequest(

@@ -4,7 +4,14 @@ import type { ChildUser, RestartPolicy } from '../../../hsm-adapters/processes/c
 import type { ListenAddress } from '../../config/values.ts';
 import type { PageAnswer, PageCall } from '../../proto/page-calls.ts';
 import type { Log } from '../../telemetry/log.ts';
-import type { EdgeRequest, GatewayConfiguration, Refusal, RefusedPeer, TlsMaterial } from '../protocol.ts';
+import type {
+  EdgeRequest,
+  GatewayConfiguration,
+  GatewayLimits,
+  Refusal,
+  RefusedPeer,
+  TlsMaterial,
+} from '../protocol.ts';
 import { GatewayProcess, type Shared } from './gateway-process.ts';
 import type { DrainOptions, ListenerProcessStatus } from './listener-process.ts';
 import { bindSocket, GatewayError, type ListeningSocket } from './listening-sockets.ts';
@@ -78,6 +85,8 @@ export interface Gateway {
    * that shows the old ones.
    */
   renewCertificates(tls: TlsMaterial): Promise<void>;
+  /** Resolves when every process goes by them. */
+  setLimits(limits: GatewayLimits): Promise<unknown>;
   processes(): readonly ListenerProcessStatus[];
   accept(): void;
   /** Begins to drain. Resolves when no process accepts any more, and each has sent GOAWAY to its clients. */
@@ -123,6 +132,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
         shared.tls = tls;
         await Promise.all(processes.map((process) => process.renewCertificates(tls)));
       },
+      setLimits: (limits) => Promise.all(processes.map((process) => process.setLimits(limits))),
       processes: () => processes.map((process) => process.status()),
       accept: () => {
         for (const process of processes) process.accept();

@@ -12,7 +12,14 @@ import {
 import type { FrameChannel } from '../../../hsm-adapters/processes/frame-channel.ts';
 import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
 import type { Log, LogLevel } from '../../telemetry/log.ts';
-import { EdgeFrame, type Inherited, REFUSALS, type Refusal, type TlsMaterial } from '../protocol.ts';
+import {
+  EdgeFrame,
+  type GatewayLimits,
+  type Inherited,
+  REFUSALS,
+  type Refusal,
+  type TlsMaterial,
+} from '../protocol.ts';
 import { cannotListen, GatewayError, type ListeningSocket } from './listening-sockets.ts';
 
 /** A frame that an honest gateway does not send: it ends that process, and nothing else. */
@@ -36,6 +43,8 @@ const RESTARTS: RestartPolicy = { firstDelayMs: 50, maxDelayMs: 1_000, healthyAf
 /** Answers that a gateway does not take. */
 const MAX_PENDING_BYTES = 128 << 20;
 const DRAIN_MARGIN_MS = 2_000;
+/** Then it is replaced: a gateway that hangs, or was taken over, must not hold up the next change of lastmile.yaml. */
+const RENEW_LIMIT_MS = 20_000;
 /** Behind the standard streams, the pipe and the lifeline. */
 const FIRST_SOCKET = 5;
 
@@ -96,8 +105,10 @@ export class ListenerProcess {
   readonly #options: ListenerProcessOptions;
   readonly #child: SupervisedChild;
   #configuredTls: TlsMaterial | undefined;
+  /** Undefined: those of its configuration. */
+  #limits: GatewayLimits | undefined;
   #renewals = 0;
-  /** Certificates that the process has been given and does not show yet, by the number of their frame. */
+  /** Certificates and limits that the process has been given and has not confirmed yet, by the number of their frame. */
   readonly #renewing = new Map<number, () => void>();
   #isListening = false;
   #isStopping = false;
@@ -142,12 +153,29 @@ export class ListenerProcess {
 
   /** Resolves when every new connection gets them: a process that starts, or ends meanwhile, begins with them. */
   renewCertificates(tls: TlsMaterial): Promise<void> {
+    return this.#renew(EdgeFrame.Certificates, tls);
+  }
+
+  /** Likewise. */
+  setLimits(limits: GatewayLimits): Promise<void> {
+    this.#limits = limits;
+    return this.#renew(EdgeFrame.Limits, limits);
+  }
+
+  #renew(type: number, value: object): Promise<void> {
     const { channel } = this.#child;
     if (!this.#isListening || channel === undefined) return Promise.resolve();
     const renewal = ++this.#renewals;
     return new Promise((resolve) => {
-      this.#renewing.set(renewal, resolve);
-      channel.send(EdgeFrame.Certificates, renewal, Buffer.from(JSON.stringify(tls)));
+      const limit = setTimeout(
+        () => this.kill(new Error('does not confirm what it was given')),
+        RENEW_LIMIT_MS,
+      );
+      this.#renewing.set(renewal, () => {
+        clearTimeout(limit);
+        resolve();
+      });
+      channel.send(type, renewal, Buffer.from(JSON.stringify(value)));
     });
   }
 
@@ -165,7 +193,8 @@ export class ListenerProcess {
     this.#isStopping = true;
     return this.#child.stop({
       farewell: (channel) => channel.send(EdgeFrame.Drain, lingerMs),
-      graceMs: limitMs ?? this.#options.maxDeadlineMs + DRAIN_MARGIN_MS,
+      graceMs:
+        limitMs ?? Math.max(this.#options.maxDeadlineMs, this.#limits?.maxDeadlineMs ?? 0) + DRAIN_MARGIN_MS,
     });
   }
 
@@ -196,7 +225,7 @@ export class ListenerProcess {
     channel.send(
       EdgeFrame.Configure,
       0,
-      Buffer.from(JSON.stringify({ ...this.#options.configure(tls), ...inherited })),
+      Buffer.from(JSON.stringify({ ...this.#options.configure(tls), ...this.#limits, ...inherited })),
     );
   }
 
@@ -248,6 +277,7 @@ export class ListenerProcess {
     // Renewed while it was starting.
     const tls = this.#options.tls();
     if (tls !== this.#configuredTls) void this.renewCertificates(tls);
+    if (this.#limits !== undefined) void this.setLimits(this.#limits);
     this.#log('info', 'listening', { address: bound.address, port: bound.port });
     this.#started?.resolve(bound);
     this.#started = undefined;

@@ -12,6 +12,7 @@ import {
   ANSWERS,
   type Answer,
   EdgeFrame,
+  type GatewayLimits,
   MAX_DOCUMENTS_BYTES,
   type PublicationConfiguration,
   type Refusal,
@@ -144,6 +145,10 @@ export class PublicationGateway {
   renewCertificates(tls: TlsMaterial): Promise<void> {
     this.#tls = tls;
     return this.#process.renewCertificates(tls);
+  }
+
+  setLimits(limits: GatewayLimits): Promise<void> {
+    return this.#process.setLimits({ ...limits, maxDeadlineMs: DRAIN_MS });
   }
 
   processes(): readonly ListenerProcessStatus[] {

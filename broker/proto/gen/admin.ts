@@ -22,6 +22,7 @@ import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPoli
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from './lastmile/v1/ClockStatus.ts';
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from './lastmile/v1/CompromiseKeyVersionRequest.ts';
 import type { CompromiseKeyVersionResponse as _lastmile_v1_CompromiseKeyVersionResponse, CompromiseKeyVersionResponse__Output as _lastmile_v1_CompromiseKeyVersionResponse__Output } from './lastmile/v1/CompromiseKeyVersionResponse.ts';
+import type { ConfigurationChange as _lastmile_v1_ConfigurationChange, ConfigurationChange__Output as _lastmile_v1_ConfigurationChange__Output } from './lastmile/v1/ConfigurationChange.ts';
 import type { CreateCsrRequest as _lastmile_v1_CreateCsrRequest, CreateCsrRequest__Output as _lastmile_v1_CreateCsrRequest__Output } from './lastmile/v1/CreateCsrRequest.ts';
 import type { CreateCsrResponse as _lastmile_v1_CreateCsrResponse, CreateCsrResponse__Output as _lastmile_v1_CreateCsrResponse__Output } from './lastmile/v1/CreateCsrResponse.ts';
 import type { CreateKeyRequest as _lastmile_v1_CreateKeyRequest, CreateKeyRequest__Output as _lastmile_v1_CreateKeyRequest__Output } from './lastmile/v1/CreateKeyRequest.ts';
@@ -31,6 +32,8 @@ import type { DeactivateKeyVersionRequest as _lastmile_v1_DeactivateKeyVersionRe
 import type { DeactivateKeyVersionResponse as _lastmile_v1_DeactivateKeyVersionResponse, DeactivateKeyVersionResponse__Output as _lastmile_v1_DeactivateKeyVersionResponse__Output } from './lastmile/v1/DeactivateKeyVersionResponse.ts';
 import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest, DestroyKeyVersionRequest__Output as _lastmile_v1_DestroyKeyVersionRequest__Output } from './lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { DestroyKeyVersionResponse as _lastmile_v1_DestroyKeyVersionResponse, DestroyKeyVersionResponse__Output as _lastmile_v1_DestroyKeyVersionResponse__Output } from './lastmile/v1/DestroyKeyVersionResponse.ts';
+import type { DiffConfigurationRequest as _lastmile_v1_DiffConfigurationRequest, DiffConfigurationRequest__Output as _lastmile_v1_DiffConfigurationRequest__Output } from './lastmile/v1/DiffConfigurationRequest.ts';
+import type { DiffConfigurationResponse as _lastmile_v1_DiffConfigurationResponse, DiffConfigurationResponse__Output as _lastmile_v1_DiffConfigurationResponse__Output } from './lastmile/v1/DiffConfigurationResponse.ts';
 import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBrokerRequest__Output as _lastmile_v1_DrainBrokerRequest__Output } from './lastmile/v1/DrainBrokerRequest.ts';
 import type { DrainBrokerResponse as _lastmile_v1_DrainBrokerResponse, DrainBrokerResponse__Output as _lastmile_v1_DrainBrokerResponse__Output } from './lastmile/v1/DrainBrokerResponse.ts';
 import type { DrainTokenRequest as _lastmile_v1_DrainTokenRequest, DrainTokenRequest__Output as _lastmile_v1_DrainTokenRequest__Output } from './lastmile/v1/DrainTokenRequest.ts';
@@ -106,6 +109,8 @@ import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTo
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from './lastmile/v1/ReadmitTokenResponse.ts';
 import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from './lastmile/v1/ReleaseLoginsRequest.ts';
 import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from './lastmile/v1/ReleaseLoginsResponse.ts';
+import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequest, ReloadConfigurationRequest__Output as _lastmile_v1_ReloadConfigurationRequest__Output } from './lastmile/v1/ReloadConfigurationRequest.ts';
+import type { ReloadConfigurationResponse as _lastmile_v1_ReloadConfigurationResponse, ReloadConfigurationResponse__Output as _lastmile_v1_ReloadConfigurationResponse__Output } from './lastmile/v1/ReloadConfigurationResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from './lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from './lastmile/v1/ReloadPolicyResponse.ts';
 import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from './lastmile/v1/ReplenishKeyRequest.ts';
@@ -179,6 +184,7 @@ export interface ProtoGrpcType {
       ClockStatus: MessageTypeDefinition<_lastmile_v1_ClockStatus, _lastmile_v1_ClockStatus__Output>
       CompromiseKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionRequest__Output>
       CompromiseKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionResponse__Output>
+      ConfigurationChange: MessageTypeDefinition<_lastmile_v1_ConfigurationChange, _lastmile_v1_ConfigurationChange__Output>
       CreateCsrRequest: MessageTypeDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrRequest__Output>
       CreateCsrResponse: MessageTypeDefinition<_lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrResponse__Output>
       CreateKeyRequest: MessageTypeDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyRequest__Output>
@@ -188,6 +194,8 @@ export interface ProtoGrpcType {
       DeactivateKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionResponse__Output>
       DestroyKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionRequest__Output>
       DestroyKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionResponse__Output>
+      DiffConfigurationRequest: MessageTypeDefinition<_lastmile_v1_DiffConfigurationRequest, _lastmile_v1_DiffConfigurationRequest__Output>
+      DiffConfigurationResponse: MessageTypeDefinition<_lastmile_v1_DiffConfigurationResponse, _lastmile_v1_DiffConfigurationResponse__Output>
       DrainBrokerRequest: MessageTypeDefinition<_lastmile_v1_DrainBrokerRequest, _lastmile_v1_DrainBrokerRequest__Output>
       DrainBrokerResponse: MessageTypeDefinition<_lastmile_v1_DrainBrokerResponse, _lastmile_v1_DrainBrokerResponse__Output>
       DrainTokenRequest: MessageTypeDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenRequest__Output>
@@ -263,6 +271,8 @@ export interface ProtoGrpcType {
       ReadmitTokenResponse: MessageTypeDefinition<_lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenResponse__Output>
       ReleaseLoginsRequest: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsRequest__Output>
       ReleaseLoginsResponse: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsResponse__Output>
+      ReloadConfigurationRequest: MessageTypeDefinition<_lastmile_v1_ReloadConfigurationRequest, _lastmile_v1_ReloadConfigurationRequest__Output>
+      ReloadConfigurationResponse: MessageTypeDefinition<_lastmile_v1_ReloadConfigurationResponse, _lastmile_v1_ReloadConfigurationResponse__Output>
       ReloadPolicyRequest: MessageTypeDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyRequest__Output>
       ReloadPolicyResponse: MessageTypeDefinition<_lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyResponse__Output>
       ReplenishKeyRequest: MessageTypeDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyRequest__Output>

@@ -87,6 +87,7 @@ export async function handOver(
 
 /** @throws Error why the upgrade is given up: this broker has not stopped serving */
 async function untilHolding(peer: Peer, core: Core): Promise<void> {
+  const { config } = core;
   const silent = Promise.withResolvers<never>();
   const timer = setTimeout(
     () => silent.reject(new Error(`it has done nothing for ${SILENCE_MS / 1000} s`)),
@@ -108,6 +109,8 @@ async function untilHolding(peer: Peer, core: Core): Promise<void> {
         `keys or tokens were being changed for ${CHANGE_MS / 1000} s without a pause: ${lastmile`audit list`} shows by whom`,
       );
   requireRoom(core);
+  // The new broker may have read the file before that change, and would bring back what it has taken away.
+  if (core.config !== config) throw new Error('lastmile.yaml was reloaded meanwhile: upgrade again');
   peer.send('accept', {});
   await answerOf(peer, 'holding');
   await answered();

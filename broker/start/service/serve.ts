@@ -6,7 +6,7 @@ import { type LastmileConfig, loadConfig } from '../../config/config.ts';
 import { formatAddress } from '../../config/values.ts';
 import { InitError } from '../../init/init-error.ts';
 import { renewSvids } from '../../init/renew.ts';
-import { createLog, type Log } from '../../telemetry/log.ts';
+import { createLog, fromLevel, type Log } from '../../telemetry/log.ts';
 import type { Core } from '../broker.ts';
 import { keepProfilesCurrent } from '../client-files.ts';
 import { tokenLimitMs } from '../listening.ts';
@@ -88,7 +88,11 @@ function surroundings(
   own: { link: Link; sockets: Sockets; installed: string; program: string; log: Log },
 ): Surroundings {
   const stop = (): void => own.link.post({ type: 'stop' });
-  return { ...own, control: new Control({ ...own, isProduction: config.profile === 'production', stop }) };
+  return {
+    ...own,
+    ...fromLevel(config.logLevel, own.log),
+    control: new Control({ ...own, isProduction: config.profile === 'production', stop }),
+  };
 }
 
 /** Serves until it is told to stop, or another broker has taken over. */
@@ -158,14 +162,16 @@ function readFilesAgain(core: Core, log: Log): void {
   core.policy
     .reload()
     .catch((error: unknown) => log('error', 'policy not reloaded', { error: String(error) }));
-  void core.tls.look();
+  core
+    .reload('SIGHUP')
+    .catch((error: unknown) => log('error', 'configuration not reloaded', { error: String(error) }));
   core.files.warnings().then(
     (warnings) => warnings.forEach((warning) => void log('warn', warning)),
     (error: unknown) => log('error', 'files cannot be compared', { error: String(error) }),
   );
 }
 
-/** `lastmile serve`: runs until SIGTERM or SIGINT; SIGHUP reads policy, certificates and trust bundle again, and names what needs a restart. */
+/** `lastmile serve`: runs until SIGTERM or SIGINT; SIGHUP reads configuration, policy, certificates and trust bundle again, and names what needs a restart. */
 export async function serve(configPath: string, stdout: { write(text: string): unknown }): Promise<void> {
   const start = process.env[START_VARIABLE];
   delete process.env[START_VARIABLE];

@@ -1,8 +1,10 @@
 /** A broker with its gateways in front of it: how it begins to serve when no other does, and how it ends. */
 
 import type { LastmileConfig } from '../../config/config.ts';
-import type { Log } from '../../telemetry/log.ts';
+import { formatAddress } from '../../config/values.ts';
+import type { Log, LogLevel } from '../../telemetry/log.ts';
 import { type Core, openCore } from '../broker.ts';
+import { keepProfilesCurrent } from '../client-files.ts';
 import { Gateways } from '../listening.ts';
 import { closeSockets, type Sockets } from '../process/sockets.ts';
 import type { ServingPublication } from '../publication.ts';
@@ -18,6 +20,7 @@ export interface Surroundings {
   readonly sockets: Sockets;
   readonly control: Control;
   readonly log: Log;
+  readonly setLogLevel: (level: LogLevel) => void;
 }
 
 export interface Serving {
@@ -54,7 +57,7 @@ export async function startServing(
 export async function beginServing(
   core: Core,
   gateways: Gateways,
-  { sockets }: Surroundings,
+  { sockets, log, setLogLevel }: Surroundings,
   isListening = true,
 ): Promise<Serving> {
   await core.policy.startWatching();
@@ -63,7 +66,25 @@ export async function beginServing(
     socket: sockets.get('publication'),
     isWaiting: isListening,
   });
-  core.listensThrough(publication === undefined ? gateways.all : [...gateways.all, publication.gateway]);
+  const all = publication === undefined ? gateways.all : [...gateways.all, publication.gateway];
+  core.listensThrough(all);
+  const { configuration } = core;
+  configuration.follow(
+    ({ limits }) => limits,
+    (limits) => Promise.all(all.map((gateway) => gateway.setLimits(limits))),
+  );
+  configuration.follow(({ logLevel }) => logLevel, setLogLevel);
+  if (core.config.profile === 'development') {
+    const at = {
+      workloads: formatAddress(sockets.get('workloads')!),
+      control: formatAddress(sockets.get('control')!),
+    };
+    configuration.follow(
+      ({ broker, trustBundle }) => [broker, trustBundle],
+      () => keepProfilesCurrent(core.config, at, log),
+    );
+  }
+  await Promise.all([core.pagesAndCourier.inForce.startWatching(core.audit), configuration.startWatching()]);
   gateways.answer('control', core);
   return { core, gateways, publication };
 }

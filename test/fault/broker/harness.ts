@@ -257,6 +257,9 @@ export function edit(path: string, pattern: string | RegExp, replacement: string
 /** From now on the instance listens where it does now, so that clients find it again after a restart. */
 export function keepPorts(instance: RunningInstance): void {
   const path = join(instance.directory, 'lastmile.yaml');
-  edit(path, 'workloads: 127.0.0.1:0', `workloads: 127.0.0.1:${instance.workloadsPort}`);
-  edit(path, 'control: 127.0.0.1:0', `control: 127.0.0.1:${instance.controlPort}`);
+  // Not before: a running broker refuses a file with other addresses, on record.
+  void instance.ended.then(() => {
+    edit(path, 'workloads: 127.0.0.1:0', `workloads: 127.0.0.1:${instance.workloadsPort}`);
+    edit(path, 'control: 127.0.0.1:0', `control: 127.0.0.1:${instance.controlPort}`);
+  });
 }

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient, SigningStream } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
@@ -187,32 +187,6 @@ describe('a file behind a link is read without being asked', () => {
     await inForce(first);
     await write('..2', original);
     await inForce(original);
-  });
-});
-
-describe('F4: lastmile.yaml, which is read at the start', () => {
-  const differs = async (): Promise<readonly string[]> =>
-    (await status(admin)).warnings.filter((warning) => warning.includes('is not what is in force'));
-
-  it('is named with the keys that changed, until it says again what is in force', async () => {
-    const file = join(instance.directory, 'lastmile.yaml');
-    const before = await readFile(file, 'utf8');
-    expect(await differs()).toEqual([]);
-    await writeFile(file, `# Nothing but a word.\n${before}`);
-    expect(await differs()).toEqual([]);
-    await writeFile(file, `${before}\nlimits: { max_deadline: 7s }\n`);
-    const [changed = '', ...others] = await differs();
-    expect(changed).toMatch(/: limits changed since the broker started: restart it$/);
-    expect(others).toEqual([]);
-    process.kill(instance.pid, 'SIGHUP');
-    await vi.waitFor(
-      () => expect(instance.output()).toContain('limits changed since the broker started'),
-      10_000,
-    );
-    await writeFile(file, `${before}\nno_such_key: 1\n`);
-    expect(await differs()).toEqual([expect.stringContaining('no broker starts with it')]);
-    await writeFile(file, before);
-    expect(await differs()).toEqual([]);
   });
 });
 

@@ -17,6 +17,8 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'A token comes back': './readmitted-token.test.ts',
   "Change a token's PIN": '../../with-tools/tokens/killed-changes.test.ts',
   'Swap the PKCS#11 module': '../../with-tools/tokens/killed-changes.test.ts',
+  'Change the configuration': './config-reload.test.ts',
+  'Add and remove tokens': './config-reload.test.ts',
 };
 
 const BLOCKS = readFileSync(new URL('../../../deploy/rotation.md', import.meta.url), 'utf8')

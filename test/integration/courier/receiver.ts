@@ -1,3 +1,4 @@
+import { createHmac } from 'node:crypto';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
@@ -68,4 +69,12 @@ export async function startReceiver(
         server.close(() => resolve());
       }),
   });
+}
+
+/** As Standard Webhooks says: one right signature is enough. */
+export function isSignedWith(secret: string, { headers, body }: Received): boolean {
+  const signed = `${headers['webhook-id']}.${headers['webhook-timestamp']}.${body}`;
+  return String(headers['webhook-signature'])
+    .split(' ')
+    .includes(`v1,${createHmac('sha256', secret).update(signed).digest('base64')}`);
 }

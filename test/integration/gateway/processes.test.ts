@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { createTestPki } from '../../fakes/pki.ts';
 import { call, connect, type FakeBroker, method, openStream, startFakeBroker, workloadSvid } from './edge.ts';
 
@@ -48,6 +48,25 @@ describe('a gateway process', () => {
     expect(await call(client, method('Sign').path, Buffer.from('x'), 20_000)).toEqual({
       ok: Buffer.from('x'),
     });
+    client.close();
+  });
+
+  it('that does not confirm other limits is replaced, and the next one goes by them', async () => {
+    const broker = await start({ maxDeadlineMs: 1000 });
+    process.kill(broker.gateway.processes()[0]!.pid!, 'SIGSTOP');
+    vi.useFakeTimers({ toFake: ['setTimeout'] });
+    const confirmed = broker.gateway.setLimits({
+      maxConnections: 8,
+      maxConnectionsPerAddress: 8,
+      maxStreamInFlight: 8,
+      maxRequestsPerWorkload: 8,
+      maxDeadlineMs: 600_000,
+    });
+    vi.runAllTimers().useRealTimers();
+    await confirmed;
+    const client = connect(broker, await workloadSvid(broker.pki));
+    await call(client, method('Sign').path, Buffer.from('x'), 300_000);
+    expect(Math.ceil((broker.requests[0]!.request.deadline - performance.now()) / 200_000)).toBe(2);
     client.close();
   });
 

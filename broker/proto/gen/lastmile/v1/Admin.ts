@@ -28,6 +28,8 @@ import type { DeactivateKeyVersionRequest as _lastmile_v1_DeactivateKeyVersionRe
 import type { DeactivateKeyVersionResponse as _lastmile_v1_DeactivateKeyVersionResponse, DeactivateKeyVersionResponse__Output as _lastmile_v1_DeactivateKeyVersionResponse__Output } from '../../lastmile/v1/DeactivateKeyVersionResponse.ts';
 import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest, DestroyKeyVersionRequest__Output as _lastmile_v1_DestroyKeyVersionRequest__Output } from '../../lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { DestroyKeyVersionResponse as _lastmile_v1_DestroyKeyVersionResponse, DestroyKeyVersionResponse__Output as _lastmile_v1_DestroyKeyVersionResponse__Output } from '../../lastmile/v1/DestroyKeyVersionResponse.ts';
+import type { DiffConfigurationRequest as _lastmile_v1_DiffConfigurationRequest, DiffConfigurationRequest__Output as _lastmile_v1_DiffConfigurationRequest__Output } from '../../lastmile/v1/DiffConfigurationRequest.ts';
+import type { DiffConfigurationResponse as _lastmile_v1_DiffConfigurationResponse, DiffConfigurationResponse__Output as _lastmile_v1_DiffConfigurationResponse__Output } from '../../lastmile/v1/DiffConfigurationResponse.ts';
 import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBrokerRequest__Output as _lastmile_v1_DrainBrokerRequest__Output } from '../../lastmile/v1/DrainBrokerRequest.ts';
 import type { DrainBrokerResponse as _lastmile_v1_DrainBrokerResponse, DrainBrokerResponse__Output as _lastmile_v1_DrainBrokerResponse__Output } from '../../lastmile/v1/DrainBrokerResponse.ts';
 import type { DrainTokenRequest as _lastmile_v1_DrainTokenRequest, DrainTokenRequest__Output as _lastmile_v1_DrainTokenRequest__Output } from '../../lastmile/v1/DrainTokenRequest.ts';
@@ -88,6 +90,8 @@ import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTo
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from '../../lastmile/v1/ReadmitTokenResponse.ts';
 import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from '../../lastmile/v1/ReleaseLoginsRequest.ts';
 import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from '../../lastmile/v1/ReleaseLoginsResponse.ts';
+import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequest, ReloadConfigurationRequest__Output as _lastmile_v1_ReloadConfigurationRequest__Output } from '../../lastmile/v1/ReloadConfigurationRequest.ts';
+import type { ReloadConfigurationResponse as _lastmile_v1_ReloadConfigurationResponse, ReloadConfigurationResponse__Output as _lastmile_v1_ReloadConfigurationResponse__Output } from '../../lastmile/v1/ReloadConfigurationResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from '../../lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from '../../lastmile/v1/ReloadPolicyResponse.ts';
 import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from '../../lastmile/v1/ReplenishKeyRequest.ts';
@@ -240,6 +244,15 @@ export interface AdminClient extends grpc.Client {
   destroyKeyVersion(argument: _lastmile_v1_DestroyKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DestroyKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   destroyKeyVersion(argument: _lastmile_v1_DestroyKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DestroyKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   destroyKeyVersion(argument: _lastmile_v1_DestroyKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_DestroyKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  
+  DiffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  DiffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  DiffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  DiffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  diffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  diffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  diffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  diffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
   
   DrainBroker(argument: _lastmile_v1_DrainBrokerRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
   DrainBroker(argument: _lastmile_v1_DrainBrokerRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DrainBrokerResponse__Output>): grpc.ClientUnaryCall;
@@ -511,6 +524,15 @@ export interface AdminClient extends grpc.Client {
   releaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
   releaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
   
+  ReloadConfiguration(argument: _lastmile_v1_ReloadConfigurationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  ReloadConfiguration(argument: _lastmile_v1_ReloadConfigurationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReloadConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  ReloadConfiguration(argument: _lastmile_v1_ReloadConfigurationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  ReloadConfiguration(argument: _lastmile_v1_ReloadConfigurationRequest, callback: grpc.requestCallback<_lastmile_v1_ReloadConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  reloadConfiguration(argument: _lastmile_v1_ReloadConfigurationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  reloadConfiguration(argument: _lastmile_v1_ReloadConfigurationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReloadConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  reloadConfiguration(argument: _lastmile_v1_ReloadConfigurationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  reloadConfiguration(argument: _lastmile_v1_ReloadConfigurationRequest, callback: grpc.requestCallback<_lastmile_v1_ReloadConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   ReloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
@@ -693,6 +715,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   DestroyKeyVersion: grpc.handleUnaryCall<_lastmile_v1_DestroyKeyVersionRequest__Output, _lastmile_v1_DestroyKeyVersionResponse>;
   
+  DiffConfiguration: grpc.handleUnaryCall<_lastmile_v1_DiffConfigurationRequest__Output, _lastmile_v1_DiffConfigurationResponse>;
+  
   DrainBroker: grpc.handleUnaryCall<_lastmile_v1_DrainBrokerRequest__Output, _lastmile_v1_DrainBrokerResponse>;
   
   DrainToken: grpc.handleUnaryCall<_lastmile_v1_DrainTokenRequest__Output, _lastmile_v1_DrainTokenResponse>;
@@ -753,6 +777,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ReleaseLogins: grpc.handleUnaryCall<_lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse>;
   
+  ReloadConfiguration: grpc.handleUnaryCall<_lastmile_v1_ReloadConfigurationRequest__Output, _lastmile_v1_ReloadConfigurationResponse>;
+  
   ReloadPolicy: grpc.handleUnaryCall<_lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse>;
   
   ReplenishKey: grpc.handleUnaryCall<_lastmile_v1_ReplenishKeyRequest__Output, _lastmile_v1_ReplenishKeyResponse>;
@@ -803,6 +829,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   CreateKey: MethodDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyResponse, _lastmile_v1_CreateKeyRequest__Output, _lastmile_v1_CreateKeyResponse__Output>
   DeactivateKeyVersion: MethodDefinition<_lastmile_v1_DeactivateKeyVersionRequest, _lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionRequest__Output, _lastmile_v1_DeactivateKeyVersionResponse__Output>
   DestroyKeyVersion: MethodDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionRequest__Output, _lastmile_v1_DestroyKeyVersionResponse__Output>
+  DiffConfiguration: MethodDefinition<_lastmile_v1_DiffConfigurationRequest, _lastmile_v1_DiffConfigurationResponse, _lastmile_v1_DiffConfigurationRequest__Output, _lastmile_v1_DiffConfigurationResponse__Output>
   DrainBroker: MethodDefinition<_lastmile_v1_DrainBrokerRequest, _lastmile_v1_DrainBrokerResponse, _lastmile_v1_DrainBrokerRequest__Output, _lastmile_v1_DrainBrokerResponse__Output>
   DrainToken: MethodDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenResponse, _lastmile_v1_DrainTokenRequest__Output, _lastmile_v1_DrainTokenResponse__Output>
   ExplainPolicy: MethodDefinition<_lastmile_v1_ExplainPolicyRequest, _lastmile_v1_ExplainPolicyResponse, _lastmile_v1_ExplainPolicyRequest__Output, _lastmile_v1_ExplainPolicyResponse__Output>
@@ -833,6 +860,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   RaiseMinDecryptVersion: MethodDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
   ReadmitToken: MethodDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse__Output>
   ReleaseLogins: MethodDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse__Output>
+  ReloadConfiguration: MethodDefinition<_lastmile_v1_ReloadConfigurationRequest, _lastmile_v1_ReloadConfigurationResponse, _lastmile_v1_ReloadConfigurationRequest__Output, _lastmile_v1_ReloadConfigurationResponse__Output>
   ReloadPolicy: MethodDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse__Output>
   ReplenishKey: MethodDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyResponse, _lastmile_v1_ReplenishKeyRequest__Output, _lastmile_v1_ReplenishKeyResponse__Output>
   ResumeKeyVersion: MethodDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse__Output>

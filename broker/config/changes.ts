@@ -1,0 +1,168 @@
+/** Compares two versions of lastmile.yaml key by key, and says which keys can change while the broker serves. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { ConfigDocument } from './schema.ts';
+import type { ListenAddress } from './values.ts';
+
+/** The keys of a document as the reference writes them. A group is a key of its own only where it can come and go. */
+type KeysOf<Group, Prefix extends string = ''> = {
+  [Name in keyof Group & string]-?: KeysAt<Group[Name], `${Prefix}${Name}`>;
+}[keyof Group & string];
+type KeysAt<Value, Key extends string> = Value extends readonly (infer Item extends { name: string })[]
+  ? `${Key}[]` | KeysOf<Item, `${Key}[].`>
+  : Value extends string | number | boolean | undefined | readonly unknown[] | ListenAddress
+    ? Key
+    : string extends keyof Value
+      ? Key
+      : KeysOf<Value, `${Key}.`>;
+
+const LIVE = '';
+const LISTENER = 'listeners are opened at the start';
+const PASSKEYS = 'passkeys are bound to the address of the pages';
+const ISSUERS = 'issuers are named by the address of what is published';
+const LOG = 'it says which log this is';
+const USERS = 'a process cannot change its user';
+
+/** Why a key needs a restart. A key that is added to the schema does not compile until it is here. */
+const NEEDS_RESTART: Readonly<Record<string, string>> = {
+  version: 'it says how the file is read',
+  profile: 'everything that runs was checked under it',
+  trust_domain: 'every connection and the policy belong to it',
+  trust_bundle: LIVE,
+  'broker.certificate': LIVE,
+  'broker.key': LIVE,
+  'broker.dns_name': LIVE,
+  'listen.workloads': LISTENER,
+  'listen.gateways': LISTENER,
+  'listen.control': LISTENER,
+  'listen.pages': LISTENER,
+  'listen.pages.address': LISTENER,
+  'listen.pages.name': PASSKEYS,
+  'listen.pages.public_port': PASSKEYS,
+  'listen.pages.certificate': LIVE,
+  'listen.pages.key': LIVE,
+  'listen.publication': LISTENER,
+  'listen.publication.address': LISTENER,
+  'listen.publication.name': ISSUERS,
+  'listen.publication.public_port': ISSUERS,
+  'listen.publication.certificate': LIVE,
+  'listen.publication.key': LIVE,
+  administrators: LIVE,
+  policy: 'the policy changes through its own file',
+  state: 'the state is open and locked',
+  'audit.directory': LOG,
+  'audit.origin': LOG,
+  'audit.key': LOG,
+  'audit.checkpoint_interval': LIVE,
+  'audit.refusal_window': LIVE,
+  'audit.refusal_quota': LIVE,
+  courier: LIVE,
+  'courier.destinations[]': LIVE,
+  'courier.destinations[].name': LIVE,
+  'courier.destinations[].events': LIVE,
+  'courier.destinations[].webhook': LIVE,
+  'courier.destinations[].webhook.url': LIVE,
+  'courier.destinations[].webhook.secret.file': LIVE,
+  'courier.destinations[].webhook.secret.credential': LIVE,
+  'courier.destinations[].webhook.ca': LIVE,
+  'courier.destinations[].hook': LIVE,
+  'courier.destinations[].timeout': LIVE,
+  'courier.give_up_after': LIVE,
+  'tokens[]': LIVE,
+  'tokens[].name': LIVE,
+  'tokens[].module': LIVE,
+  'tokens[].profile': LIVE,
+  'tokens[].serial': LIVE,
+  'tokens[].label': LIVE,
+  'tokens[].pin.file': LIVE,
+  'tokens[].pin.credential': LIVE,
+  'tokens[].pin.command': LIVE,
+  'tokens[].next_pin': LIVE,
+  'tokens[].next_pin.file': LIVE,
+  'tokens[].next_pin.credential': LIVE,
+  'tokens[].next_pin.command': LIVE,
+  'tokens[].require': LIVE,
+  'tokens[].require.firmware': LIVE,
+  'tokens[].require.mode': LIVE,
+  'tokens[].sessions': LIVE,
+  'tokens[].directory': LIVE,
+  'tokens[].environment': LIVE,
+  'tokens[].groups': LIVE,
+  'tokens[].hang_limit': LIVE,
+  'isolation.mode': USERS,
+  'isolation.uid_base': USERS,
+  'limits.max_deadline': LIVE,
+  'limits.max_connections': LIVE,
+  'limits.max_connections_per_address': LIVE,
+  'limits.max_streams_per_connection': 'the HTTP/2 server of a gateway takes it at its start',
+  'limits.max_stream_in_flight': LIVE,
+  'limits.max_requests_per_workload': LIVE,
+  'telemetry.metrics_file': LIVE,
+  'telemetry.interval': LIVE,
+  'telemetry.log_level': LIVE,
+} satisfies Record<KeysOf<ConfigDocument>, string>;
+
+/** People put credentials into URLs, arguments and variables: these values reach neither the log nor a caller. */
+const NOT_SHOWN = /\.(url|hook|command|environment)$/;
+
+/** Why a key, such as `tokens[].sessions`, needs a restart. Empty: it changes live. Undefined: it only groups others. */
+export function needsRestart(key: string): string | undefined {
+  return NEEDS_RESTART[key];
+}
+
+/** lastmile.yaml, or a part of it. */
+export interface Settings {
+  /** With defaults and units applied: `60s` and `1m` are the same. */
+  readonly parsed: unknown;
+  readonly written: unknown;
+}
+
+/** ConfigurationChange of admin.proto. */
+export interface ConfigChange {
+  /** Tokens and destinations by their names: `tokens[a].sessions`. */
+  readonly key: string;
+  /** For people: `4 -> 8`, `added`, `removed`. */
+  readonly change: string;
+  /** Why; empty when it changes live. */
+  readonly needsRestart: string;
+}
+
+/** Comments, the order of keys, and the order of tokens and of destinations make no difference. */
+export function changesBetween(before: Settings, after: Settings, key = ''): readonly ConfigChange[] {
+  if (isDeepStrictEqual(before.parsed, after.parsed)) return [];
+  const general = key.replace(/\[.*?\]/g, '[]');
+  const one = (change: string) => [{ key, change, needsRestart: NEEDS_RESTART[general]! }];
+  const isList = `${general}[]` in NEEDS_RESTART;
+  if (key !== '' && !isList && !Object.keys(NEEDS_RESTART).some((other) => other.startsWith(`${general}.`)))
+    return one(NOT_SHOWN.test(key) ? 'changed' : describe(before, after));
+  if (before.parsed === undefined) return one('added');
+  if (after.parsed === undefined) return one('removed');
+  const member = ({ parsed, written }: Settings, name: string): Settings => ({
+    parsed: membersOf(parsed).get(name),
+    written: membersOf(written).get(name),
+  });
+  const names = new Set([...membersOf(before.parsed).keys(), ...membersOf(after.parsed).keys()]);
+  return [...names].flatMap((name) => {
+    const inner = isList ? `${key}[${name}]` : key === '' ? name : `${key}.${name}`;
+    return changesBetween(member(before, name), member(after, name), inner);
+  });
+}
+
+function membersOf(value: unknown): ReadonlyMap<string, unknown> {
+  if (Array.isArray(value)) return new Map(value.map((item: { name: string }) => [item.name, item]));
+  return new Map(Object.entries(value ?? {}));
+}
+
+function describe(before: Settings, after: Settings): string {
+  if (Array.isArray(before.parsed) && Array.isArray(after.parsed)) {
+    const only = (mark: string, these: unknown[], others: unknown[]) =>
+      these.filter((item) => !others.includes(item)).map((item) => `${mark}${item}`);
+    return (
+      [...only('+', after.parsed, before.parsed), ...only('-', before.parsed, after.parsed)].join(' ') ||
+      'reordered'
+    );
+  }
+  const shown = ({ parsed, written }: Settings) =>
+    String(written ?? (parsed === undefined ? '(none)' : '(default)'));
+  return `${shown(before)} -> ${shown(after)}`;
+}

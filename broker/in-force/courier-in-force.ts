@@ -1,0 +1,145 @@
+/** Keeps the courier in step with `courier` of lastmile.yaml, and with the secrets and roots of its webhooks. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { AuditLog } from '../audit/entry/entry.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import type { ConfigPart, Prepared } from '../config/config-part.ts';
+import { objectionTo } from '../config/place-checks.ts';
+import type { Place } from '../config/places.ts';
+import {
+  type Courier,
+  type CourierOptions,
+  startCourier,
+  tryCourier,
+} from '../courier/parent/courier-supervisor.ts';
+import { DEFAULT_RETRIES } from '../courier/protocol.ts';
+import { stampOf } from '../files/file-content.ts';
+import { WatchedFiles } from '../files/watched-files.ts';
+
+type Surroundings = Omit<CourierOptions, 'configuration'>;
+
+/**
+ * The courier reads its files before it drops its privileges, so only a new process can read them again. A trial process goes first:
+ * where that fails, the old one goes on with what it has. The broker reads no secret, and sees changes by `stampOf`.
+ */
+export class CourierInForce implements ConfigPart {
+  readonly #options: Surroundings;
+  #config: LastmileConfig;
+  #courier: Courier | undefined;
+  /** Of the files as the courier has them, by path. */
+  #stamps: ReadonlyMap<string, string>;
+  #refusal = '';
+  #audit: Pick<AuditLog, 'append'> | undefined;
+  #watched: WatchedFiles | undefined;
+
+  constructor(config: LastmileConfig, options: Surroundings) {
+    this.#options = options;
+    this.#config = config;
+    this.#stamps = stampsOf(config);
+    this.#courier = config.courier && startCourier(this.#optionsOf(config));
+  }
+
+  /** Undefined: nobody is told. */
+  get courier(): Courier | undefined {
+    return this.#courier;
+  }
+
+  startWatching(audit: Pick<AuditLog, 'append'>): Promise<void> {
+    this.#audit = audit;
+    this.#watched?.close();
+    this.#watched = new WatchedFiles({
+      paths: [...this.#stamps.keys()],
+      maxBytes: 0,
+      read: (path) => ({ path, bytes: undefined, sha256: '', problem: stampOf(path) }),
+      known: this.#stamps,
+      changed: () => this.#renew(audit),
+      onTrouble: (message, error) => this.#options.log('warn', message, { error: String(error) }),
+    });
+    return this.#watched.start();
+  }
+
+  /** Looks at the files now. Refused ones are tried again: the cause may have been a directory above them. */
+  async look(): Promise<void> {
+    if (this.#refusal !== '') this.#watched?.forget();
+    await this.#watched?.look();
+  }
+
+  refusals(): readonly string[] {
+    return this.#refusal === ''
+      ? []
+      : [`courier: its files are not in force, those before them are: ${this.#refusal}`];
+  }
+
+  async prepare(next: LastmileConfig): Promise<Prepared | undefined> {
+    if (isDeepStrictEqual(next.courier, this.#config.courier)) return undefined;
+    const stamps = stampsOf(next);
+    if (next.courier !== undefined) await tryCourier(this.#optionsOf(next));
+    return {
+      commit: async () => {
+        const before = this.#courier;
+        this.#watched?.close();
+        [this.#config, this.#stamps, this.#refusal] = [next, stamps, ''];
+        this.#courier = next.courier && (before ?? startCourier(this.#optionsOf(next)));
+        if (next.courier === undefined) await before?.stop();
+        else await before?.replace(this.#optionsOf(next).configuration);
+        if (this.#audit !== undefined) await this.startWatching(this.#audit);
+      },
+    };
+  }
+
+  async close(): Promise<void> {
+    this.#audit = undefined;
+    this.#watched?.close();
+    await this.#courier?.stop();
+  }
+
+  async #renew(audit: Pick<AuditLog, 'append'>): Promise<void> {
+    const config = this.#config;
+    const isCurrent = (): boolean => config === this.#config && this.#audit !== undefined;
+    const options = this.#optionsOf(config);
+    const stamps = stampsOf(config);
+    const files = [...stamps.keys()].filter((path) => stamps.get(path) !== this.#stamps.get(path));
+    const refusal =
+      filesOf(config).flatMap((place) => objectionTo(place, config) ?? [])[0] ??
+      (await tryCourier(options).then(
+        () => '',
+        (error: Error) => error.message,
+      ));
+    if (!isCurrent()) return;
+    this.#refusal = refusal;
+    if (refusal !== '')
+      return options.log('error', 'a file was refused: the one before it stays in force', {
+        key: 'courier',
+        why: refusal,
+      });
+    try {
+      await audit.append({
+        kind: 'method',
+        subject: 'lastmile',
+        operation: 'renew-courier',
+        decision: 'allow',
+        performed: 'yes',
+        detail: { files },
+      });
+    } catch (error) {
+      this.#refusal = 'the change cannot be recorded';
+      throw error;
+    }
+    if (!isCurrent()) return;
+    this.#stamps = stamps;
+    await this.#courier?.replace(options.configuration);
+    for (const file of files) options.log('info', 'a file came into force', { key: 'courier', file });
+  }
+
+  #optionsOf({ courier }: LastmileConfig): CourierOptions {
+    return { ...this.#options, configuration: { ...courier!, ...DEFAULT_RETRIES } };
+  }
+}
+
+function filesOf({ places }: LastmileConfig): readonly Place[] {
+  return places.filter(({ yaml, kind }) => yaml[0] === 'courier' && kind !== 'hook');
+}
+
+function stampsOf(config: LastmileConfig): ReadonlyMap<string, string> {
+  return new Map(filesOf(config).map(({ path }) => [path, stampOf(path)]));
+}

@@ -1,0 +1,71 @@
+/** Joins each key of lastmile.yaml that changes live to the part of the broker that goes by it. Gateways join in service/serving.ts. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { ConfigPart } from '../../config/config-part.ts';
+import type { ConfigInForce } from '../../in-force/config-in-force.ts';
+import type { CourierInForce } from '../../in-force/courier-in-force.ts';
+import type { FilesInForce } from '../../in-force/files-in-force.ts';
+import type { TlsInForce } from '../../in-force/tls-in-force.ts';
+import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
+import { tokenWarnings } from '../../status/token-warnings.ts';
+import { type TokenSources, tokenChanges } from '../../tokens/token-changes.ts';
+
+interface Parts extends TokenSources {
+  readonly configuration: ConfigInForce;
+  readonly tls: TlsInForce;
+  readonly files: FilesInForce;
+  readonly policy: PolicyHolder;
+  readonly pagesAndCourier: { readonly inForce: CourierInForce };
+  readonly signedLog: { readonly audit: Sequencer };
+  readonly refusedHandshakes: { windowMs: number };
+  readonly generation: { readonly current: number };
+}
+
+export function followConfiguration(parts: Parts): void {
+  const { configuration, tls, pagesAndCourier, signedLog, refusedHandshakes } = parts;
+  // Tokens after what is cheap to refuse, and the policy last: it does not change while it is prepared.
+  configuration.join(tls, pagesAndCourier.inForce, tokenChanges(parts), administratorChanges(parts));
+  configuration.follow(
+    ({ audit }) => audit,
+    ({ checkpointIntervalMs, refusalWindowMs, refusalQuotaBytesPerHour }) => {
+      signedLog.audit.setLimits({
+        publishIntervalMs: checkpointIntervalMs,
+        windowMs: refusalWindowMs,
+        quotaBytesPerHour: refusalQuotaBytesPerHour,
+      });
+      refusedHandshakes.windowMs = refusalWindowMs;
+    },
+  );
+}
+
+function administratorChanges({ configuration, policy }: Parts): ConfigPart {
+  const isSame = (next: readonly string[]) => isDeepStrictEqual(next, configuration.current.administrators);
+  return {
+    objections: async ({ administrators }) =>
+      isSame(administrators) ? [] : (await policy.tryAdministrators(administrators)).objections,
+    prepare: async ({ administrators }) =>
+      isSame(administrators) ? undefined : await policy.prepareAdministrators(administrators),
+  };
+}
+
+/**
+ * Reads lastmile.yaml, certificates, trust bundle and the courier's files. Each stands for itself: a mistake in lastmile.yaml
+ * keeps no root in force that was taken out of the bundle.
+ *
+ * @returns ReloadConfigurationResponse of admin.proto
+ * @throws as `ConfigInForce.reload` does
+ */
+export async function reloadAll(parts: Parts, by: string): Promise<object> {
+  const { configuration, tls, pagesAndCourier, generation, tokens, catalog, keys } = parts;
+  await Promise.all([tls.look(), pagesAndCourier.inForce.look()]);
+  await configuration.reload(by);
+  await tls.followed();
+  return {
+    ...configuration.last,
+    sha256: configuration.current.sha256,
+    softwareGeneration: generation.current,
+    refusedFiles: [...tls.refusals(), ...pagesAndCourier.inForce.refusals()],
+    warnings: [...tokenWarnings({ tokens: tokens.all, catalog, keys }), ...(await parts.files.warnings())],
+  };
+}

@@ -1,0 +1,104 @@
+import { chmodSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { parseConfig } from '../../../broker/config/config.ts';
+import { CourierInForce } from '../../../broker/in-force/courier-in-force.ts';
+import { createDevelopmentCa, issueX509Svid } from '../../../broker/init/pki.ts';
+import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { FakeLog } from '../../fakes/fake-log.ts';
+import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
+import { isSignedWith, type Receiver, startReceiver } from './receiver.ts';
+
+const [OLD, NEW] = ['the old secret, of 24 bytes and more', 'the new secret, of 24 bytes and more'];
+const directory = mkdtempSync(join(tmpdir(), 'lastmile-courier-'));
+const audit = new FakeLog();
+let receiver: Receiver;
+let inForce: CourierInForce;
+let roots: string;
+let count = 0;
+
+/** As a kubelet does: the link leads to another file, which the running courier may not read. */
+function put(name: string, text: string): void {
+  const target = join(directory, `${name}.${++count}`);
+  writeFileSync(target, text, { mode: 0o600 });
+  symlinkSync(target, join(directory, 'link'));
+  renameSync(join(directory, 'link'), join(directory, name));
+}
+
+function configOf(secret: string) {
+  const text = `${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]
+courier: { destinations: [{ name: chat, webhook: { url: "${receiver.url}", secret: { file: ${secret} }, ca: roots } }] }`;
+  return parseConfig(Buffer.from(text), { file: join(directory, 'lastmile.yaml') });
+}
+
+/** With which secrets the next notice is signed. */
+async function told(): Promise<readonly string[]> {
+  const id = `notice-${++count}`;
+  await inForce.courier!.tell({ id, type: 'approval.opened', timestamp: new Date().toISOString(), data: {} });
+  const find = () => receiver.received.find(({ notice }) => notice.id === id);
+  await receiver.until(() => find() !== undefined);
+  return [OLD, NEW].filter((secret) => isSignedWith(secret, find()!));
+}
+
+beforeAll(async () => {
+  const ca = await createDevelopmentCa('example.org', Date.now());
+  const own = await issueX509Svid(
+    ca,
+    { spiffeId: 'spiffe://example.org/chat', dnsNames: ['localhost'] },
+    Date.now(),
+  );
+  receiver = await startReceiver({ tls: { cert: own.certificatePem, key: own.keyPem } });
+  roots = ca.certificatePem;
+  put('roots', (await createDevelopmentCa('example.org', Date.now())).certificatePem);
+  put('secret', OLD);
+  inForce = new CourierInForce(configOf('secret'), {
+    queueDirectory: join(directory, 'queue'),
+    user: roleUsers().courier,
+    root: treeRoot(),
+    log: () => undefined,
+  });
+  await inForce.startWatching(audit);
+});
+afterAll(async () => {
+  await inForce.close();
+  await receiver.stop();
+  rmSync(directory, { recursive: true });
+});
+
+it('what waits is delivered once the receiver’s root is in the file', async () => {
+  const waiting = told();
+  await vi.waitFor(() => expect(inForce.courier!.status().failing).toHaveLength(1), 20_000);
+  put('roots', roots);
+  expect(await waiting).toEqual([OLD]);
+  expect(audit.entries).toMatchObject([
+    { operation: 'renew-courier', detail: { files: [join(directory, 'roots')] } },
+  ]);
+});
+
+it('bad files are refused, and the courier goes on with what it has', async () => {
+  const expectRefused = async (why: string) => {
+    await inForce.look();
+    expect([inForce.refusals(), await told()]).toEqual([[expect.stringContaining(why)], [OLD]]);
+  };
+  put('roots', roots.slice(0, 200));
+  await expectRefused('not a file of PEM certificates');
+  put('secret', 'short');
+  put('roots', roots);
+  await expectRefused('less than 24 bytes');
+  put('secret', NEW);
+  chmodSync(join(directory, 'secret'), 0o644);
+  await expectRefused('chmod 600');
+  await expect(inForce.prepare(configOf('missing'))).rejects.toThrow('missing ENOENT');
+});
+
+it('a secret is replaced with an overlap, and no notice is lost or comes twice', async () => {
+  put('secret', `${OLD}\n${NEW}\n`);
+  for (let signed = [OLD] as readonly string[]; signed.length < 2; signed = await told())
+    expect(signed).toEqual([OLD]);
+  expect(inForce.refusals()).toEqual([]);
+  put('other', NEW);
+  await (await inForce.prepare(configOf('other')))!.commit();
+  expect(await told()).toEqual([NEW]);
+  expect(new Set(receiver.received.map(({ notice }) => notice.id)).size).toBe(receiver.received.length);
+});
