@@ -23,13 +23,16 @@ keys:
 `;
 
 /** With `minted/es256`, `minted/rs256`, `minted/ed25519`, which is another key on each token, and `minted/mac`. */
-export async function startPublishingInstance(): Promise<RunningInstance & { readonly origin: string }> {
+export async function startPublishingInstance(
+  listeners: readonly ('publication' | 'pages')[] = ['publication'],
+): Promise<RunningInstance & { readonly origin: string }> {
   const instance = await startInstance({
     prepare: async (directory) => {
       await appendFile(join(directory, 'policy.yaml'), PUBLISHING);
       const config = join(directory, 'lastmile.yaml');
-      const listener =
-        'listen:\n  publication: { address: "127.0.0.1:0", name: localhost, certificate: pki/broker.crt, key: pki/broker.key }\n';
+      const settings =
+        '{ address: "127.0.0.1:0", name: localhost, certificate: pki/broker.crt, key: pki/broker.key }';
+      const listener = `listen:\n${listeners.map((name) => `  ${name}: ${settings}\n`).join('')}`;
       await writeFile(config, (await readFile(config, 'utf8')).replace('listen:\n', listener));
     },
   });

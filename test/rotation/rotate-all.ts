@@ -8,6 +8,9 @@ import { startPublishingInstance, trustInstance } from '../fakes/publishing-inst
 import { startPythonVerifier } from '../fakes/python-verifier.ts';
 import { verifyAudit } from '../fault/broker/harness.ts';
 import { certificateLoad } from './certificate-load.ts';
+import { changeConfiguration } from './files/configuration.ts';
+import { replaceTlsFiles } from './files/tls.ts';
+import { replaceWebhookSecret } from './files/webhook.ts';
 import { AUDIENCE, ENCRYPTING, Loads, MAC, MINTING, SIGNING } from './loads.ts';
 import type { Row } from './table.ts';
 import { zeroiseAndReadmit } from './zeroised-token.ts';
@@ -26,7 +29,7 @@ const GENERATING = { deadlineMs: 30_000 };
 
 /** @param rounds how often each key is replaced */
 export async function rotateAll(rounds: number): Promise<RotateAllReport> {
-  const instance = await startPublishingInstance();
+  const instance = await startPublishingInstance(['publication', 'pages']);
   const trustAsUsual = trustInstance(instance.directory);
   const client = await workload(instance, 'payments');
   const admin = await operator(instance);
@@ -38,6 +41,9 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
     const running = loads.run(python);
     const versions = new Map<string, number>();
     for (let round = 0; round < rounds; round++) {
+      await changeConfiguration(instance, admin);
+      await replaceTlsFiles(instance, admin, loads.table);
+      await replaceWebhookSecret(instance, admin, client, loads.table);
       await Promise.all([replaceEach(admin, versions), certificates.replaceIssuer(versions)]);
       for (const key of [SIGNING, MAC, ...MINTING]) await giveUp(admin, key, versions);
       await moveAway(admin, loads);
