@@ -11,6 +11,7 @@ import {
 } from './bench-instance.ts';
 import { type BenchToken, makeBenchTokens, removeBenchTokens } from './bench-tokens.ts';
 import type { Sample } from './closed-loop.ts';
+import { configReloadRows } from './config-reload.ts';
 import { decisionRows } from './decisions.ts';
 import { failoverRows } from './failover.ts';
 import { fairnessRows } from './fairness.ts';
@@ -34,7 +35,7 @@ import { WorkerPath } from './worker-path.ts';
 const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--program FILE]
 
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`upgrade\`, \`published-keys\` and \`rotation\`; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`upgrade\`, \`published-keys\`, \`config-reload\` and \`rotation\`; may be repeated
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
   --long        go on to a million operations before memory is looked at
@@ -78,6 +79,7 @@ const TOKEN_PARTS: Readonly<Record<string, (signal: AbortSignal) => Promise<read
   'two-tokens': twoTokensRows,
   approvals: approvalRows,
   'published-keys': publishedKeysRows,
+  'config-reload': configReloadRows,
   rotation: rotationRows,
   upgrade: upgradeRows,
 };

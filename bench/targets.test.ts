@@ -31,6 +31,8 @@ const APART = [
   'grant_rps_vs_no_quorum',
   'approve_to_release_ms_p50',
   'jwks_rps_vs_bare',
+  'upgrade_gap_ms',
+  'config_reload_failed',
   'rotate_all_failed',
   'rotate_all_p999_vs_plain',
   'watch_to_sdk_round_trips',
