@@ -10,6 +10,7 @@ import { type DestructionServices, serveKeyDestruction } from './control/keys/ke
 import { serveKeyLifecycle } from './control/keys/key-lifecycle-service.ts';
 import { serveKeyRotations } from './control/keys/key-rotation-service.ts';
 import { type KeyServices, serveKeys } from './control/keys/key-service.ts';
+import { serveLogKey } from './control/keys/log-key-service.ts';
 import { serveMinDecrypt } from './control/keys/min-decrypt-service.ts';
 import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
 import { serveReadmission } from './control/keys/readmission-service.ts';
@@ -31,6 +32,8 @@ export interface OperatorServices
   readonly certificates: CertificateServices['certificates'];
   /** GetStatusResponse, but for what is known here. */
   readonly status: () => Promise<object>;
+  /** Name of the key that signs the log. */
+  readonly logKeyName: string;
   readonly plans: PlanServices['plans'];
   readonly policies: () => PolicyVersions;
   readonly configuration: () => OperatorConfiguration;
@@ -55,6 +58,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveKeys(methods, services);
   serveKeyLifecycle(methods, services);
   serveKeyRotations(methods, services);
+  serveLogKey(methods, services);
   servePlans(methods, services);
   serveMinDecrypt(methods, services);
   serveKeyDestruction(methods, services);

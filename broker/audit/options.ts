@@ -1,6 +1,6 @@
 /** What opens the log, the bounds it keeps, and what it says of its own state. */
 
-import type { CheckpointSigner } from './publish/publisher.ts';
+import type { CheckpointSigner } from './publish/signers.ts';
 import type { TreeHead } from './tlog/checkpoint.ts';
 import type { Clock } from './write/clock.ts';
 import type { RefusalLimits } from './write/refusals.ts';

@@ -13,6 +13,7 @@ import {
 } from './publish/publisher.ts';
 import { parseTreeHead, type TreeHead } from './tlog/checkpoint.ts';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from './tlog/hash.ts';
+import { keyListIn, namesAny, TrustedKeys } from './tlog/key-list.ts';
 import { parseNote, parseVerifierKey, verifyNote } from './tlog/note.ts';
 import { treeRoot } from './tlog/proof.ts';
 import { MissingError, requireTile } from './tlog/published.ts';
@@ -38,7 +39,7 @@ export interface Recovered {
 interface RecoveryOptions {
   readonly storage: Storage;
   readonly origin: string;
-  /** One of them must have signed the last checkpoint. */
+  /** One of them, or a key that their key lists lead to, must have signed the last checkpoint. */
   readonly verifierKeys: readonly string[];
   /** What the log must have as its beginning, whatever its files say of themselves. */
   readonly signedTree: SignedTree | undefined;
@@ -58,7 +59,7 @@ export async function recover({
   signedTree,
   isReadOnly = false,
 }: RecoveryOptions): Promise<Recovered> {
-  const checkpoint = await readCheckpoint(storage, origin, verifierKeys);
+  const checkpoint = await readCheckpoint(storage, origin, verifierKeys, signedTree?.treeSize ?? 0);
   const headFile = await readIfPresent(storage, TREE_HEAD);
   // A checkpoint is signed only once its tree head is on disk: when that is gone, the checkpoint says as much.
   const head = headFile === undefined ? checkpoint?.head : parseTreeHead(Buffer.from(headFile).toString());
@@ -109,6 +110,7 @@ async function readCheckpoint(
   storage: Storage,
   origin: string,
   verifierKeys: readonly string[],
+  knownSize: number,
 ): Promise<(Pick<SignedCheckpoint, 'note'> & { readonly head: TreeHead }) | undefined> {
   const bytes = await readIfPresent(storage, CHECKPOINT);
   if (bytes === undefined) return undefined;
@@ -118,7 +120,14 @@ async function readCheckpoint(
   if (head.origin !== origin) throw new TlogError(`the checkpoint in this directory is of ${head.origin}`);
   // A stranger's signature is none: the history below would be signed again, by the log's own key.
   try {
-    verifyNote(note, verifierKeys.map(parseVerifierKey));
+    const trusted = new TrustedKeys(verifierKeys.map(parseVerifierKey));
+    // A state from before a rotation does not know today's key: the key lists since then lead to it.
+    const isKnown = (): boolean => verifierKeys.length === 0 || namesAny(text, trusted.current);
+    for (let at = Math.floor(knownSize / TILE_WIDTH); at * TILE_WIDTH < head.treeSize && !isKnown(); at++) {
+      const entries = splitBundle(await readTileOf(storage, head.treeSize, 'entries', at));
+      for (const list of entries.flatMap((entry) => keyListIn(entry) ?? [])) trusted.follow(list);
+    }
+    verifyNote(note, trusted.current);
   } catch (cause) {
     if (!(cause instanceof TlogError)) throw cause;
     throw new TlogError(`the last checkpoint is not signed by a key of this log: ${cause.message}`, {

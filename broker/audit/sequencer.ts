@@ -6,7 +6,8 @@ import { type Appended, AuditError, type AuditLog, type EntryDraft } from './ent
 import { parseEntry } from './entry/entry-format.ts';
 import { type AuditLimits, type AuditLogOptions, type AuditStatus, DEFAULT_LIMITS } from './options.ts';
 import { PublishSchedule } from './publish/publish-schedule.ts';
-import { type CheckpointSigner, INCOMING, Publisher } from './publish/publisher.ts';
+import { INCOMING, Publisher } from './publish/publisher.ts';
+import type { CheckpointSigner } from './publish/signers.ts';
 import { catchUp, type Recovered, recover } from './recovery.ts';
 import { TlogError } from './tlog/hash.ts';
 import { MissingError } from './tlog/published.ts';
@@ -141,7 +142,7 @@ export class Sequencer implements AuditLog {
       onSigned: (tree) => options.onSigned?.(tree),
       onWarning: this.#warn,
     });
-    this.#publisher.setSigner(options.signer);
+    this.#publisher.setSigners(options.signer === undefined ? [] : [options.signer]);
     this.#schedule = new PublishSchedule({
       publisher: this.#publisher,
       storage: options.storage,
@@ -237,9 +238,9 @@ export class Sequencer implements AuditLog {
     return this.#refusals.isOverQuota(subject);
   }
 
-  /** The key may come, go and come back with its token. @throws TlogError when it is not this log's key */
-  setSigner(signer: CheckpointSigner | undefined): void {
-    this.#publisher.setSigner(signer);
+  /** The key may come, go and come back with its token; `others` sign beside it. @throws TlogError when it is not this log's key */
+  setSigner(signer: CheckpointSigner | undefined, ...others: readonly CheckpointSigner[]): void {
+    this.#publisher.setSigners(signer === undefined ? [] : [signer, ...others]);
     this.#hasSigner = signer !== undefined;
     if (this.#inconsistency === undefined && this.#publisher.hasWork) this.#schedule.later();
   }

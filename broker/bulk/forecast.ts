@@ -104,7 +104,8 @@ function* foresee(
   const hindrance = (version: KeyVersion, isSure: boolean): string | undefined => {
     const rotation = known.rotations().of(key);
     const next = catalog.versions(key).at(-1)!;
-    if (isReservedKeyName(key)) return "the broker's own: the log is known by it, and no plan replaces it";
+    if (isReservedKeyName(key))
+      return `the log's key, which has its own command: ${lastmile`audit rotate-key --reason '…'`}`;
     if (version.state === 'suspended')
       return `suspended: ${lastmile`keys compromise KEY@VERSION --reason '…'`} keeps it from coming back`;
     if (version.state === 'pre-activation')

@@ -123,6 +123,7 @@ describe('help', () => {
       'audit verify',
       'audit checkpoint',
       'audit verifier-key',
+      'audit rotate-key',
       'audit accept',
       'approvals list',
       'approvals show',

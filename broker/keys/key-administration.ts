@@ -15,6 +15,7 @@ import { kindOf, objectionTo, specText } from './expected-attributes.ts';
 import type { EncryptionCounter } from './gcm-uses.ts';
 import type { KeyCatalog, KeyVersion, TakenOff, TokenObject } from './key-catalog.ts';
 import { makeProof } from './key-proof.ts';
+import { isInService } from './key-state.ts';
 import {
   checkImportedNext,
   checkNewKey,
@@ -92,7 +93,8 @@ export class KeyAdministration {
     this.#place = {
       catalog,
       logKey,
-      isLogKeyLost: () => catalog.versions(logKey).every((version) => isLost(version, keys)),
+      isLogKeyLost: () =>
+        catalog.versions(logKey).every((one) => !isInService(one.state) || isLost(one, keys)),
     };
     this.#keys = keys;
     this.#encryptions = encryptions;
@@ -142,6 +144,18 @@ export class KeyAdministration {
     const next = nextKey(newest, algorithm);
     refuseLacking(next, holders);
     return { next, holders };
+  }
+
+  /** `checkNext` for the log's key, which has to exist. */
+  checkNextOfLog(token: string): readonly [NewKeyRequest, readonly TokenAdapter[]] {
+    const next = nextKey(this.#catalog.versions(this.#place.logKey).at(-1)!, '');
+    refuseLacking(next, this.#tokens([token]));
+    return [next, this.#tokens([token])];
+  }
+
+  /** `prepareNext` for the log's key: for its rotation alone, which has a key list signed for it. */
+  prepareNextOfLog(token: string): Promise<KeyVersion> {
+    return this.#inTurn(() => this.#make(...this.checkNextOfLog(token), 'pre-activation'));
   }
 
   /** Earlier versions are given up for it, and the log is signed with it, before anybody hears of it. */

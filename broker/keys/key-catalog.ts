@@ -6,7 +6,7 @@ import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
 import type { KeyStore, KeyVersionRow, TokenObjectRow } from '../state/key-rows.ts';
 import { sha256Text } from './algorithms.ts';
-import { isCompromised, type KeyState } from './key-state.ts';
+import { isCompromised, isInService, type KeyState } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
 
@@ -170,11 +170,11 @@ export class KeyCatalog {
   }
 
   /**
-   * Versions before this one are lost: nothing is expected of any token for them, and their public keys verify what
+   * Earlier versions that were still in service are lost: nothing is expected of any token for them, and their public keys verify what
    * they have signed. Durable when it resolves.
    */
   async destroyEarlier({ name, version }: KeyVersion): Promise<void> {
-    const earlier = this.versions(name).filter((one) => one.version < version && one.state !== 'destroyed');
+    const earlier = this.versions(name).filter((one) => one.version < version && isInService(one.state));
     await this.changeStates(earlier, 'destroyed');
   }
 

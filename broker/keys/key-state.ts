@@ -34,6 +34,11 @@ export const STATE_USES: Readonly<Record<KeyState, StateUses>> = {
   destroyed: { makes: false, reads: false },
 };
 
+/** In use, or about to be. */
+export function isInService(state: KeyState): boolean {
+  return state === 'active' || state === 'pre-activation';
+}
+
 /** For good: no token is looked at for it any more, but to destroy it there. */
 export function isGivenUp(state: KeyState): boolean {
   return state === 'destroying' || state === 'destroyed';

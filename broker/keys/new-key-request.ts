@@ -10,6 +10,7 @@ import {
   specFor,
 } from '../../hsm-adapters/algorithms.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
+import { lastmile } from '../advice/command.ts';
 import { Failure } from '../failure/failure.ts';
 import { FACTS } from './algorithms.ts';
 import type { KeyCatalog, KeyVersion, Verification } from './key-catalog.ts';
@@ -70,7 +71,7 @@ export function checkNewKey(
   if (catalog.versions(options.key).length > 0 && !(options.key === logKey && isLogKeyLost?.() === true))
     throw invalid(
       options.key === logKey
-        ? `key ${logKey} exists already; another takes its place only when no configured token has it any more`
+        ? `key ${logKey} exists already; another takes its place only when no configured token has it any more, or by ${lastmile`audit rotate-key --reason '…'`}`
         : `key ${options.key} exists already`,
     );
   const settings = settingsFrom(options, modulusBits);

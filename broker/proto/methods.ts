@@ -45,6 +45,7 @@ const ADMIN = [
   'ImportKey',
   'TakeOffReplicas',
   'RotateKey',
+  'RotateLogKey',
   'ListRotations',
   'PauseRotation',
   'ResumeRotation',

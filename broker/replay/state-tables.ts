@@ -90,6 +90,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     algorithm: harmless('is one that verifiers know, as is that of the version before'),
     plan: held('rotations'),
     overrules: harmless('never changes'),
+    token: harmless('never changes'),
   },
   rotation_plan: {
     id: key,

@@ -261,6 +261,7 @@ export async function openCore(
   const { rotations, plans } = opened.use(
     await openRotating({
       ...onTokens,
+      signers: signedLog.signers,
       store,
       catalog,
       policy,

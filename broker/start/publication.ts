@@ -25,7 +25,7 @@ interface PublicationServiceOptions {
   readonly catalog: KeyCatalog;
   readonly certificates: Certificates;
   readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
-  readonly signedLog: Pick<SignedLog, 'audit' | 'statements'>;
+  readonly signedLog: Pick<SignedLog, 'audit' | 'signers'>;
   readonly clock: { now(): number };
   readonly log: Log;
 }
@@ -47,7 +47,7 @@ export class PublicationService {
     this.#publication = new Publication({
       catalog,
       policy: () => policy.current,
-      signer: () => signedLog.statements(),
+      signer: () => signedLog.signers.statements(),
       audit: signedLog.audit,
       now: () => clock.now(),
       after: (milliseconds, body) => systemClock.after(milliseconds, body),

@@ -238,6 +238,10 @@ const MIGRATIONS: readonly string[] = [
   ALTER TABLE rotation ADD COLUMN overrules INTEGER NOT NULL DEFAULT 0;
   ALTER TABLE rotation_plan ADD COLUMN algorithm TEXT NOT NULL DEFAULT '';
   `,
+  // Where the next version of the log's key is made.
+  `
+  ALTER TABLE rotation ADD COLUMN token TEXT;
+  `,
 ];
 
 /** `PRAGMA user_version` of a state that this version has opened. */

@@ -1,7 +1,7 @@
 /** What an operator is told of the key that signs the log: nothing else shows that a log is written and not signed. */
 
 import { lastmile } from '../advice/command.ts';
-import type { KeyCatalog } from '../keys/key-catalog.ts';
+import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isLost, replicasOf } from '../keys/replicas.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
 
@@ -11,21 +11,35 @@ export function logKeyWarnings(
     catalog,
     keys,
   }: {
-    readonly catalog: Pick<KeyCatalog, 'find'>;
+    readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
     readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'tokens'>;
   },
 ): readonly string[] {
   const create = lastmile`keys create ${name} --purpose sign --algorithm Ed25519`;
   const version = catalog.find(name, 0);
+  const newest = catalog.versions(name).at(-1);
+  if (version === undefined && newest !== undefined)
+    return [
+      `the log is not signed: all versions of its key are retired, as with a state from before its last rotation; ${lastmile`keys import ${name} --purpose sign --algorithm Ed25519 --token NAME --label LABEL`} binds the key that signed last, whose label is ${name}#VERSION; where that is gone, ${create} makes another`,
+    ];
   if (version === undefined)
     return [
       `the log is not signed: it has no key; ${create} makes it, and it signs everything from the first entry on`,
     ];
   // A drained token signs the log all the same.
-  const signs = keys
-    .bindings(version.id)
-    .some(({ token: { state } }) => state === 'ready' || state === 'degraded' || state === 'draining');
-  if (signs) return [];
+  const signs = ({ id }: KeyVersion): boolean =>
+    keys
+      .bindings(id)
+      .some(({ token: { state } }) => state === 'ready' || state === 'degraded' || state === 'draining');
+  const next = newest?.state === 'pre-activation' ? newest : undefined;
+  if (signs(version))
+    return next === undefined || signs(next)
+      ? []
+      : [`${next.id}, the next key of the log, does not sign now: ${version.id} signs alone`];
+  if (next !== undefined && signs(next) && isLost(version, keys))
+    return [
+      `${version.id}, the key of the log, is lost during its rotation: ${lastmile`keys rotation show ${name}`} says whether ${next.id} takes over`,
+    ];
   const replicas = replicasOf(version, keys);
   const why = replicas.map(({ why: text }) => text).join('; ');
   return [

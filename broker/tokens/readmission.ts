@@ -38,12 +38,13 @@ export function remedyFor(
   key: string,
   rotation: Rotation | undefined,
 ): 'begin' | 'redo' | 'hurry' | 'wait' | 'none' {
+  if (isReservedKeyName(key)) return 'none';
   const isShort = (version: KeyVersion | undefined): boolean =>
     version !== undefined && lostOn(version, keys).length > 0;
   const inUse = catalog.find(key, 0);
   // A new rotation takes over from one that only keeps the version before.
   if (rotation === undefined || givesWay(rotation)) {
-    return isShort(inUse) && inUse?.decryptOnly === false && !isReservedKeyName(key) ? 'begin' : 'none';
+    return isShort(inUse) && inUse?.decryptOnly === false ? 'begin' : 'none';
   }
   // Before its first step is on record, a rotation takes over a version that is prepared.
   const next = rotation.version === 0 ? preparedVersion(catalog, key) : catalog.find(key, rotation.version);

@@ -15,6 +15,7 @@ const LIFECYCLE_METHODS = [
   'Admin.ImportKey',
   'Admin.BindKeyVersion',
   'Admin.RotateKey',
+  'Admin.RotateLogKey',
   'Admin.PrepareKeyVersion',
   'Admin.ActivateKeyVersion',
   'Admin.ResumeKeyVersion',

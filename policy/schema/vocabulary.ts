@@ -70,6 +70,7 @@ const ADMIN_METHODS = [
   'Admin.ImportKey',
   'Admin.TakeOffReplicas',
   'Admin.RotateKey',
+  'Admin.RotateLogKey',
   'Admin.ListRotations',
   'Admin.PauseRotation',
   'Admin.ResumeRotation',

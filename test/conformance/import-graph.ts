@@ -204,6 +204,12 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: any,
   },
+  // The log's key is a key like others and signs the log: neither keys nor log know of the other's part.
+  'broker/log-key/': {
+    local: ['broker/keys/', 'broker/audit/', 'broker/state/', FAILURE, 'policy/names/', ...CONTRACT],
+    packages: [],
+    builtins: [],
+  },
   // Chooses keys by what tokens and the log know of them, and gives their rotations turns: above all three.
   'broker/bulk/': {
     local: [

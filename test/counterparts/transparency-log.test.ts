@@ -127,6 +127,18 @@ counterpart('the log, to programs that are not ours', [GO, SSH], () => {
     expect(await run(process.execPath, [MAIN, ...ours, vkey])).toMatchObject({ code: 0 });
   });
 
+  test('is verified with either key alone while its key is being replaced', async () => {
+    await using admin = await operator(instance);
+    const { verifierKeys } = await admin.admin('RotateLogKey', { reason: 'old', token: 'b' });
+    await grow('fifth', 1);
+    expect(verifierKeys).toHaveLength(2);
+    for (const vkey of verifierKeys) {
+      await writeFile(file('vkeys'), vkey);
+      const proof = ['-proof', file('fifth.tlog-proof'), '-entry', file('fifth.entry')];
+      expect(await verifier('-directory', file('fifth'), ...proof)).toMatchObject({ code: 0, stderr: '' });
+    }
+  });
+
   async function startWitness(): Promise<{ url: string; key: Buffer }> {
     const socket = file('agent.sock');
     const agent = await Daemon.start('ssh-agent', ['-D', '-a', socket], {

@@ -1,5 +1,5 @@
 import { generateKeyPairSync, sign } from 'node:crypto';
-import type { CheckpointSigner } from '../../broker/audit/publish/publisher.ts';
+import type { CheckpointSigner } from '../../broker/audit/publish/signers.ts';
 import { formatVerifierKey, makeVerifierKey } from '../../broker/audit/tlog/note.ts';
 
 /** A log's key in memory, where the product has one in an HSM. Counts what it signs. */

@@ -53,6 +53,7 @@ export function operatorServicesOf(
     audit,
     reader: audit as unknown as OperatorServices['reader'],
     generation: () => 7,
+    logKeyName: 'lastmile/log',
     verifierKeys: () => [],
     status: async () => ({}),
     unblockToken: async () => undefined,

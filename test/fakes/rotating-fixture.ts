@@ -7,6 +7,7 @@ import type { Entry } from '../../broker/audit/entry/entry-format.ts';
 import { rowOf } from '../../broker/audit/write/batch.ts';
 import type { PlanSources } from '../../broker/bulk/sources.ts';
 import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';
+import type { LogSigners } from '../../broker/log-key/log-signers.ts';
 import type { PolicyHolder } from '../../broker/policy-in-force/policy-in-force.ts';
 import { openRotating, type Rotating } from '../../broker/start/keys/rotating.ts';
 import { asPort } from '../../broker/state/port.ts';
@@ -92,7 +93,7 @@ export class RotatingFixture {
   };
 
   /** A start of the broker; the one before has ended. */
-  async start(): Promise<void> {
+  async start(signers?: LogSigners): Promise<void> {
     await this.rotating?.[Symbol.asyncDispose]();
     const { keys } = this;
     const policy: Pick<PolicyHolder, 'current' | 'follow'> = {
@@ -106,6 +107,7 @@ export class RotatingFixture {
     this.rotating = await openRotating({
       ...keys,
       policy,
+      ...(signers && { signers }),
       lifecycle: new KeyLifecycle(keys.catalog, keys.keys),
       audit: keys.log,
       reader: this.reader,

@@ -12,7 +12,7 @@ import { FaultyCryptoki } from '../fakes/faulty-cryptoki.ts';
 import { runLastmile, startInstance } from '../fakes/instance.ts';
 import { allowPayments, operator, workload } from '../fakes/instance-clients.ts';
 import { initialiseAgain } from '../fakes/instance-tokens.ts';
-import { edit, keepPorts, verifyAudit } from '../fault/broker/harness.ts';
+import { edit, keepPorts } from '../fault/broker/harness.ts';
 import { isSignedBy, MESSAGE, publicKeysOf } from './answers.ts';
 import { faultsOf, type Request, type Row, Table } from './table.ts';
 import { belowReplicaCount } from './zeroised-token.ts';
@@ -75,6 +75,8 @@ export async function advisory(count: number, say: (text: string) => void): Prom
     const now = token === 'b' ? await initialiseAgain({ directory, token }) : serial;
     await lastmile(`tokens readmit ${token} --accept ${now}/7.9/${mode} --reason updated`);
   }
+  const { verifierKey } = await admin.audit('GetCheckpoint', {});
+  await lastmile('audit rotate-key --overlap 1s --reason advisory');
   const { open } = await planHas(admin, ({ replaced }) => replaced >= count / 2);
   await instance.end('SIGKILL');
   say(`the broker is killed with ${open} keys to go`);
@@ -95,12 +97,14 @@ export async function advisory(count: number, say: (text: string) => void): Prom
     versions
       .flatMap(({ key, state, madeOnFirmware }) => (key === name && state === 'active' ? madeOnFirmware : []))
       .join() === '7.9';
-  await verifyAudit(instance);
+  await lastmile(`audit verify --verifier-key ${verifierKey}`);
   const faults = [
     ...faultsOf(table.rows, PATIENCE.maxAttempts),
     ...(open === 0 ? ['the plan was over before the broker was killed'] : []),
     ...(await belowReplicaCount(admin)).map((id) => `below its replica count: ${id}`),
-    ...keys.flatMap(({ key }) => (isGood(key) ? [] : `not on good firmware alone: ${key}`)),
+    ...[...keys, { key: 'lastmile/log' }].flatMap(({ key }) =>
+      isGood(key) ? [] : `not on good firmware alone: ${key}`,
+    ),
     ...forecast!.order.map((id) => `a second plan selects ${id}`),
   ];
   return { rows: table.rows, faults };

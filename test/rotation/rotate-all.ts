@@ -12,6 +12,7 @@ import { changeConfiguration } from './files/configuration.ts';
 import { replaceTlsFiles } from './files/tls.ts';
 import { replaceWebhookSecret } from './files/webhook.ts';
 import { AUDIENCE, ENCRYPTING, Loads, MAC, MINTING, SIGNING } from './loads.ts';
+import { logKeyRound } from './log-key.ts';
 import type { Row } from './table.ts';
 import { zeroiseAndReadmit } from './zeroised-token.ts';
 
@@ -39,6 +40,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
     using ca = await issuingCa(instance, client);
     await using certificates = certificateLoad(ca, admin, loads.table);
     const running = loads.run(python);
+    const replaceLogKey = await logKeyRound(instance.origin, admin, client, loads.table);
     const versions = new Map<string, number>();
     for (let round = 0; round < rounds; round++) {
       await changeConfiguration(instance, admin);
@@ -46,6 +48,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
       await replaceWebhookSecret(instance, admin, client, loads.table);
       await Promise.all([replaceEach(admin, versions), certificates.replaceIssuer(versions)]);
       for (const key of [SIGNING, MAC, ...MINTING]) await giveUp(admin, key, versions);
+      await replaceLogKey();
       await moveAway(admin, loads);
       await Promise.all([zeroiseAndReadmit(instance, admin, 'b'), certificates.certifyNext()]);
     }

@@ -37,6 +37,21 @@ export class Table {
     }
   }
 
+  /** Repeats `requests` in four lanes while `change` runs, and three times more in each after it. */
+  async during(requests: () => Promise<void>, change: () => Promise<void>): Promise<void> {
+    let isChanged = false;
+    const lanes = Array.from({ length: 4 }, async () => {
+      while (!isChanged) await requests();
+      for (let more = 0; more < 3; more++) await requests();
+    });
+    try {
+      await change();
+    } finally {
+      isChanged = true;
+      await Promise.all(lanes);
+    }
+  }
+
   #row(item: string): Row {
     const known = this.rows.find((row) => row.item === item);
     if (known !== undefined) return known;

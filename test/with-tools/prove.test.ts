@@ -1,17 +1,23 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { cp, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { signNote } from '../../broker/audit/publish/signers.ts';
+import { openAuditLog } from '../../broker/audit/sequencer.ts';
+import { leafHash } from '../../broker/audit/tlog/hash.ts';
+import { formatKeyList } from '../../broker/audit/tlog/key-list.ts';
 import { parseVerifierKey } from '../../broker/audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProof } from '../../broker/audit/tlog/tlog-proof.ts';
+import { FileStorage } from '../../broker/audit/write/file-storage.ts';
 import { ecdsaFromDer, FACTS } from '../../broker/keys/algorithms.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../fakes/instance.ts';
 import { operator, PAYMENTS, workload } from '../fakes/instance-clients.ts';
 import { endPolicyWith } from '../fakes/instance-policy.ts';
+import { makeLogSigner } from '../fakes/log-signer.ts';
 
 /**
  * N18: somebody who has a signature, a copy of the log's directory and its verifier keys proves how the signature came to
@@ -82,6 +88,10 @@ beforeAll(async () => {
       ['built/p384', ['ES384']],
     ] as const)
       await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: [...algorithms] });
+    // Two more keys come after the log's first.
+    await lastmile('audit', 'verifier-key', '--out', at('first.vkey'));
+    for (const token of ['b', 'a'])
+      await admin.admin('RotateLogKey', { token, reason: 'old', overlapSeconds: 0 });
   } finally {
     admin.close();
   }
@@ -222,6 +232,52 @@ describe('N18: prove.py', () => {
       code: 1,
       out: '',
       err: expect.stringContaining('another content'),
+    });
+  });
+
+  test("follows the key lists from the log's first key", async () => {
+    const args = ['--signature', 'jwt', '--verifier-key', 'first.vkey', '--proof', 'followed'];
+    expect(await prove('--log', 'log', ...args)).toMatchObject({ code: 0, err: '' });
+    const first = parseVerifierKey((await readFile(at('first.vkey'), 'utf8')).trim());
+    const proof = parseTlogProof(await readFile(at('followed'), 'utf8'));
+    expect(verifyTlogProof(proof, await readFile(at('followed.entry')), [first]).origin).toBe(first.name);
+  });
+
+  // Exit code 1: the log is believed, and has no entry of this signature.
+  test.each([
+    ['the new key', 1, 'no entry'],
+    ['the retired key', 4, 'retired'],
+    ['a key that named itself', 4, 'none of the verifier keys'],
+    ['the new key of another history', 4, 'a key list was signed over'],
+  ])('judges a checkpoint of %s', async (name, code, why) => {
+    const [old, next] = [makeLogSigner('log.example'), makeLogSigner('log.example')];
+    await mkdir(at(name));
+    const log = await openAuditLog({
+      storage: new FileStorage(at(name)),
+      origin: 'log.example',
+      indexPath: ':memory:',
+      signer: name.includes('retired') ? old : next,
+    });
+    const rootHash = leafHash(name.includes('history') ? Buffer.of() : (await log.reader.getEntry(0))!);
+    const text = formatKeyList({
+      treeSize: 1,
+      rootHash,
+      keys: [next.verifierKey],
+      retired: [old.verifierKey],
+    });
+    const list = await signNote(text, [name.includes('itself') ? next : old]);
+    await log.append({
+      kind: 'log',
+      subject: 'lastmile',
+      operation: 'log.key-list',
+      decision: 'allow',
+      detail: { list },
+    });
+    await log.close();
+    await writeFile(at('old.vkey'), old.verifierKey);
+    expect(await prove('--log', name, '--signature', 'jwt', '--verifier-key', 'old.vkey')).toMatchObject({
+      code,
+      err: expect.stringContaining(why),
     });
   });
 

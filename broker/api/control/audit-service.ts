@@ -21,6 +21,7 @@ import { bounded, type OperatorMethods, whileWanted } from './operator-methods.t
 /** The log as auditors read it. */
 interface PublishedLog {
   readonly size: number;
+  readonly keyLists: readonly string[];
   queryPage(filter: EntryFilter, signal: AbortSignal, maxBundles?: number): Promise<EntryPage>;
   getEntry(leafIndex: number): Promise<Uint8Array | undefined>;
   getReceipt(leafIndex: number): Promise<string | undefined>;
@@ -117,7 +118,12 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     if (checkpoint === undefined)
       throw new AuditError('KEY_UNUSABLE', 'the log is written, and nothing of it is signed yet');
     const verifierKeys = services.verifierKeys();
-    return { checkpoint: checkpoint.note, verifierKey: verifierKeys[0] ?? '', verifierKeys };
+    return {
+      checkpoint: checkpoint.note,
+      verifierKey: verifierKeys[0] ?? '',
+      verifierKeys,
+      keyLists: services.reader.keyLists,
+    };
   });
   serve<GetProofRequest__Output>('Audit', 'GetProof', async (request) => {
     const of =

@@ -5,6 +5,7 @@ import type { VersionUse, VersionUses } from '../entry/version-use.ts';
 import type { PublishSchedule } from '../publish/publish-schedule.ts';
 import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
 import { TlogError } from '../tlog/hash.ts';
+import { KEY_LIST_OPERATION, keyListIn } from '../tlog/key-list.ts';
 import { consistencyProof, inclusionProof } from '../tlog/proof.ts';
 import { MissingError } from '../tlog/published.ts';
 import { nodesFromTiles, TILE_WIDTH } from '../tlog/tile.ts';
@@ -28,6 +29,7 @@ export class LogReader implements VersionUses {
   readonly #publisher: Publisher;
   readonly #index: LogIndex;
   readonly #schedule: Pick<PublishSchedule, 'checkpointCovering'>;
+  #keyLists: readonly string[] = [];
 
   constructor(publisher: Publisher, index: LogIndex, schedule: Pick<PublishSchedule, 'checkpointCovering'>) {
     this.#publisher = publisher;
@@ -54,6 +56,25 @@ export class LogReader implements VersionUses {
     return this.#publisher.checkpoint;
   }
 
+  /** The log's key lists, oldest first, as `loadKeyLists` found them. Receipts carry them. */
+  get keyLists(): readonly string[] {
+    return this.#keyLists;
+  }
+
+  /** Reads them from the entries. */
+  async loadKeyLists(): Promise<readonly string[]> {
+    const lists: string[] = [];
+    let before: number | undefined;
+    do {
+      const filter = { kind: 'log', operation: KEY_LIST_OPERATION, before };
+      const page = await reading(queryEntries(this.#publisher, this.#index, filter));
+      lists.push(...page.entries.flatMap(({ bytes }) => keyListIn(bytes) ?? []));
+      before = page.continueBefore;
+    } while (before !== undefined);
+    this.#keyLists = lists.reverse();
+    return this.#keyLists;
+  }
+
   /** The entry's exact bytes; undefined when there is no such entry (yet). */
   async getEntry(leafIndex: number): Promise<Uint8Array | undefined> {
     if (!this.#has(leafIndex)) return undefined;
@@ -67,7 +88,13 @@ export class LogReader implements VersionUses {
   async getReceipt(leafIndex: number): Promise<string | undefined> {
     if (!this.#has(leafIndex)) return undefined;
     const { note, treeSize } = await this.#schedule.checkpointCovering(leafIndex + 1);
-    return formatTlogProof({ leafIndex, hashes: await this.#prove(leafIndex, treeSize), checkpoint: note });
+    const extra = this.#keyLists.length === 0 ? undefined : Buffer.from(this.#keyLists.join(''));
+    return formatTlogProof({
+      extra,
+      leafIndex,
+      hashes: await this.#prove(leafIndex, treeSize),
+      checkpoint: note,
+    });
   }
 
   /**

@@ -4,7 +4,8 @@
 import { AuditError } from '../entry/entry.ts';
 import { type Clock, sleep } from '../write/clock.ts';
 import type { Storage } from '../write/storage.ts';
-import { type Publisher, type SignedCheckpoint, UnsignedError } from './publisher.ts';
+import type { Publisher, SignedCheckpoint } from './publisher.ts';
+import { UnsignedError } from './signers.ts';
 
 /** For callers: what its key's token said is in the operator's log. */
 const UNSIGNED: Readonly<Record<UnsignedError['reason'], string>> = {

@@ -2,7 +2,7 @@
 
 import { formatTreeHead, type TreeHead } from '../tlog/checkpoint.ts';
 import { TlogError } from '../tlog/hash.ts';
-import { formatNote, parseVerifierKey, type VerifierKey, verifySignature } from '../tlog/note.ts';
+import { parseVerifierKey } from '../tlog/note.ts';
 import { requireTile } from '../tlog/published.ts';
 import {
   bundlePrefix,
@@ -16,29 +16,12 @@ import {
 import type { HashTile, TreeEdge } from '../tlog/tree-edge.ts';
 import type { Batch, EntryRow } from '../write/batch.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
-
-/** Signs checkpoints: an Ed25519 key, in the HSM where the token can do it. */
-export interface CheckpointSigner {
-  /** C2SP vkey; its name is the log's origin. */
-  readonly verifierKey: string;
-  sign(bytes: Uint8Array): Promise<Uint8Array>;
-}
+import { type CheckpointSigner, signNote } from './signers.ts';
 
 export interface SignedCheckpoint {
   /** The signed note. */
   readonly note: string;
   readonly treeSize: number;
-}
-
-/** Everything is on disk and published; only the signature is missing. */
-export class UnsignedError extends Error {
-  override readonly name = 'UnsignedError';
-  readonly reason: 'KEY_UNUSABLE' | 'TOKEN_UNREACHABLE';
-
-  constructor(reason: UnsignedError['reason'], message: string, cause?: unknown) {
-    super(message, cause === undefined ? undefined : { cause });
-    this.reason = reason;
-  }
 }
 
 /** What an earlier run published. */
@@ -82,7 +65,7 @@ export class Publisher {
   #edge: TreeEdge;
   #bundle: Uint8Array;
   #checkpoint: SignedCheckpoint | undefined;
-  #signer: { readonly key: VerifierKey; readonly sign: CheckpointSigner['sign'] } | undefined;
+  #signers: readonly CheckpointSigner[] = [];
   #waiting: Batch[] = [];
   #waitingBytes = 0;
   #taken = Promise.withResolvers<void>();
@@ -136,18 +119,14 @@ export class Publisher {
   }
 
   get #lacksCheckpoint(): boolean {
-    return this.#signer !== undefined && this.treeSize > 0 && this.#checkpoint?.treeSize !== this.treeSize;
+    return this.#signers.length > 0 && this.treeSize > 0 && this.#checkpoint?.treeSize !== this.treeSize;
   }
 
-  /** @throws TlogError when it is not this log's key */
-  setSigner(signer: CheckpointSigner | undefined): void {
-    if (signer === undefined) {
-      this.#signer = undefined;
-      return;
-    }
-    const key = parseVerifierKey(signer.verifierKey);
-    if (key.name !== this.#options.origin) throw new TlogError('the name of the key of a log is its origin');
-    this.#signer = { key, sign: (bytes) => signer.sign(bytes) };
+  /** @throws TlogError when one is not this log's key */
+  setSigners(signers: readonly CheckpointSigner[]): void {
+    if (signers.some(({ verifierKey }) => parseVerifierKey(verifierKey).name !== this.#options.origin))
+      throw new TlogError('the name of the key of a log is its origin');
+    this.#signers = signers;
   }
 
   /** Durable entries, in order. */
@@ -235,18 +214,11 @@ export class Publisher {
   }
 
   async #sign(): Promise<void> {
-    if (this.#signer === undefined || !this.#lacksCheckpoint) return;
-    const { key, sign } = this.#signer;
+    if (!this.#lacksCheckpoint) return;
     const treeSize = this.treeSize;
     const rootHash = this.#edge.root();
     const text = formatTreeHead({ origin: this.#options.origin, treeSize, rootHash });
-    const signature = await sign(Buffer.from(text)).catch((cause: unknown) => {
-      const why = cause instanceof Error ? cause.message : String(cause);
-      throw new UnsignedError('TOKEN_UNREACHABLE', `its key does not sign: ${why}`, cause);
-    });
-    if (!verifySignature(text, key, signature))
-      throw new UnsignedError('KEY_UNUSABLE', 'the signature of the checkpoint does not verify');
-    const note = formatNote({ text, signatures: [{ name: key.name, noteKeyId: key.noteKeyId, signature }] });
+    const note = await signNote(text, this.#signers);
     await this.#writeFiles([{ path: CHECKPOINT, bytes: Buffer.from(note) }]);
     this.#checkpoint = { note, treeSize };
     this.#checkpointPartials = partialsOf(treeSize);

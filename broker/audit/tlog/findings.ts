@@ -7,6 +7,7 @@ const SEVERITIES = {
   'tree-head': 'problem',
   'other-log': 'problem',
   'kept-checkpoint': 'problem',
+  'key-list': 'problem',
   bundle: 'problem',
   entry: 'problem',
   'entry-index': 'problem',
@@ -18,6 +19,7 @@ const SEVERITIES = {
   'missing-checkpoint': 'missing',
   unchecked: 'notice',
   unsigned: 'notice',
+  'retired-key': 'notice',
   clock: 'notice',
   unwitnessed: 'notice',
 } as const;

@@ -2,12 +2,13 @@
 
 import { type TreeHead, verifyCheckpoint } from './checkpoint.ts';
 import { decodeBase64, encodeBase64, HASH_BYTES, leafHash, parseCount, TlogError } from './hash.ts';
+import { splitKeyLists, TrustedKeys } from './key-list.ts';
 import type { VerifierKey } from './note.ts';
 import { verifyInclusion } from './proof.ts';
 
 /** An offline proof that an entry is in a log (c2sp.org/tlog-proof@v1): what we call a receipt. */
 interface TlogProof {
-  /** Application data; not covered by any signature. */
+  /** Application data, which the checkpoint's signature does not cover: ours is the log's key lists. */
   readonly extra?: Uint8Array | undefined;
   readonly leafIndex: number;
   readonly hashes: readonly Uint8Array[];
@@ -61,7 +62,8 @@ export function verifyTlogProofOfLeaf(
   leaf: Uint8Array,
   keys: readonly VerifierKey[],
 ): TreeHead {
-  const head = verifyCheckpoint(proof.checkpoint, keys);
+  // No retired key, whatever the size: a receipt does not show that its tree is one that the log had.
+  const head = verifyCheckpoint(proof.checkpoint, new TrustedKeys(keys, splitKeyLists(proof.extra)).current);
   if (!verifyInclusion(proof.leafIndex, head.treeSize, leaf, head.rootHash, proof.hashes)) {
     throw new TlogError('the entry is not at that index of the log');
   }

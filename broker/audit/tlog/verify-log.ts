@@ -2,13 +2,18 @@
 
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from './checkpoint.ts';
 import { type Finding, type FindingKind, Findings } from './findings.ts';
-import { encodeBase64, TlogError } from './hash.ts';
+import { encodeBase64, equalHashes, TlogError } from './hash.ts';
+import { keyListIn, namesAny, parseKeyList, TrustedKeys } from './key-list.ts';
 import { type Held, LogWalk } from './log-walk.ts';
-import { parseNote, parseVerifierKey, type VerifierKey } from './note.ts';
-import type { PublishedLog } from './published.ts';
+import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey } from './note.ts';
+import { treeRoot } from './proof.ts';
+import { MissingError, type PublishedLog, requireTile } from './published.ts';
+import { nodesFromTiles, tileWidth } from './tile.ts';
 
 export interface VerifyLogOptions extends PublishedLog {
-  /** C2SP vkeys of the log: what one of them signed is the log's. Without any, signatures prove nothing, and the report says so. */
+  /**
+   * C2SP vkeys of the log, from which its key lists are followed. Without any, signatures prove nothing, and the report says so.
+   */
   readonly verifierKeys?: readonly string[] | undefined;
   /**
    * C2SP vkeys that the log had before, and that were lost. They vouch for kept checkpoints alone, and each has to vouch
@@ -44,6 +49,8 @@ export interface LogReport {
   /** Root hash at that size, base64. */
   readonly rootHash: string;
   readonly isSignatureVerified: boolean;
+  /** The vkeys to pin from now on: the given ones, as changed by the log's key lists. None unless the log is sound. */
+  readonly currentKeys: readonly string[];
   /** Checkpoints that were kept elsewhere and that the log agrees with: what they cover was not changed since. */
   readonly kept: readonly { readonly name: string; readonly treeSize: number }[];
   /** Without a witness the log proves nothing against the holder of its key. */
@@ -80,9 +87,19 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     held.push({ head: signed.head, kind: 'root', otherwise: 'are not what the checkpoint signed' });
   if (head !== undefined) held.push({ head, kind: 'root', otherwise: 'are not those of the tree head' });
   const treeSize = Math.max(0, ...held.map((one) => one.head.treeSize));
-  const kept = keptCheckpoints.flatMap(({ name, note }) => {
-    const kept = readKept(name, note, { keys: [...keys, ...earlier], origin, findings });
-    return kept === undefined ? [] : [{ name, held: kept }];
+  const given = [...keys, ...earlier];
+  const claimed = keptCheckpoints.flatMap(({ name, note }) => {
+    const head = attempt(findings, 'kept-checkpoint', name, () => {
+      const said = parseTreeHead(parseNote(note).text);
+      const isOfOther = origin !== undefined && said.origin !== origin;
+      // Which other keys of this log count is known after the walk.
+      if (isOfOther || namesAny(note, given)) verifyCheckpoint(note, given);
+      if (isOfOther) throw new TlogError('it is of another log');
+      return said;
+    });
+    if (head === undefined) return [];
+    const held: Held = { head, kind: 'kept-checkpoint', otherwise: `are not what ${name} signed` };
+    return [{ name, note, held }];
   });
   for (const key of earlier)
     if (!keptCheckpoints.some(({ note }) => isSignedBy(note, key)))
@@ -90,12 +107,17 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
         'kept-checkpoint',
         `no checkpoint is given that the earlier key ${key.name}+${Buffer.from(key.noteKeyId).toString('hex')} signed: what the log was before is not shown`,
       );
+  const lists: string[] = [];
   const walk = new LogWalk({
     log,
     findings,
-    held: [...held, ...kept.map((one) => one.held)],
+    held: [...held, ...claimed.map((one) => one.held)],
     treeSize,
-    onEntry,
+    onEntry: (leafIndex, entry) => {
+      const list = keyListIn(entry);
+      if (list !== undefined) lists.push(list);
+      onEntry?.(leafIndex, entry);
+    },
   });
   try {
     await walk.run();
@@ -103,6 +125,29 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     if (!(error instanceof TlogError)) throw error;
     findings.add('bundle', error.message, walk.size);
   }
+  // Signatures come after the entries: the key lists among those say which keys count.
+  const trusted = new TrustedKeys(keys);
+  for (const list of lists) await followList(list, trusted, { log, size: walk.size, findings });
+  const currentKeys = trusted.current.map(formatVerifierKey);
+  const isVouched = (kind: FindingKind, name: string, note: string, others?: readonly VerifierKey[]) =>
+    attempt(findings, kind, name, () => {
+      const valid = trusted.keysFor(note, others);
+      if (walk.entries < treeSize && !namesAny(note, valid))
+        throw new MissingError(
+          'no known key signed it; a key list may be among the entries that are missing',
+        );
+      return verifyCheckpoint(note, valid);
+    }) !== undefined;
+  const isVerified =
+    keys.length > 0 && signed.head !== undefined && isVouched('checkpoint', 'the checkpoint', signed.note);
+  // Keys from before the pinned one are believed for kept checkpoints alone, which can only speak against the log.
+  if (isVerified && !findings.has('problem')) for (const list of lists) trusted.retire(parseKeyList(list));
+  const kept = claimed.filter(({ name, note }) => isVouched('kept-checkpoint', name, note, earlier));
+  if (isVerified && keys.some((key) => !currentKeys.includes(formatVerifierKey(key))))
+    findings.add(
+      'retired-key',
+      'a given verifier key is retired: pin the current key in its place, or whoever steals the old one can show you a log without that key list',
+    );
   for (const {
     name,
     held: {
@@ -114,8 +159,9 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
         'kept-checkpoint',
         `the log ends at ${treeSize} entries, and ${name} was signed over ${size}: it was cut off or put back, or is a copy from before`,
       );
-  const checkpointSize = signed.head?.treeSize ?? 0;
-  if (signed.head !== undefined && walk.size > checkpointSize)
+  const believed = isVerified || keys.length === 0 ? signed.head : undefined;
+  const checkpointSize = believed?.treeSize ?? 0;
+  if (believed !== undefined && walk.size > checkpointSize)
     findings.add(
       'unsigned',
       `the last ${walk.size - checkpointSize} entries are newer than the signed checkpoint: nothing proves them yet`,
@@ -130,8 +176,9 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     entries: walk.entries,
     subjects: walk.subjects,
     checkpointSize,
-    rootHash: signed.head === undefined ? '' : encodeBase64(signed.head.rootHash),
-    isSignatureVerified: signed.isVerified,
+    rootHash: believed === undefined ? '' : encodeBase64(believed.rootHash),
+    isSignatureVerified: isVerified,
+    currentKeys: verdict === 'sound' ? currentKeys : [],
     kept: kept
       .filter(({ held }) => held.isCompared === true && held.isRefuted !== true)
       .map(({ name, held }) => ({ name, treeSize: held.head.treeSize })),
@@ -155,26 +202,56 @@ function parseKeys(verifierKeys: readonly string[], findings: Findings): readonl
   });
 }
 
+/** Undefined, and a finding about `name`, when `step` throws a TlogError. */
+function attempt<T>(findings: Findings, kind: FindingKind, name: string, step: () => T): T | undefined {
+  try {
+    return step();
+  } catch (error) {
+    if (!(error instanceof TlogError)) throw error;
+    findings.add(error instanceof MissingError ? 'missing-entries' : kind, `${name}: ${error.message}`);
+    return undefined;
+  }
+}
+
+/** A list that is believed has to be of this very log: the new key goes on from what the old one signed. */
+async function followList(
+  note: string,
+  trusted: TrustedKeys,
+  { log, size, findings }: { readonly log: PublishedLog; readonly size: number; readonly findings: Findings },
+): Promise<void> {
+  try {
+    const list = trusted.follow(note);
+    if (list === undefined) return;
+    // The walk has compared these tiles with the entries.
+    const nodes = nodesFromTiles((level, index) =>
+      requireTile(log, { level, index, width: tileWidth(size, level, index) }),
+    );
+    if (list.treeSize > size || !equalHashes(await treeRoot(list.treeSize, nodes), list.rootHash))
+      throw new TlogError(`the first ${list.treeSize} entries are not those that it was signed over`);
+  } catch (error) {
+    if (!(error instanceof TlogError)) throw error;
+    findings.add(error instanceof MissingError ? 'missing-tile' : 'key-list', `a key list: ${error.message}`);
+  }
+}
+
+/** The checkpoint and what it says; its signature is not looked at here. */
 async function readSigned(
   { read }: PublishedLog,
   keys: readonly VerifierKey[],
   findings: Findings,
-): Promise<{ head: TreeHead | undefined; isVerified: boolean }> {
+): Promise<{ head: TreeHead | undefined; note: string }> {
   const bytes = await read('checkpoint');
   if (bytes === undefined) {
     findings.add(keys.length === 0 ? 'unchecked' : 'missing-checkpoint', 'there is no signed checkpoint');
-    return { head: undefined, isVerified: false };
+    return { head: undefined, note: '' };
   }
-  try {
-    const text = Buffer.from(bytes).toString();
-    if (keys.length > 0) return { head: verifyCheckpoint(text, keys), isVerified: true };
+  const note = Buffer.from(bytes).toString();
+  if (keys.length === 0)
     findings.add('unchecked', 'the signature of the checkpoint was not checked: no verifier key was given');
-    return { head: parseTreeHead(parseNote(text).text), isVerified: false };
-  } catch (error) {
-    if (!(error instanceof TlogError)) throw error;
-    findings.add('checkpoint', `the checkpoint: ${error.message}`);
-    return { head: undefined, isVerified: false };
-  }
+  return {
+    note,
+    head: attempt(findings, 'checkpoint', 'the checkpoint', () => parseTreeHead(parseNote(note).text)),
+  };
 }
 
 function isSignedBy(note: string, key: VerifierKey): boolean {
@@ -187,35 +264,8 @@ function isSignedBy(note: string, key: VerifierKey): boolean {
   }
 }
 
-function readKept(
-  name: string,
-  note: string,
-  against: {
-    readonly keys: readonly VerifierKey[];
-    readonly origin: string | undefined;
-    readonly findings: Findings;
-  },
-): Held | undefined {
-  const { keys, origin, findings } = against;
-  try {
-    const head = verifyCheckpoint(note, keys);
-    if (origin !== undefined && head.origin !== origin) throw new TlogError('it is of another log');
-    return { head, kind: 'kept-checkpoint', otherwise: `are not what ${name} signed` };
-  } catch (error) {
-    if (!(error instanceof TlogError)) throw error;
-    findings.add('kept-checkpoint', `${name}: ${error.message}`);
-    return undefined;
-  }
-}
-
 async function readTreeHead({ read }: PublishedLog, findings: Findings): Promise<TreeHead | undefined> {
   const bytes = await read('treehead');
   if (bytes === undefined) return undefined;
-  try {
-    return parseTreeHead(Buffer.from(bytes).toString());
-  } catch (error) {
-    if (!(error instanceof TlogError)) throw error;
-    findings.add('tree-head', `the tree head: ${error.message}`);
-    return undefined;
-  }
+  return attempt(findings, 'tree-head', 'the tree head', () => parseTreeHead(Buffer.from(bytes).toString()));
 }

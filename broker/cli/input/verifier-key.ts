@@ -13,7 +13,7 @@ import { readWhole } from './files.ts';
 
 const MAX_FILE_BYTES = 16_384;
 
-/** What one of them signed is the log's: there is one for each token that has its key. */
+/** What one of them signed is the log's, until a key list retires it. */
 export function verifierKeyOption(description: string): Option {
   return new Option('--verifier-key <vkey>', description).argParser(collect).default([], 'none');
 }

@@ -1,33 +1,68 @@
 /** `lastmile audit verifier-key`: the keys that a log is verified with. */
 
 import type { Command } from 'commander';
+import { verifyCheckpoint } from '../../audit/tlog/checkpoint.ts';
+import { TlogError } from '../../audit/tlog/hash.ts';
+import { TrustedKeys } from '../../audit/tlog/key-list.ts';
+import { formatVerifierKey, parseVerifierKey } from '../../audit/tlog/note.ts';
 import { writeOutput } from '../input/files.ts';
-import { namedVerifierKeys } from '../input/verifier-key.ts';
+import { givenVerifierKeys, namedVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import type { CliContext } from '../shared/context.ts';
+import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags {
   readonly out?: string;
+  readonly verifierKey: readonly string[];
 }
 
 export function addAuditVerifierKey(audit: Command, context: CliContext): void {
   const command = audit
     .command('verifier-key')
     .description(
-      "The log's verifier keys (C2SP signed-note vkeys), one a line: one for each token that has the log's key. Keep them where the broker cannot change them, and give them to whoever is to verify the log: what any of them signed is the log's.",
+      "The log's verifier keys (C2SP signed-note vkeys), one a line: two while the key is being replaced. Keep them where the broker cannot change them, and give them to whoever is to verify the log: what any of them signed is the log's.",
     )
     .option('--out <file>', 'where they go; default standard output')
+    .addOption(
+      verifierKeyOption(
+        'a key that you have pinned, or @FILE: the keys that the signed key lists lead to from there, or exit code 4',
+      ),
+    )
     .addHelpText(
       'after',
       '\nExample:\n  lastmile audit verifier-key --out log.vkey\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey\n',
     )
     .action(async (flags: Flags) => {
+      const pinned = await givenVerifierKeys(context, flags.verifierKey);
       const named = await atControl(context, flags, (client) => client.audit('GetCheckpoint', {}));
-      const verifierKeys = namedVerifierKeys(named);
+      const verifierKeys =
+        pinned === undefined ? namedVerifierKeys(named) : followed(pinned, named.keyLists, named.checkpoint);
       if (flags.json === true) await write(context.stdout, json({ verifierKeys }));
       if (flags.json === true && flags.out === undefined) return;
       await writeOutput(context, flags.out, [Buffer.from(verifierKeys.map((key) => `${key}\n`).join(''))]);
     });
   withConnection(command, context);
+}
+
+/** @throws CliError with exit code 4 unless the lists lead to a key that signed the checkpoint */
+function followed(
+  pinned: readonly string[],
+  lists: readonly string[],
+  checkpoint: string,
+): readonly string[] {
+  try {
+    const { current } = new TrustedKeys(pinned.map(parseVerifierKey), lists);
+    verifyCheckpoint(checkpoint, current);
+    return current.map(formatVerifierKey);
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(
+      EXIT.unverified,
+      `no key list leads from the given key to the log's: ${cause.message}`,
+      {
+        advice: "keep your key; if the log's key was lost, take the new one from a person whom you trust",
+        cause,
+      },
+    );
+  }
 }

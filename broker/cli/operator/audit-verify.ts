@@ -46,7 +46,11 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
       'Recomputes the whole log from its entries: tiles, signed checkpoint, and that no entry of any subject is missing. With --directory it needs no broker, and the log may grow meanwhile. Exit code 4 when something is not as it should be, 5 when nothing is wrong and something is missing, as from a copy that was not made to its end.',
     )
     .option('--directory <dir>', 'a copy of the log, or the directory of the broker')
-    .addOption(verifierKeyOption("the log's key, or @FILE; without a broker it must be given"))
+    .addOption(
+      verifierKeyOption(
+        'a key of the log, or @FILE, from which its key lists are followed; without a broker it must be given',
+      ),
+    )
     .addOption(earlierKeyOption())
     .addOption(
       new Option(
@@ -138,6 +142,7 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
     ['subjects', report.subjects],
     ['checkpoint', `over ${report.checkpointSize} entries, signature ${signature}`],
     ['root hash', report.rootHash],
+    ...report.currentKeys.map((key) => ['current key', key] as const),
     ...report.kept.map(
       ({ name, treeSize }) => ['goes on from', `${name}, over ${treeSize} entries`] as const,
     ),

@@ -11,6 +11,7 @@ import { count, positiveInteger } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { moment, requireRange } from '../input/moment.ts';
 import { givenVerifierKeys, namedVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { addAuditRotateKey } from '../rotate/audit-rotate-key.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
@@ -64,6 +65,7 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditVerify(audit, context);
   addCheckpoint(audit, context);
   addAuditVerifierKey(audit, context);
+  addAuditRotateKey(audit, context);
   addAuditAccept(audit, context);
 }
 

@@ -35,7 +35,7 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
   const { token, state, found, proven, missing, rotations } = outcome;
   const short = shortKeys(outcome);
   const groups = Object.groupBy(missing, (one) => {
-    if (isReservedKeyName(one.key) && one.leftOn.length === 0) return 'log';
+    if (isReservedKeyName(one.key) && one.inUse && one.leftOn.length === 0) return 'log';
     if (one.inUse) return short.includes(one) ? 'short' : 'rotating';
     if (!isStillNeeded(one)) return 'unneeded';
     return one.leftOn.length === 0 ? 'lost' : one.purpose === 'encrypt' ? 'decrypting' : 'other';

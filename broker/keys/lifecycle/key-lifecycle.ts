@@ -4,7 +4,7 @@ import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../advice/command.ts';
 import { Failure } from '../../failure/failure.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import type { KeyState } from '../key-state.ts';
+import { isInService, type KeyState } from '../key-state.ts';
 import { lostOn } from '../replicas.ts';
 import type { TokenKeys } from '../token-keys.ts';
 
@@ -134,11 +134,14 @@ export class KeyLifecycle {
    *   a version that is to be used, or the other one is not active
    */
   check(transition: Transition, name: string, version: number, remaining: number = 0): KeyVersion {
-    if (isReservedKeyName(name))
-      throw new Failure('REQUEST_INVALID', `${name} is the broker's own: the log is known by it as it is`);
     const current = version === 0 ? undefined : this.#catalog.find(name, version);
     if (current === undefined)
       throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
+    if (isReservedKeyName(name) && isInService(current.state))
+      throw new Failure(
+        'REQUEST_INVALID',
+        `${name} is the broker's own, and this version signs the log until ${lastmile`audit rotate-key --reason '…'`} has retired it`,
+      );
     // A next version that has lost a replica has to make room for another, and is not compromised.
     const isDiscarded =
       transition === 'deactivate' &&

@@ -37,6 +37,8 @@ interface KeyStatus {
 export interface StatementSigner {
   /** SubjectPublicKeyInfo of an Ed25519 key, DER. */
   readonly publicKey: Uint8Array;
+  /** Published beside it, in the same form: the next key, and the one before while lists that it signed may be in caches. */
+  readonly otherKeys?: readonly Uint8Array[];
   /** @param input a JWS signing input, and nothing else */
   sign(input: string): Promise<Uint8Array>;
 }
@@ -130,7 +132,7 @@ export class KeyStatusList {
     });
   }
 
-  /** Another key of the log makes another list, as verifiers find that key alone. */
+  /** Another key of the log makes another list, as verifiers soon find that key alone. */
   #subject(): string {
     const logKey = this.#options.signer()?.publicKey ?? new Uint8Array();
     return `${sha256Text(logKey)} ${JSON.stringify(this.#statuses)}`;

@@ -55,7 +55,7 @@ export class Publication {
   #places: ReadonlyMap<string, string> = new Map();
   /** What verifiers are to accept, by the path of the policy. */
   #verifying: ReadonlyMap<string, readonly PublishedKey[]> = new Map();
-  #logKey: Uint8Array | undefined;
+  #logKeys: readonly Uint8Array[] = [];
   /** While something is published. */
   #list: KeyStatusList | undefined;
   #isAwaited = false;
@@ -133,10 +133,15 @@ export class Publication {
     this.#list?.close();
   }
 
+  #keysOfLog(): readonly Uint8Array[] {
+    const signer = this.#options.signer();
+    return signer === undefined ? [] : [signer.publicKey, ...(signer.otherKeys ?? [])];
+  }
+
   #vouchLater(): void {
     this.#callOff = this.#options.after(VOUCH_MS, () => {
       // The log tells nobody when it gets another key.
-      const isOfThisLog = this.#logKey === this.#options.signer()?.publicKey;
+      const isOfThisLog = this.#logKeys.join() === this.#keysOfLog().join();
       if (this.#problem === '' && isOfThisLog) this.#outlet?.vouch();
       else void this.#make();
       this.#vouchLater();
@@ -163,7 +168,7 @@ export class Publication {
   }
 
   #documents(): readonly StaticDocument[] {
-    const { catalog, policy, signer } = this.#options;
+    const { catalog, policy } = this.#options;
     const { publications } = policy();
     this.#keys = publishedKeys(catalog.all(), policy());
     this.#places = new Map(
@@ -180,8 +185,8 @@ export class Publication {
     }
     this.#list ??= new KeyStatusList({ ...this.#options, onChange: () => this.changed() });
     this.#list.tell(this.#origin, keyStatuses(this.#keys));
-    this.#logKey = signer()?.publicKey;
-    const ofLog = this.#logKey === undefined ? [] : [verifyingKey(this.#logKey, ['Ed25519']).jwk];
+    this.#logKeys = this.#keysOfLog();
+    const ofLog = this.#logKeys.map((key) => verifyingKey(key, ['Ed25519']).jwk);
     const { document } = this.#list;
     return [
       ...publications.flatMap((publication) =>

@@ -40,6 +40,15 @@ export interface Wait {
 /** The row with its next step, a wait, or the end of the rotation. */
 type Outcome = RotationRow | Wait | 'over';
 
+/** What takes the place of `planOf` and `DEEDS` for the key that signs the log. */
+export interface LogKeySteps extends Record<keyof typeof DEEDS, (row: RotationRow) => Promise<Outcome>> {
+  readonly key: string;
+  /** @throws Failure when it cannot be replaced so */
+  plan(request: RotationRequest): RotationRow;
+  /** Retires the next version. @throws Failure CONFLICT when there is no way back any more */
+  rollBack(row: Pick<RotationRow, 'key' | 'version' | 'by' | 'reason'>): Promise<void>;
+}
+
 /** Each can be done again, and throws what keeps it from being done. */
 export const DEEDS: Record<
   Exclude<Step, 'queued'>,
@@ -137,11 +146,11 @@ export async function bring(
 }
 
 /** On record as when an operator does it: of the broker itself, for whoever began the rotation. */
-function recorded(
+export function recorded(
   operation: string,
   row: Pick<RotationRow, 'key' | 'by' | 'reason'>,
   more: { readonly [name: string]: EntryValue },
-  { audit }: DeedOptions,
+  { audit }: Pick<DeedOptions, 'audit'>,
   change: () => Promise<KeyVersion>,
 ): Promise<KeyVersion> {
   return recordedOwnChange(audit, operation, row, more, async (note) => {

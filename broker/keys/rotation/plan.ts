@@ -3,6 +3,7 @@
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { lastmile } from '../../advice/command.ts';
 import { Failure } from '../../failure/failure.ts';
 import type { RotationRow } from '../../state/rotation/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
@@ -10,7 +11,7 @@ import type { KeyCatalog } from '../key-catalog.ts';
 /** After the overlap, where the policy says nothing else. */
 const WAIT_LIMIT_MS = 24 * 3_600_000;
 /** Verifiers read keys anew once a day or more often, as a rule. */
-const OVERLAP_OF_SIGNATURES_MS = 24 * 3_600_000;
+export const OVERLAP_OF_SIGNATURES_MS = 24 * 3_600_000;
 
 /** `by` of the rotations that the policy wants. */
 export const AUTOMATIC = 'lastmile';
@@ -23,7 +24,8 @@ export interface LostVersion extends Pick<RotationRow, 'key' | 'version' | 'by' 
   readonly hurryMs?: number | undefined;
 }
 
-export interface RotationRequest extends Pick<RotationRow, 'key' | 'by' | 'reason' | 'overruleWorkloads'> {
+export interface RotationRequest
+  extends Pick<RotationRow, 'key' | 'by' | 'reason' | 'overruleWorkloads' | 'token'> {
   /** Undefined: as the policy says; a day for keys that sign, no time for others. */
   readonly overlapMs?: number | undefined;
   /** Undefined: as the policy says; as long as what the one before has made lives. */
@@ -32,6 +34,8 @@ export interface RotationRequest extends Pick<RotationRow, 'key' | 'by' | 'reaso
   readonly algorithm?: string;
   /** It is for nobody who does not know the next version. */
   readonly isUrgent?: boolean | undefined;
+  /** By Admin.RotateLogKey: no other request replaces the log's key. */
+  readonly isOfLog?: true;
 }
 
 interface PlanOptions {
@@ -90,8 +94,12 @@ export function restarted(row: RotationRow, since: number, hurryMs: LostVersion[
 function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: PlanOptions): number {
   const versions = catalog.versions(key);
   const newest = versions.at(-1);
-  if (newest === undefined || isReservedKeyName(key))
-    throw new Failure('REQUEST_INVALID', 'there is no such key of workloads');
+  if (newest === undefined) throw new Failure('REQUEST_INVALID', 'there is no such key of workloads');
+  if (isReservedKeyName(key))
+    throw new Failure(
+      'REQUEST_INVALID',
+      `the log's key is replaced by ${lastmile`audit rotate-key --reason '…'`}`,
+    );
   const { publication, rotation } = terms(key) ?? {};
   const shortest = publication?.maxAgeMs ?? 0;
   if (overlapMs === undefined) {

@@ -12,12 +12,13 @@ import { givesWay, type RotationRow, type RotationStore } from '../../state/rota
 import type { Log } from '../../telemetry/log.ts';
 import { whyDue } from './automatic.ts';
 import { pausedOrResumed, Unaware } from './awareness.ts';
-import { bring, DEEDS, type DeedOptions, prepareNext, type Wait } from './deeds.ts';
+import { bring, DEEDS, type DeedOptions, type LogKeySteps, prepareNext, type Wait } from './deeds.ts';
 import { AUTOMATIC, type LostVersion, planOf, type RotationRequest, restarted, URGENT } from './plan.ts';
 import { dueAt, type Rotation, rotatesAlready, type Step } from './step.ts';
 
 export interface RotationsOptions extends DeedOptions {
   readonly store: RotationStore;
+  readonly logKey?: LogKeySteps | undefined;
   /** What is planned for this key, or what it waits for, may be something else now. */
   readonly onChange?: ((key: string) => void) | undefined;
   /** It waits for an operator. Told again after a restart. */
@@ -118,9 +119,11 @@ export class Rotations {
    *   when it rotates already
    */
   async begin(request: RotationRequest): Promise<Rotation> {
-    const { store, clock } = this.#options;
+    const { store, clock, logKey } = this.#options;
     const { key } = request;
-    const row = planOf(request, clock.now(), this.#options, this.#rows.get(key));
+    const row =
+      (request.isOfLog && logKey?.plan(request)) ??
+      planOf(request, clock.now(), this.#options, this.#rows.get(key));
     this.#requireFree(key);
     await this.#work.inTurn(key, async () => {
       let isBegun = false;
@@ -246,9 +249,10 @@ export class Rotations {
   rollBack(key: string): Promise<Rotation> {
     return this.#work.inTurn(key, async () => {
       const row = this.#rowOf(key);
-      const { catalog } = this.#options;
+      const { catalog, logKey } = this.#options;
       const next = catalog.find(key, row.version);
-      if (row.version > 0 && next?.state === 'active') {
+      if (key === logKey?.key) await logKey.rollBack(row);
+      else if (row.version > 0 && next?.state === 'active') {
         const before = catalog
           .versions(key)
           .findLast(({ version, state }) => version < row.version && state === 'active');
@@ -316,7 +320,7 @@ export class Rotations {
         if (row === undefined || this.#isPaused(row) || this.#isClosed) return;
         const step = row.step as Step;
         if (step === 'queued') return;
-        const { clock, log } = this.#options;
+        const { clock, log, logKey } = this.#options;
         const isTimed = dueAt(row) > row.since;
         const waitMs = isTimed ? dueAt(row) - clock.now() : 0;
         if (waitMs > 0) {
@@ -327,7 +331,7 @@ export class Rotations {
           // Nobody knows whether the time has passed that was to be waited for.
           if (isTimed && !Number.isFinite(clock.doubtMs()))
             throw new Failure('CONFLICT', 'the clock is in doubt');
-          const outcome = await DEEDS[step](row, this.#options);
+          const outcome = await (key === logKey?.key ? logKey : DEEDS)[step](row, this.#options);
           if (outcome === 'over') await this.#end(key);
           else if ('step' in outcome) await this.#change(outcome);
           else return this.#wait(row, outcome);

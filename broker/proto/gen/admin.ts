@@ -130,6 +130,8 @@ import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, R
 import type { RollBackRotationResponse as _lastmile_v1_RollBackRotationResponse, RollBackRotationResponse__Output as _lastmile_v1_RollBackRotationResponse__Output } from './lastmile/v1/RollBackRotationResponse.ts';
 import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyRequest__Output as _lastmile_v1_RotateKeyRequest__Output } from './lastmile/v1/RotateKeyRequest.ts';
 import type { RotateKeyResponse as _lastmile_v1_RotateKeyResponse, RotateKeyResponse__Output as _lastmile_v1_RotateKeyResponse__Output } from './lastmile/v1/RotateKeyResponse.ts';
+import type { RotateLogKeyRequest as _lastmile_v1_RotateLogKeyRequest, RotateLogKeyRequest__Output as _lastmile_v1_RotateLogKeyRequest__Output } from './lastmile/v1/RotateLogKeyRequest.ts';
+import type { RotateLogKeyResponse as _lastmile_v1_RotateLogKeyResponse, RotateLogKeyResponse__Output as _lastmile_v1_RotateLogKeyResponse__Output } from './lastmile/v1/RotateLogKeyResponse.ts';
 import type { Rotation as _lastmile_v1_Rotation, Rotation__Output as _lastmile_v1_Rotation__Output } from './lastmile/v1/Rotation.ts';
 import type { RotationForecast as _lastmile_v1_RotationForecast, RotationForecast__Output as _lastmile_v1_RotationForecast__Output } from './lastmile/v1/RotationForecast.ts';
 import type { RotationPlan as _lastmile_v1_RotationPlan, RotationPlan__Output as _lastmile_v1_RotationPlan__Output } from './lastmile/v1/RotationPlan.ts';
@@ -292,6 +294,8 @@ export interface ProtoGrpcType {
       RollBackRotationResponse: MessageTypeDefinition<_lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationResponse__Output>
       RotateKeyRequest: MessageTypeDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyRequest__Output>
       RotateKeyResponse: MessageTypeDefinition<_lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyResponse__Output>
+      RotateLogKeyRequest: MessageTypeDefinition<_lastmile_v1_RotateLogKeyRequest, _lastmile_v1_RotateLogKeyRequest__Output>
+      RotateLogKeyResponse: MessageTypeDefinition<_lastmile_v1_RotateLogKeyResponse, _lastmile_v1_RotateLogKeyResponse__Output>
       Rotation: MessageTypeDefinition<_lastmile_v1_Rotation, _lastmile_v1_Rotation__Output>
       RotationForecast: MessageTypeDefinition<_lastmile_v1_RotationForecast, _lastmile_v1_RotationForecast__Output>
       RotationPlan: MessageTypeDefinition<_lastmile_v1_RotationPlan, _lastmile_v1_RotationPlan__Output>

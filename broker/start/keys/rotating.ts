@@ -3,7 +3,9 @@
 import { RotationPlans, type RotationPlansOptions } from '../../bulk/rotation-plans.ts';
 import type { Notice } from '../../courier/notice.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
+import { AUTOMATIC } from '../../keys/rotation/plan.ts';
 import { Rotations, type RotationsOptions } from '../../keys/rotation/rotations.ts';
+import { type LogKeyOptions, logKeySteps } from '../../log-key/log-key-rotation.ts';
 import { issuerObjection } from '../../policy-in-force/issuer-terms.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
 import type { StateStore } from '../../state/database.ts';
@@ -16,6 +18,8 @@ type Needs = Pick<
   RotationsOptions,
   'catalog' | 'consumers' | 'administration' | 'lifecycle' | 'audit' | 'clock' | 'onChange' | 'log'
 > &
+  Omit<LogKeyOptions, 'isPublishing' | 'signers'> &
+  Partial<Pick<LogKeyOptions, 'signers'>> &
   Pick<RotationPlansOptions, 'keys' | 'freezes' | 'reader' | 'generation'> & {
     readonly store: StateStore;
     readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
@@ -29,7 +33,7 @@ export interface Rotating extends AsyncDisposable {
 }
 
 /** Both go on with what is under way. */
-export async function openRotating({ store, policy, tell, ...needs }: Needs): Promise<Rotating> {
+export async function openRotating({ store, policy, tell, signers, ...needs }: Needs): Promise<Rotating> {
   const keySetAges = asPort(new KeySetAgeRows(store));
   const noteAges = (): void => {
     for (const { as, maxAgeMs } of policy.current.publications)
@@ -57,8 +61,11 @@ export async function openRotating({ store, policy, tell, ...needs }: Needs): Pr
     onLate: ({ id, deadline }) =>
       tell('rotation.late', { plan: id, deadline: new Date(deadline).toISOString() }),
   });
+  const isPublishing = (): boolean => policy.current.publications.length > 0;
+  const logKey = signers && logKeySteps({ ...needs, signers, isPublishing });
   const rotations = await Rotations.open({
     ...common,
+    logKey,
     store: asPort(new RotationRows(store)),
     keySetAges,
     isPlanPaused: (id) => plans.isPaused(id),
@@ -68,6 +75,13 @@ export async function openRotating({ store, policy, tell, ...needs }: Needs): Pr
       plans.wake();
     },
   });
+  // After a crash in the middle of a roll-back, the replay of the log has ended the rotation and left its next version.
+  if (logKey !== undefined && rotations.of(logKey.key) === undefined)
+    await logKey
+      .rollBack({ key: logKey.key, version: 0, by: AUTOMATIC, reason: 'its rotation has ended' })
+      .catch((error: unknown) =>
+        needs.log('warn', "the log's key list is not up to date", { error: String(error) }),
+      );
   return {
     rotations,
     plans,

@@ -27,6 +27,8 @@ export interface RotationRow {
   readonly overruleWorkloads?: true | undefined;
   /** Id of the bulk plan that it belongs to; empty: none. */
   readonly plan: string;
+  /** For the log's key: name of the token on which the next version is made. */
+  readonly token?: string;
 }
 
 /** A key rotates once at a time, whichever broker began it. */
@@ -38,9 +40,9 @@ export function givesWay({ step, isPaused }: RotationRow): boolean {
 }
 
 const COLUMNS =
-  'version, step, since, overlap_ms, keep_ms, wait_ms, paused, by, reason, algorithm, plan, overrules';
+  'version, step, since, overlap_ms, keep_ms, wait_ms, paused, by, reason, algorithm, plan, overrules, token';
 const VALUES =
-  ':version, :step, :since, :overlapMs, :keepMs, :waitMs, :paused, :by, :reason, :algorithm, :plan, :overrules';
+  ':version, :step, :since, :overlapMs, :keepMs, :waitMs, :paused, :by, :reason, :algorithm, :plan, :overrules, :token';
 
 function valuesOf(row: RotationRow): Record<string, string | number | null> {
   const {
@@ -70,6 +72,7 @@ function valuesOf(row: RotationRow): Record<string, string | number | null> {
     reason,
     algorithm,
     plan,
+    token: row.token ?? null,
   };
 }
 
@@ -84,17 +87,19 @@ export class RotationRows {
     const rows = this.#store
       .sql(
         `SELECT key, version, step, since, overlap_ms AS overlapMs, keep_ms AS keepMs, wait_ms AS waitMs, paused, by, reason,
-           algorithm, plan, overrules
+           algorithm, plan, overrules, token
          FROM rotation ORDER BY key`,
       )
-      .all() as unknown as readonly (Omit<RotationRow, 'keepMs' | 'waitMs' | 'isPaused'> & {
+      .all() as unknown as readonly (Omit<RotationRow, 'keepMs' | 'waitMs' | 'isPaused' | 'token'> & {
+      readonly token: string | null;
       readonly keepMs: number | null;
       readonly waitMs: number | null;
       readonly paused: number;
       readonly overrules: number;
     })[];
-    return rows.map(({ paused, overrules, keepMs, waitMs, ...row }) => ({
+    return rows.map(({ paused, overrules, keepMs, waitMs, token, ...row }) => ({
       ...row,
+      ...(token === null ? {} : { token }),
       keepMs: keepMs ?? undefined,
       waitMs: waitMs ?? undefined,
       isPaused: paused === 1,

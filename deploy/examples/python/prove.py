@@ -5,8 +5,9 @@
 
 For somebody who has a copy of a log's directory and its verifier keys (`lastmile audit verifier-key`), and trusts
 neither the broker nor its programs: it needs Python 3.8 or later with nothing but its standard library, and `openssl`
-3.0 or later for the one signature of the checkpoint. What it checks is of public documents: RFC 6962 (hashes of the
-log), c2sp.org/tlog-tiles (its files), c2sp.org/signed-note and c2sp.org/tlog-checkpoint.
+3.0 or later for the signatures of the log's keys. What it checks is of public documents: RFC 6962 (hashes of the
+log), c2sp.org/tlog-tiles (its files), c2sp.org/signed-note and c2sp.org/tlog-checkpoint. Where the log's key was
+replaced, the signed key lists among the entries lead from the given key to the new one (broker/audit/README.md).
 
 The file may be a signature as it came (r and s side by side for ECDSA, as `lastmile sign` writes it), in DER
 (`--der`), either of them in base64 or hex, a JWS or JWT, a DSSE envelope, or a certificate in DER or PEM.
@@ -42,6 +43,7 @@ TILE = 256
 HASH = 32
 ED25519_SPKI = bytes.fromhex("302a300506032b6570032100")
 NOTE_ED25519 = 1
+KEY_LIST = re.compile(r"lastmile-log-keys-v1\ntree (\d+) (\S+)\n((?:key \S+\n)+)((?:retired \S+\n)*)\n(?:.+\n)+")
 
 
 class Unproven(Exception):
@@ -289,8 +291,8 @@ def signed_by(text, signature, public_key):
         return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
-def read_checkpoint(note, keys):
-    """Origin, size and root of a checkpoint that one of the keys signed."""
+def is_signed(note, keys, origin, what):
+    """Whether one of the keys that have the log's name signed the note."""
     split_at = note.rindex("\n\n") + 1
     text, lines = note[:split_at], note[split_at + 1 : -1].split("\n")
     verified = False
@@ -298,15 +300,32 @@ def read_checkpoint(note, keys):
         _, name, encoded = line.split(" ")
         signature = base64.b64decode(encoded, validate=True)
         key = keys.get((name, signature[:4]))
-        if key is None:
+        if key is None or name != origin:
             continue
         if not signed_by(text.encode(), signature[4:], key):
-            raise Unproven(4, f"the checkpoint is not signed by {name}, although it says so")
+            raise Unproven(4, f"{what} is not signed by {name}, although it says so")
         verified = True
-    origin, size, root = text.split("\n")[:3]
-    if not verified or not any(name == origin for name, _ in keys):
-        raise Unproven(4, "none of the verifier keys signed the checkpoint")
-    return origin, int(size), base64.b64decode(root, validate=True)
+    return verified
+
+
+def follow(keys, lists, origin, leaf_hashes):
+    """The keys that sign after these key lists. A list counts if a key signed it that was not retired by then."""
+    keys, retired = dict(keys), set()
+    for note in lists:
+        parts = KEY_LIST.fullmatch(note)
+        if not parts:
+            raise ValueError("a key list is malformed")
+        if not is_signed(note, keys, origin, "a key list"):
+            continue
+        size, root, named, ended = parts.groups()
+        if text64(all_of(leaf_hashes[: int(size)])) != root:
+            raise Unproven(4, f"the first {size} entries are not those that a key list was signed over")
+        for key in named.split()[1::2]:
+            keys.update(read_keys(key))
+        for key in ended.split()[1::2]:
+            retired.update(read_keys(key))
+        keys = {known: key for known, key in keys.items() if known not in retired}
+    return keys
 
 
 def all_of(leaf_hashes):
@@ -318,8 +337,8 @@ def all_of(leaf_hashes):
 
 
 def find(log, size, wanted):
-    """Entries whose output is one of the wanted digests, and the hashes of all entries."""
-    marks, found, leaf_hashes = [digest.encode() for digest in wanted], [], []
+    """Entries whose output is one of the wanted digests, the hashes of all entries, and the key lists."""
+    marks, found, leaf_hashes, lists = [mark.encode() for mark in [*wanted, "log.key-list"]], [], [], []
     for leaf, entry in log.entries(size):
         leaf_hashes.append(sha256(b"\0", entry))
         if not any(mark in entry for mark in marks):
@@ -327,7 +346,9 @@ def find(log, size, wanted):
         fields = json.loads(entry)
         if fields.get("output", {}).get("sha256") in wanted:
             found.append((leaf, entry, fields))
-    return found, leaf_hashes
+        if (fields.get("kind"), fields.get("operation")) == ("log", "log.key-list"):
+            lists.append(fields["detail"]["list"])
+    return found, leaf_hashes, lists
 
 
 def prove(options):
@@ -342,12 +363,23 @@ def prove(options):
         raise Unproven(5, f"{options.log} has no checkpoint")
     try:
         note = note.decode()
-        origin, size, root = read_checkpoint(note, keys)
+        origin, size, root = note.split("\n")[:3]
+        size, root = int(size), base64.b64decode(root, validate=True)
+        # A wrong signature of a given key ends it here; which keys count is known after the entries.
+        is_signed(note, keys, origin, "the checkpoint")
     except ValueError as error:
         raise Unproven(4, f"the checkpoint is none: {error}") from error
 
     wanted = {digest: content for signature, content in signed for digest in digests(signature)}
-    found, leaf_hashes = find(log, size, wanted)
+    try:
+        found, leaf_hashes, lists = find(log, size, wanted)
+        keys = follow(keys, lists, origin, leaf_hashes)
+    except (ValueError, KeyError, TypeError) as error:
+        raise Unproven(4, f"an entry cannot be read: {error}") from error
+    if not is_signed(note, keys, origin, "the checkpoint"):
+        raise Unproven(4, "none of the verifier keys signed the checkpoint" + (", or it was retired" if lists else ""))
+    if lists and all_of(leaf_hashes) != root:
+        raise Unproven(4, "the entries are not those that the checkpoint signed")
     if not found:
         if all_of(leaf_hashes) != root:
             raise Unproven(4, "the entries are not those that the checkpoint signed")
@@ -371,7 +403,8 @@ def prove(options):
     print(f"root       {text64(root)} over {size} entries, reached by {len(path)} hashes")
     print("checkpoint signed by the log's key; no witness is looked at here: its holder could have signed another log too")
     if options.proof:
-        lines = ["c2sp.org/tlog-proof@v1", f"index {leaf}", *map(text64, path)]
+        extra = ["extra " + text64("".join(lists).encode())] if lists else []
+        lines = ["c2sp.org/tlog-proof@v1", *extra, f"index {leaf}", *map(text64, path)]
         options.proof.write_text("\n".join(lines) + "\n\n" + note, encoding="utf-8")
         options.proof.with_name(options.proof.name + ".entry").write_bytes(entry)
 

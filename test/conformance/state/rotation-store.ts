@@ -39,6 +39,7 @@ export function describeRotationStore(name: string, make: () => RotationStore): 
         isPaused: true,
         algorithm: 'ES384',
         overruleWorkloads: true,
+        token: 'b',
       });
       expect(await store.change(changed)).toBe(true);
       expect(await store.all()).toEqual([changed, row('b', { keepMs: 5, waitMs: 6 })]);

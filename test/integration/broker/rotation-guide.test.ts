@@ -14,11 +14,12 @@ import { typeIn } from '../../fakes/terminal.ts';
 
 /** Sections that the named test reads from the guide and runs, because they need more than an instance. */
 const ELSEWHERE: Readonly<Record<string, string>> = {
-  'A token comes back': './readmitted-token.test.ts',
   "Change a token's PIN": '../../with-tools/tokens/killed-changes.test.ts',
   'Swap the PKCS#11 module': '../../with-tools/tokens/killed-changes.test.ts',
   'Change the configuration': './config-reload.test.ts',
   'Add and remove tokens': './config-reload.test.ts',
+  "The log's key": './log-key.test.ts',
+  'A token comes back': './readmitted-token.test.ts',
 };
 
 const BLOCKS = readFileSync(new URL('../../../deploy/rotation.md', import.meta.url), 'utf8')

@@ -35,6 +35,7 @@ export interface AgreementServices {
 const STEPS_OF: Readonly<Record<string, readonly string[]>> = {
   'Admin.BindKeyVersion': ['Admin.ImportKey'],
   'Admin.RotateKey': ['Admin.ActivateKeyVersion', 'Admin.PrepareKeyVersion'],
+  'Admin.RotateLogKey': ['Admin.RotateKey'],
   'Admin.StartRotationPlan': ['Admin.RotateKey'],
 };
 

@@ -116,7 +116,7 @@ function milliseconds(seconds = 0): number {
   return seconds * 1000;
 }
 
-function describeRotation({
+export function describeRotation({
   key,
   version,
   step,

@@ -110,6 +110,8 @@ import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, R
 import type { RollBackRotationResponse as _lastmile_v1_RollBackRotationResponse, RollBackRotationResponse__Output as _lastmile_v1_RollBackRotationResponse__Output } from '../../lastmile/v1/RollBackRotationResponse.ts';
 import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyRequest__Output as _lastmile_v1_RotateKeyRequest__Output } from '../../lastmile/v1/RotateKeyRequest.ts';
 import type { RotateKeyResponse as _lastmile_v1_RotateKeyResponse, RotateKeyResponse__Output as _lastmile_v1_RotateKeyResponse__Output } from '../../lastmile/v1/RotateKeyResponse.ts';
+import type { RotateLogKeyRequest as _lastmile_v1_RotateLogKeyRequest, RotateLogKeyRequest__Output as _lastmile_v1_RotateLogKeyRequest__Output } from '../../lastmile/v1/RotateLogKeyRequest.ts';
+import type { RotateLogKeyResponse as _lastmile_v1_RotateLogKeyResponse, RotateLogKeyResponse__Output as _lastmile_v1_RotateLogKeyResponse__Output } from '../../lastmile/v1/RotateLogKeyResponse.ts';
 import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest, StartRotationPlanRequest__Output as _lastmile_v1_StartRotationPlanRequest__Output } from '../../lastmile/v1/StartRotationPlanRequest.ts';
 import type { StartRotationPlanResponse as _lastmile_v1_StartRotationPlanResponse, StartRotationPlanResponse__Output as _lastmile_v1_StartRotationPlanResponse__Output } from '../../lastmile/v1/StartRotationPlanResponse.ts';
 import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest, SuspendKeyVersionRequest__Output as _lastmile_v1_SuspendKeyVersionRequest__Output } from '../../lastmile/v1/SuspendKeyVersionRequest.ts';
@@ -614,6 +616,15 @@ export interface AdminClient extends grpc.Client {
   rotateKey(argument: _lastmile_v1_RotateKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RotateKeyResponse__Output>): grpc.ClientUnaryCall;
   rotateKey(argument: _lastmile_v1_RotateKeyRequest, callback: grpc.requestCallback<_lastmile_v1_RotateKeyResponse__Output>): grpc.ClientUnaryCall;
   
+  RotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
+  RotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
+  RotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
+  RotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
+  rotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
+  rotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
+  rotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
+  rotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
+  
   StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
@@ -797,6 +808,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   RotateKey: grpc.handleUnaryCall<_lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse>;
   
+  RotateLogKey: grpc.handleUnaryCall<_lastmile_v1_RotateLogKeyRequest__Output, _lastmile_v1_RotateLogKeyResponse>;
+  
   StartRotationPlan: grpc.handleUnaryCall<_lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse>;
   
   SuspendKeyVersion: grpc.handleUnaryCall<_lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse>;
@@ -870,6 +883,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   RollBackBroker: MethodDefinition<_lastmile_v1_RollBackBrokerRequest, _lastmile_v1_RollBackBrokerResponse, _lastmile_v1_RollBackBrokerRequest__Output, _lastmile_v1_RollBackBrokerResponse__Output>
   RollBackRotation: MethodDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse__Output>
   RotateKey: MethodDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse__Output>
+  RotateLogKey: MethodDefinition<_lastmile_v1_RotateLogKeyRequest, _lastmile_v1_RotateLogKeyResponse, _lastmile_v1_RotateLogKeyRequest__Output, _lastmile_v1_RotateLogKeyResponse__Output>
   StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>
   SuspendKeyVersion: MethodDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse__Output>
   SwapModule: MethodDefinition<_lastmile_v1_SwapModuleRequest, _lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleRequest__Output, _lastmile_v1_SwapModuleResponse__Output>

@@ -5,10 +5,12 @@ export interface GetCheckpointResponse {
   'checkpoint'?: (string);
   'verifierKey'?: (string);
   'verifierKeys'?: (string)[];
+  'keyLists'?: (string)[];
 }
 
 export interface GetCheckpointResponse__Output {
   'checkpoint': (string);
   'verifierKey': (string);
   'verifierKeys': (string)[];
+  'keyLists': (string)[];
 }

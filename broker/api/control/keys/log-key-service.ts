@@ -1,0 +1,37 @@
+/** Admin.RotateLogKey: begins to replace the key that signs the log. The methods on rotations list, pause and roll it back. */
+
+import type { RotateLogKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateLogKeyRequest.ts';
+import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
+import { withAgreement } from './key-agreement.ts';
+import { describeRotation, type RotationServices, timesOf } from './key-rotation-service.ts';
+
+interface LogKeyServices extends RotationServices {
+  readonly logKeyName: string;
+  readonly verifierKeys: () => readonly string[];
+}
+
+export function serveLogKey({ serve, change, position }: OperatorMethods, services: LogKeyServices): void {
+  const { logKeyName: key, rotations } = services;
+  serve<RotateLogKeyRequest__Output>('Admin', 'RotateLogKey', async (request, permission) => {
+    requireReason(request.reason);
+    const { noWait } = request;
+    const [reason, token] = [bounded(request.reason), bounded(request.token)];
+    const { overlapMs } = timesOf(request);
+    const wanted = { token, noWait, ...(overlapMs === undefined ? {} : { overlapMs }) };
+    const by = operatorOf(permission);
+    const { value, leafIndex } = await change(
+      permission,
+      { why: reason, ...wanted },
+      (note) =>
+        withAgreement(services, permission, { method: 'Admin.RotateLogKey', key, wanted }, note, () =>
+          rotations.begin({ key, by, reason, token, overlapMs, isUrgent: noWait, isOfLog: true }),
+        ),
+      { key },
+    );
+    return {
+      rotation: describeRotation(value),
+      verifierKeys: services.verifierKeys(),
+      log: position(leafIndex),
+    };
+  });
+}

@@ -1,0 +1,127 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
+import { makeLogSigner } from '../../../test/fakes/log-signer.ts';
+import { type CheckpointSigner, signNote } from '../publish/signers.ts';
+import type { Sequencer } from '../sequencer.ts';
+import { readIfPresent } from '../write/storage.ts';
+import { parseTreeHead, verifyCheckpoint } from './checkpoint.ts';
+import { formatKeyList, KEY_LIST_OPERATION, keyListIn, TrustedKeys } from './key-list.ts';
+import { parseNote, parseVerifierKey } from './note.ts';
+import { parseTlogProof, verifyTlogProof } from './tlog-proof.ts';
+import { verifyLog } from './verify-log.ts';
+
+const [a, b, c, thief] = [
+  makeLogSigner(ORIGIN),
+  makeLogSigner(ORIGIN),
+  makeLogSigner(ORIGIN),
+  makeLogSigner(ORIGIN),
+];
+const vkeys = (...signers: CheckpointSigner[]) => signers.map(({ verifierKey }) => verifierKey);
+const pinned = vkeys(a).map(parseVerifierKey);
+let fixture: AuditLogFixture;
+let log: Sequencer;
+let early: string;
+
+async function signedBy(signer: CheckpointSigner): Promise<string> {
+  log.setSigner(signer);
+  await log.append(draftOf('api'));
+  await log.publish();
+  return (await log.reader.getCheckpoint())!.note;
+}
+
+async function list(by: CheckpointSigner, keys: string[], retired: string[] = [], more = {}): Promise<void> {
+  const tree = parseTreeHead(parseNote(await signedBy(by)).text);
+  const note = await signNote(formatKeyList({ ...tree, keys, retired, ...more }), [by]);
+  await log.append(draftOf('api', { kind: 'log', operation: KEY_LIST_OPERATION, detail: { list: note } }));
+  await log.reader.loadKeyLists();
+}
+
+const verify = (from: CheckpointSigner, ...kept: string[]) =>
+  verifyLog({
+    read: (path) => readIfPresent(fixture.storage, path),
+    verifierKeys: vkeys(from),
+    keptCheckpoints: kept.map((note) => ({ name: 'kept', note })),
+  });
+const checkReceipt = async () =>
+  verifyTlogProof(parseTlogProof((await log.reader.getReceipt(0))!), (await log.reader.getEntry(0))!, pinned);
+
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  log = await fixture.open({ signer: a });
+  early = await signedBy(a);
+  await list(a, vkeys(a, b));
+  await list(b, vkeys(b), vkeys(a));
+  await Promise.all(Array.from({ length: 300 }, () => log.append(draftOf('api'))));
+  await list(b, vkeys(b, c));
+  await list(c, vkeys(c), vkeys(b));
+  await signedBy(c);
+});
+afterEach(() => fixture.close());
+
+it('leads from any key that the log has had to the newest, with a checkpoint kept from the first', async () => {
+  for (const from of [a, b, c]) {
+    const report = await verify(from, early);
+    expect(report).toMatchObject({ verdict: 'sound', currentKeys: vkeys(c), kept: [{ treeSize: 2 }] });
+    expect(report.findings.some(({ kind }) => kind === 'retired-key')).toBe(from !== c);
+  }
+  expect((await checkReceipt()).treeSize).toBe(log.size);
+  expect(await verify(thief)).toMatchObject({ verdict: 'changed', currentKeys: [] });
+});
+
+it('lets a retired key vouch for no later tree: as checkpoint, in a receipt, or as a kept one', async () => {
+  const late = await signedBy(a);
+  expect((await verify(a)).findings[0]).toMatchObject({
+    severity: 'problem',
+    message: expect.stringContaining('retired before'),
+  });
+  await expect(checkReceipt()).rejects.toThrow('no known key');
+  await signedBy(c);
+  expect(await verify(a, late)).toMatchObject({ verdict: 'changed', kept: [] });
+});
+
+it.each([
+  ['a retired key names another', a, thief],
+  ['a stranger names himself', thief, thief],
+  ['a retired key is named again', c, a],
+])('is not followed where %s', async (_, by, named) => {
+  await list(by, vkeys(named));
+  await signedBy(named);
+  expect((await verify(a)).verdict).toBe('changed');
+  await expect(checkReceipt()).rejects.toThrow('no known key');
+});
+
+it('gives the old key nothing with somebody who has pinned the new one, whichever lists are withheld', () => {
+  const trusted = new TrustedKeys(vkeys(b).map(parseVerifierKey), log.reader.keyLists.slice(0, 1));
+  expect(() => verifyCheckpoint(early, trusted.keysFor(early))).toThrow('no known key');
+});
+
+it.each([
+  { rootHash: Buffer.alloc(32) },
+  { treeSize: 9999 },
+  { keys: vkeys(makeLogSigner('other.example')) },
+])('is a problem when it is of another history or log (%#)', async (more) => {
+  await list(c, vkeys(c), [], more);
+  await signedBy(c);
+  expect((await verify(a)).findings[0]).toMatchObject({ kind: 'key-list', severity: 'problem' });
+});
+
+it('is refused when changed, is no checkpoint, and is not found in what a workload can put into an entry', () => {
+  const first = log.reader.keyLists[0]!;
+  expect(() => new TrustedKeys(pinned, [first.replace(b.verifierKey, thief.verifierKey)])).toThrow(
+    'is wrong',
+  );
+  expect(() => verifyCheckpoint(first, pinned)).toThrow();
+  const inputs = { kind: 'log', operation: KEY_LIST_OPERATION, detail: { list: first } };
+  expect(keyListIn(Buffer.from(JSON.stringify(draftOf('api', { inputs }))))).toBeUndefined();
+});
+
+it('F1: makes a copy that lacks it incomplete, not changed', async () => {
+  fixture.storage.tamper('tile/entries/000', () => undefined);
+  expect(await verify(a)).toMatchObject({ verdict: 'incomplete', isSignatureVerified: false });
+});
+
+it('lets a broker whose state knows only the first key open the log, and no stranger', async () => {
+  await log.close();
+  expect((await fixture.open({ signer: thief })).failure?.reason).toBe('AUDIT_INCONSISTENT');
+  expect((await fixture.open({ signer: undefined, verifierKeys: vkeys(a) })).failure).toBeUndefined();
+});

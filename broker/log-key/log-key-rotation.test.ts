@@ -1,0 +1,169 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../test/fakes/audit-log-fixture.ts';
+import { RotatingFixture } from '../../test/fakes/rotating-fixture.ts';
+import { AuditError, type AuditLog } from '../audit/entry/entry.ts';
+import type { Sequencer } from '../audit/sequencer.ts';
+import { namesAny } from '../audit/tlog/key-list.ts';
+import { parseVerifierKey } from '../audit/tlog/note.ts';
+import { verifyLog } from '../audit/tlog/verify-log.ts';
+import { logKeyWarnings } from '../status/log-key.ts';
+import { LogSigners, verifierKeyOf } from './log-signers.ts';
+
+const key = 'lastmile/log';
+const HOUR = 3_600_000;
+let fixture: RotatingFixture;
+let files: AuditLogFixture;
+let log: Sequencer;
+let signers: LogSigners;
+/** Counts down before and after each entry. From zero on nothing more is written, until the next start. */
+let life: number;
+
+function mortal(audit: Pick<AuditLog, 'append'>): void {
+  const append = audit.append.bind(audit);
+  const live = (): void => {
+    if (life-- <= 0) throw new AuditError('AUDIT_UNAVAILABLE', 'the broker has died');
+  };
+  audit.append = async (draft) => {
+    live();
+    return append(draft).finally(live);
+  };
+}
+
+const vkeys = () =>
+  fixture.keys.catalog.versions(key).map(({ objects }) => verifierKeyOf(ORIGIN, objects[0]!));
+const rotate = (more = {}) =>
+  fixture.admin('RotateLogKey', { reason: 'old', overlapSeconds: 3600, token: 'two', ...more });
+const rollBack = () => fixture.admin('RollBackRotation', { key, reason: 'no' });
+const refused = (error: Error) => expect(error).toMatchObject({ reason: 'AUDIT_UNAVAILABLE' });
+
+/** With what the disk has after a loss of power. */
+async function start(): Promise<void> {
+  life = Infinity;
+  files.storage = files.storage.afterCrash('promised');
+  log = await files.open({ signer: undefined, verifierKeys: vkeys() });
+  mortal(log);
+  signers = new LogSigners(key, log, fixture.keys.catalog);
+  await signers.sync(fixture.keys.keys);
+  await fixture.start(signers);
+}
+
+/** The versions that sign a new checkpoint, and those that a verifier believes who has pinned the first. */
+async function expectKeys(signing: number[], believed = signing): Promise<void> {
+  await log.append(draftOf('api'));
+  await log.publish();
+  const { note } = (await log.reader.getCheckpoint())!;
+  expect(vkeys().flatMap((one, i) => (namesAny(note, [parseVerifierKey(one)]) ? i + 1 : []))).toEqual(
+    signing,
+  );
+  const report = await verifyLog({
+    read: (path) => log.reader.readPublished(path),
+    verifierKeys: vkeys().slice(0, 1),
+  });
+  expect(report.currentKeys.map((one) => vkeys().indexOf(one) + 1)).toEqual(believed);
+}
+
+beforeEach(async () => {
+  [fixture, files] = [new RotatingFixture(), new AuditLogFixture()];
+  await fixture.keys.create(key, 'Ed25519');
+  mortal(fixture.keys.log);
+  await start();
+});
+afterEach(async () => {
+  life = Infinity;
+  await log.close();
+  await fixture.close();
+});
+
+it('has both keys sign during the overlap, and statements go over after their key was published', async () => {
+  await rotate();
+  const [old, next] = fixture.keys.catalog.versions(key).map(({ objects }) => objects[0]!);
+  expect(next!.tokenSerial).toBe(fixture.keys.tokens[1]!.info.serial);
+  await expectKeys([1, 2]);
+  expect(signers.statements()).toMatchObject({ publicKey: old!.publicKey, otherKeys: [next!.publicKey] });
+  await expect(rotate()).rejects.toThrow('rotates already');
+  await fixture.pass(HOUR);
+  await expectKeys([2]);
+  expect(signers.statements()).toMatchObject({ publicKey: next!.publicKey, otherKeys: [old!.publicKey] });
+  await fixture.pass(120_000);
+  expect(signers.statements()?.otherKeys).toEqual([]);
+  const compromise = (version: number) =>
+    fixture.admin('CompromiseKeyVersion', { key, version, reason: 'x' });
+  await compromise(1);
+  await expect(compromise(2)).rejects.toThrow('audit rotate-key');
+  await expect(fixture.admin('RotateKey', { key, reason: 'x' })).rejects.toThrow('audit rotate-key');
+});
+
+it.each(Array.from({ length: 22 }, (_, i) => i + 2))('goes on after a crash at point %i', async (point) => {
+  life = point;
+  await rotate().catch(refused);
+  await fixture.pass(HOUR);
+  // The last point is the last one that there is.
+  expect(life).toBeLessThan(0);
+  if (point === 23) expect(life).toBe(-1);
+  await start();
+  await fixture.pass(0);
+  await fixture.pass(HOUR);
+  expect(fixture.states(key)).toEqual(['deactivated', 'active']);
+  expect([fixture.rotating.rotations.list(), log.reader.keyLists.length]).toEqual([[], 2]);
+  await expectKeys([2]);
+});
+
+it.each([2, 3, 4, 5, 6, 7, Infinity])('is rolled back, with a crash at point %d', async (point) => {
+  await rotate();
+  life = point;
+  await rollBack().catch(refused);
+  // What the replay of the log does with a roll-back that was begun.
+  fixture.keys.store.sql('DELETE FROM rotation').run();
+  await start();
+  await expectKeys([1]);
+  await rotate({ overlapSeconds: 0 });
+  await expectKeys([3]);
+});
+
+it('keeps the old key while the token of the new one is away', async () => {
+  await rotate();
+  fixture.keys.tokens[1]!.setState('down');
+  await fixture.pass(HOUR);
+  await expectKeys([1], [1, 2]);
+  expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token proves');
+  expect(logKeyWarnings(key, fixture.keys).join()).toContain('#1 signs alone');
+  await rollBack();
+  await expectKeys([1]);
+});
+
+it('waits for an old key that is away, and goes on without one that is lost during the overlap', async () => {
+  await rotate();
+  fixture.keys.token.initialiseAgain('serial-new');
+  await expect(expectKeys([])).rejects.toThrow('not signed');
+  await fixture.keys.token.accept('serial-new');
+  await fixture.keys.keys.settled();
+  await expectKeys([2], [1, 2]);
+  await expect(rollBack()).rejects.toThrow('#1 is lost');
+  await fixture.pass(HOUR);
+  await expectKeys([2]);
+});
+
+it('refuses an unknown token, an overlap shorter than caches, and a lost key, and makes nothing', async () => {
+  await expect(rotate({ token: 'three' })).rejects.toThrow('no token "three"');
+  fixture.policyIs('keys: [{ id: p, keys: ["app/*"], publish: { as: app } }]');
+  await expect(rotate({ overlapSeconds: 59 })).rejects.toThrow('--no-wait');
+  fixture.keys.token.initialiseAgain('serial-new');
+  await fixture.keys.token.accept('serial-new');
+  await expect(rotate()).rejects.toThrow('keys create');
+  expect([fixture.states(key), fixture.rotating.rotations.list()]).toEqual([['active'], []]);
+});
+
+it.each(['RotateLogKey', 'RotateKey', 'ActivateKeyVersion'])(
+  'needs the approval of a rule on %s',
+  async (method) => {
+    fixture.policyIs(`
+approvers: [{ id: bob, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB" }] }]
+groups: { officers: [bob] }
+lifecycle: [{ id: agreed, methods: [Admin.${method}], quorum: { approvals: 1, of: officers, within: 1h } }]`);
+    await expect(rotate()).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+    fixture.people.approve(fixture.people.asked[0]);
+    await expect(rotate({ token: 'one' })).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+    await rotate();
+    await expectKeys([1, 2]);
+  },
+);

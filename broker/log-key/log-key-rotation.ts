@@ -1,0 +1,141 @@
+/**
+ * The steps by which the log's key is replaced. `Rotations` keeps the row and says when, as for any key. Each step changes the catalog
+ * and has `LogSigners` follow, and can be done again. Activating the next version is the point of no return.
+ */
+
+import { formatDuration } from '../../policy/names/duration.ts';
+import { lastmile } from '../advice/command.ts';
+import type { AuditLog } from '../audit/entry/entry.ts';
+import { Failure } from '../failure/failure.ts';
+import type { KeyAdministration } from '../keys/key-administration.ts';
+import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
+import { isInService } from '../keys/key-state.ts';
+import { STATUS_MAX_AGE_SECONDS } from '../keys/publication/key-status.ts';
+import { holdersOf, isLost } from '../keys/replicas.ts';
+import { type LogKeySteps, recorded } from '../keys/rotation/deeds.ts';
+import { OVERLAP_OF_SIGNATURES_MS, URGENT } from '../keys/rotation/plan.ts';
+import type { TokenKeys } from '../keys/token-keys.ts';
+import type { RotationRow } from '../state/rotation/rotation-rows.ts';
+import type { LogSigners } from './log-signers.ts';
+
+export interface LogKeyOptions {
+  readonly signers: LogSigners;
+  readonly catalog: KeyCatalog;
+  readonly keys: TokenKeys;
+  readonly administration: Pick<KeyAdministration, 'checkNextOfLog' | 'prepareNextOfLog'>;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly clock: { now(): number };
+  /** Whether verifiers are served /jwks.json. */
+  readonly isPublishing: () => boolean;
+}
+
+type Asker = Pick<RotationRow, 'key' | 'by' | 'reason'>;
+
+export function logKeySteps(options: LogKeyOptions): LogKeySteps {
+  const { signers, catalog, keys, administration, clock } = options;
+  const { key } = signers;
+  const rollBack = lastmile`keys rotation roll-back ${key} --reason '…'`;
+  const prepared = () => catalog.versions(key).findLast(({ state }) => state === 'pre-activation');
+
+  /** The version in use. @throws Failure CONFLICT when there is none that could sign a key list */
+  const inUse = (): KeyVersion => {
+    const version = catalog.find(key, 0);
+    if (version !== undefined && !isLost(version, keys)) return version;
+    throw new Failure(
+      'CONFLICT',
+      `the log has no key that could sign for the next one: ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} makes one, which verifiers have to be given`,
+    );
+  };
+
+  const bring = (version: KeyVersion, state: 'active' | 'deactivated', asker: Asker) => {
+    const method = state === 'active' ? 'Admin.ActivateKeyVersion' : 'Admin.DeactivateKeyVersion';
+    return recorded(method, asker, { version: version.version, state }, options, async () => {
+      const [changed] = (await catalog.changeStates([version], state)) ?? [];
+      if (changed === undefined) throw new Failure('CONFLICT', `${version.id} has changed meanwhile`);
+      return changed;
+    });
+  };
+
+  /** Leaves the newest active version as the only one that signs. */
+  const retireOthers = async (asker: Asker): Promise<'over'> => {
+    const kept = catalog.find(key, 0);
+    for (const version of catalog.versions(key))
+      if (version !== kept && isInService(version.state)) await bring(version, 'deactivated', asker);
+    await signers.sync(keys);
+    return 'over';
+  };
+
+  return {
+    key,
+    plan({ by, reason, token: named, overlapMs = OVERLAP_OF_SIGNATURES_MS, isUrgent = false }) {
+      const version = inUse();
+      const token = named || holdersOf(version, keys)[0]!;
+      administration.checkNextOfLog(token);
+      const cachedMs = STATUS_MAX_AGE_SECONDS * 1000;
+      if (overlapMs < cachedMs && !isUrgent && options.isPublishing())
+        throw new Failure(
+          'REQUEST_INVALID',
+          `verifiers may keep /jwks.json for ${formatDuration(cachedMs)}: a shorter overlap needs --no-wait`,
+        );
+      return {
+        ...URGENT,
+        key,
+        by,
+        reason,
+        token,
+        overlapMs,
+        version: 0,
+        step: 'prepare',
+        since: clock.now(),
+      };
+    },
+
+    async prepare(row) {
+      const { token = '' } = row;
+      let next = prepared();
+      if (next === undefined) {
+        // Before the entry: a step that waits is tried again and again.
+        inUse();
+        administration.checkNextOfLog(token);
+        next = await recorded('Admin.PrepareKeyVersion', row, { tokens: [token] }, options, () =>
+          administration.prepareNextOfLog(token),
+        );
+      }
+      await signers.sync(keys);
+      return { ...row, version: next.version, step: 'activate', since: clock.now() };
+    },
+
+    async activate(row) {
+      const next = catalog.find(key, row.version);
+      if (next?.state === 'pre-activation') {
+        // The log may have been restored from a copy that lacks the list.
+        await signers.sync(keys);
+        const proofs = await Promise.all(next.objects.map((object) => keys.proveNow(next, object)));
+        if (!proofs.includes(true))
+          throw new Failure(
+            'TOKEN_UNREACHABLE',
+            `no token proves ${next.id} now, so that the version before stays in use; if it is gone for good: ${rollBack}`,
+          );
+        await bring(next, 'active', row);
+      }
+      return { ...row, step: 'deactivate', since: clock.now() };
+    },
+
+    deactivate: retireOthers,
+
+    async rollBack(row) {
+      const [active, next] = [catalog.find(key, 0), prepared()];
+      if (active !== undefined && active.version === row.version)
+        throw new Failure(
+          'CONFLICT',
+          `${active.id} has taken over, and a retired key never comes back: ${lastmile`audit rotate-key --reason '…'`} makes another`,
+        );
+      if (row.version > 0 && active && next && isLost(active, keys) && !isLost(next, keys))
+        throw new Failure(
+          'CONFLICT',
+          `${active.id} is lost: ${next.id} signs alone, and takes over at the end of the overlap`,
+        );
+      await retireOthers(row);
+    },
+  };
+}

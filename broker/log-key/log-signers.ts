@@ -1,0 +1,199 @@
+/**
+ * Keeps the signers of the log and its key lists in step with the catalog: the active version of the log's key signs, and beside it
+ * the next one once a key list names it. All of it follows from catalog and log, so that `sync` finishes what a crash interrupted.
+ */
+
+import { AuditError } from '../audit/entry/entry.ts';
+import { type CheckpointSigner, signNote, UnsignedError } from '../audit/publish/signers.ts';
+import { LOG_SUBJECT, type Sequencer } from '../audit/sequencer.ts';
+import { parseTreeHead } from '../audit/tlog/checkpoint.ts';
+import {
+  formatKeyList,
+  KEY_LIST_OPERATION,
+  type KeyList,
+  namesAny,
+  parseKeyList,
+} from '../audit/tlog/key-list.ts';
+import { formatVerifierKey, makeVerifierKey, parseNote, parseVerifierKey } from '../audit/tlog/note.ts';
+import { Failure } from '../failure/failure.ts';
+import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from '../keys/key-catalog.ts';
+import { isInService } from '../keys/key-state.ts';
+import { STATUS_MAX_AGE_SECONDS, type StatementSigner } from '../keys/publication/key-status.ts';
+import { isLost } from '../keys/replicas.ts';
+import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
+import { SerialWork } from '../state/restriction-writes.ts';
+
+const SIGN_MS = 5000;
+/** A retired key stays in /jwks.json until the last key-status list that it signed has been replaced and has left the caches. */
+const RETIRED_PUBLISHED_MS = 2 * STATUS_MAX_AGE_SECONDS * 1000;
+
+/**
+ * Nothing of this form is a checkpoint or a key list, which have several lines, nor the challenge of a proof, which has a zero byte:
+ * what is signed as a statement can be taken for none of them, whoever chose its words.
+ */
+const JWS_SIGNING_INPUT = /^[\w-]+\.[\w-]+$/;
+
+/** Verifier key of a log whose checkpoints this object signs, in the form of signed notes. */
+export function verifierKeyOf(origin: string, { publicKey }: Pick<TokenObject, 'publicKey'>): string {
+  // An Ed25519 SubjectPublicKeyInfo ends in the 32 bytes of the key (RFC 8410, section 4).
+  return formatVerifierKey(makeVerifierKey(origin, publicKey.slice(-32)));
+}
+
+interface Signer extends CheckpointSigner {
+  readonly version: KeyVersion;
+  readonly publicKey: Uint8Array;
+}
+
+export class LogSigners {
+  /** Name of the log's key in the catalog. */
+  readonly key: string;
+  readonly #audit: Sequencer;
+  readonly #catalog: KeyCatalog;
+  readonly #work = new SerialWork();
+  /** The active version first. */
+  #signers: readonly Signer[] = [];
+
+  constructor(key: string, audit: Sequencer, catalog: KeyCatalog) {
+    this.key = key;
+    this.#audit = audit;
+    this.#catalog = catalog;
+  }
+
+  /** Of the keys that sign, the active one first; none before the first `sync`. */
+  verifierKeys(): readonly string[] {
+    return this.#signers.map(({ verifierKey }) => verifierKey);
+  }
+
+  /** The active version, for what verifiers are told of other keys. */
+  statements(): StatementSigner | undefined {
+    const [signer] = this.#signers;
+    if (signer === undefined) return undefined;
+    const isBeside = ({ version, state, stateSince }: KeyVersion): boolean =>
+      state === 'deactivated'
+        ? version < signer.version.version && Date.now() < Date.parse(stateSince) + RETIRED_PUBLISHED_MS
+        : version !== signer.version.version && isInService(state);
+    return {
+      publicKey: signer.publicKey,
+      otherKeys: this.#catalog
+        .versions(this.key)
+        .filter(isBeside)
+        .flatMap(({ objects }) => objects[0]?.publicKey ?? []),
+      sign: async (input) => {
+        if (!JWS_SIGNING_INPUT.test(input)) throw new Error('the key of the log does not sign this');
+        return await signer.sign(Buffer.from(input, 'ascii'));
+      },
+    };
+  }
+
+  /**
+   * To be called at the start, and after each change of the key's versions.
+   *
+   * @throws AuditError when a key list is due and cannot be signed or written; the active version is the log's signer even then
+   */
+  sync(keys: TokenKeys): Promise<void> {
+    return this.#work.inTurn('', async () => {
+      const inUse = this.#catalog.find(this.key, 0);
+      if (inUse?.objects[0] === undefined) return;
+      const active = this.#signerOf(inUse, keys);
+      const newest = this.#catalog.versions(this.key).at(-1)!;
+      const wanted = newest.state === 'pre-activation' ? [active, this.#signerOf(newest, keys)] : [active];
+      const checkpoint = await this.#audit.reader.getCheckpoint();
+      const lists = await this.#lists(active);
+      // As when an older state had an operator bind the key again, and the wrong one was named.
+      if (lists.some(({ retired }) => retired.includes(active.verifierKey))) {
+        this.#use([]);
+        await this.#catalog.changeStates([inUse], 'deactivated');
+        throw new AuditError('KEY_UNUSABLE', `${inUse.id} is deactivated: a key list has retired that key`);
+      }
+      const last = lists.at(-1)?.keys ?? [];
+      const isListed = last.includes(active.verifierKey);
+      const listed = isListed ? last : [active.verifierKey];
+      try {
+        if (!isListed && checkpoint !== undefined) await this.#noteBreak(active, checkpoint.note);
+      } finally {
+        // A key stops signing before the list that retires it is made, and begins after the list that names it is durable.
+        this.#use(wanted.filter(({ verifierKey }) => listed.includes(verifierKey)));
+      }
+      const vkeys = wanted.map(({ verifierKey }) => verifierKey);
+      const isDue = vkeys.join() !== listed.join();
+      if (isDue) await this.#list(active, vkeys, listed);
+      this.#use(wanted);
+      // Whoever asks for the keys from now on finds a checkpoint that they signed, and the list in every new copy.
+      const hasSigned = ({ verifierKey }: Signer): boolean =>
+        checkpoint !== undefined && namesAny(checkpoint.note, [parseVerifierKey(verifierKey)]);
+      if (isDue || !wanted.every(hasSigned)) await this.#audit.publish();
+    });
+  }
+
+  #use(signers: readonly Signer[]): void {
+    this.#signers = signers;
+    this.#audit.setSigner(signers[0], ...signers.slice(1));
+  }
+
+  /** Oldest first. An old bundle that cannot be read holds up a rotation, but not the signing of checkpoints. */
+  async #lists(active: Signer): Promise<readonly KeyList[]> {
+    try {
+      return (await this.#audit.reader.loadKeyLists()).map(parseKeyList);
+    } catch (error) {
+      this.#use([active]);
+      throw error;
+    }
+  }
+
+  /** Appends a key list that names `keys`, and retires the others of `listed`. */
+  async #list(active: Signer, keys: readonly string[], listed: readonly string[]): Promise<void> {
+    // Waits for a checkpoint that a retired key may still be signing: the list's tree is no smaller than that one.
+    await this.#audit.publish();
+    const { note } = (await this.#audit.reader.getCheckpoint())!;
+    const retired = listed.filter((key) => !keys.includes(key));
+    const text = formatKeyList({ ...parseTreeHead(parseNote(note).text), keys, retired });
+    const list = await signNote(text, [active]).catch((cause: unknown) => {
+      if (!(cause instanceof UnsignedError)) throw cause;
+      throw new AuditError(cause.reason, `${active.version.id} does not sign the key list now`, cause);
+    });
+    await this.#audit.append({ ...entryOf(active), operation: KEY_LIST_OPERATION, detail: { list } });
+    await this.#audit.reader.loadKeyLists();
+  }
+
+  /** Where no list leads from the key of the last checkpoint to this one, that key was lost: an entry says so before this one signs. */
+  async #noteBreak(active: Signer, checkpoint: string): Promise<void> {
+    const { verifierKey } = active;
+    const hasSigned = (vkey: string): boolean => namesAny(checkpoint, [parseVerifierKey(vkey)]);
+    if (hasSigned(verifierKey) || this.#audit.failure !== undefined) return;
+    const known = this.#catalog.versions(this.key).flatMap(everyObject);
+    const before = known.map((object) => verifierKeyOf(this.#audit.origin, object)).find(hasSigned) ?? '';
+    const detail = { verifierKey, before: { verifierKey: before, checkpoint } };
+    await this.#audit.append({ ...entryOf(active), operation: 'log.key', detail });
+  }
+
+  #signerOf(version: KeyVersion, keys: TokenKeys): Signer {
+    const { publicKey } = version.objects[0]!;
+    // As the catalog is now: a restore may have brought the key to another serial.
+    const now = (): KeyVersion => this.#catalog.find(this.key, version.version) ?? version;
+    return {
+      version,
+      publicKey,
+      verifierKey: verifierKeyOf(this.#audit.origin, { publicKey }),
+      // Verifiers that know only the active key would refuse a checkpoint without it: that is waited for, unless it never comes back.
+      isOptional: () => version.state === 'pre-activation' || isLost(now(), keys),
+      sign: async (data) => {
+        const serials = now()
+          .objects.filter((object) => Buffer.compare(object.publicKey, publicKey) === 0)
+          .map(({ tokenSerial }) => tokenSerial);
+        const binding = keys
+          .bindings(version.id)
+          .find(({ token }) => isLoggedIn(token) && serials.includes(token.info?.serial ?? ''));
+        if (binding === undefined)
+          throw new Failure('TOKEN_UNREACHABLE', 'the token with the key of the log cannot be reached');
+        return binding.token.sign(
+          { object: binding.object, algorithm: 'Ed25519', data },
+          { deadline: performance.now() + SIGN_MS },
+        );
+      },
+    };
+  }
+}
+
+function entryOf({ version: { name, version } }: Signer) {
+  return { kind: 'log', subject: LOG_SUBJECT, key: name, version, decision: 'allow' } as const;
+}

@@ -1,0 +1,70 @@
+/** The section "The log's key" of deploy/rotation.md as it is written, with a kill in the overlap and a state from before. */
+
+import { cpSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { words } from '../../conformance/lastmile-program.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const [begin, verify, back, compromised] = readFileSync(
+  new URL('../../../deploy/rotation.md', import.meta.url),
+  'utf8',
+)
+  .split('\n## ')
+  .find((section) => section.startsWith("The log's key"))!
+  .match(/^(?:lastmile .*\n)+/gm)!;
+
+it("the log's key is replaced, and whoever has pinned the first one follows", async () => {
+  let instance = await startInstance();
+  onTestFinished(async () => void (await instance.stop()));
+  const cwd = dirname(instance.directory);
+  symlinkSync(instance.directory, join(cwd, '.lastmile'));
+  symlinkSync(join(instance.directory, 'audit'), join(cwd, 'copy'));
+  const run = async (lines = ''): Promise<string> => {
+    let printed = '';
+    for (const line of lines.trim().split('\n')) {
+      const { code, out, err } = await typeIn(cwd, words(line.replace(/^lastmile /, '')));
+      expect(code, `${line}\n${out}${err}`).toBe(0);
+      printed += out;
+    }
+    return printed;
+  };
+  const signatures = async () => (await run('audit checkpoint')).match(/ example\.org\S+ /g)?.length;
+  const current = () => readFileSync(join(cwd, 'current.vkey'), 'utf8');
+  const [state, backup] = [join(instance.directory, 'state'), join(cwd, 'state-backup')];
+  await run('audit verifier-key --out log.vkey\naudit checkpoint --out kept');
+
+  expect(await run(begin)).toContain('version 2 signs beside');
+  await instance.end('SIGKILL');
+  cpSync(state, backup, { recursive: true });
+  instance = await instance.serveAgain();
+  expect(await signatures()).toBe(2);
+  await run(verify);
+  cpSync(join(cwd, 'current.vkey'), join(cwd, 'both.vkey'));
+  const [, givenUp = ''] = current().split('\n');
+  await run(back);
+  expect(await signatures()).toBe(1);
+  expect((await typeIn(cwd, ['audit', 'verifier-key', '--verifier-key', givenUp])).code).toBe(4);
+
+  expect(await run(compromised)).toContain('version 3 signs alone');
+  await run('audit rotate-key --overlap 0 --reason again');
+  expect((await run(verify)).match(/^current key|key is retired/gm)).toEqual([
+    'current key',
+    'key is retired',
+  ]);
+  expect(current()).toBe(await run('audit verifier-key'));
+  await run('audit verify --checkpoint kept\naudit show 1 --verifier-key @both.vkey');
+
+  // The backup knows neither version 3 nor 4, and has the retired versions in use.
+  await instance.end('SIGKILL');
+  rmSync(state, { recursive: true });
+  cpSync(backup, state, { recursive: true });
+  instance = await instance.serveAgain();
+  // Version 3 is retired, and does not come back by a slip.
+  for (const label of ['lastmile/log#3', 'lastmile/log#4']) {
+    expect(await run('status')).toContain('keys import lastmile/log');
+    await run(`keys import lastmile/log --purpose sign --algorithm Ed25519 --token b --label '${label}'`);
+  }
+  expect(await run('audit verify --verifier-key @log.vkey --checkpoint kept')).toContain(current());
+}, 180_000);
