@@ -7,12 +7,12 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Quorum } from '../../policy/quorum.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/approval-rows.ts';
 import { type ApprovalState, parseAct } from './act/act.ts';
-import { type ApprovalView, viewOf } from './approval-view.ts';
-import type { Notices } from './notices.ts';
 import { OPEN_STATES, type OpenApprovals } from './open-approvals.ts';
 import { answered } from './refusals.ts';
 import { isQuorate } from './signatures/tally.ts';
 import type { Validity } from './validity.ts';
+import { type ApprovalView, viewOf } from './views/approval-view.ts';
+import type { Notices } from './views/notices.ts';
 import type { VoteCheck } from './vote-check.ts';
 
 interface ListOptions {
@@ -56,7 +56,14 @@ export class ApprovalLists {
         state = isOver ? 'expired' : isQuorate(counting, quorum) ? 'approved' : 'open';
       }
       const used = row.used - (open?.drawn.length ?? 0);
-      return viewOf({ ...row, used }, state, quorum, cast.get(row.id) ?? [], counting);
+      return viewOf(
+        { ...row, used },
+        state,
+        quorum,
+        cast.get(row.id) ?? [],
+        counting,
+        open && votes.objections(open),
+      );
     });
   }
 

@@ -9,17 +9,18 @@ import type { StateWriter } from '../state/writes.ts';
 import type { VoteSignature } from './act/act.ts';
 import type { ApprovalBefore, Approvals, ApprovalUse, AskedApprovals, Petition } from './act/petition.ts';
 import { ApprovalLists } from './approval-lists.ts';
-import type { ApprovalView } from './approval-view.ts';
 import { Asking } from './asking.ts';
 import { type AskingLimits, AskingQuota } from './asking-quota.ts';
 import { Endings } from './ending.ts';
 import { type Actor, acceptDraft } from './logged/approval-entries.ts';
-import { type NoticeOptions, Notices } from './notices.ts';
+import { LostVotes } from './lost-votes.ts';
 import { OPEN_STATES, OpenApprovals } from './open-approvals.ts';
 import { answered, appended, PUT_BACK, requireReason } from './refusals.ts';
 import { type ApprovalLog, checkState, type StateCheck } from './state-against-log.ts';
 import { Using } from './using.ts';
 import { Validity, type ValidityOptions } from './validity.ts';
+import type { ApprovalView } from './views/approval-view.ts';
+import { type NoticeOptions, Notices } from './views/notices.ts';
 import { VoteCheck, type VoteCheckOptions } from './vote-check.ts';
 import { type Voter, Voting } from './voting.ts';
 
@@ -40,7 +41,7 @@ export const DEFAULT_LIMITS: ApprovalLimits = {
 
 export interface ApprovalServiceOptions extends ValidityOptions, VoteCheckOptions, NoticeOptions {
   readonly writer: StateWriter;
-  readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin' | 'size'>;
+  readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin' | 'size' | 'failure'>;
   readonly policy: ValidityOptions['policy'];
   readonly limits?: Partial<ApprovalLimits> | undefined;
 }
@@ -54,6 +55,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
   readonly #lists: ApprovalLists;
   readonly #notices: Notices;
   readonly #endings: Endings;
+  readonly #lostVotes: LostVotes;
   readonly #asking: Asking;
   readonly #using: Using;
   readonly #voting: Voting;
@@ -73,6 +75,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
     this.#notices = new Notices(options, (row) => this.#lists.view(row));
     const ending = { ...shared, quota, notices: this.#notices, retentionMs: limits.retentionMs };
     this.#endings = new Endings(ending);
+    this.#lostVotes = new LostVotes(ending);
     const asking = { ...ending, endings: this.#endings, requireState: () => this.#requireState() };
     this.#asking = new Asking(asking);
     this.#using = new Using({ ...asking, asking: this.#asking });
@@ -82,7 +85,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
   /** Compares the state with the log and begins to serve. Before it, nothing can be approved. */
   async start(log: ApprovalLog): Promise<StateCheck> {
     const { store, clock } = this.#options;
-    const check = await checkState(store, log, clock.now());
+    const check = await checkState(store, log, clock.now(), this.#lostVotes.told);
     this.#stopped = check.problem;
     this.#progress = await store.progress();
     await this.#load();
@@ -211,6 +214,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
   async #run(): Promise<void> {
     try {
       await this.#endings.run();
+      if (this.#stopped === undefined) await this.#lostVotes.run();
       await this.#putProgress();
     } catch (error) {
       this.#options.log('warn', 'the state of approvals cannot be written', { error: String(error) });

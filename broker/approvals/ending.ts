@@ -11,7 +11,6 @@ import type { AuditLog } from '../audit/entry/entry.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/approval-rows.ts';
 import { type AskingQuota, howEnded } from './asking-quota.ts';
 import { type Actor, closeDraft, OPERATIONS } from './logged/approval-entries.ts';
-import type { Notices } from './notices.ts';
 import {
   type Ending,
   OPEN_STATES,
@@ -21,6 +20,7 @@ import {
 } from './open-approvals.ts';
 import { answered, appended } from './refusals.ts';
 import { OVER, type Validity, type ValidityOptions, VOID } from './validity.ts';
+import type { Notices } from './views/notices.ts';
 
 export interface EndingOptions extends ValidityOptions {
   readonly store: ApprovalStore;

@@ -42,8 +42,13 @@ export function requiredOfEnded(
 }
 
 /** How far an approval is from what it takes. */
-export function standing({ quorum, act }: OpenApproval, counting: readonly unknown[]): string {
-  return `${counting.length} of ${quorum.approvals} approvals are there; until ${act.notAfter}`;
+export function standing({ quorum, act, votes }: OpenApproval, counting: readonly unknown[]): string {
+  const lost = new Set(votes.map(({ approver }) => approver)).size - counting.length;
+  const more =
+    lost === 0
+      ? ''
+      : `; ${lost} more ${lost === 1 ? 'was given and counts' : 'were given and count'} no longer`;
+  return `${counting.length} of ${quorum.approvals} approvals are there${more}; until ${act.notAfter}`;
 }
 
 export function noSuch(): Failure {

@@ -29,7 +29,13 @@ export interface StateCheck {
 /** How far back uses of open approvals are counted again, entries: a few seconds of reading. */
 const MAX_RECHECK = 300_000;
 
-export async function checkState(store: ApprovalStore, log: ApprovalLog, now: number): Promise<StateCheck> {
+/** @param lostVotes gets the leaf indexes of the votes that the log says were lost */
+export async function checkState(
+  store: ApprovalStore,
+  log: ApprovalLog,
+  now: number,
+  lostVotes = new Set<number>(),
+): Promise<StateCheck> {
   const progress = await store.progress();
   const size = log.size;
   if (progress > size)
@@ -40,6 +46,8 @@ export async function checkState(store: ApprovalStore, log: ApprovalLog, now: nu
   const findings = new Findings(store, progress);
   for await (const { leafIndex, entry } of log.read(fromLeaf)) {
     if (leafIndex < fromLeaf || leafIndex >= size) continue;
+    if (entry.kind === 'approval' && entry.operation === OPERATIONS.loseVote)
+      lostVotes.add(Number(entry.detail?.['vote']));
     await findings.look(leafIndex, entry);
     if (findings.problem !== undefined) return { problem: findings.problem, unfounded: 0 };
   }

@@ -10,7 +10,14 @@ import { Failure } from '../failure/failure.ts';
 import type { VoteSignature } from './act/act.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import type { RelyingParty } from './signatures/passkey.ts';
-import { type CastVote, countingVotes, type IsFrozen, type TallyContext } from './signatures/tally.ts';
+import {
+  approverObjection,
+  type CastVote,
+  countingVotes,
+  type IsFrozen,
+  keyObjection,
+  type TallyContext,
+} from './signatures/tally.ts';
 import { voteFault } from './signatures/vote-fault.ts';
 import { spkiOf, type VerifiedVote, VoteFormatError, verifyVote } from './signatures/vote-signature.ts';
 
@@ -58,6 +65,18 @@ export class VoteCheck {
   /** The votes that count now for this quorum, one for each person. */
   counting({ votes, act }: Pick<OpenApproval, 'votes' | 'act'>, quorum: Quorum): readonly CastVote[] {
     return countingVotes(votes, quorum, act.requester, this.context(), (vote) => this.#verified.get(vote));
+  }
+
+  /** Why votes cannot count now, by their leaf index; each text has the approver as its subject. */
+  objections({ votes, act, quorum }: OpenApproval): ReadonlyMap<number, string | undefined> {
+    const context = this.context();
+    return new Map(
+      votes.map(({ leafIndex, approver, key }) => [
+        leafIndex,
+        approverObjection(approver, quorum, act.requester, context) ??
+          keyObjection(approver, key, quorum, context),
+      ]),
+    );
   }
 
   context(): TallyContext {

@@ -3,12 +3,11 @@
  * rejection, and who takes back what he asked for, end an approval.
  */
 
-import type { Quorum } from '../../policy/quorum.ts';
+import type { ApproverKey, Quorum } from '../../policy/quorum.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { Failure } from '../failure/failure.ts';
 import type { VoteSignature } from './act/act.ts';
 import type { ApprovalLists } from './approval-lists.ts';
-import type { ApprovalView } from './approval-view.ts';
 import type { AskingOptions } from './asking.ts';
 import { type Actor, OPERATIONS, refusalDraft, voteDraft } from './logged/approval-entries.ts';
 import type { OpenApproval } from './open-approvals.ts';
@@ -25,11 +24,13 @@ import {
   approverObjection,
   type CastVote,
   isQuorate,
+  isSameKey,
   keyObjection,
   presenceObjection,
 } from './signatures/tally.ts';
 import { keptSignature } from './signatures/vote-signature.ts';
 import { VOID } from './validity.ts';
+import type { ApprovalView } from './views/approval-view.ts';
 
 /** Who votes: an approver, as the connection or the sign-in says. */
 export interface Voter extends Actor {
@@ -89,7 +90,7 @@ export class Voting {
       const underway = { id, person };
       this.#underway.add(underway);
       try {
-        const number = await this.#add(open, underway, JSON.stringify(key), canonicalize(kept));
+        const number = await this.#add(open, underway, key, canonicalize(kept));
         const leafIndex = await appended(this.#options.audit, draft(number));
         const vote: CastVote = { approver: person, key, signature: kept, leafIndex };
         votes.verified(vote, verification);
@@ -108,21 +109,27 @@ export class Voting {
   async #add(
     open: OpenApproval,
     underway: { readonly id: string; readonly person: string },
-    key: string,
+    key: ApproverKey,
     signature: string,
   ): Promise<number> {
     const { store, votes } = this.#options;
     const { id, person } = underway;
     const before = (await answered(store.votes([id]))).filter(({ approver }) => approver === person);
     // Not before that answer: another vote of this approver may have come, or begun to count, while it was on its way.
-    if (votes.counting(open, open.quorum).some(({ approver }) => approver === person))
-      throw votedAlready(person);
+    const counting = votes.counting(open, open.quorum);
+    // What is approved can be signed with a person's next key too, so that it stays approved when the old key is removed.
+    const isRenewal =
+      isQuorate(counting, open.quorum) &&
+      !open.votes.some((vote) => vote.approver === person && isSameKey(vote.key, key));
+    if (!isRenewal && counting.some(({ approver }) => approver === person)) throw votedAlready(person);
     const isAlone = ![...this.#underway].some(
       (other) => other !== underway && other.id === id && other.person === person,
     );
     // Those that count no more, and those whose entry was never written: after a failure, a vote can be given again.
     const beside = before.filter(({ leaf }) => isAlone || leaf !== null).map(({ number }) => number);
-    const added = await answered(store.addVote({ approval: id, approver: person, key, signature }, beside));
+    const added = await answered(
+      store.addVote({ approval: id, approver: person, key: JSON.stringify(key), signature }, beside),
+    );
     if (added === 'voted') throw votedAlready(person);
     if (added === 'closed') throw await this.#closed(id);
     return added;

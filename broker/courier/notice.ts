@@ -4,6 +4,7 @@ export const NOTICE_TYPES = [
   'approval.opened',
   'approval.reminder',
   'approval.approved',
+  'approval.vote-lost',
   'approval.rejected',
   'approval.withdrawn',
   'approval.expired',

@@ -98,6 +98,8 @@ export interface ApprovalDetail extends ApprovalSummary {
   readonly state: string;
   /** Why it is asked for, in the words of who asks; empty: nobody said. */
   readonly why: string;
+  /** For each person who has approved and counts no more: who, and why. */
+  readonly lostVotes: readonly string[];
   /** The act as a person reads it, made by the broker from the document. */
   readonly text: string;
   /** The canonical document: the passkey signs the SHA-256 of domain and document. */

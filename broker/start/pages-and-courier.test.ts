@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Notice } from '../approvals/approval-view.ts';
+import type { Notice } from '../approvals/views/approval-view.ts';
 import { bodyOf, MAX_NOTICE_BYTES, readNotice } from '../courier/notice.ts';
 import { courierWarnings, toNotice } from './pages-and-courier.ts';
 

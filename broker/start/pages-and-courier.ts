@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { type RoleUsers, treeRoot } from '../../hsm-adapters/processes/isolation.ts';
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import type { ApprovalService } from '../approvals/approval-service.ts';
-import type { Notice as ApprovalNotice } from '../approvals/approval-view.ts';
 import type { RelyingParty } from '../approvals/signatures/passkey.ts';
 import type { IsFrozen } from '../approvals/signatures/tally.ts';
+import type { Notice as ApprovalNotice } from '../approvals/views/approval-view.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { approvalDesk } from '../console/server/webauthn-desk.ts';
 import { ApproverPages } from '../console/server/webauthn-pages.ts';
@@ -120,6 +120,7 @@ const TYPES: Readonly<Record<ApprovalNotice['kind'], NoticeType>> = {
   opened: 'approval.opened',
   reminder: 'approval.reminder',
   approved: 'approval.approved',
+  'vote-lost': 'approval.vote-lost',
   rejected: 'approval.rejected',
   withdrawn: 'approval.withdrawn',
   expired: 'approval.expired',

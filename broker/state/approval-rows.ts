@@ -273,6 +273,26 @@ export class ApprovalRows {
     });
   }
 
+  /** Other votes count on these approvals than before: a change of each that is still open, all in one sync. */
+  recount(
+    all: readonly {
+      readonly id: string;
+      readonly isApproved: boolean;
+      readonly notice: ApprovalNoticeRow | undefined;
+    }[],
+  ): void {
+    this.#store.transaction(() => {
+      for (const { id, isApproved, notice } of all) {
+        const { changes } = this.#store
+          .sql(
+            `UPDATE approval SET change = ${NEXT_CHANGE}, state = ? WHERE id = ? AND state IN ('open', 'approved')`,
+          )
+          .run(isApproved ? 'approved' : 'open', id);
+        if (changes === 1) this.#note(notice);
+      }
+    });
+  }
+
   /** All in one sync; each by itself. */
   takeUses(takings: readonly UseTaking[]): readonly UseAnswer[] {
     return this.#store.transaction(() => takings.map((taking) => this.#take(taking)));

@@ -4,6 +4,8 @@ import type { PolicyDiff } from './diff.ts';
 import type { AccessChange } from './diff-access.ts';
 import type { FieldChange, PartChange } from './diff-parts.ts';
 
+const LOST_VOTES = 'open approvals lose the votes made with a removed key, and keep the others';
+
 export function diffLines({ parts, access, isCut }: PolicyDiff): string[] {
   if (parts.length === 0) return ['no difference'];
   const lines: string[] = [];
@@ -47,9 +49,11 @@ function fieldLines(part: string, { field, before, after }: FieldChange): string
   if ((part === 'group' && field === 'entries') || (part === 'approver' && field === 'keys')) {
     const [old, next] = [items(before), items(after)];
     const what = part === 'group' ? '' : 'the key ';
+    const lost = old.filter((item) => !next.includes(item));
     return [
       ...next.filter((item) => !old.includes(item)).map((item) => `gains ${what}${item}`),
-      ...old.filter((item) => !next.includes(item)).map((item) => `loses ${what}${item}`),
+      ...lost.map((item) => `loses ${what}${item}`),
+      ...(part === 'approver' && lost.length > 0 ? [LOST_VOTES] : []),
     ];
   }
   const isQuorum = field === 'quorum' || field === 'governance';

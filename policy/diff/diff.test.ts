@@ -205,9 +205,11 @@ describe('a difference in words', () => {
         'approver anna changed',
         `  gains the key ${JSON.stringify(key(1))}`,
         `  loses the key ${JSON.stringify(key(0))}`,
+        '  open approvals lose the votes made with a removed key, and keep the others',
         'approver ben changed',
         `  gains the key ${JSON.stringify(key(0))}`,
         `  loses the key ${JSON.stringify(key(1))}`,
+        '  open approvals lose the votes made with a removed key, and keep the others',
         kept('payments/jwt', 'signs'),
         kept('payments/other', 'other'),
       ]);

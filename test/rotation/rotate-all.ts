@@ -7,6 +7,7 @@ import { issuingCa } from '../fakes/issuing-ca.ts';
 import { startPublishingInstance, trustInstance } from '../fakes/publishing-instance.ts';
 import { startPythonVerifier } from '../fakes/python-verifier.ts';
 import { verifyAudit } from '../fault/broker/harness.ts';
+import { approverKeyRound } from './approver-key.ts';
 import { certificateLoad } from './certificate-load.ts';
 import { changeConfiguration } from './files/configuration.ts';
 import { replaceTlsFiles } from './files/tls.ts';
@@ -37,6 +38,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
   try {
     const loads = new Loads(client, `${instance.origin}/payments`);
     await using python = startPythonVerifier(instance, AUDIENCE);
+    const replaceApproverKeys = await approverKeyRound(instance.directory, admin, client, loads.table);
     using ca = await issuingCa(instance, client);
     await using certificates = certificateLoad(ca, admin, loads.table);
     const running = loads.run(python);
@@ -48,7 +50,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
       await replaceWebhookSecret(instance, admin, client, loads.table);
       await Promise.all([replaceEach(admin, versions), certificates.replaceIssuer(versions)]);
       for (const key of [SIGNING, MAC, ...MINTING]) await giveUp(admin, key, versions);
-      await replaceLogKey();
+      await Promise.all([replaceLogKey(), replaceApproverKeys()]);
       await moveAway(admin, loads);
       await Promise.all([zeroiseAndReadmit(instance, admin, 'b'), certificates.certifyNext()]);
     }

@@ -3,7 +3,7 @@
 import type { MethodDecision } from '../../../policy/decision.ts';
 import type { VoteSignature } from '../../approvals/act/act.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
-import type { ApprovalView } from '../../approvals/approval-view.ts';
+import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import type { Voter } from '../../approvals/voting.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Call } from '../../consumption/repeat/call.ts';

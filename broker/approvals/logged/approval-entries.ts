@@ -17,6 +17,7 @@ export interface Actor {
 export const OPERATIONS = {
   open: 'Approvals.Open',
   approve: 'Approvals.Approve',
+  loseVote: 'Approvals.LoseVote',
   reject: 'Approvals.Reject',
   withdraw: 'Approvals.Withdraw',
   accept: 'Approvals.AcceptState',
@@ -78,6 +79,21 @@ export function voteDraft(
       key: { ...vote.key },
       signature: { ...vote.signature },
     },
+  };
+}
+
+/** The key of a vote is not in `policy` (its hash). `left`: how many votes count without it, and how many it takes. */
+export function lostVoteDraft(
+  id: string,
+  act: Act,
+  { approver, leafIndex }: { readonly approver: string; readonly leafIndex: number },
+  policy: string,
+  left: { readonly approvals: number; readonly needed: number },
+): EntryDraft {
+  return {
+    ...common(act, `approver/${approver}`, OPERATIONS.loseVote),
+    policy,
+    detail: { approval: id, approver, vote: leafIndex, why: 'its key is not enrolled any more', ...left },
   };
 }
 

@@ -48,8 +48,7 @@ export function keyObjection(
   { policy, isBrokersOwn }: TallyContext,
 ): string | undefined {
   if (!quorum.methods.includes(key.method)) return `signs by ${key.method}, which the rule does not take`;
-  if (!policy.approvers.get(id)?.keys.some((enrolled) => isSameKey(enrolled, key)))
-    return 'signs with a key that is not enrolled';
+  if (!isEnrolled(id, key, policy)) return 'signs with a key that is not enrolled';
   if (isBrokersOwn(key)) return 'signs with a key in a token that the broker can log in to';
   return undefined;
 }
@@ -101,7 +100,11 @@ export function isQuorate(counting: readonly CastVote[], quorum: Quorum): boolea
   );
 }
 
-function isSameKey(a: ApproverKey, b: ApproverKey): boolean {
+export function isEnrolled(id: string, key: ApproverKey, policy: ApprovalPolicy): boolean {
+  return policy.approvers.get(id)?.keys.some((enrolled) => isSameKey(enrolled, key)) === true;
+}
+
+export function isSameKey(a: ApproverKey, b: ApproverKey): boolean {
   if (a.method !== b.method || a.publicKey !== b.publicKey) return false;
   return a.method !== 'webauthn' || b.method !== 'webauthn' || a.credentialId === b.credentialId;
 }

@@ -134,9 +134,8 @@ Example:
 const WHY_COLUMNS = 15;
 
 function approvalText(approval: Approval__Output): string {
-  const votes = approval.votes.map(
-    ({ approver, method, leafIndex, counts }) =>
-      `${printable(approver)} (${printable(method)}, entry ${leafIndex}${counts ? '' : ', counts no more'})`,
+  const votes = approval.votes.map(({ approver, method, leafIndex, lost }) =>
+    printable(`${approver} (${method}, entry ${leafIndex}${lost === '' ? '' : `, counts no more: ${lost}`})`),
   );
   const rest = fields([
     ['asked because', folded(approval.why, WHY_COLUMNS)],

@@ -160,6 +160,8 @@ async function showApproval(id: string): Promise<void> {
   contentProof = '';
   element('approval-title', HTMLElement).textContent = what(detail);
   element('approval-facts', HTMLElement).textContent = `${detail.state} · ${facts(detail)}`;
+  element('approval-lost', HTMLElement).textContent =
+    detail.lostVotes.length === 0 ? '' : `Votes that count no more: ${detail.lostVotes.join('; ')}.`;
   element('approval-why', HTMLElement).textContent =
     detail.why === '' ? '' : `Who asks says why: ${detail.why}`;
   element('approval-text', HTMLElement).textContent = detail.text;

@@ -4,8 +4,8 @@ import { visible } from '../../../policy/names/visible.ts';
 import type { ApprovalPolicy } from '../../../policy/quorum.ts';
 import { renderAct } from '../../approvals/act/act.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
-import type { ApprovalView } from '../../approvals/approval-view.ts';
 import { approverObjection, type IsFrozen } from '../../approvals/signatures/tally.ts';
+import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import type { Voter } from '../../approvals/voting.ts';
 import type { ApprovalDetail, ApprovalSummary } from '../../proto/page-calls.ts';
 import type { PageDesk, PagePerson } from './webauthn-pages.ts';
@@ -55,6 +55,7 @@ export function approvalDesk({ service, policy, isFrozen }: ApprovalDeskOptions)
           ...summary(view, approver),
           state: view.state,
           why: visible(view.why),
+          lostVotes: lostVotesOf(view),
           text: renderAct(view.act),
           document: view.document,
           documentText: visible(view.document),
@@ -68,6 +69,12 @@ export function approvalDesk({ service, policy, isFrozen }: ApprovalDeskOptions)
       (await service.approve(id, person.approver, signature, voter(person), contentProof)).state,
     reject: async (person, id, reason) => (await service.reject(id, reason, voter(person))).state,
   };
+}
+
+function lostVotesOf({ votes }: ApprovalView): readonly string[] {
+  return [...Map.groupBy(votes, ({ approver }) => approver)].flatMap(([approver, own]) =>
+    own.some(({ lost }) => lost === '') ? [] : `${approver} ${own.at(-1)!.lost}`,
+  );
 }
 
 function voter({ approver, spiffeId, peer }: PagePerson): Voter {

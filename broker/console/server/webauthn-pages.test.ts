@@ -26,6 +26,7 @@ const DETAIL: ApprovalDetail = {
   why: '',
   hasAttachment: true,
   canApprove: true,
+  lostVotes: [],
 };
 
 let ann: Passkey;

@@ -112,6 +112,18 @@ export function describeApprovalStore(name: string, make: () => ApprovalStore): 
       expect((await store.find('a'))?.state).toBe('rejected');
     });
 
+    it('opens what was approved when its votes are counted again, as a change, and nothing that has ended', async () => {
+      const notice = { approval: 'a', kind: 'vote-lost', at: 1 };
+      await store.recount([{ id: 'a', isApproved: true, notice: undefined }]);
+      expect((await store.find('a'))?.state).toBe('approved');
+      const before = await store.lastChange();
+      await store.recount([{ id: 'a', isApproved: false, notice }]);
+      expect(await store.changedSince(before, 9)).toMatchObject([{ id: 'a', state: 'open' }]);
+      await store.close([closing('bob', { notice: undefined })]);
+      await store.recount([{ id: 'a', isApproved: true, notice: { ...notice, at: 2 } }]);
+      expect([(await store.find('a'))?.state, await store.notices(9)]).toEqual(['rejected', [notice]]);
+    });
+
     it('gives no use after the end, and lets people end what has its last use out', async () => {
       const [[taken]] = await Promise.all([
         outcomes([taking([1], { uses: 1, isLast: true })]),

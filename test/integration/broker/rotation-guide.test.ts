@@ -18,6 +18,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'Swap the PKCS#11 module': '../../with-tools/tokens/killed-changes.test.ts',
   'Change the configuration': './config-reload.test.ts',
   'Add and remove tokens': './config-reload.test.ts',
+  "Approvers' keys": '../approvals/approver-keys.test.ts',
   "The log's key": './log-key.test.ts',
   'A token comes back': './readmitted-token.test.ts',
 };

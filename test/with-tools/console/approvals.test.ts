@@ -207,6 +207,17 @@ test('whoever is removed between is signed out at once, and counts no more', asy
   expect(await ask()).toBe(id);
 });
 
+test('an approval shows the vote whose key was removed', async () => {
+  const page = await passkeyOf('carol');
+  const id = await ask();
+  await fixture.approve(id, 0);
+  fixture.approvers.set('alice', { ...fixture.people[0].approver, keys: [] });
+  await signIn(page, `${origin}/#${id}`);
+  expect(await page.getByText('Votes that count no more').textContent()).toContain(
+    'alice signs with a key that is not enrolled',
+  );
+});
+
 test('whoever asks sees it and cannot approve it; others are not shown what is not for them', async () => {
   fixture.ownRequests = (approver) => approver === 'carol';
   const page = await passkeyOf('carol');

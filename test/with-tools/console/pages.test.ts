@@ -151,6 +151,7 @@ function ask(changes: Partial<Act> = {}, detail: Partial<ApprovalDetail> = {}): 
     why: '',
     hasAttachment: false,
     canApprove: true,
+    lostVotes: [],
     ...detail,
   };
   open.set(made.id, made);

@@ -7,6 +7,7 @@ export interface ApprovalVote {
   'method'?: (string);
   'leafIndex'?: (number | string | Long);
   'counts'?: (boolean);
+  'lost'?: (string);
 }
 
 export interface ApprovalVote__Output {
@@ -14,4 +15,5 @@ export interface ApprovalVote__Output {
   'method': (string);
   'leafIndex': (number);
   'counts': (boolean);
+  'lost': (string);
 }

@@ -1,10 +1,10 @@
 /** An approval as it is shown, and as others are told of it. */
 
-import { visible } from '../../policy/names/visible.ts';
-import type { Quorum } from '../../policy/quorum.ts';
-import type { ApprovalNoticeRow, ApprovalRow, ApprovalVoteRow } from '../state/approval-rows.ts';
-import { type Act, type ApprovalState, parseAct, type VoteSignature } from './act/act.ts';
-import type { CastVote } from './signatures/tally.ts';
+import { visible } from '../../../policy/names/visible.ts';
+import type { Quorum } from '../../../policy/quorum.ts';
+import type { ApprovalNoticeRow, ApprovalRow, ApprovalVoteRow } from '../../state/approval-rows.ts';
+import { type Act, type ApprovalState, parseAct, type VoteSignature } from '../act/act.ts';
+import type { CastVote } from '../signatures/tally.ts';
 
 export interface ApprovalView {
   readonly id: string;
@@ -19,6 +19,8 @@ export interface ApprovalView {
     readonly method: VoteSignature['method'];
     readonly leafIndex: number;
     readonly counts: boolean;
+    /** Why it counts no more, such as `is frozen`; empty where nothing speaks against it, or the approval is closed. */
+    readonly lost: string;
   }[];
   /** How many people's approvals count now. */
   readonly approvals: number;
@@ -40,6 +42,7 @@ export function viewOf(
   quorum: Quorum,
   votes: readonly ApprovalVoteRow[],
   counting: readonly CastVote[],
+  objections?: ReadonlyMap<number, string | undefined>,
 ): ApprovalView {
   const leaves = new Set(counting.map(({ leafIndex }) => leafIndex));
   return {
@@ -57,6 +60,7 @@ export function viewOf(
               method: (JSON.parse(signature) as VoteSignature).method,
               leafIndex: leaf,
               counts: leaves.has(leaf),
+              lost: objections?.get(leaf) ?? '',
             },
           ],
     ),
@@ -75,6 +79,7 @@ export type NoticeKind =
   | 'opened'
   | 'reminder'
   | 'approved'
+  | 'vote-lost'
   | 'rejected'
   | 'withdrawn'
   | 'expired'

@@ -1,0 +1,121 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { ApprovalFixture, failureOf, Person, petition } from '../../test/fakes/approval-fixture.ts';
+import { approvalDesk } from '../console/server/webauthn-desk.ts';
+
+let fixture: ApprovalFixture;
+let alice: Person;
+const renewed = new Person('alice');
+beforeEach(async () => {
+  fixture = await ApprovalFixture.start();
+  [alice] = fixture.people;
+});
+afterEach(() => fixture.close());
+
+async function enrol(...holders: readonly Person[]): Promise<void> {
+  fixture.approvers.set('alice', { ...alice.approver, keys: holders.map(({ key }) => key) });
+  fixture.reload();
+  fixture.now += 1000;
+  await fixture.service.tick();
+}
+const vote = async (id: string, by: Person) =>
+  fixture.service.approve(id, by.id, await by.sign(await fixture.document(id)), by.voter);
+const losses = () => fixture.log.entries.filter(({ operation }) => operation === 'Approvals.LoseVote');
+const told = (id: string) =>
+  expect.poll(() => fixture.notices.flatMap(({ approval, kind }) => (approval === id ? kind : [])));
+
+it('every approval says once which vote it lost, keeps the others, and is completed with the new key', async () => {
+  const [id, half, other] = [
+    await fixture.ask(),
+    await fixture.ask(petition('b')),
+    await fixture.ask(petition('c')),
+  ];
+  await fixture.approve(id, 0, 1);
+  await fixture.approve(half, 0);
+  await fixture.approve(other, 1);
+  const cursor = await fixture.service.cursor();
+  await enrol(alice, renewed);
+  expect([(await fixture.seen(id)).state, await fixture.service.cursor()]).toEqual(['approved', cursor]);
+
+  await enrol(renewed);
+  const { views } = await fixture.service.changes('bob', cursor, AbortSignal.abort());
+  const lost = 'signs with a key that is not enrolled';
+  expect(views).toMatchObject([
+    {
+      id,
+      state: 'open',
+      approvals: 1,
+      votes: [
+        { counts: false, lost },
+        { counts: true, lost: '' },
+      ],
+    },
+    { id: half, approvals: 0 },
+  ]);
+  expect((await failureOf(fixture.service.take(petition()))).message).toContain(
+    '1 more was given and counts no longer',
+  );
+  const desk = () =>
+    approvalDesk({
+      service: fixture.service,
+      policy: () => fixture.policy,
+      isFrozen: () => false,
+    });
+  const page = () => desk().get({ ...alice.voter, peer: '' }, id);
+  expect(await page()).toMatchObject({ vote: 'none', lostVotes: [`alice ${lost}`] });
+  await told(half).toEqual(['opened', 'vote-lost']);
+  await fixture.restart();
+  await fixture.service.tick();
+  expect(losses()).toMatchObject([
+    {
+      policy: fixture.policy.hash,
+      detail: {
+        approval: id,
+        approver: 'alice',
+        vote: views[0]!.votes[0]!.leafIndex,
+        approvals: 1,
+        needed: 2,
+      },
+    },
+    { detail: { approval: half, approvals: 0 } },
+  ]);
+
+  expect((await failureOf(vote(id, alice))).reason).toBe('POLICY_DENIED');
+  await vote(id, renewed);
+  await fixture.service.tick();
+  await told(id).toEqual(['opened', 'approved', 'vote-lost', 'approved']);
+  expect((await page())?.lostVotes).toEqual([]);
+  expect((await fixture.service.take(petition())).id).toBe(id);
+});
+
+it('an approval that is signed with the new key too during the overlap loses nothing, and she still counts once', async () => {
+  const id = await fixture.ask();
+  await fixture.approve(id, 0, 1);
+  await enrol(alice, renewed);
+  expect((await vote(id, renewed)).approvals).toBe(2);
+  for (const by of [alice, renewed]) expect((await failureOf(vote(id, by))).message).toContain('already');
+  fixture.frozen.add('bob');
+  expect(await fixture.ask()).toBe(id);
+  expect((await fixture.seen(id)).votes.map(({ lost }) => lost)).toEqual(['', 'is frozen', '']);
+  fixture.frozen.clear();
+  await enrol(renewed);
+  expect(losses()).toEqual([]);
+  const { votes } = await fixture.seen(id);
+  expect((await fixture.service.take(petition())).votes).toEqual(
+    votes.slice(1).map(({ leafIndex }) => leafIndex),
+  );
+});
+
+it('a key that is put back counts again, and a loss that the store did not take is told later', async () => {
+  const id = await fixture.ask();
+  await fixture.approve(id, 0, 1);
+  await told(id).toHaveLength(2);
+  fixture.db.sql('PRAGMA query_only = 1').run();
+  await enrol(renewed);
+  expect(losses()).toEqual([]);
+  fixture.db.sql('PRAGMA query_only = 0').run();
+  await fixture.service.tick();
+  await enrol(alice);
+  await enrol(renewed);
+  await told(id).toEqual(['opened', 'approved', 'vote-lost', 'approved', 'vote-lost']);
+  expect(losses()).toHaveLength(2);
+});

@@ -1,0 +1,79 @@
+/** The section "Approvers' keys" of deploy/rotation.md as it is written, under `governance`. */
+
+import { copyFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { words } from '../../conformance/lastmile-program.ts';
+import { Person } from '../../fakes/approval-fixture.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import { makePerson } from '../../fakes/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const [diff, propose, activate, show, approve] = readFileSync(
+  new URL('../../../deploy/rotation.md', import.meta.url),
+  'utf8',
+)
+  .split('\n## ')
+  .find((section) => section.startsWith("Approvers' keys"))!
+  .match(/(?<=^lastmile ).*/gm)!;
+
+it("an approver's key is replaced under an open approval, which says what it lost and is completed", async () => {
+  const instance = await startInstance({
+    prepare: async (directory) => {
+      const [alice, bob] = [await makePerson(directory, 'alice'), await makePerson(directory, 'bob')];
+      await endPolicyWith(
+        directory,
+        `
+  - { id: agreed, workloads: ["${PAYMENTS}"], keys: [agreed/k], operations: [sign], quorum: { approvals: 2, of: both, within: 1h } }
+groups: { both: [alice, bob] }
+governance: { approvals: 1, of: both, within: 1h }
+approvers:\n${alice.block}${bob.block}`,
+      );
+    },
+  });
+  onTestFinished(async () => void (await instance.stop()));
+  const cwd = dirname(instance.directory);
+  symlinkSync(instance.directory, join(cwd, '.lastmile'));
+  const run = async (line: string, isDone = true): Promise<string> => {
+    const { code, out, err } = await typeIn(cwd, words(line), 'pay 100');
+    expect(code === 0, `${line}\n${out}${err}`).toBe(isDone);
+    return out + err;
+  };
+  const idIn = (text: string): string => /\b[0-9a-f]{32}\b/.exec(text)![0];
+  const agree = (id: string, who: string) =>
+    run(`approvals approve ${id} --as ${who} --jws-key .lastmile/approvers/${who}.pem --yes`);
+  const sign = 'sign agreed/k - --algorithm ES256 --as payments --json';
+  await run('keys create agreed/k --purpose sign --algorithm ES256');
+  const id = idIn(await run(sign, false));
+  for (const who of ['alice', 'bob']) await agree(id, who);
+
+  const { key, privateKey } = new Person('alice');
+  writeFileSync(join(cwd, 'new-key.pem'), privateKey.export({ type: 'pkcs8', format: 'pem' }), {
+    mode: 0o600,
+  });
+  const [file, next] = [join(instance.directory, 'policy.yaml'), join(cwd, 'policy.new.yaml')];
+  writeFileSync(
+    next,
+    readFileSync(file, 'utf8').replace(/(id: alice.*publicKey: )'.*'/, `$1'${key.publicKey}'`),
+  );
+  expect(await run(diff!)).toContain('open approvals lose');
+  copyFileSync(next, file);
+  await run('policy reload', false);
+  const proposal = await run(propose!);
+  expect(await run(show!.replace('ID', id))).toMatch(/state: +approved/);
+  await agree(idIn(proposal), 'bob');
+  await run(activate!.replace('HASH', /--hash (\S+)/.exec(proposal)![1]!));
+
+  expect(await run(show!.replace('ID', id))).toMatch(
+    /votes: +1 of 2.*counts no more: signs with a key that is not enrolled/s,
+  );
+  expect(await run(sign, false)).toContain('1 more was given and counts no longer');
+  await expect
+    .poll(() => run('audit list --operation Approvals.LoseVote'), { timeout: 30_000, interval: 250 })
+    .toContain('approver/alice');
+  await run(`${approve!.replace('ID', id)} --yes`);
+  const [, leaf] = /"leafIndex": *(\d+)/.exec(await run(sign))!;
+  await run(`audit show ${leaf}`);
+}, 120_000);
