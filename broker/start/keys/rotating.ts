@@ -2,6 +2,7 @@
 
 import { RotationPlans, type RotationPlansOptions } from '../../bulk/rotation-plans.ts';
 import type { Notice } from '../../courier/notice.ts';
+import { isInService } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import { AUTOMATIC } from '../../keys/rotation/plan.ts';
 import { Rotations, type RotationsOptions } from '../../keys/rotation/rotations.ts';
@@ -76,7 +77,10 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
     },
   });
   // After a crash in the middle of a roll-back, the replay of the log has ended the rotation and left its next version.
-  if (logKey !== undefined && rotations.of(logKey.key) === undefined)
+  const isLeft = (key: string): boolean =>
+    rotations.of(key) === undefined &&
+    needs.catalog.versions(key).filter(({ state }) => isInService(state)).length > 1;
+  if (logKey !== undefined && isLeft(logKey.key))
     await logKey
       .rollBack({ key: logKey.key, version: 0, by: AUTOMATIC, reason: 'its rotation has ended' })
       .catch((error: unknown) =>
