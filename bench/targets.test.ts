@@ -22,6 +22,7 @@ function everything(rounds: number): Map<string, Sample[]> {
 
 /** Measured apart from the scenarios. */
 const APART = [
+  'module_swap_gap_ms',
   'failover_gap_ms_crash',
   'failover_gap_ms_hang_over_limit',
   'fair_share_b',

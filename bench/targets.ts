@@ -22,6 +22,7 @@ export const TARGETS: readonly Target[] = [
   { measure: 'es256_added_p50_ms_at_1', relation: 'at most', bound: 0.45 },
   { measure: 'worker_path_es256_vs_raw', relation: 'at least', bound: 0.85 },
   { measure: 'worker_path_rs256_vs_raw', relation: 'at least', bound: 0.95 },
+  { measure: 'module_swap_gap_ms', relation: 'at most', bound: 100 },
   { measure: 'failover_gap_ms_crash', relation: 'at most', bound: 500 },
   { measure: 'failover_gap_ms_hang_over_limit', relation: 'at most', bound: 500 },
   { measure: 'fair_share_b', relation: 'at least', bound: 0.9 },

@@ -1,11 +1,12 @@
 /** What an operator does to an instance's files before and after a change of PINs or of the module. */
 
-import { randomInt } from 'node:crypto';
+import { createHash, randomInt } from 'node:crypto';
 import {
   appendFileSync,
   chmodSync,
   copyFileSync,
   mkdtempSync,
+  readFileSync,
   renameSync,
   rmSync,
   writeFileSync,
@@ -60,11 +61,15 @@ export async function keepNextPins(directory: string, ...tokens: readonly string
   await runTokens(directory, `release ${tokens.join(' ')} --use pin`);
 }
 
-/** Puts the same library with another digest in the file's place, as a package manager does. */
-export function installNextVersion(file: string, from: string = file): void {
+export const digestOf = (file: string): string =>
+  createHash('sha256').update(readFileSync(file)).digest('hex');
+
+/** Puts the same library with another digest in the file's place, as a package manager does. @returns that digest */
+export function installNextVersion(file: string, from: string = file): string {
   copyFileSync(from, `${file}.new`);
   appendFileSync(`${file}.new`, 'next version');
   renameSync(`${file}.new`, file);
+  return digestOf(file);
 }
 
 /** A copy of SoftHSM that may be replaced, where the workers' users can read it. */

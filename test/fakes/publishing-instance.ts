@@ -25,6 +25,7 @@ keys:
 /** With `minted/es256`, `minted/rs256`, `minted/ed25519`, which is another key on each token, and `minted/mac`. */
 export async function startPublishingInstance(
   listeners: readonly ('publication' | 'pages')[] = ['publication'],
+  prepare?: (directory: string) => void,
 ): Promise<RunningInstance & { readonly origin: string }> {
   const instance = await startInstance({
     prepare: async (directory) => {
@@ -34,6 +35,7 @@ export async function startPublishingInstance(
         '{ address: "127.0.0.1:0", name: localhost, certificate: pki/broker.crt, key: pki/broker.key }';
       const listener = `listen:\n${listeners.map((name) => `  ${name}: ${settings}\n`).join('')}`;
       await writeFile(config, (await readFile(config, 'utf8')).replace('listen:\n', listener));
+      prepare?.(directory);
     },
   });
   await using client = await operator(instance);

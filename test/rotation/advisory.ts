@@ -1,6 +1,7 @@
 /**
  * The afternoon of a vendor's advisory: every key was made on firmware that must not be trusted. One plan replaces them all while both
- * tokens are updated, one of them losing its keys, and the broker is killed half way. Workloads use all keys all the time.
+ * tokens are updated, one of them losing its keys, and the broker is killed half way. Then, while the plan goes on, the PINs are
+ * changed at tokens that lock after two wrong ones, and the module files are swapped. Workloads use all keys all the time.
  */
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
@@ -8,6 +9,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { LastmileClient } from '../../broker/client/client.ts';
 import type { ControlClient } from '../../broker/client/control-client.ts';
+import { configureNextPins, installNextVersion, writeNextPins } from '../fakes/changing-tokens.ts';
 import { FaultyCryptoki } from '../fakes/faulty-cryptoki.ts';
 import { runLastmile, startInstance } from '../fakes/instance.ts';
 import { allowPayments, operator, workload } from '../fakes/instance-clients.ts';
@@ -39,8 +41,10 @@ export async function advisory(count: number, say: (text: string) => void): Prom
   let instance = await startInstance({
     prepare: async (directory) => {
       await allowPayments(directory, 'fleet', 'fleet/**');
+      configureNextPins(directory);
       for (const one of Object.values(devices)) {
         one.flash(7, 7);
+        one.lockAfter = 2;
         standBefore(one, join(directory, 'lastmile.yaml'));
       }
     },
@@ -84,6 +88,10 @@ export async function advisory(count: number, say: (text: string) => void): Prom
   say('the broker is back');
   admin = opened.use(await operator(instance));
   await lastmile('rotate status');
+  writeNextPins(directory, 'a', 'b');
+  await lastmile('tokens change-pin a b --others-hold --reason advisory');
+  const installed = Object.values(devices).map(({ module }) => installNextVersion(module));
+  await lastmile('tokens swap-module a b --trial 1s --reason advisory');
   await planHas(admin, (plan) => plan.open === 0);
   await lastmile('rotate status');
   await lastmile(`rotate plan ${AFFECTED}`);
@@ -98,7 +106,14 @@ export async function advisory(count: number, say: (text: string) => void): Prom
       .flatMap(({ key, state, madeOnFirmware }) => (key === name && state === 'active' ? madeOnFirmware : []))
       .join() === '7.9';
   await lastmile(`audit verify --verifier-key ${verifierKey}`);
+  const wrongPins = devices.a.wrongPins + devices.b.wrongPins;
+  say(`the lock counters have moved by ${wrongPins}`);
+  const { tokens } = await admin.admin('ListTokenChanges', {});
   const faults = [
+    ...(wrongPins === 0 ? [] : [`${wrongPins} wrong PINs were tried`]),
+    ...tokens.flatMap(({ token, pinStep, moduleSha256 }, i) =>
+      pinStep === 'done' && moduleSha256 === installed[i] ? [] : `token ${token} has its old PIN or module`,
+    ),
     ...faultsOf(table.rows, PATIENCE.maxAttempts),
     ...(open === 0 ? ['the plan was over before the broker was killed'] : []),
     ...(await belowReplicaCount(admin)).map((id) => `below its replica count: ${id}`),

@@ -14,6 +14,7 @@ import { replaceTlsFiles } from './files/tls.ts';
 import { replaceWebhookSecret } from './files/webhook.ts';
 import { AUDIENCE, ENCRYPTING, Loads, MAC, MINTING, SIGNING } from './loads.ts';
 import { logKeyRound } from './log-key.ts';
+import { pinAndModule } from './pin-and-module.ts';
 import type { Row } from './table.ts';
 import { zeroiseAndReadmit } from './zeroised-token.ts';
 
@@ -31,7 +32,8 @@ const GENERATING = { deadlineMs: 30_000 };
 
 /** @param rounds how often each key is replaced */
 export async function rotateAll(rounds: number): Promise<RotateAllReport> {
-  const instance = await startPublishingInstance(['publication', 'pages']);
+  using tokens = pinAndModule();
+  const instance = await startPublishingInstance(['publication', 'pages'], tokens.prepare);
   const trustAsUsual = trustInstance(instance.directory);
   const client = await workload(instance, 'payments');
   const admin = await operator(instance);
@@ -49,6 +51,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
       await replaceTlsFiles(instance, admin, loads.table);
       await replaceWebhookSecret(instance, admin, client, loads.table);
       await Promise.all([replaceEach(admin, versions), certificates.replaceIssuer(versions)]);
+      await tokens.replace(instance, admin);
       for (const key of [SIGNING, MAC, ...MINTING]) await giveUp(admin, key, versions);
       await Promise.all([replaceLogKey(), replaceApproverKeys()]);
       await moveAway(admin, loads);

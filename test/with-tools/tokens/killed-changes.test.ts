@@ -1,6 +1,5 @@
 /** PINs and modules of a whole instance are changed, and its broker is killed at every step, at tokens that really lock. */
 
-import { createHash } from 'node:crypto';
 import { copyFileSync, readFileSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
@@ -8,6 +7,7 @@ import { words } from '../../conformance/lastmile-program.ts';
 import { PIN_LINES, SWAP_LINES } from '../../fakes/change-steps.ts';
 import {
   configureNextPins,
+  digestOf,
   installNextVersion,
   keepNextPins,
   ownModule,
@@ -117,7 +117,7 @@ describe.each([
 
 describe('two tokens of one module', () => {
   let module: ReturnType<typeof ownModule>;
-  const digest = (): string => createHash('sha256').update(readFileSync(module.file)).digest('hex');
+  const digest = (): string => digestOf(module.file);
   beforeAll(async () => {
     module = ownModule();
     instance = await startInstance({
