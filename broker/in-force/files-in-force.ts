@@ -5,6 +5,7 @@
 
 import { stat } from 'node:fs/promises';
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import { lastmile } from '../advice/command.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { Place, PlaceKind } from '../config/places.ts';
 
@@ -53,16 +54,16 @@ export class FilesInForce {
 
   async #warning(place: Place): Promise<string | undefined> {
     if (READ_ONCE_BY[place.kind] === undefined) return undefined;
-    const [startedAt, who] = this.#worker(place);
+    const [startedAt, name] = this.#worker(place);
     // What does not run reads everything when it starts.
     if (startedAt === undefined || !(await hasChangedSince(place.path, startedAt))) return undefined;
-    return `${place.key}: ${place.path} has changed since ${who} read it: restart the broker`;
+    return `${place.key}: ${place.path} has changed since the worker of token ${name} read it: ${lastmile`tokens swap-module ${name} --reason '…'`} takes it up`;
   }
 
   #worker({ yaml }: Place): [number | undefined, string] {
     const name = this.#sources.config().tokens[Number(yaml[1])]?.name;
     const token = this.#sources.tokens.find((candidate) => candidate.name === name);
-    return [token?.worker?.startedAt, `the worker of token ${name}`];
+    return [token?.worker?.startedAt, name ?? ''];
   }
 }
 

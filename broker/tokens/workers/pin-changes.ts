@@ -231,8 +231,7 @@ export class PinChanges {
   }
 }
 
-const NO_NEXT_PIN =
-  'the configuration in force has no `next_pin` for it: say there where the new PIN comes from';
+const NO_NEXT_PIN = `the configuration in force has no \`next_pin\` for it: say in lastmile.yaml where the new PIN comes from, then ${lastmile`config reload`}`;
 
 function conflict({ name }: SwappingToken, why: string): Failure {
   return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`);

@@ -121,10 +121,7 @@ describe('two tokens of one module', () => {
   beforeAll(async () => {
     module = ownModule();
     instance = await startInstance({
-      prepare: async (directory) => {
-        module.configure(directory);
-        configureNextPins(directory);
-      },
+      prepare: async (directory) => module.configure(directory),
     });
   });
   afterEach(async () => {
@@ -147,7 +144,16 @@ describe('two tokens of one module', () => {
         expect(await typeIn(cwd, words(line)), line).toMatchObject({ code: 0, err: '' });
     };
     writeNextPins(instance.directory, 'a', 'b');
+    configureNextPins(instance.directory);
     await follow("Change a token's PIN");
+    // Token a goes back. Token b keeps its new PIN as `next_pin`, through the restarts that follow.
+    edit(
+      join(instance.directory, 'lastmile.yaml'),
+      /pin: (.*)\n {4}next_pin: (.*)/,
+      'pin: $2\n    next_pin: $1',
+    );
+    expect(await typeIn(cwd, words('config reload'))).toMatchObject({ code: 0 });
+    expect(await runTokens(instance.directory, 'change-pin a --others-hold')).toContain('token-a.pin:');
     installNextVersion(module.file);
     await follow('Swap the PKCS#11 module');
     const { out } = await typeIn(cwd, words('audit list --operation start --limit 1 --json'));
