@@ -96,11 +96,14 @@ export function replaceable(catalog: Pick<KeyCatalog, 'versions'>, name: string,
 
 /**
  * The version whose settings and tokens the next one gets: the newest. After a switch to another algorithm that was rolled back or
- * given up it is the version in use, so that the other algorithm comes back only where `algorithm` names it.
+ * given up it is the version in use, so that the other algorithm comes back only where `algorithm` names it; where none is in
+ * use, the last that had `algorithm`.
  */
 export function modelOf(versions: readonly KeyVersion[], algorithm = ''): KeyVersion | undefined {
   const newest = versions.at(-1);
-  const inUse = versions.findLast(({ state }) => state === 'active');
+  const inUse =
+    versions.findLast(({ state }) => state === 'active') ??
+    versions.findLast(({ algorithms }) => algorithms.some((one) => one === algorithm));
   if (inUse === undefined || newest?.state === 'pre-activation') return newest;
   return newest?.algorithms.every((one) => one === algorithm || inUse.algorithms.includes(one))
     ? newest

@@ -5,15 +5,17 @@ import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { needsSuccessor } from './key-fitness.ts';
 import type { Use } from './use.ts';
 
-/** A version that is made already becomes active much sooner. One that a slow token still generates costs further retries. */
-const LONGEST_WAIT_MS = 2_000;
+/** A version that is made already becomes active much sooner. */
+const ACTIVATION_MS = 2_000;
+/** For one that a token still generates. A slower token costs further retries. */
+const GENERATION_MS = 10_000;
 
 export class SuccessorWait {
-  readonly #catalog: Pick<KeyCatalog, 'find'>;
+  readonly #catalog: Pick<KeyCatalog, 'find' | 'isNextAwaited'>;
   /** Names of keys, by the function that ends the wait. */
   readonly #waiting = new Map<() => void, string>();
 
-  constructor(catalog: Pick<KeyCatalog, 'find' | 'follow'>) {
+  constructor(catalog: Pick<KeyCatalog, 'find' | 'follow' | 'isNextAwaited'>) {
     this.#catalog = catalog;
     catalog.follow(() => {
       for (const [end, key] of this.#waiting) if (catalog.find(key, 0) !== undefined) end();
@@ -33,7 +35,7 @@ export class SuccessorWait {
         cancelWait();
         resolve(failure);
       };
-      const timer = setTimeout(end, LONGEST_WAIT_MS);
+      const timer = setTimeout(end, this.#catalog.isNextAwaited(key) ? GENERATION_MS : ACTIVATION_MS);
       const cancelWait = call.atAnswerTime(end);
       this.#waiting.set(end, key);
       call.addEventListener('abort', end);

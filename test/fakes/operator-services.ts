@@ -23,7 +23,6 @@ const NO_ROTATIONS: OperatorServices['rotations'] = {
   begin: () => Promise.reject(new Error('not asked here')),
   pause: () => Promise.reject(new Error('not asked here')),
   rollBack: () => Promise.reject(new Error('not asked here')),
-  prepareSuccessor: async () => undefined,
   replaceLost: async () => undefined,
 };
 

@@ -17,8 +17,13 @@ import { KeyUseFixture, policyOf } from './key-use-fixture.ts';
 import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from './operator-services.ts';
 
 /** For tests of rotations in which no key is used. */
-export function withoutUses({ store }: KeyUseFixture) {
-  return { keySetAges: asPort(new KeySetAgeRows(store)), reader: { versionUses: async () => [] } };
+export function withoutUses({ store, freezes }: KeyUseFixture) {
+  return {
+    freezes,
+    isImportUnchecked: () => false,
+    keySetAges: asPort(new KeySetAgeRows(store)),
+    reader: { versionUses: async () => [] },
+  };
 }
 
 export class RotatingFixture {

@@ -141,3 +141,50 @@ it('the successor of a compromised key is made before those of all the keys that
   );
   expect(made.map(({ key }) => key)).toEqual(['a', 'd', 'b', 'c']);
 });
+
+describe('a compromised version', () => {
+  const compromise = () => broker.admin('CompromiseKeyVersion', { key: KEY, version: 1, reason: 'stolen' });
+
+  it('stops before its successor is made, for which workloads are held', async () => {
+    const held = broker.keys.token.hold('generate-replicated');
+    const given = compromise();
+    await held.reached;
+    const meanwhile = [broker.states(KEY), broker.keys.catalog.isNextAwaited(KEY)];
+    held.release();
+    expect(await given).toMatchObject({ active: 2 });
+    expect([meanwhile, broker.keys.catalog.isNextAwaited(KEY)]).toEqual([[['compromised'], true], false]);
+  });
+
+  it('gets no successor on a frozen token', async () => {
+    await broker.admin('Freeze', { kind: 'token', subject: 'two', reason: 'stolen' });
+    expect(await compromise()).toMatchObject({ active: 0 });
+    expect(broker.rotating.rotations.of(KEY)?.problem).toContain('token two is frozen');
+    await broker.admin('PrepareKeyVersion', { key: KEY, tokens: ['one'], reason: 'stolen' });
+    await broker.pass(MINUTE);
+    expect(broker.keys.catalog.find(KEY, 0)).toMatchObject({ version: 2, madeWith: 1 });
+  });
+});
+
+it('no rotation activates an imported version that people would have to agree to', async () => {
+  broker.policyIs(`
+approvers:
+  - id: anna
+    keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
+groups: { security: [anna] }
+lifecycle: [{ id: guarded, methods: [Admin.ActivateKeyVersion], quorum: { approvals: 1, of: security, within: 1d } }]
+keys: [{ id: k, keys: [${KEY}], rotation: { afterUses: 1, overlap: 1s } }]
+`);
+  const ckaId = 'ab'.repeat(16);
+  await broker.keys.token.administration.generate({
+    ...broker.keys.catalog.find(KEY, 1)!,
+    ckaId,
+    label: 'mine',
+  });
+  await broker.admin('ImportKey', { key: KEY, algorithms: ['ES256'], token: 'one', ckaId, next: true });
+  broker.used(KEY);
+  for (let minute = 0; minute < 2; minute++) await broker.pass(MINUTE);
+  expect([broker.inUse(KEY), broker.rotating.rotations.of(KEY)?.problem]).toEqual([
+    1,
+    expect.stringContaining('was imported'),
+  ]);
+});

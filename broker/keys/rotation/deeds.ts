@@ -1,9 +1,12 @@
 /** What each step of a rotation does to the key. `Rotations` says when, and keeps the row. */
 
 import type { KeyTerms } from '../../../policy/decision.ts';
+import { lastmile } from '../../advice/command.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
 import type { VersionUses } from '../../audit/entry/version-use.ts';
+import { Failure } from '../../failure/failure.ts';
 import { recordedOwnChange } from '../../failure/recorded-change.ts';
+import type { Freezes } from '../../state/freezes.ts';
 import type { KeySetAgeStore } from '../../state/rotation/key-set-age-rows.ts';
 import type { RotationRow } from '../../state/rotation/rotation-rows.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
@@ -17,12 +20,15 @@ import { AUTOMATIC, type RotationRequest } from './plan.ts';
 import { replacedBy, type Step } from './step.ts';
 
 export interface DeedOptions {
-  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'awaitNext'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
   /** `keys` of the policy in force. */
   readonly terms: (key: string) => KeyTerms | undefined;
   readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'follow'>;
   readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
+  readonly freezes: Pick<Freezes, 'isFrozen'>;
+  /** People have to agree to the activation of this key's versions, and nobody to their import. */
+  readonly isImportUnchecked: (key: string) => boolean;
   readonly keySetAges: KeySetAgeStore;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
@@ -77,6 +83,12 @@ export const DEEDS: Record<
     const { catalog, clock, terms } = options;
     const next = catalog.find(row.key, row.version);
     if (next !== undefined && next.state !== 'active') {
+      // Who agreed to a rotation, or to a policy that rotates, has not agreed to a key that somebody brought.
+      if (['bound', 'imported'].includes(next.provenance) && options.isImportUnchecked(row.key))
+        throw new Failure(
+          'CONFLICT',
+          `its next version was imported, and people have to agree to that one: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
+        );
       waitForConsumers(row, options);
       requireAccepted(next, catalog, terms(row.key), row.overruleWorkloads ? undefined : options.consumers);
       const windows = row.by === AUTOMATIC ? terms(row.key)?.rotation.windows : undefined;
@@ -112,11 +124,18 @@ export const DEEDS: Record<
 };
 
 /** One that is prepared already, by an operator or by this very plan, is the next one. */
-export async function prepareNext(row: RotationRequest, options: DeedOptions): Promise<KeyVersion> {
+async function prepareNext(row: RotationRequest, options: DeedOptions): Promise<KeyVersion> {
   const { catalog, administration } = options;
   const { key, algorithm } = row;
   try {
-    administration.checkNext(key, [], algorithm);
+    const { holders } = administration.checkNext(key, [], algorithm);
+    // It may be the very token that the key was stolen from.
+    const frozen = holders.find(({ name }) => options.freezes.isFrozen('token', name));
+    if (frozen !== undefined)
+      throw new Failure(
+        'CONFLICT',
+        `token ${frozen.name} is frozen: ${lastmile`keys prepare KEY --token OTHER --reason '…'`} makes the next version without it`,
+      );
     return await recorded('Admin.PrepareKeyVersion', row, {}, options, () =>
       administration.prepareNext(key, [], algorithm),
     );

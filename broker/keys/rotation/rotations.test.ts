@@ -308,48 +308,15 @@ describe('a version that is given up', () => {
     expect([states(), current(), rotations.list()]).toEqual([['compromised', 'active'], 2, []]);
   });
 
-  it('has its successor made before, where no other could be used, and not longer than it may take', async () => {
-    await rotations.prepareSuccessor(lost, 1000);
-    expect(states()).toEqual(['active', 'pre-activation']);
-    // There is one already; and of what is given up already nothing is waited for.
-    await rotations.prepareSuccessor(lost, 1000);
-    await rotations.prepareSuccessor({ ...lost, version: 2 }, 1000);
-    expect(states()).toHaveLength(2);
-    await options.lifecycle.change('compromise', KEY, 1);
-    await rotations.replaceLost(lost);
-    expect(current()).toBe(2);
-    const held = fixture.token.hold('generate-replicated');
-    const waiting = rotations.prepareSuccessor({ ...lost, version: 2 }, 1000);
-    await held.reached;
-    await vi.advanceTimersByTimeAsync(1000);
-    await waiting;
-    expect(states()).toEqual(['compromised', 'active']);
-    // It is given up meanwhile: the next one is used as soon as it is made, by the one that waits for it.
-    const given = giveUp(2);
-    expect(await isSettled(given)).toBe(false);
-    // Until then, workloads are told to ask again.
-    expect(fixture.catalog.isNextAwaited(KEY)).toBe(true);
-    held.release();
-    await given;
-    expect(fixture.catalog.isNextAwaited(KEY)).toBe(false);
-    expect([states(), current(), rotations.list()]).toEqual([
-      ['compromised', 'compromised', 'active'],
-      3,
-      [],
-    ]);
-  });
-
   it('has its successor made to the end when the broker ends', async () => {
     const held = fixture.token.hold('generate-replicated');
-    const waiting = rotations.prepareSuccessor(lost, 1000);
+    const given = giveUp(1);
     await held.reached;
-    await vi.advanceTimersByTimeAsync(1000);
-    await waiting;
     const closed = rotations.close();
     expect(await isSettled(closed)).toBe(false);
     held.release();
-    await closed;
-    expect(states()).toEqual(['active', 'pre-activation']);
+    await Promise.all([closed, given]);
+    expect(states()).toEqual(['compromised', 'pre-activation']);
   });
 
   it('is not waited for by the one that is to take its place', async () => {

@@ -12,7 +12,7 @@ import { givesWay, type RotationRow, type RotationStore } from '../../state/rota
 import type { Log } from '../../telemetry/log.ts';
 import { whyDue } from './automatic.ts';
 import { pausedOrResumed, Unaware } from './awareness.ts';
-import { bring, DEEDS, type DeedOptions, type LogKeySteps, prepareNext, type Wait } from './deeds.ts';
+import { bring, DEEDS, type DeedOptions, type LogKeySteps, type Wait } from './deeds.ts';
 import { AUTOMATIC, type LostVersion, planOf, type RotationRequest, restarted, URGENT } from './plan.ts';
 import { dueAt, type Rotation, rotatesAlready, type Step } from './step.ts';
 
@@ -172,38 +172,6 @@ export class Rotations {
   }
 
   /**
-   * A version is about to be given up. Where no other could be used, the next one is made now, so that nobody has to wait for it: for
-   * as long as `limitMs`, whatever becomes of it. Never rejects.
-   */
-  async prepareSuccessor(
-    { version, ...lost }: Omit<LostVersion, 'wasActive'>,
-    limitMs: number,
-  ): Promise<void> {
-    const { catalog, log } = this.#options;
-    const { key } = lost;
-    const isLast = (): boolean => {
-      const [one, ...others] = catalog
-        .versions(key)
-        .filter(({ state }) => state === 'active' || state === 'pre-activation');
-      return others.length === 0 && one?.version === version && one.state === 'active';
-    };
-    if (!isLast() || isReservedKeyName(key)) return;
-    const endWait = catalog.awaitNext(key);
-    const made = this.#work
-      .inTurn(key, async () => {
-        if (isLast()) await prepareNext(lost, this.#options);
-      })
-      .catch((error: unknown) => log('warn', 'a key has no next version yet', { key, error: told(error) }))
-      .finally(endWait);
-    let timer: NodeJS.Timeout | undefined;
-    const limit = new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, limitMs);
-    });
-    await Promise.race([made, limit]);
-    clearTimeout(timer);
-  }
-
-  /**
    * A version was given up. Where it was the last one in use, the next one is used at once, whatever was planned, and made where there
    * is none; where it was the next one itself, another is made. Resolves when that is done, or it is known what it waits for; never
    * rejects: the version is given up, whatever becomes of this.
@@ -216,10 +184,12 @@ export class Rotations {
         const planned = this.#rows.get(key);
         const isUrgent = wasActive && catalog.find(key, 0) === undefined && !isReservedKeyName(key);
         if (!isUrgent && planned?.version !== version) return false;
+        // That of the lost one, also where a newer version with another was rolled back.
+        const algorithm = catalog.find(key, version)?.algorithms[0] ?? '';
         const again = { version: 0, step: 'prepare', since: clock.now() };
         const row: RotationRow =
           isUrgent || planned === undefined
-            ? { ...lost, ...again, ...URGENT }
+            ? { ...lost, ...again, ...URGENT, algorithm }
             : restarted(planned, again.since, hurryMs);
         if (await store.begin(row)) this.#remember(key, row);
         else await this.#change(row);

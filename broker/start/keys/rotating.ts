@@ -69,6 +69,11 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
     logKey,
     store: asPort(new RotationRows(store)),
     keySetAges,
+    isImportUnchecked: (key) =>
+      policy.current.lifecycleQuorum('Admin.ActivateKeyVersion', key) !== undefined &&
+      ['Admin.ImportKey', 'Admin.PrepareKeyVersion'].every(
+        (method) => policy.current.lifecycleQuorum(method, key) === undefined,
+      ),
     isPlanPaused: (id) => plans.isPaused(id),
     onStopped: ({ key, version }) => tell('rotation.stopped', { key, version }),
     onChange: (key) => {

@@ -30,9 +30,6 @@ const TRANSITION_OF = {
   CompromiseKeyVersion: 'compromise',
 } as const satisfies Record<string, Transition>;
 
-/** So long a version that is to be given up is still used, so that its workloads go over to the next one without a gap. */
-const SUCCESSOR_MS = 2_000;
-
 export function serveKeyLifecycle(
   { serve, change, position }: OperatorMethods,
   services: LifecycleServices,
@@ -75,6 +72,7 @@ export function serveKeyLifecycle(
         const before = services.catalog.find(key, version);
         const toBe = before === undefined ? TRANSITIONS[way].to : stateAfter(way, before);
         let wasActive = false;
+        using waits = new DisposableStack();
         const { value, leafIndex } = await change(
           permission,
           { version, state: toBe, why: bounded(reason) },
@@ -92,8 +90,9 @@ export function serveKeyLifecycle(
                 const current = services.lifecycle.check(way, key, version);
                 if (way === 'activate')
                   requireAccepted(current, services.catalog, services.policy().keyTerms(key));
-                if (isReplaced) await services.rotations.prepareSuccessor(lost, SUCCESSOR_MS);
-                wasActive = services.catalog.find(key, version)?.state === 'active';
+                wasActive = current.state === 'active';
+                // It stops now. Its workloads are held by `SuccessorWait` while the next one is made.
+                if (isReplaced && wasActive) waits.defer(services.catalog.awaitNext(key));
                 return services.lifecycle.change(way, key, version);
               },
             ),

@@ -14,10 +14,7 @@ import { nextAlgorithm } from './next-algorithm.ts';
 export interface RotationServices extends AgreementServices {
   readonly catalog: KeyCatalog;
   readonly consumers: KeyConsumers;
-  readonly rotations: Pick<
-    Rotations,
-    'begin' | 'list' | 'pause' | 'rollBack' | 'prepareSuccessor' | 'replaceLost'
-  >;
+  readonly rotations: Pick<Rotations, 'begin' | 'list' | 'pause' | 'rollBack' | 'replaceLost'>;
 }
 
 /** Ten years. */
