@@ -3,6 +3,7 @@
  * log agree, and stopped when they do not.
  */
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../failure/failure.ts';
 import type { StateWriter } from '../state/writes.ts';
@@ -16,6 +17,7 @@ import { type Actor, acceptDraft } from './logged/approval-entries.ts';
 import { LostVotes } from './lost-votes.ts';
 import { OPEN_STATES, OpenApprovals } from './open-approvals.ts';
 import { answered, appended, PUT_BACK, requireReason } from './refusals.ts';
+import { snapshotDrafts } from './snapshots.ts';
 import { type ApprovalLog, checkState, type StateCheck } from './state-against-log.ts';
 import { Using } from './using.ts';
 import { Validity, type ValidityOptions } from './validity.ts';
@@ -47,6 +49,9 @@ export interface ApprovalServiceOptions extends ValidityOptions, VoteCheckOption
 }
 
 const TICK_MS = 1000;
+/** How many entries a start may have to read for open approvals: after a crash, and after an orderly end. */
+const READ_AFTER_CRASH = 50_000;
+const READ_AFTER_CLOSE = 256;
 
 export class ApprovalService implements Approvals, AskedApprovals {
   readonly #options: ApprovalServiceOptions;
@@ -63,6 +68,8 @@ export class ApprovalService implements Approvals, AskedApprovals {
   #timer: NodeJS.Timeout | undefined;
   #ticking: Promise<void> | undefined;
   #progress = -1;
+  /** Size of the log at the last snapshot of this broker. */
+  #snapshotAt = 0;
 
   constructor(options: ApprovalServiceOptions) {
     this.#options = options;
@@ -112,6 +119,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
     clearInterval(this.#timer);
     await this.#ticking;
     try {
+      await this.#snapshot(READ_AFTER_CLOSE);
       await this.#putProgress();
     } catch (error) {
       this.#options.log('warn', 'how much of the log approvals have seen is not written', {
@@ -216,10 +224,27 @@ export class ApprovalService implements Approvals, AskedApprovals {
       await this.#endings.run();
       if (this.#stopped === undefined) await this.#lostVotes.run();
       await this.#putProgress();
+      if (this.#options.audit.size - this.#snapshotAt >= READ_AFTER_CRASH)
+        await this.#snapshot(READ_AFTER_CRASH);
     } catch (error) {
       this.#options.log('warn', 'the state of approvals cannot be written', { error: String(error) });
     }
     void this.#notices.deliver();
+  }
+
+  /** Writes one if an approval has been open for `entries` entries. Never of rows that the log speaks against. */
+  async #snapshot(entries: number): Promise<void> {
+    const { audit } = this.#options;
+    if (this.#stopped !== undefined || this.#timer === undefined || audit.failure !== undefined) return;
+    const all = () => [...this.#open.values(), ...this.#open.spent()];
+    if (!all().some(({ row }) => audit.size - row.openedLeaf! >= entries)) return;
+    // A vote whose entry became durable in this turn is among the votes in the next.
+    await nextTurn();
+    const { size } = audit;
+    await Promise.all(
+      snapshotDrafts(all(), this.#lostVotes.told, size).map((draft) => appended(audit, draft)),
+    );
+    this.#snapshotAt = size;
   }
 
   /** All durable entries have their rows: those come first. */

@@ -7,12 +7,14 @@
 import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryDraft } from '../audit/entry/entry.ts';
 import type { ApprovalClosing, ApprovalRow, ApprovalStore } from '../state/approval-rows.ts';
-import { isReturned } from '../state/approval-uses.ts';
+import { isReturned, numbersIn } from '../state/approval-uses.ts';
+import { parseAct } from './act/act.ts';
 import { type ApprovalDetail, OPERATIONS } from './logged/approval-entries.ts';
 import { citedApproval } from './logged/used-approval.ts';
 import { OPEN_STATES } from './open-approvals.ts';
+import { type ApprovalSnapshot, readSnapshot, type SnapshotLog } from './snapshots.ts';
 
-export interface ApprovalLog {
+export interface ApprovalLog extends SnapshotLog {
   /** Durable entries. */
   readonly size: number;
   /** In their order, from this one on. */
@@ -26,9 +28,6 @@ export interface StateCheck {
   readonly unfounded: number;
 }
 
-/** How far back uses of open approvals are counted again, entries: a few seconds of reading. */
-const MAX_RECHECK = 300_000;
-
 /** @param lostVotes gets the leaf indexes of the votes that the log says were lost */
 export async function checkState(
   store: ApprovalStore,
@@ -41,8 +40,14 @@ export async function checkState(
   if (progress > size)
     return { problem: 'the state of approvals has seen more entries than the log has', unfounded: 0 };
   const open = await store.inStates(OPEN_STATES);
-  const oldest = open.reduce((least, { openedLeaf }) => Math.min(least, openedLeaf ?? progress), progress);
-  const fromLeaf = Math.max(oldest, Math.min(progress, size - MAX_RECHECK), 0);
+  const snapshot = await readSnapshot(log, open, await store.votes(open.map(({ id }) => id)));
+  for (const { lost } of snapshot.approvals.values()) for (const leaf of lost) lostVotes.add(leaf);
+  const since = ({ id, openedLeaf }: ApprovalRow): number =>
+    snapshot.approvals.has(id) ? snapshot.size : (openedLeaf ?? progress);
+  const fromLeaf = Math.max(
+    0,
+    open.reduce((least, row) => Math.min(least, since(row)), progress),
+  );
   const findings = new Findings(store, progress);
   for await (const { leafIndex, entry } of log.read(fromLeaf)) {
     if (leafIndex < fromLeaf || leafIndex >= size) continue;
@@ -53,9 +58,19 @@ export async function checkState(
   }
   const unfinished: string[] = [];
   const closings: ApprovalClosing[] = [];
-  for (const { id } of open) {
+  for (const found of open) {
+    const { id } = found;
+    const before = snapshot.approvals.get(id);
+    // Whether such a use was really given back, only entries before the snapshot would tell: it counts as used.
+    const numbers = goneBefore(found, before);
+    if (numbers.length > 0) {
+      const { uses } = parseAct(found.act);
+      await store.takeUses([
+        { approval: id, numbers, uses, isLast: false, at: now, writes: [], notice: undefined },
+      ]);
+    }
     const row = await store.find(id);
-    const reason = row && (await findings.objection(row, fromLeaf));
+    const reason = row && (await findings.objection(row, before, since(row)));
     if (reason === 'never finished') unfinished.push(id);
     else if (reason !== undefined)
       closings.push({
@@ -70,6 +85,15 @@ export async function checkState(
   // The last step: killed before it, the next start reads the same entries again and finds the rest.
   await store.putProgress(size);
   return { problem: undefined, unfounded: closings.length };
+}
+
+/** The use numbers that are free by the row, and that somebody had at the snapshot. */
+function goneBefore({ returned }: ApprovalRow, before: ApprovalSnapshot | undefined): readonly number[] {
+  return numbersIn(returned).filter((number) => wasGone(number, before));
+}
+
+function wasGone(number: number, before: ApprovalSnapshot | undefined): boolean {
+  return before !== undefined && number <= before.taken && !before.free.includes(number);
 }
 
 class Findings {
@@ -129,16 +153,23 @@ class Findings {
     }
   }
 
-  /** Why an open approval is not what the log says; undefined: it is. */
-  async objection(row: ApprovalRow, fromLeaf: number): Promise<string | undefined> {
+  /** Why an open approval is not what the log says; undefined: it is. `before` stands for the entries before leaf `since`. */
+  async objection(
+    row: ApprovalRow,
+    before: ApprovalSnapshot | undefined,
+    since: number,
+  ): Promise<string | undefined> {
     if (row.openedLeaf === null) return 'never finished';
-    if (row.openedLeaf < fromLeaf) return 'opened too long ago to count its uses again after a restart';
-    if (this.#opened.get(row.id) !== row.openedLeaf) return 'the log does not know it';
+    if (before === undefined && this.#opened.get(row.id) !== row.openedLeaf)
+      return 'the log does not know it';
     // A use that ran is never given back: with fewer in the row, somebody else has put them there.
-    if (row.used < (this.#uses.get(row.id)?.ran.size ?? 0)) return 'the log has more uses than the state';
+    const ran = [...(this.#uses.get(row.id)?.ran ?? [])].filter((number) => !wasGone(number, before));
+    const { gone = 0, taken = 0 } = before ?? {};
+    if (row.used < gone + ran.length || row.taken < taken || goneBefore(row, before).length > 0)
+      return 'the log has more uses than the state';
     const leaves = this.#votes.get(row.id);
     const isKnown = (await this.#store.votes([row.id])).every(
-      ({ leaf }) => leaf === null || leaves?.has(leaf) === true,
+      ({ leaf }) => leaf === null || (before !== undefined && leaf < since) || leaves?.has(leaf) === true,
     );
     return isKnown ? undefined : 'the log does not know one of its approvals';
   }

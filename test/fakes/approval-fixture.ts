@@ -77,6 +77,8 @@ export class ApprovalFixture {
   log = new FakeLog();
   now: number = START;
   doubtMs = 0;
+  /** By all starts so far. */
+  entriesRead = 0;
   /** Ids of approvers, and SPIFFE IDs. */
   readonly frozen = new Set<string>();
   readonly tokenKeys: Uint8Array[] = [];
@@ -136,14 +138,23 @@ export class ApprovalFixture {
 
   get logReader(): ApprovalLog {
     const { log } = this;
+    const entryAt = (leafIndex: number) => {
+      this.entriesRead++;
+      return { leafIndex, entry: log.entries[leafIndex]! };
+    };
     return {
       get size() {
         return log.size;
       },
       async *read(fromLeaf) {
-        for (let leafIndex = fromLeaf; leafIndex < log.size; leafIndex++)
-          yield { leafIndex, entry: log.entries[leafIndex]! };
+        for (let leafIndex = fromLeaf; leafIndex < log.size; leafIndex++) yield entryAt(leafIndex);
       },
+      query: async ({ kind, operation, limit }) =>
+        log.entries
+          .filter((entry) => entry.kind === kind && entry.operation === operation)
+          .reverse()
+          .slice(0, limit)
+          .map((entry) => ({ entry })),
     };
   }
 

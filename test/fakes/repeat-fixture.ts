@@ -182,7 +182,11 @@ export class RepeatFixture {
       isTokenKey: () => false,
       log: () => undefined,
     });
-    await this.approvals.start({ size: log.size, read: (fromLeaf) => log.read(fromLeaf) });
+    await this.approvals.start({
+      query: async () => [],
+      size: log.size,
+      read: (fromLeaf) => log.read(fromLeaf),
+    });
     this.keyUse = new KeyUse({
       onIssued: async () => undefined,
       policy: () => this.policy,

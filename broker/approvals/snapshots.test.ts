@@ -1,0 +1,128 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { ApprovalFixture, Person, petition } from '../../test/fakes/approval-fixture.ts';
+import { AuditLogFixture } from '../../test/fakes/audit-log-fixture.ts';
+import { ApprovalRows } from '../state/approval-rows.ts';
+import { OPEN_STATES } from './open-approvals.ts';
+import { readSnapshot } from './snapshots.ts';
+
+const USES = 1000;
+const grant = petition(undefined, {}, { covers: 'rule', uses: USES });
+let fixture: ApprovalFixture;
+let id: string;
+
+function busy(entries: number): void {
+  const other = { kind: 'key-use', subject: 'other', operation: 'sign', decision: 'allow' } as const;
+  for (let i = 0; i < entries; i++) fixture.log.entries.push(other);
+}
+
+async function use(): Promise<number> {
+  const taken = await fixture.service.take(grant);
+  await fixture.record(taken.record);
+  taken.keep();
+  return taken.use;
+}
+
+async function snapshot(): Promise<void> {
+  busy(50_000);
+  await fixture.service.tick();
+}
+
+async function crash(): Promise<void> {
+  fixture.crash();
+  await fixture.open();
+}
+
+beforeEach(async () => {
+  fixture = await ApprovalFixture.start({ limits: { perRequesterAndRule: 500, askedPerHour: 500 } });
+  id = await fixture.ask(grant);
+  await fixture.approve(id, 0, 1);
+  // Five are drawn at a time.
+  for (let i = 0; i < 7; i++) await use();
+});
+afterEach(() => fixture.close());
+
+it('keeps an old grant over orderly restarts, with every use that is left, and reads next to nothing', async () => {
+  for (const next of [8, 9]) {
+    busy(300_001);
+    await fixture.restart();
+    expect(await use()).toBe(next);
+  }
+  expect(fixture.entriesRead).toBeLessThan(10);
+});
+
+it('does so for more approvals than one entry has room for', async () => {
+  for (let i = 0; i < 300; i++) await fixture.ask(petition(`pay ${i}`));
+  busy(1000);
+  await fixture.restart();
+  expect(fixture.log.of('log').length).toBeGreaterThan(1);
+  expect(await fixture.service.list('alice', { limit: 500 })).toHaveLength(301);
+  expect(fixture.entriesRead).toBeLessThan(10);
+  // The real log drops a `detail` that is too long.
+  const real = await new AuditLogFixture().open();
+  for (const draft of fixture.log.of('log')) await real.append(draft);
+  const rows = new ApprovalRows(fixture.db);
+  const { approvals } = await readSnapshot(real.reader, rows.inStates(OPEN_STATES), rows.votes([id]));
+  await real.close();
+  expect(approvals.size).toBe(301);
+});
+
+it('goes on after a crash from the last snapshot, with the uses and votes since', async () => {
+  await snapshot();
+  for (let i = 0; i < 5; i++) await use();
+  await fixture.approve(id, 2);
+  await crash();
+  expect(fixture.entriesRead).toBeLessThan(10);
+  expect(await use()).toBe(16);
+});
+
+it('counts from its opening what no snapshot has', async () => {
+  busy(300_001);
+  await fixture.service.tick();
+  fixture.log.entries.splice(-1, 1, fixture.log.entries.at(-2)!);
+  await crash();
+  expect(await use()).toBe(11);
+});
+
+it.each([
+  'UPDATE approval SET used = 0, taken = 0',
+  'UPDATE approval SET taken = 2',
+  'UPDATE approval SET used = 7',
+  "UPDATE approval SET used = 9, returned = '[8]'",
+  'UPDATE approval SET opened_leaf = 40000',
+  'UPDATE approval_vote SET leaf = leaf + 100',
+])('gives nothing after somebody else has done %s', async (statement) => {
+  await snapshot();
+  expect(await use()).toBe(8);
+  await fixture.service.tick();
+  fixture.db.sql(statement).run();
+  await crash();
+  // Nor does the next snapshot make it right.
+  await fixture.restart();
+  await expect(use()).rejects.toMatchObject({ reason: expect.stringMatching(/BUSY|APPROVAL_REQUIRED/) });
+});
+
+it('hands out no number again that was gone at the snapshot', async () => {
+  fixture.db.sql("UPDATE approval SET used = 8, returned = '[1,2]'").run();
+  await snapshot();
+  await crash();
+  expect(await use()).toBe(11);
+  expect((await fixture.seen(id)).state).toBe('approved');
+});
+
+it('sees a rejection after the snapshot that the row denies', async () => {
+  await snapshot();
+  await fixture.service.reject(id, 'no', fixture.people[2].voter);
+  await snapshot();
+  fixture.db.sql("UPDATE approval SET state = 'approved', closed_at = 0").run();
+  await fixture.restart();
+  expect(fixture.service.stopped).toContain('refused or withdrawn');
+});
+
+it('does not tell again of a vote that was lost before the snapshot', async () => {
+  fixture.approvers.set('alice', new Person('alice').approver);
+  fixture.reload();
+  await snapshot();
+  await fixture.restart();
+  await fixture.service.tick();
+  expect(fixture.log.entries.filter(({ operation }) => operation === 'Approvals.LoseVote')).toHaveLength(1);
+});

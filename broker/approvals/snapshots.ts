@@ -1,0 +1,117 @@
+/**
+ * Entries `approvals.snapshot`: how far each open approval is used, so that a start reads the log from there and not from the opening
+ * of the oldest one. They are made from the broker's memory, never from rows, which somebody else may have written.
+ */
+
+import { hash } from 'node:crypto';
+import { canonicalize } from '../audit/entry/canonical.ts';
+import type { EntryDraft } from '../audit/entry/entry.ts';
+import { BOUNDS } from '../audit/entry/entry-format.ts';
+import type { ApprovalRow, ApprovalVoteRow } from '../state/approval-rows.ts';
+import { numbersIn } from '../state/approval-uses.ts';
+import type { OpenApproval } from './open-approvals.ts';
+
+const SNAPSHOT = { kind: 'log', operation: 'approvals.snapshot' } as const;
+/** Keeps one approval within one entry. Free numbers beyond so many count as used after a restart. */
+const MAX_FREE = 512;
+/** Of `detail`, beside `approvals`. */
+const FRAME_BYTES = 128;
+
+/** One open approval, when the log had `size` entries. */
+export type ApprovalSnapshot = {
+  /** See `digestOf`. */
+  readonly digest: string;
+  /** The highest use number that was taken, those up to it that nobody has, and how many uses are gone. */
+  readonly taken: number;
+  readonly free: readonly number[];
+  readonly gone: number;
+  /** Leaf indexes of its votes that are on record as lost. */
+  readonly lost: readonly number[];
+};
+
+/** `parts`: how many entries the snapshot has. */
+type Detail = {
+  readonly size: number;
+  readonly parts: number;
+  readonly approvals: readonly ApprovalSnapshot[];
+};
+
+export interface SnapshotLog {
+  /** Newest first. It may go by an index: a snapshot that is not found only makes the start read more. */
+  query(
+    filter: typeof SNAPSHOT & { readonly limit: number },
+  ): Promise<readonly { readonly entry: EntryDraft }[]>;
+}
+
+/** @param size durable entries, in this turn of the event loop */
+export function snapshotDrafts(
+  all: readonly OpenApproval[],
+  lostVotes: ReadonlySet<number>,
+  size: number,
+): readonly EntryDraft[] {
+  const parts: ApprovalSnapshot[][] = [];
+  let room = 0;
+  for (const { row, votes, count, returned, drawn } of all) {
+    const free = [...new Set([...returned, ...drawn])].slice(0, MAX_FREE);
+    const cast = votes.map(({ leafIndex, signature }) => ({
+      leaf: leafIndex,
+      signature: canonicalize(signature),
+    }));
+    const one = {
+      digest: digestOf(row, cast, size),
+      taken: count.taken,
+      free,
+      gone: count.used + numbersIn(count.returned).length - free.length,
+      lost: cast.map(({ leaf }) => leaf).filter((leaf) => lostVotes.has(leaf)),
+    };
+    const bytes = JSON.stringify(one).length + 1;
+    if (bytes > room) {
+      parts.push([]);
+      room = BOUNDS.detail - FRAME_BYTES;
+    }
+    parts.at(-1)!.push(one);
+    room -= bytes;
+  }
+  return parts.map((approvals) => ({
+    ...SNAPSHOT,
+    subject: 'lastmile',
+    decision: 'allow',
+    performed: 'yes',
+    detail: { size, parts: parts.length, approvals } satisfies Detail,
+  }));
+}
+
+/** The newest snapshot, and by id those of the rows that it has with the same act and the same votes. */
+export async function readSnapshot(
+  log: SnapshotLog,
+  rows: readonly ApprovalRow[],
+  votes: readonly ApprovalVoteRow[],
+): Promise<{ readonly size: number; readonly approvals: ReadonlyMap<string, ApprovalSnapshot> }> {
+  const newest = async (limit: number) =>
+    (await log.query({ ...SNAPSHOT, limit })).map(({ entry }) => entry.detail as Partial<Detail>);
+  const last = rows.length === 0 ? [] : await newest(1);
+  const { size = 0, parts = 1 } = last[0] ?? {};
+  const all = (parts > 1 ? await newest(parts) : last).flatMap(
+    (part) => (part.size === size && part.approvals) || [],
+  );
+  const byDigest = new Map(all.map((one) => [one.digest, one]));
+  const votesOf = Map.groupBy(votes, ({ approval }) => approval);
+  const approvals = new Map<string, ApprovalSnapshot>();
+  for (const row of rows) {
+    const found = byDigest.get(digestOf(row, votesOf.get(row.id) ?? [], size));
+    if (found !== undefined) approvals.set(row.id, found);
+  }
+  return { size, approvals };
+}
+
+/** SHA-256, base64url, of all that a start would otherwise compare with the first `size` entries, but for the uses. */
+function digestOf(
+  { id, act, openedLeaf }: OpenApproval['row'],
+  votes: readonly Pick<ApprovalVoteRow, 'leaf' | 'signature'>[],
+  size: number,
+): string {
+  const cast = votes.flatMap(({ leaf, signature }) =>
+    leaf !== null && leaf < size ? `${leaf} ${signature}` : [],
+  );
+  return hash('sha256', JSON.stringify([id, act, openedLeaf, cast.sort()]), 'base64url');
+}
