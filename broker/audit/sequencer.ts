@@ -13,7 +13,7 @@ import { TlogError } from './tlog/hash.ts';
 import { MissingError } from './tlog/published.ts';
 import { TreeEdge } from './tlog/tree-edge.ts';
 import { type Batch, BatchBuilder, type Waiter } from './write/batch.ts';
-import { type Clock, systemClock } from './write/clock.ts';
+import { type Clock, sleep, systemClock } from './write/clock.ts';
 import { RefusalCounter } from './write/refusals.ts';
 import { SEGMENTS } from './write/segment.ts';
 import { SegmentWriter } from './write/segment-writer.ts';
@@ -265,7 +265,8 @@ export class Sequencer implements AuditLog {
     }
     this.#isClosed = true;
     this.#schedule.stop();
-    await this.#writer.stop();
+    const published = Promise.race([this.#publisher.stop(), sleep(this.#clock, this.#limits.giveUpMs)]);
+    await Promise.all([this.#writer.stop(), published]);
     this.#sendAway(this.#builder.takeWaiters(), this.failure!);
     this.#index.close();
   }

@@ -75,6 +75,7 @@ export class Publisher {
   #checkpointPartials: ReadonlySet<string> = new Set();
   #queued: Promise<void> | undefined;
   #tail: Promise<void> = Promise.resolve();
+  #isStopped = false;
 
   constructor(published: Published, options: PublisherOptions) {
     this.#options = options;
@@ -139,6 +140,16 @@ export class Publisher {
   publish(): Promise<void> {
     this.#queued ??= this.#queue();
     return this.#queued;
+  }
+
+  /** No file is made or replaced from now on: the next broker may have the log. Resolves when what was under way has ended. */
+  stop(): Promise<void> {
+    this.#isStopped = true;
+    return this.#tail;
+  }
+
+  #requireRunning(): void {
+    if (this.#isStopped) throw new Error('the audit log is closed');
   }
 
   async #queue(): Promise<void> {
@@ -218,6 +229,7 @@ export class Publisher {
     const treeSize = this.treeSize;
     const rootHash = this.#edge.root();
     const text = formatTreeHead({ origin: this.#options.origin, treeSize, rootHash });
+    this.#requireRunning();
     const note = await signNote(text, this.#signers);
     await this.#writeFiles([{ path: CHECKPOINT, bytes: Buffer.from(note) }]);
     this.#checkpoint = { note, treeSize };
@@ -242,6 +254,7 @@ export class Publisher {
   async #writeFile(path: string, bytes: Uint8Array): Promise<void> {
     const { storage } = this.#options;
     await this.#makeDirectories(parentOf(path));
+    this.#requireRunning();
     const temporary = `${INCOMING}/${this.#incoming++}`;
     const file = await storage.create(temporary);
     try {
@@ -250,6 +263,7 @@ export class Publisher {
     } finally {
       await file.close();
     }
+    this.#requireRunning();
     await storage.rename(temporary, path);
   }
 

@@ -1,0 +1,32 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, it, vi } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+
+// After an upgrade the old broker's process and its tokens live on, while the new broker has the log.
+it('touches no file once the log is closed, whatever was under way or is asked for', async () => {
+  const fixture = new AuditLogFixture();
+  const asked: (() => void)[] = [];
+  const sign = async (bytes: Uint8Array) => {
+    await new Promise<void>((answer) => asked.push(answer));
+    return fixture.signer.sign(bytes);
+  };
+  const log = await fixture.open({ signer: { verifierKey: fixture.signer.verifierKey, sign } });
+  const closed = log.close();
+  while (asked.length === 0) await nextTurn();
+  // A late result, and somebody who wants its receipt.
+  await log.append(draftOf('api'));
+  const late = Promise.allSettled([log.publish()]);
+  const answering = setInterval(() => asked.shift()?.(), 1);
+  await closed;
+
+  const writes = (['create', 'rename', 'remove'] as const).map((name) => vi.spyOn(fixture.storage, name));
+  await late;
+  await Promise.allSettled([log.publish()]);
+  clearInterval(answering);
+  expect(writes.flatMap(({ mock }) => mock.calls as unknown[])).toEqual([]);
+
+  const next = await fixture.open();
+  expect(await next.reader.query({ kind: 'key-use' })).toHaveLength(1);
+  await fixture.close();
+  expect((await fixture.verify()).verdict).toBe('sound');
+});
