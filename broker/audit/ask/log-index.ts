@@ -162,12 +162,19 @@ export class LogIndex {
       conditions.push('first_time < ?');
       values.push(filter.until);
     }
+    // The bundles of one term are gone through, not all: each start asks for operations that only a few bundles have.
+    const [lead] = termsOf({ operation: filter.operation });
+    const from = lead === undefined ? 'bundles' : 'terms AS lead CROSS JOIN bundles USING (bundle)';
     for (const term of termsOf(filter)) {
-      conditions.push('EXISTS (SELECT 1 FROM terms WHERE terms.bundle = bundles.bundle AND term = ?)');
+      conditions.push(
+        term === lead
+          ? 'lead.term = ?'
+          : 'EXISTS (SELECT 1 FROM terms WHERE terms.bundle = bundles.bundle AND term = ?)',
+      );
       values.push(term);
     }
     const rows = this.#db
-      .prepare(`SELECT bundle FROM bundles WHERE ${conditions.join(' AND ')} ORDER BY bundle DESC LIMIT ?`)
+      .prepare(`SELECT bundle FROM ${from} WHERE ${conditions.join(' AND ')} ORDER BY bundle DESC LIMIT ?`)
       .all(...values, limit);
     return rows.map((row) => Number(row.bundle));
   }
