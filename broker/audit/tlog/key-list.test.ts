@@ -125,3 +125,20 @@ it('lets a broker whose state knows only the first key open the log, and no stra
   expect((await fixture.open({ signer: thief })).failure?.reason).toBe('AUDIT_INCONSISTENT');
   expect((await fixture.open({ signer: undefined, verifierKeys: vkeys(a) })).failure).toBeUndefined();
 });
+
+it('says after a roll-back that the current key still leads to the one that was given up', async () => {
+  await list(c, vkeys(c, thief));
+  await list(c, vkeys(c), vkeys(thief));
+  await signedBy(c);
+  expect((await verify(c)).findings).toContainEqual(
+    expect.objectContaining({ kind: 'retired-key', message: expect.stringContaining('rolled back') }),
+  );
+});
+
+it("takes no earlier key from a stranger's list behind the checkpoint", async () => {
+  const { note } = (await log.reader.getCheckpoint())!;
+  await list(thief, vkeys(c), vkeys(thief), { treeSize: 9999 });
+  const forged = await signedBy(thief);
+  fixture.storage.tamper('checkpoint', () => Buffer.from(note));
+  expect(await verify(c, forged)).toMatchObject({ verdict: 'changed', kept: [] });
+});

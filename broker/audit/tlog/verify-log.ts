@@ -107,7 +107,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
         'kept-checkpoint',
         `no checkpoint is given that the earlier key ${key.name}+${Buffer.from(key.noteKeyId).toString('hex')} signed: what the log was before is not shown`,
       );
-  const lists: string[] = [];
+  const lists: { readonly leafIndex: number; readonly list: string }[] = [];
   const walk = new LogWalk({
     log,
     findings,
@@ -115,7 +115,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     treeSize,
     onEntry: (leafIndex, entry) => {
       const list = keyListIn(entry);
-      if (list !== undefined) lists.push(list);
+      if (list !== undefined) lists.push({ leafIndex, list });
       onEntry?.(leafIndex, entry);
     },
   });
@@ -127,7 +127,11 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   }
   // Signatures come after the entries: the key lists among those say which keys count.
   const trusted = new TrustedKeys(keys);
-  for (const list of lists) await followList(list, trusted, { log, size: walk.size, findings });
+  const everBelieved = new Set<string>();
+  for (const { list } of lists) {
+    await followList(list, trusted, { log, size: walk.size, findings });
+    for (const key of trusted.current) everBelieved.add(formatVerifierKey(key));
+  }
   const currentKeys = trusted.current.map(formatVerifierKey);
   const isVouched = (kind: FindingKind, name: string, note: string, others?: readonly VerifierKey[]) =>
     attempt(findings, kind, name, () => {
@@ -141,12 +145,19 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const isVerified =
     keys.length > 0 && signed.head !== undefined && isVouched('checkpoint', 'the checkpoint', signed.note);
   // Keys from before the pinned one are believed for kept checkpoints alone, which can only speak against the log.
-  if (isVerified && !findings.has('problem')) for (const list of lists) trusted.retire(parseKeyList(list));
+  if (isVerified && !findings.has('problem'))
+    for (const { leafIndex, list } of lists)
+      if (leafIndex < signed.head!.treeSize) trusted.retire(parseKeyList(list));
   const kept = claimed.filter(({ name, note }) => isVouched('kept-checkpoint', name, note, earlier));
   if (isVerified && keys.some((key) => !currentKeys.includes(formatVerifierKey(key))))
     findings.add(
       'retired-key',
       'a given verifier key is retired: pin the current key in its place, or whoever steals the old one can show you a log without that key list',
+    );
+  else if (isVerified && everBelieved.size > currentKeys.length)
+    findings.add(
+      'retired-key',
+      "a given verifier key has named a key whose rotation was rolled back, and whoever steals that one can show you a log without the roll-back: have the log's key replaced, and pin the new one alone",
     );
   for (const {
     name,
