@@ -10,7 +10,7 @@ import { StateStore } from '../state/database.ts';
 import { PolicyRows } from '../state/policy-rows.ts';
 import { asPort } from '../state/port.ts';
 import { PolicyHistory } from './history.ts';
-import { PolicyHolder } from './policy-in-force.ts';
+import { type CompiledPolicy, compileInForce, PolicyHolder } from './policy-in-force.ts';
 
 const API = 'spiffe://example.org/ns/payments/sa/api';
 
@@ -32,13 +32,14 @@ let log: FakePolicyLog;
 let rows: PolicyRows;
 let holder: PolicyHolder | undefined;
 
-async function open(names?: Partial<KnownNames>): Promise<PolicyHolder> {
+async function open(names?: Partial<KnownNames>, compiled?: CompiledPolicy): Promise<PolicyHolder> {
   holder?.close();
   holder = await PolicyHolder.open({
     file,
     history: await PolicyHistory.open(join(directory, 'policies')),
     administrators: [ALICE],
     trustDomain: 'example.org',
+    compiled,
     audit: log,
     store: asPort(rows),
     names: names && (() => names),
@@ -76,6 +77,22 @@ describe('the policy in force', () => {
     await held.reload();
     expect(await held.rulesWithoutKeys()).toHaveLength(1);
     expect(await (await open()).rulesWithoutKeys()).toEqual([]);
+  });
+
+  it('is taken over in an upgrade as the old broker left it, though a file with a mistake was saved meanwhile', async () => {
+    const old = await open();
+    const compiled = compileInForce(Buffer.from(ONE), {
+      file,
+      administrators: [ALICE],
+      trustDomain: 'example.org',
+    });
+    await writeFile(file, TWO);
+    await old.reload();
+    await writeFile(file, policy('sing'));
+    const held = await open(undefined, compiled);
+    expect(held.current.hash).toBe(hashOf(TWO));
+    await Promise.all([nextEntry(), held.startWatching()]);
+    expect(held.refusal).toContain('sing');
   });
 
   it('is on record from the first start on, once', async () => {

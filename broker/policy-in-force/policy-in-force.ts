@@ -49,7 +49,7 @@ interface PolicyHolderOptions {
   readonly severalKeys?: (() => readonly SeveralKeys[]) | undefined;
   /** Asked when governance wants people to agree. Undefined: nobody can be asked, and nothing governed changes. */
   readonly approvals?: (() => AskedApprovals | undefined) | undefined;
-  /** Saves the time of compiling, if it turns out to be the one in force. */
+  /** Of the new broker of an upgrade. Saves the time of compiling, if it turns out to be the one in force. */
   readonly compiled?: CompiledPolicy | undefined;
   readonly log: Log;
 }
@@ -130,8 +130,10 @@ export class PolicyHolder {
     const last = await policyInForce(options.audit, await options.store.known());
     await options.store.settle(last);
     const governed = await governedPolicy(last, history);
+    // An upgrade leaves the file to `startWatching`: a mistake that was saved meanwhile must not end the service.
+    const handedOver = compiled && last && (await history.read(last.hash));
     // Nobody waits yet: no thread is needed.
-    const bytes = governed ?? readFileSync(file);
+    const bytes = governed ?? handedOver ?? readFileSync(file);
     const { loaded, policy } =
       compiled?.policy.hash === policyHash(bytes) ? compiled : compileInForce(bytes, names);
     await history.keep(bytes);
