@@ -9,7 +9,6 @@ import { renewSvids } from '../../init/renew.ts';
 import { createLog, fromLevel, type Log } from '../../telemetry/log.ts';
 import type { Core } from '../broker.ts';
 import { keepProfilesCurrent } from '../client-files.ts';
-import { tokenLimitMs } from '../listening.ts';
 import { keepHeapModest } from '../process/heap-flags.ts';
 import { signalled } from '../process/signalled.ts';
 import { closeSockets, openSockets, type Sockets } from '../process/sockets.ts';
@@ -20,10 +19,7 @@ import { Link } from '../upgrade/link.ts';
 import { type FromKeeper, messageOf, START_VARIABLE, type Start } from '../upgrade/messages.ts';
 import { takeOver } from './new-broker.ts';
 import { handOver } from './old-broker.ts';
-import { type Serving, type Surroundings, startServing, stopServing } from './serving.ts';
-
-/** For an orderly end, beyond the longest call of a token. */
-const STOP_LIMIT_MS = 30_000;
+import { type Serving, type Surroundings, startServing, stopLimitOf, stopServing } from './serving.ts';
 
 /** The brokers that follow one another behind the same sockets, as their first process sees them. */
 export interface Service {
@@ -101,7 +97,7 @@ async function run(first: Serving, around: Surroundings): Promise<void> {
   for (let serving: Serving | undefined = first; serving !== undefined; ) {
     const { core } = serving;
     link.onHangUp = () => readFilesAgain(core, log);
-    link.post({ type: 'settled', stopLimitMs: tokenLimitMs(core.config) + STOP_LIMIT_MS });
+    link.post({ type: 'settled', stopLimitMs: stopLimitOf(core.config) });
     const upgrade = await Promise.race([link.stopped, control.asked]);
     // The files are watched all the same.
     link.onHangUp = () => undefined;

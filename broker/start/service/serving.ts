@@ -5,7 +5,7 @@ import { formatAddress } from '../../config/values.ts';
 import type { Log, LogLevel } from '../../telemetry/log.ts';
 import { type Core, openCore } from '../broker.ts';
 import { keepProfilesCurrent } from '../client-files.ts';
-import { Gateways } from '../listening.ts';
+import { Gateways, tokenLimitMs } from '../listening.ts';
 import { closeSockets, type Sockets } from '../process/sockets.ts';
 import type { ServingPublication } from '../publication.ts';
 import type { Control } from '../upgrade/control.ts';
@@ -13,6 +13,9 @@ import type { Link } from '../upgrade/link.ts';
 
 /** For requests that have come to leave for a token, when no broker follows. */
 const STOP_GRACE_MS = 5_000;
+
+/** Milliseconds for an orderly end: the longest call of a token, and 30 s. */
+export const stopLimitOf = (config: LastmileConfig): number => tokenLimitMs(config) + 30_000;
 
 /** What a broker's process has for all its life. */
 export interface Surroundings {
@@ -57,7 +60,7 @@ export async function startServing(
 export async function beginServing(
   core: Core,
   gateways: Gateways,
-  { sockets, log, setLogLevel }: Surroundings,
+  { link, sockets, log, setLogLevel }: Surroundings,
   isListening = true,
 ): Promise<Serving> {
   await core.policy.startWatching();
@@ -74,6 +77,7 @@ export async function beginServing(
     (limits) => Promise.all(all.map((gateway) => gateway.setLimits(limits))),
   );
   configuration.follow(({ logLevel }) => logLevel, setLogLevel);
+  configuration.follow(stopLimitOf, (stopLimitMs) => link.post({ type: 'stop-limit', stopLimitMs }));
   if (core.config.profile === 'development') {
     const at = {
       workloads: formatAddress(sockets.get('workloads')!),

@@ -108,6 +108,9 @@ export class Keeper {
         this.#stopLimitMs = message.stopLimitMs;
         if (!this.#isStopping) this.#options.notify('READY=1', `STATUS=serving with ${from.program}`);
         return;
+      case 'stop-limit':
+        this.#stopLimitMs = Math.max(this.#stopLimitMs, message.stopLimitMs);
+        return;
       case 'stop':
         this.stop();
     }

@@ -70,6 +70,8 @@ export type ToKeeper =
   | { readonly type: 'end-peer'; readonly graceMs: number }
   /** This broker serves, and is the only one. It needs at most `stopLimitMs` to end in order. */
   | { readonly type: 'settled'; readonly stopLimitMs: number }
+  /** A `hang_limit` has changed. A lower one does not count: calls may still run under the one before. */
+  | { readonly type: 'stop-limit'; readonly stopLimitMs: number }
   | { readonly type: 'stop' };
 
 export type FromKeeper =
