@@ -6,6 +6,7 @@ import type { TokenConfig } from '../../hsm-adapters/adapter.ts';
 import type { ChildUser } from '../../hsm-adapters/processes/child-process.ts';
 import { DEFAULT_UID_BASE, type RoleUsers, roleUsers } from '../../hsm-adapters/processes/isolation.ts';
 import { suggestProfile } from '../../hsm-adapters/profiles/suggest.ts';
+import { pinName } from '../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../advice/command.ts';
 import { CliError, EXIT } from '../cli/shared/context.ts';
 import type { DoctorOptions } from '../cli/shared/doctor-report.ts';
@@ -14,6 +15,7 @@ import { ownerAmongWorkers, workerUsers } from '../config/process-users.ts';
 import { findSoftHsm2 } from '../init/module-path.ts';
 import { StateStore } from '../state/database.ts';
 import { KnownTokenRows } from '../state/token-rows.ts';
+import { readPinNotice } from '../tokens/workers/pin-notice.ts';
 import type { TokenSettings } from './doctor-advice.ts';
 import type { ModulePlace } from './doctor-part.ts';
 
@@ -79,7 +81,23 @@ async function patientConfigured(
   // One that is made now has a serial that nobody knows.
   const isNew = options.initialise !== undefined;
   const serial = token.serial ?? options.serial ?? (isNew ? undefined : knownSerial(config.state, token));
+  if (!isNew && serial !== undefined) await requirePinInForce(config.state, token, serial);
   return { module, profile, label, serial, require, pin, directory, environment, groups, user };
+}
+
+/** @throws CliError where the broker would not send `pin` to this device either */
+async function requirePinInForce(state: string, { name, pin }: TokenConfig, serial: string): Promise<void> {
+  const refusal = (why: string) =>
+    new CliError(EXIT.failed, `the PIN of token ${name} is not tried: ${why}`, {
+      advice: `see ${lastmile`status`}; with --module and --pin-file in place of --config, doctor tries the PIN that you name`,
+    });
+  const row = await readPinNotice(state, serial).catch((error: unknown) => {
+    throw refusal(`whether its logins are held cannot be looked up (${String(error)})`);
+  });
+  if (row === undefined) return;
+  if (row.isHeld || row.step === 'changing') throw refusal('its logins are held');
+  if ((row.step === 'changed' || row.step === 'done') && row.old === pinName(pin))
+    throw refusal(`it was replaced by that of ${row.next}, and is not sent any more`);
 }
 
 /** Of the token that the label has stood for: whoever can put another one there is not to be told the PIN. */

@@ -84,6 +84,7 @@ export interface Core extends Listenable {
   readonly announce: () => Promise<void>;
   readonly store: Pick<StateStore, 'copyTo'>;
   readonly writer: Writer;
+  readonly tokens: ConfiguredTokens;
   /** The first part of `close`: another broker can have state and log then, while the token workers are still there. */
   release(): Promise<void>;
   close(): Promise<void>;
@@ -391,6 +392,7 @@ export async function openCore(
     listensThrough: (gateways) => report.gatewaysAre(gateways),
     closePool: () => pool.close(),
     store,
+    tokens,
     writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
     release: () => writing.disposeAsync(),
     close: () => closing.disposeAsync(),

@@ -129,6 +129,12 @@ export class KnownTokenRows {
     return this.#store.sql(sql).all(name) as unknown as DeviceRow[];
   }
 
+  /** The names in lastmile.yaml that this device has had. */
+  namesOf(serial: string): readonly string[] {
+    const rows = this.#store.sql('SELECT name FROM token_device WHERE serial = ?').all(serial);
+    return rows.map(({ name }) => String(name));
+  }
+
   /** Durable when it returns. @returns whether anything has changed */
   putDevice(name: string, { serial, firmware, mode }: DeviceRow): boolean {
     const { changes } = this.#store

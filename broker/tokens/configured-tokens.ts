@@ -21,6 +21,7 @@ import { acceptToken } from './accept-token.ts';
 import { StoredLedger } from './login-ledger.ts';
 import { TokenJournal } from './token-journal.ts';
 import { PIPELINING } from './token-pool.ts';
+import { restrictedUnderOtherName } from './workers/other-names.ts';
 import { PinsInForce } from './workers/pins-in-force.ts';
 import type { Swapped, SwappingToken } from './workers/swapping-token.ts';
 import { TokenWorkers } from './workers/token-workers.ts';
@@ -40,6 +41,8 @@ interface ConfiguredTokensOptions {
   readonly log: Log;
   /** The ledger that a token's workers go by, where that is not simply this broker's own. */
   readonly viaLedger?: (name: string, own: LoginLedger) => LoginLedger;
+  /** Default `createTokenAdapter`. */
+  readonly supervise?: typeof createTokenAdapter;
 }
 
 /**
@@ -107,12 +110,14 @@ export class ConfiguredTokens {
   }
 
   #start(first: TokenConfig, user: ProcessUsers['workers'][number], isDrained: boolean): SwappingToken {
-    const { users, log } = this.#options;
+    const { users, store, log, supervise = createTokenAdapter } = this.#options;
     this.#users.set(first.name, user);
     return this.workers.open(first, isDrained, ({ config, ...rest }) =>
-      createTokenAdapter({
+      supervise({
         ...rest,
         config,
+        objection: (found) =>
+          restrictedUnderOtherName(store, this.all, config, found.serial) ?? rest.objection(found),
         ledger:
           this.#options.viaLedger?.(config.name, this.ledgerOf(config.name)) ?? this.ledgerOf(config.name),
         // The user id stays with the token, whose files belong to it; the groups are those of the settings.
@@ -153,13 +158,8 @@ export class ConfiguredTokens {
     return this.all.map(({ name }) => this.#users.get(name));
   }
 
-  /**
-   * What is known under a name holds for a token that is added under it: its serial, its drain, its refused logins.
-   *
-   * @returns what starts their workers
-   * @throws Error when one cannot be started
-   */
-  async prepareToAdd(tokens: readonly TokenConfig[]): Promise<() => readonly TokenAdapter[]> {
+  /** What a start of the broker does before it has workers with these settings. @throws Error when they cannot be started */
+  async prepareToStart(tokens: readonly TokenConfig[]): Promise<void> {
     // Throws now what their start would throw when other parts have switched.
     for (const config of tokens)
       workerSpec(
@@ -169,8 +169,18 @@ export class ConfiguredTokens {
       );
     if ((await learnFromLog({ ...this.#options, config: { tokens } })).size > 0)
       throw new Error(
-        'the log cannot be read, so that it is not known which devices the new tokens were before',
+        'the log cannot be read, so that it is not known which devices these tokens were before',
       );
+  }
+
+  /**
+   * What is known under a name holds for a token that is added under it: its serial, its drain, its refused logins.
+   *
+   * @returns what starts their workers
+   * @throws Error when one cannot be started
+   */
+  async prepareToAdd(tokens: readonly TokenConfig[]): Promise<() => readonly TokenAdapter[]> {
+    await this.prepareToStart(tokens);
     const others = [...this.#users].filter(([name]) => !tokens.some((token) => token.name === name));
     const users = await this.#options.users.moreWorkers(
       tokens,

@@ -55,9 +55,14 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
       const changed = next.tokens.filter((one) => !added.includes(one) && differs(one) && isWanted(one));
       refuse([...added, ...changed].flatMap(missingFilesOf));
       const add = await tokens.prepareToAdd(added);
+      await tokens.prepareToStart(changed);
+      const { undo, unproven } = await reconfigureServing(tokens, changed);
       return {
-        undo: await reconfigureAll(tokens, changed),
-        check: () => refuse(objections(next)),
+        undo,
+        check: () => {
+          refuse(objections(next));
+          for (const config of unproven) tokens.workers.requirePinsOfPlan(config);
+        },
         commit: async () => {
           const removed = leaving(next);
           for (const token of removed) {
@@ -66,7 +71,10 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
           }
           const started = add();
           for (const token of started) keys.addToken(token);
-          await Promise.all(removed.map((token) => pool.forget(token).then(() => token.close())));
+          await Promise.all([
+            ...removed.map((token) => pool.forget(token).then(() => token.close())),
+            ...unproven.map((config) => tokens.reconfigure(config.name, config)),
+          ]);
           await tokens.settled(started);
           if (started.length > 0) await keys.settled();
         },
@@ -78,22 +86,30 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
 /**
  * One after the other: a wrong PIN that several share costs one attempt. Where one fails, those before it go back.
  *
- * @returns what takes all of them back
+ * @returns `undo` takes all of them back. `unproven`: the settings of tokens that do not serve, which wait until the file is in
+ *   force: such a token might log in by them, and then could not go back to settings that keep it out.
  */
-async function reconfigureAll(
+async function reconfigureServing(
   tokens: ConfiguredTokens,
   changed: readonly TokenConfig[],
-): Promise<() => Promise<void>> {
+): Promise<{ readonly undo: () => Promise<void>; readonly unproven: readonly TokenConfig[] }> {
+  const unproven: TokenConfig[] = [];
   const earlier: TokenConfig[] = [];
   const undo = async (): Promise<void> => {
     for (const config of earlier)
-      await tokens.reconfigure(config.name, config).catch((error: unknown) => {
-        // The token has put that on record, and `lapses` names it.
-        if (!(error instanceof Failure)) throw error;
-      });
+      await tokens
+        .reconfigure(config.name, tokens.workers.withAcceptedPin(config))
+        .catch((error: unknown) => {
+          // The token has put that on record, and `lapses` names it.
+          if (!(error instanceof Failure)) throw error;
+        });
   };
   try {
     for (const config of changed) {
+      if (!isLoggedIn(tokens.workers.named(config.name))) {
+        unproven.push(config);
+        continue;
+      }
       const before = tokens.configOf(config.name);
       await tokens.reconfigure(config.name, config);
       earlier.push(before);
@@ -102,7 +118,7 @@ async function reconfigureAll(
     await undo();
     throw error;
   }
-  return undo;
+  return { undo, unproven };
 }
 
 function refuse(objections: readonly string[]): void {

@@ -32,6 +32,8 @@ export interface ChildSpec {
   readonly wireDescriptor6?: ChildSpec['wireDescriptor5'];
   /** Listening sockets of this process that the child gets as well, numbered on from its last pipe. */
   readonly sockets?: readonly number[] | undefined;
+  /** Called before each start. If it throws, that start has failed, and is tried again after the back-off. */
+  readonly beforeStart?: (() => void) | undefined;
 }
 
 export interface ChildExit {
@@ -227,6 +229,7 @@ export class SupervisedChild {
     const command = [process.execPath, ...flags, fileURLToPath(entry), argument];
     let child: ChildProcess;
     try {
+      this.#spec.beforeStart?.();
       child = startProcess('/bin/sh', ['-c', WITHOUT_CORE_FILES, ...command], {
         cwd,
         env,

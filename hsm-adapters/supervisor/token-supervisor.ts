@@ -52,7 +52,7 @@ export interface PinChanger extends TokenAdapter {
   changePin(): Promise<void>;
 }
 
-interface TokenAdapterOptions {
+interface TokenAdapterOptions extends Pick<ChildSpec, 'beforeStart'> {
   readonly config: TokenConfig;
   readonly ledger: LoginLedger;
   /** What the worker becomes; absent when user ids are shared. */
@@ -163,7 +163,9 @@ class TokenSupervisor implements PinChanger {
       options.startWorker ??
       ((worker, handlers) =>
         new SupervisedChild(worker, handlers, { timers: this.#timers, restartPolicy: RESTARTS }));
-    this.#worker = startWorker(workerSpec(config, this.#pin, user, options.root, this.#pinOrder), {
+    const { root, beforeStart } = options;
+    const spec = { ...workerSpec(config, this.#pin, user, root, this.#pinOrder), beforeStart };
+    this.#worker = startWorker(spec, {
       started: (channel) => this.#started(channel),
       frame: (type, id, payload) => this.#receive(type, id, payload),
       exited: (exit) => this.#exited(exit),
@@ -537,11 +539,12 @@ class TokenSupervisor implements PinChanger {
     const how = error?.message ?? (signal === null ? `exit code ${code}` : signal);
     // Of a directory that the process cannot start in, the system says that the program is not there.
     if (error !== undefined && 'syscall' in error) this.#lookForObstacles();
+    const hasRun = this.#channel !== undefined;
     this.#channel = undefined;
     this.#cancelStartLimit?.();
     this.#cancelStartLimit = undefined;
     if (this.#mayGoDown) {
-      const cause = this.#phase.kind === 'down' ? this.#phase.cause : how;
+      const cause = hasRun && this.#phase.kind === 'down' ? this.#phase.cause : how;
       this.#log(`the worker is gone: ${cause}${isChain(error) ? `: ${messageOf(error.cause)}` : ''}`);
       this.#status.enter({ kind: 'down', cause });
     }

@@ -430,6 +430,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/init/module-path.ts',
       'broker/state/database.ts',
       'broker/state/token-rows.ts',
+      'broker/tokens/workers/pin-notice.ts',
       ...ADAPTER,
       PROCESSES,
       'hsm-adapters/profiles/',

@@ -45,6 +45,7 @@ export async function handOver(
   let peer: Peer | undefined;
   try {
     requireRoom(core);
+    const checkPins = core.tokens.workers.pins.checkForUpgrade();
     await core.store.copyTo(stateCopy).catch((cause: unknown) => {
       throw new Error(`the state cannot be copied to ${stateCopy}: ${messageOf(cause)}`, { cause });
     });
@@ -58,7 +59,7 @@ export async function handOver(
       policyHash: core.policy.current.hash,
     });
     reached('offered', log);
-    await untilHolding(peer, core);
+    await untilHolding(peer, core, checkPins);
   } catch (error) {
     await peer?.end(LEAVE_MS);
     return fail(serving, messageOf(error));
@@ -86,7 +87,7 @@ export async function handOver(
 }
 
 /** @throws Error why the upgrade is given up: this broker has not stopped serving */
-async function untilHolding(peer: Peer, core: Core): Promise<void> {
+async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Promise<void> {
   const { config } = core;
   const silent = Promise.withResolvers<never>();
   const timer = setTimeout(
@@ -111,6 +112,7 @@ async function untilHolding(peer: Peer, core: Core): Promise<void> {
   requireRoom(core);
   // The new broker may have read the file before that change, and would bring back what it has taken away.
   if (core.config !== config) throw new Error('lastmile.yaml was reloaded meanwhile: upgrade again');
+  checkPins();
   peer.send('accept', {});
   await answerOf(peer, 'holding');
   await answered();

@@ -12,6 +12,7 @@ import { isLoggedIn } from '../../keys/token-keys.ts';
 import { SerialWork } from '../../state/restriction-writes.ts';
 import type { PinRow } from '../../state/rotation/pin-rows.ts';
 import type { Log } from '../../telemetry/log.ts';
+import { pinNoticeFile } from './pin-notice.ts';
 import { hasChanged, type PinsInForce, releaseAdvice } from './pins-in-force.ts';
 import { type PinTools, setPin } from './set-pin.ts';
 import { type SwappingToken, started } from './swapping-token.ts';
@@ -24,7 +25,7 @@ interface PinChangesOptions extends PinTools {
   readonly tokens: () => readonly SwappingToken[];
   /** @throws Failure when the token's files are not fit for a worker */
   readonly check: (config: TokenConfig) => void;
-  /** Where receipts are kept: the state directory. */
+  /** Where receipts and notices for `doctor` are kept: the state directory. */
   readonly directory: string;
   readonly log: Log;
 }
@@ -155,6 +156,25 @@ export class PinChanges {
     return running;
   }
 
+  /**
+   * To be called before the state is copied for a new broker. That broker starts all workers again if a row has changed since,
+   * and those of a held token could not log in; and requests would be held while `close` waits for a plan.
+   *
+   * @returns throws Error when the upgrade has to be given up
+   */
+  checkForUpgrade(): () => void {
+    const numbers = this.#options.tokens().map((token) => [token, this.#rowOf(token).number] as const);
+    return () => {
+      for (const [token, before] of numbers) {
+        const { serial, number, step } = this.#rowOf(token);
+        if (number !== before || (this.#running.has(serial) && (step === 'changing' || step === 'changed')))
+          throw new Error(
+            `token ${token.name} had its logins held or its PIN changed meanwhile: upgrade again when ${lastmile`status`} shows that this is over`,
+          );
+      }
+    };
+  }
+
   /** Waits for a C_SetPIN that is under way. The next broker does the rest. */
   async close(): Promise<void> {
     this.#isClosed = true;
@@ -163,7 +183,7 @@ export class PinChanges {
 
   async #advance(token: SwappingToken): Promise<void> {
     const row = this.#rowOf(token);
-    await this.#options.pins.record(row.serial);
+    await this.#record(token);
     this.#problems.delete(row.serial);
     if (row.step === 'changing') {
       const why = await token.betweenSwaps(() => setPin(token, row, this.#receipt(row), this.#options));
@@ -214,7 +234,14 @@ export class PinChanges {
     const row = this.#rowOf(token);
     await pins.put(row, change);
     log('info', `PIN change: ${change.step ?? 'held'}`, { token: token.name });
+    await this.#record(token);
+  }
+
+  async #record(token: SwappingToken): Promise<void> {
+    const { pins, directory } = this.#options;
+    const row = this.#rowOf(token);
     await pins.record(row.serial);
+    await replaceFile(pinNoticeFile(directory, row.serial), JSON.stringify(row));
   }
 
   #note(token: SwappingToken, problem: string): void {

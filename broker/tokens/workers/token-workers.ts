@@ -26,6 +26,7 @@ type Supervise = (options: {
   readonly isDrained: boolean;
   readonly objection: LoginObjection;
   readonly pinReceipt?: string | undefined;
+  readonly beforeStart?: () => void;
 }) => PinChanger;
 
 interface TokenWorkersOptions {
@@ -79,6 +80,8 @@ export class TokenWorkers {
         const pin = pins.pinOf(config);
         return supervise({
           config: { ...config, pin },
+          // The supervisor starts a worker again by itself, and on `unblock` and `readmit`.
+          beforeStart: () => this.#check({ ...config, pin, nextPin: undefined }),
           isDrained,
           objection: (found) => objection(found) ?? pins.objection(config, pinName(pin), found.serial),
         });
@@ -100,17 +103,30 @@ export class TokenWorkers {
       const before = token.current.config;
       if (pinName(before.pin) === pinName(config.pin) && pinName(before.nextPin) === pinName(config.nextPin))
         return false;
-      const { step, old, next } = pins.rowOf(before);
-      if (step === 'changing' && (pinName(config.pin) !== old || pinName(config.nextPin) !== next))
-        throw new Failure(
-          'CONFLICT',
-          `token ${token.name} keeps \`pin\` and \`next_pin\` while its PIN is being changed; see ${lastmile`status`}`,
-        );
+      this.requirePinsOfPlan(config);
       if (!isDeepStrictEqual(forWorker(before), forWorker(config))) return false;
       token.current.config = config;
       return true;
     });
     return isTaken ? { wentBack: Promise.resolve(undefined) } : await token.replaceWorker(config, trialMs);
+  }
+
+  /** @throws Failure CONFLICT when these settings would take a PIN away from a change that is under way */
+  requirePinsOfPlan({ name, pin, nextPin }: TokenConfig): void {
+    const { step, old, next } = this.#options.pins.rowOf(this.named(name).current.config);
+    if (step === 'changing' && (pinName(pin) !== old || pinName(nextPin) !== next))
+      throw new Failure(
+        'CONFLICT',
+        `token ${name} keeps \`pin\` and \`next_pin\` while its PIN is being changed; see ${lastmile`status`}`,
+      );
+  }
+
+  /** The settings to go back to. A PIN that the token has accepted since stays: the earlier one may be wrong by now. */
+  withAcceptedPin(earlier: TokenConfig): TokenConfig {
+    const { pins } = this.#options;
+    const now = this.named(earlier.name).current.config;
+    const isSame = pinName(pins.pinOf(now)) === pinName(pins.pinOf(earlier));
+    return isSame ? earlier : { ...earlier, pin: now.pin, nextPin: now.nextPin };
   }
 
   /** The failed login or the finding may be that of a second worker, of which the token's own state shows nothing. */

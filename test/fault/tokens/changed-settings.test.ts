@@ -1,0 +1,193 @@
+import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import type { DoctorOptions } from '../../../broker/cli/shared/doctor-report.ts';
+import type { LastmileConfig } from '../../../broker/config/config.ts';
+import { patientOf } from '../../../broker/doctor/patient.ts';
+import { StateStore } from '../../../broker/state/database.ts';
+import { FreezeRows } from '../../../broker/state/freeze-rows.ts';
+import { RestrictionWrites } from '../../../broker/state/restriction-writes.ts';
+import { ConfiguredTokens } from '../../../broker/tokens/configured-tokens.ts';
+import { tokenChanges } from '../../../broker/tokens/token-changes.ts';
+import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
+import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
+import { FakeLog } from '../../fakes/fake-log.ts';
+import { FAKE_CONFIG, FAKE_INFO, FakeWorker } from '../../fakes/fake-token-worker.ts';
+import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
+
+const supervise: typeof createTokenAdapter = (options) => {
+  if (device.isReal) return createTokenAdapter(options);
+  let worker: FakeWorker;
+  const token = createTokenAdapter({
+    ...options,
+    startWorker: (spec, handlers) => (worker = new FakeWorker(spec, handlers)),
+  });
+  setImmediate(() => worker.say(WorkerFrame.Found, 0, { ...FAKE_INFO, serial: device.serial }));
+  const unwatch = token.watch(() => {
+    if (worker.logins === 0) return;
+    unwatch();
+    const { pin } = options.config;
+    const outcome = pin.kind === 'file' && pin.path === at(device.pin) ? 'accepted' : 'rejected';
+    device.logins.push(outcome);
+    setImmediate(() => worker.say(WorkerFrame.LoggedIn, 0, { outcome }));
+  });
+  return token;
+};
+
+/** What the fake workers find, and the file that has its PIN. `isReal`: workers are processes. */
+let device: { serial: string; pin: string; logins: string[]; isReal?: true };
+let directory: string;
+let store: StateStore;
+let tokens: ConfiguredTokens;
+let inForce: LastmileConfig;
+const at = (name: string) => join(directory, name);
+const file = (name: string) => ({ kind: 'file', path: at(name) }) as const;
+const keys = {
+  settled: async () => undefined,
+  proveIn: async () => undefined,
+  report: () => ({ proven: [], unusable: new Map() }),
+  addToken: () => undefined,
+  removeToken: () => undefined,
+};
+
+beforeEach(() => {
+  device = { serial: 'cafe', pin: 'pin', logins: [] };
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-changes-'));
+  for (const name of ['bundle.pem', 'broker.pem', 'broker.key', 'policy.yaml', 'pin', 'next', 'm.so'])
+    writeFileSync(at(name), '1234', { mode: 0o600 });
+  mkdirSync(at('state'));
+  store = new StateStore(at('state/state.db'));
+});
+afterEach(async () => {
+  await tokens.workers.close();
+  await tokens.closeJournal();
+  await tokens.close();
+  store.close();
+  rmSync(directory, { recursive: true });
+});
+
+const configWith = (token: object) =>
+  ({
+    sha256: JSON.stringify(token),
+    profile: 'production',
+    isolation: { uidBase: 64_000 },
+    state: at('state'),
+    tokens: [{ ...FAKE_CONFIG, name: 'a', module: at('m.so'), pin: file('pin'), directory, ...token }],
+  }) as unknown as LastmileConfig;
+
+async function open(token: object = {}) {
+  inForce = configWith(token);
+  const log = new FakeLog();
+  const query = async () =>
+    log.entries.filter(({ operation }) => operation === 'login-accepted').map((entry) => ({ entry }));
+  tokens = await ConfiguredTokens.open({
+    config: inForce,
+    users: { workers: [], moreWorkers: async () => [] } as never,
+    store,
+    supervise,
+    writes: new RestrictionWrites(),
+    audit: Object.assign(log, { reader: { query } }) as never,
+    log: () => undefined,
+  });
+  tokens.proveWith(keys as never);
+  if (device.isReal !== true) await tokens.settled();
+  return tokens.all[0]!;
+}
+
+/** `undo`: another part of the broker refuses the file. */
+async function reload(token: Partial<TokenConfig>, end: 'commit' | 'undo' = 'commit') {
+  const sources = { tokens, keys, pool: { forget: async () => undefined }, catalog: { all: () => [] } };
+  const prepared = await tokenChanges(sources as never).prepare(configWith(token), inForce);
+  await prepared![end]!();
+  if (end === 'commit') inForce = configWith(token);
+  await tokens.settled();
+  return tokens.all[0]!;
+}
+
+it.each<[string, () => unknown]>([
+  ['drained', () => tokens.drain('a', () => undefined)],
+  ['frozen', () => new FreezeRows(store).put({ kind: 'token', subject: 'a', reason: '', by: '', since: '' })],
+  ['held', () => tokens.workers.pins.hold(tokens.all[0]!)],
+])('a device that is %s gets no PIN under another name, and the way back is said', async (word, restrict) => {
+  await open();
+  await restrict();
+  await vi.waitUntil(() => !tokens.workers.pins.describe(tokens.all[0]!).isRunning);
+  const { state, advice } = await reload({ name: 'b' });
+  expect([state, advice, device.logins]).toEqual([
+    'blocked',
+    expect.stringContaining(`${word} under the name a`),
+    ['accepted'],
+  ]);
+});
+
+it('a token in service can be renamed, but not back once it is drained', async () => {
+  await open();
+  expect((await reload({ name: 'b' })).state).toBe('ready');
+  await tokens.drain('b', () => undefined);
+  expect((await reload({ name: 'a' })).state).toBe('blocked');
+  expect((await reload({ name: 'b' })).state).toBe('draining');
+});
+
+it('a label in place of a serial sends the PIN to no other device, also while the token is out', async () => {
+  const token = await open({ label: undefined, serial: 'cafe' });
+  await token.current.adapter.close();
+  device.serial = 'beef';
+  expect([(await reload({})).stranger, device.logins]).toEqual(['beef', ['accepted']]);
+});
+
+it('a refused file does not bring a token into service', async () => {
+  await open({ require: { mode: 'fips' } });
+  expect([(await reload({}, 'undo')).state, device.logins]).toEqual(['blocked', []]);
+  expect((await reload({})).state).toBe('ready');
+});
+
+it('a refused file does not send the old PIN to a token that has accepted the new one', async () => {
+  await open();
+  device.pin = 'next';
+  await reload({ pin: file('next'), sessions: 1 }, 'undo');
+  expect(device.logins).not.toContain('rejected');
+  expect(tokens.configOf('a').sessions).toBe(FAKE_CONFIG.sessions);
+});
+
+it('a worker that has died is not started again with a module that others can write', async () => {
+  device.isReal = true;
+  const token = await open();
+  chmodSync(at('m.so'), 0o666);
+  process.kill(token.worker!.pid, 'SIGKILL');
+  await vi.waitFor(() => expect(token.advice).toMatch(/m\.so can be changed/), 10_000);
+  expect(token.worker).toBeUndefined();
+  chmodSync(at('m.so'), 0o600);
+  await vi.waitUntil(() => token.worker !== undefined, 10_000);
+});
+
+it('doctor tries no PIN that is held or replaced, though the broker has the lock on state.db', async () => {
+  const token = await open({ nextPin: file('next') });
+  const { pins } = tokens.workers;
+  const doctor = (pin: string) => {
+    const line = `{ name: a, module: ${at('m.so')}, profile: generic, serial: cafe, pin: { file: ${pin} } }`;
+    writeFileSync(at('lastmile.yaml'), `${SMALLEST_CONFIG}tokens: [${line}]\n`);
+    return patientOf({ config: { path: at('lastmile.yaml'), token: 'a' } } as DoctorOptions);
+  };
+  await doctor('pin');
+  await pins.hold(token);
+  await expect(doctor('pin')).rejects.toThrow('logins are held');
+  device.pin = 'next';
+  await pins.release(token, 'next_pin');
+  await expect(doctor('pin')).rejects.toThrow('is not sent any more');
+  await doctor('next');
+});
+
+it('an upgrade is given up after a hold and during a change of the PIN', async () => {
+  const token = await open();
+  const { pins } = tokens.workers;
+  const sinceStart = pins.checkForUpgrade();
+  sinceStart();
+  await pins.hold(token);
+  expect(sinceStart).toThrow('token a');
+  await pins.release(token, 'pin');
+  expect(pins.checkForUpgrade()).toThrow('token a');
+  await pins.goOn(token);
+  pins.checkForUpgrade()();
+});
