@@ -37,6 +37,16 @@ describe('a PIN, with a store that is not at hand', () => {
     return { ...supervised, acknowledge };
   }
 
+  it('that is at a token keeps the broker from closing its state, and no other is tried meanwhile', async () => {
+    const ledger = ledgerIn(store, new RestrictionWrites());
+    await ledger.recordAttempt(SERIAL, PIN, false);
+    const atClose = ledger.close().then(outcome);
+    await expect(ledger.recordAttempt('another', PIN, false)).rejects.toThrow('ending');
+    await answered();
+    await ledger.recordOutcome(SERIAL, PIN, 'accepted');
+    expect(await atClose).toBe('accepted');
+  });
+
   it('is tried once the store has said that the attempt is on record, and not before', async () => {
     const supervised = openLate();
     await find(supervised);

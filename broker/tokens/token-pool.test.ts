@@ -88,6 +88,15 @@ describe('choosing a token', () => {
 });
 
 describe('what waits', () => {
+  it('is not performed once the pool is closed, nor is what comes later', async () => {
+    const taken = await fill();
+    const waiting = failureOf(choose());
+    pool.close();
+    expect(await waiting).toMatchObject({ reason: 'BUSY', performed: 'no' });
+    for (const binding of taken) pool.release(binding);
+    expect(await failureOf(choose())).toMatchObject({ reason: 'BUSY', performed: 'no' });
+  });
+
   it('gets a place when one is given back, each once', async () => {
     const taken = await fill();
     const waiting = [choose(), choose(), choose()];

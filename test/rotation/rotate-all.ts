@@ -16,6 +16,7 @@ import { AUDIENCE, ENCRYPTING, Loads, MAC, MINTING, SIGNING } from './loads.ts';
 import { logKeyRound } from './log-key.ts';
 import { pinAndModule } from './pin-and-module.ts';
 import type { Row } from './table.ts';
+import { upgradeBroker } from './upgraded-broker.ts';
 import { zeroiseAndReadmit } from './zeroised-token.ts';
 
 export interface RotateAllReport {
@@ -55,6 +56,7 @@ export async function rotateAll(rounds: number): Promise<RotateAllReport> {
       for (const key of [SIGNING, MAC, ...MINTING]) await giveUp(admin, key, versions);
       await Promise.all([replaceLogKey(), replaceApproverKeys()]);
       await moveAway(admin, loads);
+      await upgradeBroker(instance);
       await Promise.all([zeroiseAndReadmit(instance, admin, 'b'), certificates.certifyNext()]);
     }
     await certificates.end();

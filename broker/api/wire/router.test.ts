@@ -1,3 +1,5 @@
+// Longer than most: its cases, and those of the requests that are held for it, share one router and its fakes.
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { FakeLog } from '../../../test/fakes/fake-log.ts';
@@ -8,6 +10,7 @@ import { asFailure, Failure } from '../../failure/failure.ts';
 import { codec } from '../../proto/codec.ts';
 import { HEALTH_CHECK, METHODS } from '../../proto/methods.ts';
 import type { Handler, KeyUseHandlers } from './handler.ts';
+import { HeldRequests } from './held-requests.ts';
 import { Unreadable } from './messages.ts';
 import { Router } from './router.ts';
 
@@ -379,5 +382,70 @@ describe('A4: a refusal that waits for its turn', () => {
     for (const now of refuse) now();
     while (ended.length < answers.length) await nextTurn();
     expect(router.openRequests).toBe(0);
+  });
+});
+
+describe('a broker that is ending', () => {
+  it('ends waits, finishes what it has begun, and begins nothing more', async () => {
+    handler = (_caller, call) =>
+      new Promise((resolve) => call.atAnswerTime(() => resolve(Buffer.from(`hurried: ${call.isHurried}`))));
+    const begun = ask('Sign');
+    await nextTurn();
+    const idle = router.close();
+    const late = ask('Sign');
+    await idle;
+    expect([begun.sent, late.sent]).toMatchObject([
+      [{ ok: 'hurried: true' }],
+      [{ reason: 'BUSY', metadata: { performed: 'no' } }],
+    ]);
+  });
+
+  it('says of what a token has not finished that it may have been performed', async () => {
+    handler = () => new Promise(() => undefined);
+    const hanging = ask('Sign');
+    await nextTurn();
+    expect(await isSettled(router.close())).toBe(false);
+    router.abandon();
+    expect(hanging.sent).toMatchObject([{ reason: 'TOKEN_UNREACHABLE', metadata: { performed: 'unknown' } }]);
+  });
+});
+
+describe('requests that are held for a router', () => {
+  let held: HeldRequests;
+  beforeEach(() => {
+    held = new HeldRequests();
+    held.opened(1, callerOf());
+  });
+  const hold = (connection: number, bytes = 1): Answer => {
+    const answer = new Answer();
+    held.handle(
+      { connection, method: numberOf('Sign'), deadline: 42, payload: new Uint8Array(bytes) },
+      answer,
+    );
+    return answer;
+  };
+
+  it('reach it with the deadline they had, unless they were cancelled or have no identity', async () => {
+    handler = async (_caller, call) => Buffer.from(String(call.deadline));
+    const [cancelled, kept, nobodys] = [hold(1), hold(1), hold(2)];
+    held.cancel(cancelled);
+    held.releaseTo(router);
+    await kept.arrived;
+    expect([cancelled.sent, kept.sent, nobodys.sent]).toMatchObject([
+      [],
+      [{ ok: '42' }],
+      [{ reason: 'SVID_MISSING' }],
+    ]);
+  });
+
+  it('are bounded for each workload, and for all', () => {
+    const first = hold(1, 15 << 20);
+    expect(hold(1, 1 << 20).sent).toMatchObject([{ reason: 'BUSY', metadata: { performed: 'no' } }]);
+    held.cancel(first);
+    const refusals = Array.from({ length: 9 }, (_, i) => {
+      held.opened(10 + i, callerOf(`${API}-${i}`));
+      return hold(10 + i, 15 << 20).sent.length;
+    });
+    expect(refusals).toEqual([0, 0, 0, 0, 0, 0, 0, 0, 1]);
   });
 });

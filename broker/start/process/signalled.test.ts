@@ -1,3 +1,4 @@
+import { constants } from 'node:os';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { signalled } from './signalled.ts';
 
@@ -9,7 +10,8 @@ describe('N2: signalled', () => {
   afterEach(() => void vi.useRealTimers());
 
   test('takes copies of a signal for the same wish, and leaves a later one to end the process', async () => {
-    const first = signalled([SIGNAL, 'SIGHUP']);
+    const codes: number[] = [];
+    const first = signalled([SIGNAL, 'SIGHUP'], (code) => codes.push(code));
     process.emit(SIGNAL, SIGNAL);
     expect(await first).toBe(SIGNAL);
     expect(process.listenerCount(SIGNAL)).toBe(1);
@@ -17,8 +19,11 @@ describe('N2: signalled', () => {
     vi.advanceTimersByTime(999);
     process.emit('SIGHUP', 'SIGHUP');
     expect([process.listenerCount(SIGNAL), process.listenerCount('SIGHUP')]).toEqual([1, 1]);
+    expect(codes).toEqual([]);
     vi.advanceTimersByTime(1);
-    // Without a listener the system's own way is back.
+    process.emit('SIGHUP', 'SIGHUP');
+    process.emit(SIGNAL, SIGNAL);
+    expect(codes).toEqual([129, 128 + constants.signals[SIGNAL]]);
     expect([process.listenerCount(SIGNAL), process.listenerCount('SIGHUP')]).toEqual([0, 0]);
   });
 });

@@ -6,11 +6,15 @@ import { constants } from 'node:os';
 const ONE_WISH_MS = 1_000;
 
 /**
- * Resolves at the first of these signals. From a second later on another one ends the process at once, as without us.
+ * Resolves at the first of these signals. From a second later on another one ends the process at once: by `exit`,
+ * because the kernel ends no process 1 for a signal, and so that the keeper of an upgrade takes its brokers along.
  * Not before: a terminal and many supervisors signal the whole process group, and npm passes on to its script what it
  * gets itself, so that one Ctrl-C comes twice.
  */
-export function signalled(signals: readonly NodeJS.Signals[]): Promise<NodeJS.Signals> {
+export function signalled(
+  signals: readonly NodeJS.Signals[],
+  exit: (code: number) => void = process.exit,
+): Promise<NodeJS.Signals> {
   return new Promise((resolve) => {
     let isFirst = true;
     const handler = (signal: NodeJS.Signals): void => {
@@ -18,11 +22,8 @@ export function signalled(signals: readonly NodeJS.Signals[]): Promise<NodeJS.Si
       isFirst = false;
       resolve(signal);
       setTimeout(() => {
-        for (const name of signals) {
-          // The kernel drops a signal that process 1, as in a container, has no handler for.
-          if (process.pid === 1) process.once(name, () => process.exit(128 + constants.signals[name]));
-          process.off(name, handler);
-        }
+        for (const name of signals)
+          process.once(name, () => exit(128 + constants.signals[name])).off(name, handler);
       }, ONE_WISH_MS).unref();
     };
     for (const name of signals) process.on(name, handler);

@@ -23,10 +23,9 @@ export async function takeOver(
   const { link, sockets, control, log } = around;
   const { peer } = link;
   control.cameBy(offer);
-  const relay = new Relay(peer);
+  const relay = new Relay(peer, () => reached('logging-in', log));
   await using opened = new AsyncDisposableStack();
   const standby = opened.use(await openStandby(config, offer, relay, log));
-  reached('logging-in', log);
   // Not cut short by a stop, and before anything else can fail: a login that was begun gets its outcome on record.
   const proving = () => Promise.race([standby.report(), peer.gone.then(() => [])]);
   await proving();

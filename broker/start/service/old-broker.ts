@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { lastmile } from '../../advice/command.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../../state/database.ts';
 import type { Core } from '../broker.ts';
@@ -22,6 +23,8 @@ const TAKE_OVER_MS = 20_000;
 const LEAVE_MS = 15_000;
 /** Requests that have come still leave for a token for so long: clients without retries would fail on a BUSY. */
 const GRACE_MS = 25;
+/** What closing and opening state and log may write. */
+const LEAST_FREE_BYTES = 16 << 20;
 
 /**
  * @returns what serves in this process afterwards: undefined when the new broker has taken over, or the service is stopping
@@ -44,7 +47,7 @@ export async function handOver(
   };
   let peer: Peer | undefined;
   try {
-    requireRoom(core);
+    await requireRoom(core);
     const checkPins = core.tokens.workers.pins.checkForUpgrade();
     await core.store.copyTo(stateCopy).catch((cause: unknown) => {
       throw new Error(`the state cannot be copied to ${stateCopy}: ${messageOf(cause)}`, { cause });
@@ -79,7 +82,17 @@ export async function handOver(
   // Not before: ending them takes time from the new broker, and verifiers are served until it publishes.
   const ended = Promise.all([serving.publication?.stop({ lingerMs: 1_000 }), gateways.stop(), core.close()]);
   try {
-    if (problem === undefined || link.isStopped) return undefined;
+    if (problem === undefined) return undefined;
+    // A start would fail, and the service would end with it. Connections wait meanwhile.
+    for (
+      let full = await fullDisk(core);
+      full !== undefined && !link.isStopped;
+      full = await fullDisk(core)
+    ) {
+      log('error', 'upgrade: no broker can start until there is room', { directory: full });
+      await within(1_000, link.stopped);
+    }
+    if (link.isStopped) return undefined;
     return await fail(await startServing(core.config, around, true), problem);
   } finally {
     await ended;
@@ -104,12 +117,12 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
     );
   // Leaves little for the last checkpoint, during which requests wait. A log key that is away is no reason not to go on.
   await Promise.allSettled([core.audit.publish()]);
+  await requireRoom(core);
   for (const until = performance.now() + CHANGE_MS; core.audit.settledSize === undefined; await pause(5))
     if (performance.now() > until)
       throw new Error(
         `keys or tokens were being changed for ${CHANGE_MS / 1000} s without a pause: ${lastmile`audit list`} shows by whom`,
       );
-  requireRoom(core);
   // The new broker may have read the file before that change, and would bring back what it has taken away.
   if (core.config !== config) throw new Error('lastmile.yaml was reloaded meanwhile: upgrade again');
   checkPins();
@@ -129,10 +142,16 @@ async function answerOf(peer: Peer, name: 'holding' | 'serving'): Promise<void> 
 }
 
 /** A broker that serves gets over a full disk by itself; one that has to open state and log may not. */
-function requireRoom({ audit, config }: Core): void {
-  if (audit.failure !== undefined) throw audit.failure;
-  if (audit.status.isSpaceLow)
-    throw new Error(`the disk of ${config.audit.directory} is nearly full: make room`);
+async function requireRoom(core: Core): Promise<void> {
+  const full = await fullDisk(core);
+  if (full !== undefined) throw new Error(`the disk of ${full} is full: make room`);
+  if (core.audit.failure !== undefined) throw core.audit.failure;
+}
+
+async function fullDisk({ config }: Core): Promise<string | undefined> {
+  for (const directory of [config.state, config.audit.directory])
+    if ((await new FileStorage(directory).freeBytes()) < LEAST_FREE_BYTES) return directory;
+  return undefined;
 }
 
 /** Tokens and keys that work here and not in the new broker. What works in neither keeps nobody from upgrading. */

@@ -51,11 +51,13 @@ export class Relay {
   #own: Writer | undefined;
   #lastId = 0;
 
-  constructor(peer: Peer) {
+  /** @param onAttempt the old broker has recorded a login attempt, and the PIN is about to leave */
+  constructor(peer: Peer, onAttempt: () => void) {
     this.#peer = peer;
     peer.on('answer', ({ id, value, error }) => {
       const call = this.#unanswered.get(id);
       this.#unanswered.delete(id);
+      if (call?.method.startsWith('ledger.recordAttempt.') && typeof value === 'number') onAttempt();
       if (error === undefined) call?.resolve(value);
       else call?.reject(new Error(error));
     });

@@ -129,10 +129,13 @@ export class TokenWorkers {
     return isSame ? earlier : { ...earlier, pin: now.pin, nextPin: now.nextPin };
   }
 
-  /** The failed login or the finding may be that of a second worker, of which the token's own state shows nothing. */
+  /** The failed login or the finding may be that of a second worker or of an upgrade, of which the token's own state shows nothing. */
   async unblock(token: SwappingToken): Promise<void> {
-    const { serial, problem } = this.pins.describe(token);
-    if (serial !== '' && (token.failure !== undefined || problem !== '')) {
+    const { serial, problem, isRunning } = this.pins.describe(token);
+    if (
+      serial !== '' &&
+      (token.failure !== undefined || problem !== '' || (isLoggedIn(token) && !isRunning))
+    ) {
       const ledger = this.#options.ledger(token.name);
       await ledger.clear(serial);
       if (isLoggedIn(token) && (await ledger.finding(serial)) !== undefined)

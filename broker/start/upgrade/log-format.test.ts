@@ -1,0 +1,36 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, it } from 'vitest';
+import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { checkLogFormat, claimLogFormat } from './log-format.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'lastmile-format-'));
+const file = join(directory, 'format');
+afterAll(() => rmSync(directory, { recursive: true }));
+
+it('the log of an older version is gone on with', async () => {
+  writeFileSync(file, 'lastmile 0.0.1\nentries 1\nkinds log\n');
+  expect(await checkLogFormat(directory)).toBe(false);
+  await claimLogFormat(directory);
+  expect(await checkLogFormat(directory)).toBe(true);
+});
+
+it.each([
+  ['lastmile 7.0.0\nentries 2\nkinds log\n', 'written by Lastmile 7.0.0, with entries of version 2'],
+  ['lastmile 7.0.0\nentries 1\nkinds log omen\n', 'written by Lastmile 7.0.0, with entries of kind omen'],
+  ['', 'does not say which format'],
+])('a log that says %j is refused, and left as it is', async (text, why) => {
+  writeFileSync(file, text);
+  await expect(claimLogFormat(directory)).rejects.toThrow(why);
+  expect(readFileSync(file, 'utf8')).toBe(text);
+});
+
+it('a log that is shorter than what was handed over is not written to', async () => {
+  const fixture = new AuditLogFixture();
+  const old = await fixture.open();
+  await old.close();
+  expect((await fixture.open({ handedOverSize: old.size + 1 })).failure?.reason).toBe('AUDIT_INCONSISTENT');
+  expect((await fixture.open({ handedOverSize: old.size })).size).toBe(old.size + 1);
+  await fixture.close();
+});

@@ -1,0 +1,60 @@
+/** SIGKILL for either broker at every step of an upgrade, and for the first process. */
+
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { STEPS } from '../../../broker/start/upgrade/messages.ts';
+import { type Step, upgrade } from '../../fakes/builds.ts';
+import { entries } from '../../fakes/instance-clients.ts';
+import { descendants, isRunning, until } from '../../fault/broker/harness.ts';
+import { startUnderLoad, type UnderLoad } from './under-load.ts';
+
+const ALL = Object.keys(STEPS) as Step[];
+let at: UnderLoad;
+beforeAll(async () => {
+  at = await startUnderLoad();
+}, 180_000);
+afterAll(() => at?.stop());
+
+describe('SIGKILL during an upgrade', { timeout: 180_000 }, () => {
+  it.each(['ready', 'locked'] as const)(
+    'of the first process, at %s: no orphan is left, and the next start serves',
+    (step) =>
+      at.survives(async () => {
+        const halted = at.builds.haltAt(at.instance, step);
+        await at.admin.admin('UpgradeBroker', { reason: 'a test' });
+        await halted;
+        const processes = descendants(at.instance.pid);
+        const ended = at.instance.end('SIGKILL');
+        at.builds.goOn();
+        await ended;
+        await until('all its processes are gone', () => !processes.some(isRunning));
+        at.instance = await at.instance.serveAgain();
+      }),
+  );
+
+  it.each(ALL)('of the new broker, at %s: the old one serves on', async (step) => {
+    const { code, err } = await at.survives(() =>
+      at.builds.upgradeHalting(at.instance, step, () => process.kill(at.brokers()[0]!, 'SIGKILL')),
+    );
+    expect([code === 0, err]).toEqual([
+      false,
+      expect.stringMatching(/has not taken over: it ended with SIGKILL.* serves on/),
+    ]);
+    expect(await at.serving()).toMatchObject({ pid: at.instance.pid, state: 'failed' });
+  });
+
+  it.each(ALL)('of the old broker, at %s: the new one takes over', async (step) => {
+    if (at.brokers().length === 0) expect(await upgrade(at.instance)).toMatchObject({ code: 0 });
+    const { pid } = await at.serving();
+    const program = at.builds.install(step);
+    const ended = await at.survives(() =>
+      at.builds.upgradeHalting(at.instance, step, () => process.kill(pid, 'SIGKILL')),
+    );
+    expect(ended).toMatchObject({ code: 0 });
+    expect(await at.serving()).toMatchObject({ program, state: 'done' });
+  });
+
+  it('leaves a sound log that has every signature, and no rejected login', async () => {
+    await at.expectSoundLog();
+    expect(await entries(at.admin, { operation: 'login-rejected' })).toEqual([]);
+  });
+});

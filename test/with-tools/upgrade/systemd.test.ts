@@ -1,0 +1,62 @@
+/** Socket activation and readiness, with systemd's own tools but without systemd as process 1. */
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { upgrade } from '../../fakes/builds.ts';
+import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { workload } from '../../fakes/instance-clients.ts';
+import { notifySocket } from '../../fakes/notify-socket.ts';
+import { KEY, keepPorts } from '../../fault/broker/harness.ts';
+
+let instance: RunningInstance;
+beforeAll(async () => {
+  instance = await startInstance();
+  await instance.end();
+  keepPorts(instance);
+}, 180_000);
+afterAll(() => instance?.stop());
+
+/** Resolves when it listens. The first connection makes it the broker. */
+async function activator(...options: string[]) {
+  const child = spawn('systemd-socket-activate', [
+    ...options,
+    process.execPath,
+    MAIN,
+    'serve',
+    '--instance',
+    instance.directory,
+  ]);
+  onTestFinished(() => void child.kill('SIGKILL'));
+  await once(child.stderr, 'readable');
+  return { child, said: text(child.stderr), ended: once(child, 'close') };
+}
+
+it('answers the connection that started it, says when it is ready, and passes the sockets on in an upgrade', async () => {
+  const path = join(instance.directory, 'notify');
+  using systemd = await notifySocket(path);
+  const { child, ended } = await activator(
+    `--listen=127.0.0.1:${instance.workloadsPort}`,
+    `--listen=127.0.0.1:${instance.controlPort}`,
+    `--setenv=NOTIFY_SOCKET=${path}`,
+  );
+  await using client = await workload(instance, 'payments', { maxAttempts: 1, deadlineMs: 90_000 });
+  const sign = () => client.sign({ key: KEY, algorithm: 'ES256', message: Buffer.from('x') });
+  await sign();
+  expect(await systemd.next()).toBe(`READY=1 STATUS=serving with ${MAIN}`);
+  expect(await upgrade(instance)).toMatchObject({ code: 0 });
+  expect(await systemd.next()).toMatch(/^READY=1/);
+  await sign();
+  child.kill('SIGTERM');
+  expect([await systemd.next(), await ended]).toEqual(['STOPPING=1', [0, null]]);
+}, 180_000);
+
+it('does not serve on a socket that lastmile.yaml does not have', async () => {
+  const { said, ended } = await activator(`--listen=127.0.0.2:${instance.controlPort}`, '--fdname=control');
+  const reset = once(connect(instance.controlPort, '127.0.0.2').resume(), 'error');
+  expect(await said).toContain('which is not what `listen.control` of lastmile.yaml says');
+  expect([await ended, await reset]).toMatchObject([[1, null], [{ code: 'ECONNRESET' }]]);
+}, 180_000);
