@@ -250,6 +250,11 @@ export class Sequencer implements AuditLog {
     await this.#schedule.publish();
   }
 
+  /** The next entry begins a segment, so that publishing removes this one: whoever opens the log reads every segment whole. */
+  endSegment(): void {
+    this.#writer.endSegment();
+  }
+
   /** Counts become entries, everything is published, and the last entry says that the log was closed in order. */
   async close(): Promise<void> {
     if (this.#isClosed) return;

@@ -88,6 +88,11 @@ export class SegmentWriter {
     if (file !== undefined) await this.#release(file);
   }
 
+  /** The next batch goes into a new segment. */
+  endSegment(): void {
+    if (this.#current !== undefined) this.#current.bytes = Number.POSITIVE_INFINITY;
+  }
+
   /** Removes segments of which every entry is below `treeSize`, being published. */
   async removePublished(treeSize: number): Promise<void> {
     const removable = this.#retired.filter((segment) => segment.endLeaf <= treeSize);

@@ -131,7 +131,9 @@ export class Answers {
   close(): void {
     clearInterval(this.#sweep);
     this.#sweep = undefined;
-    for (const slot of this.#all) this.#drop(slot);
+    // Not one by one: during an upgrade, requests wait for this.
+    this.#all.clear();
+    this.#workloads.clear();
   }
 
   async #run<T extends object>(slot: Slot, call: Call, run: () => Promise<T>): Promise<T> {

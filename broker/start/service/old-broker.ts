@@ -102,6 +102,8 @@ export async function handOver(
 /** @throws Error why the upgrade is given up: this broker has not stopped serving */
 async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Promise<void> {
   const { config } = core;
+  // Now as well: on an idle broker, only the entries of the new one's logins would begin the next segment.
+  core.audit.endSegment();
   const silent = Promise.withResolvers<never>();
   const timer = setTimeout(
     () => silent.reject(new Error(`it has done nothing for ${SILENCE_MS / 1000} s`)),
@@ -115,9 +117,8 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
     throw new Error(
       `it could not serve all that is served now: ${losses.slice(0, 5).join('; ')}${losses.length > 5 ? `; and ${losses.length - 5} more` : ''}`,
     );
-  // Leaves little for the last checkpoint, during which requests wait. A log key that is away is no reason not to go on.
-  await Promise.allSettled([core.audit.publish()]);
   await requireRoom(core);
+  await shortenTail(core.audit);
   for (const until = performance.now() + CHANGE_MS; core.audit.settledSize === undefined; await pause(5))
     if (performance.now() > until)
       throw new Error(
@@ -129,6 +130,13 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
   peer.send('accept', {});
   await answerOf(peer, 'holding');
   await answered();
+}
+
+/** Leaves little for this broker to publish and for the next to read while requests are held. */
+async function shortenTail(audit: Core['audit']): Promise<void> {
+  audit.endSegment();
+  // The second round takes what came during the first. A log key that is away is no reason not to go on.
+  for (let round = 0; round < 2; round++) await Promise.allSettled([audit.publish()]);
 }
 
 /** @throws Error when it does not come; the new broker is gone then */

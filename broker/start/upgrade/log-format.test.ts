@@ -34,3 +34,13 @@ it('a log that is shorter than what was handed over is not written to', async ()
   expect((await fixture.open({ handedOverSize: old.size })).size).toBe(old.size + 1);
   await fixture.close();
 });
+
+it('a segment that was ended is not left for the next broker to read', async () => {
+  const fixture = new AuditLogFixture();
+  const log = await fixture.open();
+  const [first] = await fixture.storage.list('segments');
+  log.endSegment();
+  await log.close();
+  expect(await fixture.storage.list('segments')).toEqual([expect.not.stringContaining(first!)]);
+  await fixture.close();
+});
