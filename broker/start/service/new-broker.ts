@@ -4,10 +4,14 @@ import type { LastmileConfig } from '../../config/config.ts';
 import { removeStateCopy } from '../../state/database.ts';
 import { openCore } from '../broker.ts';
 import { Gateways } from '../listening.ts';
+import { within } from '../process/within.ts';
 import { type Offer, reached } from '../upgrade/messages.ts';
 import { Relay } from '../upgrade/relay.ts';
 import { beginServing, type Serving, type Surroundings } from './serving.ts';
 import { openStandby } from './standby.ts';
+
+/** Longer than the old publication gateway is given. An old broker that hangs must not keep operators out for good. */
+const UNPUBLISH_MS = 5_000;
 
 /**
  * If the old broker dies, this one goes on from wherever it is, and recovers the log as any start does.
@@ -54,5 +58,7 @@ export async function takeOver(
   const serving = await beginServing(core, gateways, around);
   opened.move();
   peer.send('serving', {});
+  await within(UNPUBLISH_MS, peer.expect('unpublished'));
+  gateways.answer('control', core);
   return serving;
 }

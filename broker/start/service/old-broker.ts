@@ -80,7 +80,10 @@ export async function handOver(
   reached('released', log);
   const problem = await answerOf(peer, 'serving').then(() => undefined, messageOf);
   // Not before: ending them takes time from the new broker, and verifiers are served until it publishes.
-  const ended = Promise.all([serving.publication?.stop({ lingerMs: 1_000 }), gateways.stop(), core.close()]);
+  const unpublished = Promise.resolve(serving.publication?.stop({ lingerMs: 1_000 })).then(() =>
+    peer.send('unpublished', {}),
+  );
+  const ended = Promise.all([unpublished, gateways.stop(), core.close()]);
   try {
     if (problem === undefined) return undefined;
     // A start would fail, and the service would end with it. Connections wait meanwhile.
@@ -93,7 +96,7 @@ export async function handOver(
       await within(1_000, link.stopped);
     }
     if (link.isStopped) return undefined;
-    return await fail(await startServing(core.config, around, true), problem);
+    return await fail(await startServing(core.config, around, true, unpublished), problem);
   } finally {
     await ended;
   }

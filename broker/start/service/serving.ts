@@ -36,11 +36,13 @@ export interface Serving {
  * Resolves when requests are taken.
  *
  * @param isListening gateways have listened on the sockets before: connections wait there until these have something to answer
+ * @param unpublished resolves when the publication gateway of the broker before has ended
  */
 export async function startServing(
   config: LastmileConfig,
   around: Surroundings,
   isListening: boolean,
+  unpublished?: Promise<void>,
 ): Promise<Serving> {
   const { sockets, control, log } = around;
   await using opened = new AsyncDisposableStack();
@@ -52,11 +54,16 @@ export async function startServing(
   );
   gateways.answer('workload', core);
   const serving = await beginServing(core, gateways, around, isListening);
+  await unpublished;
+  gateways.answer('control', core);
   opened.move();
   return serving;
 }
 
-/** What comes after workloads are answered. Operators come last: what they withdraw has to leave the publication at once. */
+/**
+ * What comes between answering workloads and answering operators. Those have to wait until no other gateway publishes: a key that
+ * they withdraw, or a certificate that they revoke, must not be served as good once they have their answer.
+ */
 export async function beginServing(
   core: Core,
   gateways: Gateways,
@@ -89,7 +96,6 @@ export async function beginServing(
     );
   }
   await Promise.all([core.pagesAndCourier.inForce.startWatching(core.audit), configuration.startWatching()]);
-  gateways.answer('control', core);
   return { core, gateways, publication };
 }
 

@@ -9,8 +9,9 @@
  *     accept    ───────────────────────▶   its gateways accept; requests are held
  *               ◀───────────────────────   holding
  *     GOAWAY, finishes, closes the log
- *     released  ───────────────────────▶   takes the lock, opens the log, answers
+ *     released  ───────────────────────▶   takes the lock, opens the log, answers workloads, publishes
  *               ◀───────────────────────   serving
+ *     unpublished ─────────────────────▶   answers operators too
  *
  * None of this decides who writes. That is the exclusive lock on state.db, which the kernel takes from a process that dies.
  */
@@ -52,6 +53,7 @@ export interface PeerMessages {
   readonly holding: object;
   readonly released: { readonly logSize: number };
   readonly serving: object;
+  readonly unpublished: object;
   readonly failed: { readonly why: string };
   readonly call: { readonly id: number; readonly method: string; readonly parameters: readonly unknown[] };
   readonly answer: { readonly id: number; readonly value?: unknown; readonly error?: string };
