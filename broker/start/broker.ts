@@ -67,7 +67,7 @@ import { claimLogFormat } from './upgrade/log-format.ts';
 import type { Writer } from './upgrade/relay.ts';
 
 /** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
-export interface Core extends Listenable {
+export interface Core extends Listenable, Pick<Parts, 'tokens' | 'consumers'> {
   /** `config` is its `current`. */
   readonly configuration: ConfigInForce;
   readonly administration: KeyAdministration;
@@ -84,7 +84,6 @@ export interface Core extends Listenable {
   readonly announce: () => Promise<void>;
   readonly store: Pick<StateStore, 'copyTo'>;
   readonly writer: Writer;
-  readonly tokens: ConfiguredTokens;
   /** The first part of `close`: another broker can have state and log then, while the token workers are still there. */
   release(): Promise<void>;
   close(): Promise<void>;
@@ -390,6 +389,7 @@ export async function openCore(
     refusedPeer: (peer) => refusalNotes.note(peer),
     router: (connections) => routerOf(parts, { report, metrics, connections }),
     listensThrough: (gateways) => report.gatewaysAre(gateways),
+    consumers,
     closePool: () => pool.close(),
     store,
     tokens,

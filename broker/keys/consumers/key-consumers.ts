@@ -2,6 +2,7 @@
 
 import type { ConsumerRow, ConsumerStore } from '../../state/rotation/consumer-rows.ts';
 import type { Log } from '../../telemetry/log.ts';
+import { type HandedLooks, type Looks, makeRoom, noteWatch, takeOverLooks } from './looks.ts';
 import { LOOK_LASTS_MS, Statements } from './statements.ts';
 
 /** As far back as a policy may look. */
@@ -35,12 +36,6 @@ interface Trace extends Omit<ConsumerRow, 'stated'> {
   writtenAt: number;
 }
 
-/** The newest version that a connection knows, since it looked last. */
-interface Look {
-  version: number;
-  at: number;
-}
-
 /** Told apart by identity. */
 interface Connection {
   readonly client?: string;
@@ -55,8 +50,7 @@ interface Consumer {
   /** Of its last request. */
   client?: string | undefined;
   readonly traces: Map<number, Trace>;
-  /** By connection; by version where connections are not told apart: those of another life of the broker, or too many. */
-  readonly looks: Map<object | number, Look>;
+  readonly looks: Looks;
 }
 
 interface KeyUsers {
@@ -130,7 +124,7 @@ export class KeyConsumers {
     consumer.lookedAt = Math.max(consumer.lookedAt, row.lookedAt);
     // It may have looked again since that was written.
     const at = Math.min(this.#options.now(), row.lookedAt + WRITE_AGAIN_MS);
-    if (row.lookedAt > 0) consumer.looks.set(row.version, { version: row.version, at });
+    if (row.lookedAt > 0) consumer.looks.set(row.version, { version: row.version, at, from: 'store' });
   }
 
   /** Called when somebody learns of a version of a key. */
@@ -174,7 +168,7 @@ export class KeyConsumers {
     const isNews = look === undefined || look.version < version;
     if (look === undefined) {
       look = { version, at: now };
-      this.#makeRoom(consumer, now);
+      makeRoom(consumer.looks, this.#limits.connections, now);
       consumer.looks.set(connection, look);
     }
     look.at = now;
@@ -192,6 +186,29 @@ export class KeyConsumers {
   toldOf(workload: string, connection: Connection, key: string, version: number): void {
     const consumer = this.#keys.get(key)?.consumers.get(workload);
     if (consumer !== undefined && consumer.lookedAt > 0) this.looked(workload, connection, key, version);
+  }
+
+  /** After `looked` or `toldOf`, where that was a watch. */
+  watches(workload: string, connection: Connection, key: string, hasCursor: boolean): void {
+    const looks = this.#keys.get(key)?.consumers.get(workload)?.looks;
+    if (looks !== undefined) noteWatch(looks, connection, hasCursor);
+  }
+
+  /** For `takeOver` of the next broker. */
+  handOver(): readonly HandedLooks[] {
+    return [...this.#keys].flatMap(([key, { consumers }]) =>
+      [...consumers].flatMap(([workload, { looks }]) =>
+        looks.size === 0 ? [] : { key, workload, looks: [...looks.values()] },
+      ),
+    );
+  }
+
+  takeOver(handed: readonly HandedLooks[]): void {
+    for (const { key, workload, looks } of handed) {
+      const consumer = this.#keys.get(key)?.consumers.get(workload);
+      if (consumer !== undefined) takeOverLooks(consumer.looks, looks);
+    }
+    for (const key of this.#keys.keys()) for (const follower of this.#followers) follower(key);
   }
 
   /** Whoever used the key last comes first. `hasOthers`: more than are remembered. */
@@ -306,18 +323,6 @@ export class KeyConsumers {
 
   #drop(users: KeyUsers, { workload }: Consumer): void {
     if (users.consumers.delete(workload)) this.#count--;
-  }
-
-  /** Connections that are too many are one by the version that they know: it counts until the last of them is old. */
-  #makeRoom({ looks }: Consumer, now: number): void {
-    if (looks.size < this.#limits.connections) return;
-    for (const [connection, { at }] of looks) if (now - at >= LOOK_LASTS_MS) looks.delete(connection);
-    for (const [connection, { version, at }] of looks) {
-      if (looks.size < this.#limits.connections) return;
-      if (typeof connection === 'number') continue;
-      looks.delete(connection);
-      looks.set(version, { version, at: Math.max(at, looks.get(version)?.at ?? 0) });
-    }
   }
 
   /** Notes the client, and has the trace written where something is new or the last write is old. */

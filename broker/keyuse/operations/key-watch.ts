@@ -106,7 +106,7 @@ export class KeyWatch {
     const { accepts = [] } = asked;
     const { steps } = this.#options;
     return steps.recorded(async () => {
-      for (;;) {
+      for (let isFirst = true; ; isFirst = false) {
         const use = steps.use(caller, call, {
           operation: 'verify',
           recordedAs: 'watch-keys',
@@ -120,21 +120,24 @@ export class KeyWatch {
         const news = this.#look(names);
         const isNew = news.cursor !== asked.cursor;
         if (isNew || call.aborted || performance.now() >= call.answerBy) {
-          if (!call.aborted) this.#told(caller, news, accepts);
+          if (!call.aborted) this.#told(caller, news, accepts, asked.cursor !== '');
           return isNew ? news : { ...news, keys: [], leftOff: 0 };
         }
+        // Its cursor shows that it knows all this, even if it never gets an answer here.
+        if (isFirst) this.#told(caller, news, accepts, true);
         await this.#change(call, names);
         await this.#ownTurn();
       }
     });
   }
 
-  #told(caller: Caller, { keys }: KeyNews, accepts: readonly string[]): void {
+  #told(caller: Caller, { keys }: KeyNews, accepts: readonly string[], hasCursor: boolean): void {
     const { consumers } = this.#options;
     for (const { name, versions } of keys) {
       const { version, publicKeys } = versions.at(-1)!;
       const tell = publicKeys.length > 0 ? 'looked' : 'toldOf';
       consumers[tell](caller.identity.spiffeId.id, caller, name, version.version, accepts);
+      consumers.watches(caller.identity.spiffeId.id, caller, name, hasCursor);
     }
   }
 

@@ -57,6 +57,7 @@ export async function takeOver(
   await removeStateCopy(offer.stateCopy);
   const serving = await beginServing(core, gateways, around);
   opened.move();
+  peer.on('consumers', ({ looks }) => core.consumers.takeOver(looks));
   peer.send('serving', {});
   await within(UNPUBLISH_MS, peer.expect('unpublished'));
   gateways.answer('control', core);

@@ -79,6 +79,8 @@ export async function handOver(
   peer.send('released', { logSize: core.audit.size });
   reached('released', log);
   const problem = await answerOf(peer, 'serving').then(() => undefined, messageOf);
+  const looks = core.consumers.handOver();
+  peer.send('consumers', { looks });
   // Not before: ending them takes time from the new broker, and verifiers are served until it publishes.
   const unpublished = Promise.resolve(serving.publication?.stop({ lingerMs: 1_000 })).then(() =>
     peer.send('unpublished', {}),
@@ -96,7 +98,9 @@ export async function handOver(
       await within(1_000, link.stopped);
     }
     if (link.isStopped) return undefined;
-    return await fail(await startServing(core.config, around, true, unpublished), problem);
+    const again = await startServing(core.config, around, true, unpublished);
+    again.core.consumers.takeOver(looks);
+    return await fail(again, problem);
   } finally {
     await ended;
   }

@@ -17,6 +17,7 @@
  */
 
 import { channel } from 'node:diagnostics_channel';
+import type { HandedLooks } from '../../keys/consumers/looks.ts';
 import type { Log } from '../../telemetry/log.ts';
 import type { NamedDescriptor } from '../process/sockets.ts';
 
@@ -54,6 +55,8 @@ export interface PeerMessages {
   readonly released: { readonly logSize: number };
   readonly serving: object;
   readonly unpublished: object;
+  /** What clients know of keys. After `serving`: it can be long. */
+  readonly consumers: { readonly looks: readonly HandedLooks[] };
   readonly failed: { readonly why: string };
   readonly call: { readonly id: number; readonly method: string; readonly parameters: readonly unknown[] };
   readonly answer: { readonly id: number; readonly value?: unknown; readonly error?: string };
