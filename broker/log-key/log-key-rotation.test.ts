@@ -1,10 +1,11 @@
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf, ORIGIN } from '../../test/fakes/audit-log-fixture.ts';
 import { RotatingFixture } from '../../test/fakes/rotating-fixture.ts';
 import { AuditError, type AuditLog } from '../audit/entry/entry.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { namesAny } from '../audit/tlog/key-list.ts';
 import { parseVerifierKey } from '../audit/tlog/note.ts';
+import { parseTlogProof, verifyTlogProof } from '../audit/tlog/tlog-proof.ts';
 import { verifyLog } from '../audit/tlog/verify-log.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { LogSigners, verifierKeyOf } from './log-signers.ts';
@@ -48,7 +49,7 @@ async function start(): Promise<void> {
 }
 
 /** The versions that sign a new checkpoint, and those that a verifier believes who has pinned the first. */
-async function expectKeys(signing: number[], believed = signing): Promise<void> {
+async function expectKeys(signing: number[], believed = signing.slice(0, 1)): Promise<void> {
   await log.append(draftOf('api'));
   await log.publish();
   const { note } = (await log.reader.getCheckpoint())!;
@@ -61,6 +62,22 @@ async function expectKeys(signing: number[], believed = signing): Promise<void> 
   });
   expect(report.currentKeys.map((one) => vkeys().indexOf(one) + 1)).toEqual(believed);
 }
+
+/** Of the newest entry, by the first key. */
+async function checkReceipt(): Promise<void> {
+  const last = log.size - 1;
+  await log.publish();
+  const proof = parseTlogProof((await log.reader.getReceipt(last))!);
+  verifyTlogProof(proof, (await log.reader.getEntry(last))!, [parseVerifierKey(vkeys()[0]!)]);
+}
+
+async function loseOldKey(): Promise<void> {
+  fixture.keys.token.initialiseAgain('serial-new');
+  await fixture.keys.token.accept('serial-new');
+  await fixture.keys.keys.settled();
+}
+
+const breaks = async () => (await log.reader.query({ kind: 'log', operation: 'log.key' })).length;
 
 beforeEach(async () => {
   [fixture, files] = [new RotatingFixture(), new AuditLogFixture()];
@@ -124,21 +141,96 @@ it('keeps the old key while the token of the new one is away', async () => {
   await rotate();
   fixture.keys.tokens[1]!.setState('down');
   await fixture.pass(HOUR);
-  await expectKeys([1], [1, 2]);
+  await expectKeys([1]);
   expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token proves');
   expect(logKeyWarnings(key, fixture.keys).join()).toContain('#1 signs alone');
   await rollBack();
   await expectKeys([1]);
 });
 
-it('waits for an old key that is away, and goes on without one that is lost during the overlap', async () => {
+it('gives a thief of the next key nothing with whoever pins the old one, with or without the roll-back', async () => {
+  const setSigner = vi.spyOn(log, 'setSigner');
   await rotate();
-  fixture.keys.token.initialiseAgain('serial-new');
+  const stolen = setSigner.mock.lastCall![1];
+  for (const step of [async () => undefined, rollBack]) {
+    await step();
+    log.setSigner(stolen);
+    await expectKeys([2], []);
+    await expect(checkReceipt()).rejects.toThrow('no known key');
+  }
+});
+
+it('leaves receipts good for whoever pins the old key at each moment of the hand-over', async () => {
+  await rotate();
+  const append = log.append.bind(log);
+  const checked = vi.fn(checkReceipt);
+  log.append = async (draft) => {
+    await append(draftOf('api')).then(checked);
+    return append(draft).finally(checked);
+  };
+  await fixture.pass(HOUR);
+  expect(checked).toHaveResolvedTimes(2);
+});
+
+it('waits for an old key that is away, short of the point of no return', async () => {
+  await rotate();
+  fixture.keys.token.setState('down');
+  await fixture.pass(HOUR);
+  expect(fixture.states(key)).toEqual(['active', 'pre-activation']);
+  expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token proves lastmile/log#1');
+});
+
+it('goes the way of any lost key when the old one is lost during the overlap', async () => {
+  await rotate();
+  await loseOldKey();
+  await fixture.pass(HOUR);
   await expect(expectKeys([])).rejects.toThrow('not signed');
-  await fixture.keys.token.accept('serial-new');
-  await fixture.keys.keys.settled();
-  await expectKeys([2], [1, 2]);
-  await expect(rollBack()).rejects.toThrow('#1 is lost');
+  expect(logKeyWarnings(key, fixture.keys).join()).toMatch(/is lost.*roll-back.*keys create/);
+  await rollBack();
+  await fixture.keys.create(key, 'Ed25519', { tokens: ['two'] });
+  await signers.sync(fixture.keys.keys);
+  await expectKeys([3], []);
+  expect(await breaks()).toBe(1);
+});
+
+it.each([false, true])(
+  'has no way back once the hand-over may be signed (old key lost: %s)',
+  async (isLost) => {
+    await rotate();
+    vi.spyOn(log, 'append').mockRejectedValueOnce(new AuditError('AUDIT_UNAVAILABLE', 'the disk is full'));
+    await fixture.pass(HOUR);
+    await expect(rollBack()).rejects.toThrow('has taken over');
+    if (isLost) await loseOldKey();
+    await fixture.pass(HOUR);
+    await expectKeys([2], isLost ? [] : [2]);
+    expect([fixture.states(key), await breaks()]).toEqual([['deactivated', 'active'], Number(isLost)]);
+  },
+);
+
+it('lets another key be made when the new one is lost between its activation and the hand-over', async () => {
+  await rotate();
+  const { catalog, keys, tokens } = fixture.keys;
+  await catalog.changeStates([catalog.find(key, 2)!], 'active');
+  tokens[1]!.initialiseAgain('serial-new');
+  await tokens[1]!.accept('serial-new');
+  await keys.settled();
+  await fixture.pass(HOUR);
+  await fixture.keys.create(key, 'Ed25519');
+  await signers.sync(keys);
+  await expectKeys([3], []);
+  expect(await breaks()).toBe(1);
+});
+
+it('has no way back with a state from before the hand-over either, and goes on', async () => {
+  await rotate();
+  await fixture.rotating.rotations.pause(key, true);
+  const { catalog, keys } = fixture.keys;
+  await catalog.changeStates([catalog.find(key, 2)!], 'active');
+  await signers.sync(keys);
+  await catalog.changeStates([catalog.find(key, 2)!], 'pre-activation');
+  await expect(signers.sync(keys)).rejects.toThrow('a key list has retired');
+  await expect(rollBack()).rejects.toThrow('has taken over');
+  await fixture.rotating.rotations.pause(key, false);
   await fixture.pass(HOUR);
   await expectKeys([2]);
 });

@@ -1,6 +1,7 @@
 /**
  * The steps by which the log's key is replaced. `Rotations` keeps the row and says when, as for any key. Each step changes the catalog
- * and has `LogSigners` follow, and can be done again. Activating the next version is the point of no return.
+ * and has `LogSigners` follow, and can be done again. Activating the next version is the point of no return: it is durable before
+ * the old version signs the hand-over, so that no such signature exists for a rotation that can be rolled back.
  */
 
 import { formatDuration } from '../../policy/names/duration.ts';
@@ -59,6 +60,8 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
   /** Leaves the newest active version as the only one that signs. */
   const retireOthers = async (asker: Asker): Promise<'over'> => {
     const kept = catalog.find(key, 0);
+    // The old version signs the hand-over while it is still active.
+    if (catalog.versions(key).some((one) => one !== kept && one.state === 'active')) await signers.sync(keys);
     for (const version of catalog.versions(key))
       if (version !== kept && isInService(version.state)) await bring(version, 'deactivated', asker);
     await signers.sync(keys);
@@ -110,12 +113,16 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
       if (next?.state === 'pre-activation') {
         // The log may have been restored from a copy that lacks the list.
         await signers.sync(keys);
-        const proofs = await Promise.all(next.objects.map((object) => keys.proveNow(next, object)));
-        if (!proofs.includes(true))
-          throw new Failure(
-            'TOKEN_UNREACHABLE',
-            `no token proves ${next.id} now, so that the version before stays in use; if it is gone for good: ${rollBack}`,
-          );
+        for (const needed of (await signers.isHandedTo(next))
+          ? [next]
+          : [catalog.find(key, 0) ?? inUse(), next]) {
+          const proofs = await Promise.all(needed.objects.map((object) => keys.proveNow(needed, object)));
+          if (!proofs.includes(true))
+            throw new Failure(
+              'TOKEN_UNREACHABLE',
+              `no token proves ${needed.id} now, and the hand-over needs both versions; if it is gone for good: ${rollBack}`,
+            );
+        }
         await bring(next, 'active', row);
       }
       return { ...row, step: 'deactivate', since: clock.now() };
@@ -124,16 +131,15 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
     deactivate: retireOthers,
 
     async rollBack(row) {
-      const [active, next] = [catalog.find(key, 0), prepared()];
-      if (active !== undefined && active.version === row.version)
+      const next = row.version > 0 ? catalog.find(key, row.version) : undefined;
+      const isFinal =
+        next?.state === 'pre-activation'
+          ? !isLost(next, keys) && (await signers.isHandedTo(next))
+          : next?.state === 'active';
+      if (next !== undefined && isFinal)
         throw new Failure(
           'CONFLICT',
-          `${active.id} has taken over, and a retired key never comes back: ${lastmile`audit rotate-key --reason '…'`} makes another`,
-        );
-      if (row.version > 0 && active && next && isLost(active, keys) && !isLost(next, keys))
-        throw new Failure(
-          'CONFLICT',
-          `${active.id} is lost: ${next.id} signs alone, and takes over at the end of the overlap`,
+          `${next.id} has taken over, and a retired key never comes back: ${lastmile`audit rotate-key --reason '…'`} makes another`,
         );
       await retireOthers(row);
     },

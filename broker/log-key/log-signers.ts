@@ -1,6 +1,7 @@
 /**
  * Keeps the signers of the log and its key lists in step with the catalog: the active version of the log's key signs, and beside it
- * the next one once a key list names it. All of it follows from catalog and log, so that `sync` finishes what a crash interrupted.
+ * the next one once a key list announces it. When that is active too, the old one signs the hand-over. All of it follows from
+ * catalog and log, so that `sync` finishes what a crash interrupted.
  */
 
 import { AuditError } from '../audit/entry/entry.ts';
@@ -88,7 +89,7 @@ export class LogSigners {
   /**
    * To be called at the start, and after each change of the key's versions.
    *
-   * @throws AuditError when a key list is due and cannot be signed or written; the active version is the log's signer even then
+   * @throws AuditError when a key list is due and cannot be signed or written; the log has its signers even then
    */
   sync(keys: TokenKeys): Promise<void> {
     return this.#work.inTurn('', async () => {
@@ -98,31 +99,57 @@ export class LogSigners {
       const newest = this.#catalog.versions(this.key).at(-1)!;
       const wanted = newest.state === 'pre-activation' ? [active, this.#signerOf(newest, keys)] : [active];
       const checkpoint = await this.#audit.reader.getCheckpoint();
-      const lists = await this.#lists(active);
+      const leaving = this.#catalog
+        .versions(this.key)
+        .filter((one) => one.version < inUse.version && one.state === 'active' && !isLost(one, keys))
+        .map((one) => this.#signerOf(one, keys));
+      // An old bundle that cannot be read holds up a rotation, but not the signing of checkpoints.
+      const lists = await this.#lists().catch((error: unknown) => {
+        this.#use([...leaving, active]);
+        throw error;
+      });
       // As when an older state had an operator bind the key again, and the wrong one was named.
       if (lists.some(({ retired }) => retired.includes(active.verifierKey))) {
         this.#use([]);
         await this.#catalog.changeStates([inUse], 'deactivated');
         throw new AuditError('KEY_UNUSABLE', `${inUse.id} is deactivated: a key list has retired that key`);
       }
-      const last = lists.at(-1)?.keys ?? [];
-      const isListed = last.includes(active.verifierKey);
-      const listed = isListed ? last : [active.verifierKey];
-      try {
-        if (!isListed && checkpoint !== undefined) await this.#noteBreak(active, checkpoint.note);
-      } finally {
-        // A key stops signing before the list that retires it is made, and begins after the list that names it is durable.
-        this.#use(wanted.filter(({ verifierKey }) => listed.includes(verifierKey)));
+      const key = active.verifierKey;
+      let last = lists.at(-1);
+      const old = leaving.find(({ verifierKey }) => verifierKey === last?.key && key === last.next);
+      const isGone = isLost(inUse, keys);
+      if (old !== undefined && !isGone) {
+        // Both have to sign until a checkpoint covers the list: verifiers need the old key without it, and the new one with it.
+        this.#use([old, active]);
+        last = await this.#list(old, { key, retired: [old.verifierKey] });
+        await this.#audit.publish();
       }
-      const vkeys = wanted.map(({ verifierKey }) => verifierKey);
-      const isDue = vkeys.join() !== listed.join();
-      if (isDue) await this.#list(active, vkeys, listed);
+      const isListed = last?.key === key;
+      const announced = isListed ? last?.next : undefined;
+      try {
+        if (!isListed && !isGone && checkpoint !== undefined) await this.#noteBreak(active, checkpoint.note);
+      } finally {
+        // A next key stops signing before the list that retires it is made, and begins after the list that announces it is durable.
+        this.#use(wanted.filter(({ verifierKey }) => verifierKey === key || verifierKey === announced));
+      }
+      if (isGone) return;
+      const next = wanted[1]?.verifierKey;
+      const isDue = next !== announced;
+      if (isDue) await this.#list(active, { key, next, retired: announced === undefined ? [] : [announced] });
       this.#use(wanted);
       // Whoever asks for the keys from now on finds a checkpoint that they signed, and the list in every new copy.
-      const hasSigned = ({ verifierKey }: Signer): boolean =>
-        checkpoint !== undefined && namesAny(checkpoint.note, [parseVerifierKey(verifierKey)]);
-      if (isDue || !wanted.every(hasSigned)) await this.#audit.publish();
+      const isSigned =
+        checkpoint !== undefined &&
+        parseNote(checkpoint.note).signatures.length === wanted.length &&
+        wanted.every(({ verifierKey }) => namesAny(checkpoint.note, [parseVerifierKey(verifierKey)]));
+      if (isDue || !isSigned) await this.#audit.publish();
     });
+  }
+
+  /** Whether the log has a hand-over to this version, which an older catalog may not know. */
+  async isHandedTo({ objects }: KeyVersion): Promise<boolean> {
+    const vkeys = objects.map((object) => verifierKeyOf(this.#audit.origin, object));
+    return (await this.#lists()).some(({ key }) => vkeys.includes(key));
   }
 
   #use(signers: readonly Signer[]): void {
@@ -130,38 +157,36 @@ export class LogSigners {
     this.#audit.setSigner(signers[0], ...signers.slice(1));
   }
 
-  /** Oldest first. An old bundle that cannot be read holds up a rotation, but not the signing of checkpoints. */
-  async #lists(active: Signer): Promise<readonly KeyList[]> {
-    try {
-      return (await this.#audit.reader.loadKeyLists()).map(parseKeyList);
-    } catch (error) {
-      this.#use([active]);
-      throw error;
-    }
+  /** Oldest first. */
+  async #lists(): Promise<readonly KeyList[]> {
+    return (await this.#audit.reader.loadKeyLists()).map(parseKeyList);
   }
 
-  /** Appends a key list that names `keys`, and retires the others of `listed`. */
-  async #list(active: Signer, keys: readonly string[], listed: readonly string[]): Promise<void> {
-    // Waits for a checkpoint that a retired key may still be signing: the list's tree is no smaller than that one.
+  /** Appends a key list over the log as it is now. */
+  async #list(by: Signer, named: Pick<KeyList, 'key' | 'next' | 'retired'>): Promise<KeyList> {
+    // Waits for a checkpoint that the signers before may still be signing: the list's tree is no smaller than that one.
     await this.#audit.publish();
     const { note } = (await this.#audit.reader.getCheckpoint())!;
-    const retired = listed.filter((key) => !keys.includes(key));
-    const text = formatKeyList({ ...parseTreeHead(parseNote(note).text), keys, retired });
-    const list = await signNote(text, [active]).catch((cause: unknown) => {
+    const text = formatKeyList({ ...parseTreeHead(parseNote(note).text), ...named });
+    const list = await signNote(text, [by]).catch((cause: unknown) => {
       if (!(cause instanceof UnsignedError)) throw cause;
-      throw new AuditError(cause.reason, `${active.version.id} does not sign the key list now`, cause);
+      throw new AuditError(cause.reason, `${by.version.id} does not sign the key list now`, cause);
     });
-    await this.#audit.append({ ...entryOf(active), operation: KEY_LIST_OPERATION, detail: { list } });
+    await this.#audit.append({ ...entryOf(by), operation: KEY_LIST_OPERATION, detail: { list } });
     await this.#audit.reader.loadKeyLists();
+    return parseKeyList(list);
   }
 
   /** Where no list leads from the key of the last checkpoint to this one, that key was lost: an entry says so before this one signs. */
   async #noteBreak(active: Signer, checkpoint: string): Promise<void> {
     const { verifierKey } = active;
-    const hasSigned = (vkey: string): boolean => namesAny(checkpoint, [parseVerifierKey(vkey)]);
-    if (hasSigned(verifierKey) || this.#audit.failure !== undefined) return;
     const known = this.#catalog.versions(this.key).flatMap(everyObject);
-    const before = known.map((object) => verifierKeyOf(this.#audit.origin, object)).find(hasSigned) ?? '';
+    // The oldest that signed: a next key that signed beside it has not vouched for anything.
+    const before =
+      known
+        .map((object) => verifierKeyOf(this.#audit.origin, object))
+        .find((vkey) => namesAny(checkpoint, [parseVerifierKey(vkey)])) ?? '';
+    if (before === verifierKey || this.#audit.failure !== undefined) return;
     const detail = { verifierKey, before: { verifierKey: before, checkpoint } };
     await this.#audit.append({ ...entryOf(active), operation: 'log.key', detail });
   }
@@ -174,8 +199,8 @@ export class LogSigners {
       version,
       publicKey,
       verifierKey: verifierKeyOf(this.#audit.origin, { publicKey }),
-      // Verifiers that know only the active key would refuse a checkpoint without it: that is waited for, unless it never comes back.
-      isOptional: () => version.state === 'pre-activation' || isLost(now(), keys),
+      // Verifiers would refuse a checkpoint without the active key.
+      isOptional: () => version.state === 'pre-activation',
       sign: async (data) => {
         const serials = now()
           .objects.filter((object) => Buffer.compare(object.publicKey, publicKey) === 0)

@@ -11,12 +11,13 @@ export function logKeyWarnings(
     catalog,
     keys,
   }: {
-    readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
+    readonly catalog: Pick<KeyCatalog, 'versions'>;
     readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'tokens'>;
   },
 ): readonly string[] {
   const create = lastmile`keys create ${name} --purpose sign --algorithm Ed25519`;
-  const version = catalog.find(name, 0);
+  // Two are active until the older one has signed the hand-over.
+  const version = catalog.versions(name).find(({ state }) => state === 'active');
   const newest = catalog.versions(name).at(-1);
   if (version === undefined && newest !== undefined)
     return [
@@ -36,15 +37,15 @@ export function logKeyWarnings(
     return next === undefined || signs(next)
       ? []
       : [`${next.id}, the next key of the log, does not sign now: ${version.id} signs alone`];
-  if (next !== undefined && signs(next) && isLost(version, keys))
-    return [
-      `${version.id}, the key of the log, is lost during its rotation: ${lastmile`keys rotation show ${name}`} says whether ${next.id} takes over`,
-    ];
+  const first =
+    next === undefined
+      ? ''
+      : `${lastmile`keys rotation roll-back ${name} --reason '…'`} ends its rotation, then `;
   const replicas = replicasOf(version, keys);
   const why = replicas.map(({ why: text }) => text).join('; ');
   return [
     isLost(version, keys)
-      ? `the log is not signed any more, its key is lost: ${why}; ${create} makes another, and whoever verifies the log has to be told (deploy/secure-deployment.md)`
+      ? `the log is not signed any more, its key is lost: ${why}; ${first}${create} makes another, and whoever verifies the log has to be told (deploy/secure-deployment.md)`
       : `the log is not signed now: ${why}; its entries are written, and are signed when its key is back`,
   ];
 }

@@ -247,6 +247,8 @@ describe('N18: prove.py', () => {
   test.each([
     ['the new key', 1, 'no entry'],
     ['the retired key', 4, 'retired'],
+    ['a key that was only announced', 4, 'none of the verifier keys'],
+    ['a key named by one that stays', 4, 'without retiring'],
     ['a key that named itself', 4, 'none of the verifier keys'],
     ['the new key of another history', 4, 'a key list was signed over'],
   ])('judges a checkpoint of %s', async (name, code, why) => {
@@ -262,8 +264,10 @@ describe('N18: prove.py', () => {
     const text = formatKeyList({
       treeSize: 1,
       rootHash,
-      keys: [next.verifierKey],
-      retired: [old.verifierKey],
+      ...(name.includes('announced')
+        ? { key: old.verifierKey, next: next.verifierKey }
+        : { key: next.verifierKey }),
+      retired: /announced|stays/.test(name) ? [] : [old.verifierKey],
     });
     const list = await signNote(text, [name.includes('itself') ? next : old]);
     await log.append({

@@ -29,9 +29,14 @@ async function signedBy(signer: CheckpointSigner): Promise<string> {
   return (await log.reader.getCheckpoint())!.note;
 }
 
-async function list(by: CheckpointSigner, keys: string[], retired: string[] = [], more = {}): Promise<void> {
+async function list(
+  by: CheckpointSigner,
+  [key = '', next]: string[],
+  retired: string[] = [],
+  more = {},
+): Promise<void> {
   const tree = parseTreeHead(parseNote(await signedBy(by)).text);
-  const note = await signNote(formatKeyList({ ...tree, keys, retired, ...more }), [by]);
+  const note = await signNote(formatKeyList({ ...tree, key, next, retired, ...more }), [by]);
   await log.append(draftOf('api', { kind: 'log', operation: KEY_LIST_OPERATION, detail: { list: note } }));
   await log.reader.loadKeyLists();
 }
@@ -50,10 +55,10 @@ beforeEach(async () => {
   log = await fixture.open({ signer: a });
   early = await signedBy(a);
   await list(a, vkeys(a, b));
-  await list(b, vkeys(b), vkeys(a));
+  await list(a, vkeys(b), vkeys(a));
   await Promise.all(Array.from({ length: 300 }, () => log.append(draftOf('api'))));
   await list(b, vkeys(b, c));
-  await list(c, vkeys(c), vkeys(b));
+  await list(b, vkeys(c), vkeys(b));
   await signedBy(c);
 });
 afterEach(() => fixture.close());
@@ -84,7 +89,7 @@ it.each([
   ['a stranger names himself', thief, thief],
   ['a retired key is named again', c, a],
 ])('is not followed where %s', async (_, by, named) => {
-  await list(by, vkeys(named));
+  await list(by, vkeys(named), by === named ? [] : vkeys(by));
   await signedBy(named);
   expect((await verify(a)).verdict).toBe('changed');
   await expect(checkReceipt()).rejects.toThrow('no known key');
@@ -98,7 +103,7 @@ it('gives the old key nothing with somebody who has pinned the new one, whicheve
 it.each([
   { rootHash: Buffer.alloc(32) },
   { treeSize: 9999 },
-  { keys: vkeys(makeLogSigner('other.example')) },
+  { key: makeLogSigner('other.example').verifierKey, retired: vkeys(c) },
 ])('is a problem when it is of another history or log (%#)', async (more) => {
   await list(c, vkeys(c), [], more);
   await signedBy(c);
@@ -126,13 +131,27 @@ it('lets a broker whose state knows only the first key open the log, and no stra
   expect((await fixture.open({ signer: undefined, verifierKeys: vkeys(a) })).failure).toBeUndefined();
 });
 
-it('says after a roll-back that the current key still leads to the one that was given up', async () => {
+it('lets no next key hand over to itself, and no key name another and stay', async () => {
   await list(c, vkeys(c, thief));
+  await list(thief, vkeys(thief), vkeys(c));
+  await signedBy(thief);
+  expect((await verify(c)).verdict).toBe('changed');
+  await expect(checkReceipt()).rejects.toThrow('no known key');
+  await list(c, vkeys(thief));
+  await expect(checkReceipt()).rejects.toThrow('without retiring its signer');
+});
+
+it('believes no kept checkpoint of a key that was rolled back, and warns of nothing', async () => {
+  await list(c, vkeys(c, thief));
+  const forged = await signedBy(thief);
   await list(c, vkeys(c), vkeys(thief));
   await signedBy(c);
-  expect((await verify(c)).findings).toContainEqual(
-    expect.objectContaining({ kind: 'retired-key', message: expect.stringContaining('rolled back') }),
-  );
+  expect((await verify(c)).findings.map(({ kind }) => kind)).toEqual(['unwitnessed']);
+  const d = makeLogSigner(ORIGIN);
+  await list(c, vkeys(d), vkeys(c));
+  await signedBy(d);
+  for (const from of [c, d])
+    expect(await verify(from, forged)).toMatchObject({ verdict: 'changed', kept: [] });
 });
 
 it("takes no earlier key from a stranger's list behind the checkpoint", async () => {

@@ -1,6 +1,6 @@
 /**
- * Key lists: signed notes in which a key of the log says which keys sign from a certain tree on. They lead a verifier from the key
- * that it has pinned to the keys of today. The format is in ../README.md, "Key lists".
+ * Key lists: signed notes in which a key of the log says which key is the log's from a certain tree on. They lead a verifier from the key
+ * that it has pinned to the key of today. The format is in ../README.md, "Key lists".
  */
 
 import { parseTreeHead, type TreeHead } from './checkpoint.ts';
@@ -8,9 +8,11 @@ import { decodeBase64, encodeBase64, equalHashes, parseCount, TlogError } from '
 import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey, verifyNote } from './note.ts';
 
 export interface KeyList extends Pick<TreeHead, 'treeSize' | 'rootHash'> {
-  /** Vkeys that sign from this tree on. */
-  readonly keys: readonly string[];
-  /** Vkeys that sign no tree larger than this one. */
+  /** Vkey of the log from this tree on. A list that another key signed is a hand-over, and has to retire that one. */
+  readonly key: string;
+  /** Vkey that signs beside it during an overlap. It vouches for nothing: the rotation may still be rolled back. */
+  readonly next?: string | undefined;
+  /** Vkeys that vouch for no tree larger than this one. */
   readonly retired: readonly string[];
 }
 
@@ -18,25 +20,25 @@ export interface KeyList extends Pick<TreeHead, 'treeSize' | 'rootHash'> {
 export const KEY_LIST_OPERATION = 'log.key-list';
 const MARK = Buffer.from(`"operation":"${KEY_LIST_OPERATION}"`);
 // The second line is no number, so that a list is never read as a checkpoint, whatever the origin is.
-const TEXT = /^lastmile-log-keys-v1\ntree (\S+) (\S+)\n((?:key \S+\n)+)((?:retired \S+\n)*)$/;
+const TEXT = /^lastmile-log-keys-v1\ntree (\S+) (\S+)\nkey (\S+)\n(?:next (\S+)\n)?((?:retired \S+\n)*)$/;
 
 /** The text that is signed. */
-export function formatKeyList({ treeSize, rootHash, keys, retired }: KeyList): string {
-  const lines = [...keys.map((key) => `key ${key}\n`), ...retired.map((key) => `retired ${key}\n`)];
+export function formatKeyList({ treeSize, rootHash, key, next, retired }: KeyList): string {
+  const lines = [`key ${key}\n`, next ? `next ${next}\n` : '', ...retired.map((vkey) => `retired ${vkey}\n`)];
   return `lastmile-log-keys-v1\ntree ${treeSize} ${encodeBase64(rootHash)}\n${lines.join('')}`;
 }
 
 /** Does not look at signatures. @throws TlogError when the note is no key list */
 export function parseKeyList(note: string): KeyList {
-  const [, size, root = '', keys = '', retired = ''] = TEXT.exec(parseNote(note).text) ?? [];
+  const [, size, root = '', key = '', next, retired = ''] = TEXT.exec(parseNote(note).text) ?? [];
   if (size === undefined) throw new TlogError('not a key list');
-  const vkeys = (lines: string): string[] =>
-    (lines.match(/(?<= )\S+/g) ?? []).map((vkey) => formatVerifierKey(parseVerifierKey(vkey)));
+  const checked = (vkey: string): string => formatVerifierKey(parseVerifierKey(vkey));
   return {
     treeSize: parseCount(size),
     rootHash: decodeBase64(root),
-    keys: vkeys(keys),
-    retired: vkeys(retired),
+    key: checked(key),
+    next: next && checked(next),
+    retired: (retired.match(/(?<= )\S+/g) ?? []).map(checked),
   };
 }
 
@@ -69,7 +71,7 @@ export function splitKeyLists(extra: Uint8Array = new Uint8Array()): readonly st
 
 /** The keys that a verifier believes: those that it has pinned, as changed by the lists that it has followed. */
 export class TrustedKeys {
-  /** By vkey, the size of the largest tree that it vouches for; Infinity until it is retired. */
+  /** By vkey, the size of the largest tree that it vouches for; Infinity until it is retired, -1 for none. */
   readonly #limits = new Map<string, number>();
 
   /** @param lists oldest first. @throws TlogError as `follow` does */
@@ -87,22 +89,27 @@ export class TrustedKeys {
    * Believes a list that a current key signed. No list brings a retired key back.
    *
    * @returns undefined when no current key signed it, as with lists from before the pinned key
-   * @throws TlogError when it is malformed, has a wrong signature, or names a key of another log
+   * @throws TlogError when it is malformed, has a wrong signature, names a key of another log, or hands over without retiring its signer
    */
   follow(note: string): KeyList | undefined {
     const list = parseKeyList(note);
     if (!namesAny(note, this.current)) return undefined;
-    const [signer] = verifyNote(parseNote(note), this.current);
-    if ([...list.keys, ...list.retired].some((vkey) => parseVerifierKey(vkey).name !== signer?.name))
+    const signers = verifyNote(parseNote(note), this.current);
+    const named = [list.key, ...list.retired];
+    if (named.some((vkey) => parseVerifierKey(vkey).name !== signers[0]?.name))
       throw new TlogError('the key list names a key of another log');
-    for (const vkey of list.keys) this.#limit(vkey, Infinity);
-    this.retire(list);
+    if (!signers.every((signer) => named.includes(formatVerifierKey(signer))))
+      throw new TlogError('the key list names another key without retiring its signer');
+    this.#limit(list.key, Infinity);
+    // A next key that was rolled back gains nothing by being retired.
+    for (const vkey of list.retired) this.#limit(vkey, this.#limits.has(vkey) ? list.treeSize : -1);
     return list;
   }
 
-  /** The keys that the list retires vouch for trees up to the list's own. */
-  retire({ retired, treeSize }: KeyList): void {
-    for (const vkey of retired) this.#limit(vkey, treeSize);
+  /** For a list in a log that is verified: a key that handed over in it vouches for trees up to the list's own. */
+  addEarlier(note: string): void {
+    const { retired, treeSize } = parseKeyList(note);
+    for (const vkey of retired) if (namesAny(note, [parseVerifierKey(vkey)])) this.#limit(vkey, treeSize);
   }
 
   /**

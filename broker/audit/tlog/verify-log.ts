@@ -3,7 +3,7 @@
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from './checkpoint.ts';
 import { type Finding, type FindingKind, Findings } from './findings.ts';
 import { encodeBase64, equalHashes, TlogError } from './hash.ts';
-import { keyListIn, namesAny, parseKeyList, TrustedKeys } from './key-list.ts';
+import { keyListIn, namesAny, TrustedKeys } from './key-list.ts';
 import { type Held, LogWalk } from './log-walk.ts';
 import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey } from './note.ts';
 import { treeRoot } from './proof.ts';
@@ -127,11 +127,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   }
   // Signatures come after the entries: the key lists among those say which keys count.
   const trusted = new TrustedKeys(keys);
-  const everBelieved = new Set<string>();
-  for (const { list } of lists) {
-    await followList(list, trusted, { log, size: walk.size, findings });
-    for (const key of trusted.current) everBelieved.add(formatVerifierKey(key));
-  }
+  for (const { list } of lists) await followList(list, trusted, { log, size: walk.size, findings });
   const currentKeys = trusted.current.map(formatVerifierKey);
   const isVouched = (kind: FindingKind, name: string, note: string, others?: readonly VerifierKey[]) =>
     attempt(findings, kind, name, () => {
@@ -146,18 +142,12 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     keys.length > 0 && signed.head !== undefined && isVouched('checkpoint', 'the checkpoint', signed.note);
   // Keys from before the pinned one are believed for kept checkpoints alone, which can only speak against the log.
   if (isVerified && !findings.has('problem'))
-    for (const { leafIndex, list } of lists)
-      if (leafIndex < signed.head!.treeSize) trusted.retire(parseKeyList(list));
+    for (const { leafIndex, list } of lists) if (leafIndex < signed.head!.treeSize) trusted.addEarlier(list);
   const kept = claimed.filter(({ name, note }) => isVouched('kept-checkpoint', name, note, earlier));
   if (isVerified && keys.some((key) => !currentKeys.includes(formatVerifierKey(key))))
     findings.add(
       'retired-key',
       'a given verifier key is retired: pin the current key in its place, or whoever steals the old one can show you a log without that key list',
-    );
-  else if (isVerified && everBelieved.size > currentKeys.length)
-    findings.add(
-      'retired-key',
-      "a given verifier key has named a key whose rotation was rolled back, and whoever steals that one can show you a log without the roll-back: have the log's key replaced, and pin the new one alone",
     );
   for (const {
     name,

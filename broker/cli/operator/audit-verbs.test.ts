@@ -206,21 +206,23 @@ describe('audit', () => {
     });
   });
 
-  it('C9: verifier-key shows every key of the log, in the form that --verifier-key @FILE takes', async () => {
+  it('C9: verifier-key shows the key in use and not the next, in the form that --verifier-key @FILE takes', async () => {
     shell.answers('GetCheckpoint', {
       checkpoint: log.checkpoint,
-      verifierKey: strangersKey,
-      verifierKeys: [strangersKey, log.verifierKey],
+      verifierKey: log.verifierKey,
+      verifierKeys: [log.verifierKey, strangersKey],
     });
     expect(await shell.run(['audit', 'verifier-key'])).toMatchObject({
       code: 0,
-      out: `${strangersKey}\n${log.verifierKey}\n`,
+      out: `${log.verifierKey}\n`,
     });
     expect(JSON.parse((await shell.run(['audit', 'verifier-key', '--json'])).out)).toEqual({
-      verifierKeys: [strangersKey, log.verifierKey],
+      verifierKeys: [log.verifierKey],
     });
     await shell.run(['audit', 'verifier-key', '--out', 'all.vkey']);
     const found = ['audit', 'verify', '--directory', writeLog('several'), '--verifier-key', '@all.vkey'];
+    expect((await shell.run(found)).code).toBe(0);
+    writeFileSync(shell.path('all.vkey'), `${strangersKey}\n${log.verifierKey}\n`);
     expect((await shell.run(found)).code).toBe(0);
     for (const wrong of ['@none.vkey', 'nonsense', `${log.verifierKey}x`]) {
       writeFileSync(shell.path('none.vkey'), '\n');

@@ -6,7 +6,7 @@ import { TlogError } from '../../audit/tlog/hash.ts';
 import { TrustedKeys } from '../../audit/tlog/key-list.ts';
 import { formatVerifierKey, parseVerifierKey } from '../../audit/tlog/note.ts';
 import { writeOutput } from '../input/files.ts';
-import { givenVerifierKeys, namedVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
@@ -20,9 +20,9 @@ export function addAuditVerifierKey(audit: Command, context: CliContext): void {
   const command = audit
     .command('verifier-key')
     .description(
-      "The log's verifier keys (C2SP signed-note vkeys), one a line: two while the key is being replaced. Keep them where the broker cannot change them, and give them to whoever is to verify the log: what any of them signed is the log's.",
+      "The log's verifier key (a C2SP signed-note vkey). During a rotation it is the old one, which leads to the next once that has taken over. Keep it where the broker cannot change it, and give it to whoever is to verify the log: what it signed is the log's.",
     )
-    .option('--out <file>', 'where they go; default standard output')
+    .option('--out <file>', 'where it goes; default standard output')
     .addOption(
       verifierKeyOption(
         'a key that you have pinned, or @FILE: the keys that the signed key lists lead to from there, or exit code 4',
@@ -35,8 +35,9 @@ export function addAuditVerifierKey(audit: Command, context: CliContext): void {
     .action(async (flags: Flags) => {
       const pinned = await givenVerifierKeys(context, flags.verifierKey);
       const named = await atControl(context, flags, (client) => client.audit('GetCheckpoint', {}));
+      // Not the next key of an overlap: a pin on that would outlast a roll-back.
       const verifierKeys =
-        pinned === undefined ? namedVerifierKeys(named) : followed(pinned, named.keyLists, named.checkpoint);
+        pinned === undefined ? [named.verifierKey] : followed(pinned, named.keyLists, named.checkpoint);
       if (flags.json === true) await write(context.stdout, json({ verifierKeys }));
       if (flags.json === true && flags.out === undefined) return;
       await writeOutput(context, flags.out, [Buffer.from(verifierKeys.map((key) => `${key}\n`).join(''))]);

@@ -19,7 +19,7 @@ export function addAuditRotateKey(audit: Command, context: CliContext): void {
   const command = audit
     .command('rotate-key')
     .description(
-      `Replaces the key that signs the log. The old key signs a key list that names the new one, both sign checkpoints during the overlap, and then the old one is retired. It goes on by itself; ${commandName('keys rotation')} shows it, pauses it and rolls it back. For operators.`,
+      `Replaces the key that signs the log. Both keys sign checkpoints during the overlap; then the old one signs the hand-over to the new one, and is retired. It goes on by itself; ${commandName('keys rotation')} shows it, pauses it and rolls it back. For operators.`,
     )
     .requiredOption('--reason <text>', 'goes into the log')
     .option('--token <name>', 'where the new key is made; default where the old one is')

@@ -43,7 +43,9 @@ TILE = 256
 HASH = 32
 ED25519_SPKI = bytes.fromhex("302a300506032b6570032100")
 NOTE_ED25519 = 1
-KEY_LIST = re.compile(r"lastmile-log-keys-v1\ntree (\d+) (\S+)\n((?:key \S+\n)+)((?:retired \S+\n)*)\n(?:.+\n)+")
+KEY_LIST = re.compile(
+    r"lastmile-log-keys-v1\ntree (\d+) (\S+)\nkey (\S+)\n(?:next \S+\n)?((?:retired \S+\n)*)\n(?:.+\n)+"
+)
 
 
 class Unproven(Exception):
@@ -309,7 +311,10 @@ def is_signed(note, keys, origin, what):
 
 
 def follow(keys, lists, origin, leaf_hashes):
-    """The keys that sign after these key lists. A list counts if a key signed it that was not retired by then."""
+    """The keys that sign after these key lists. A list counts if a key signed it that was not retired by then.
+
+    A `next` key counts for nothing: its rotation may have been rolled back in a list that is withheld.
+    """
     keys, retired = dict(keys), set()
     for note in lists:
         parts = KEY_LIST.fullmatch(note)
@@ -320,11 +325,13 @@ def follow(keys, lists, origin, leaf_hashes):
         size, root, named, ended = parts.groups()
         if text64(all_of(leaf_hashes[: int(size)])) != root:
             raise Unproven(4, f"the first {size} entries are not those that a key list was signed over")
-        for key in named.split()[1::2]:
-            keys.update(read_keys(key))
         for key in ended.split()[1::2]:
             retired.update(read_keys(key))
-        keys = {known: key for known, key in keys.items() if known not in retired}
+        named = read_keys(named)
+        others = {known: key for known, key in keys.items() if known not in retired and known not in named}
+        if is_signed(note, others, origin, "a key list"):
+            raise Unproven(4, "a key list names another key without retiring its signer")
+        keys = {known: key for known, key in {**keys, **named}.items() if known not in retired}
     return keys
 
 

@@ -1,6 +1,6 @@
 /** The section "The log's key" of deploy/rotation.md as it is written, with a kill in the overlap and a state from before. */
 
-import { cpSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { words } from '../../conformance/lastmile-program.ts';
@@ -41,8 +41,9 @@ it("the log's key is replaced, and whoever has pinned the first one follows", as
   instance = await instance.serveAgain();
   expect(await signatures()).toBe(2);
   await run(verify);
-  cpSync(join(cwd, 'current.vkey'), join(cwd, 'both.vkey'));
-  const [, givenUp = ''] = current().split('\n');
+  const [first, givenUp] = JSON.parse(await run('audit checkpoint --json')).verifierKeys as [string, string];
+  expect([current(), await run('audit verifier-key')]).toEqual([`${first}\n`, `${first}\n`]);
+  writeFileSync(join(cwd, 'both.vkey'), `${first}\n${givenUp}\n`);
   await run(back);
   expect(await signatures()).toBe(1);
   expect((await typeIn(cwd, ['audit', 'verifier-key', '--verifier-key', givenUp])).code).toBe(4);
