@@ -1,5 +1,20 @@
+import { readFileSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { parseConfig } from '../../config/config.ts';
+import { stopLimitOf } from '../service/serving.ts';
 import { Keeper } from './keeper.ts';
+
+it('systemd waits longer than the broker does with the largest hang_limit', () => {
+  const configWith = (limit: string) => {
+    const token = `{ name: a, module: /m.so, label: a, pin: { file: pin }, hang_limit: ${limit} }`;
+    return parseConfig(Buffer.from(`${SMALLEST_CONFIG}tokens: [${token}]`), { file: '/lastmile.yaml' });
+  };
+  expect(() => configWith('601s')).toThrow('hang_limit');
+  const unit = readFileSync(new URL('../../../deploy/systemd/lastmile.service', import.meta.url), 'utf8');
+  const minutes = Number(/^TimeoutStopSec=(\d+)min$/m.exec(unit)?.[1]);
+  expect(minutes * 60_000).toBeGreaterThan(stopLimitOf(configWith('600s')));
+});
 
 it('the keeper waits for a raised hang_limit, and for calls that began before it was lowered', () => {
   vi.useFakeTimers();
