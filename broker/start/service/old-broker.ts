@@ -60,6 +60,7 @@ export async function handOver(
       stateDirectory: core.config.state,
       logDirectory: core.config.audit.directory,
       policyHash: core.policy.current.hash,
+      administrators: core.config.administrators,
     });
     reached('offered', log);
     await untilHolding(peer, core, checkPins);

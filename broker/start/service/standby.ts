@@ -5,7 +5,7 @@
 
 import { copyFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { lastmile } from '../../advice/command.ts';
+import { commandName, lastmile } from '../../advice/command.ts';
 import { recover } from '../../audit/recovery.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
@@ -65,7 +65,7 @@ export async function openStandby(
   store.makeReadOnly();
   const catalog = await KeyCatalog.open(asPort(new KeyRows(store)));
   await readLog(config, store, catalog);
-  const policy = await compilePolicy(config, offer.policyHash);
+  const policy = await compilePolicy(config, offer);
   const tls = opened.adopt(await TlsInForce.open({ config, log }), (open) => open.close());
   await describeProgram();
   if (config.telemetry.metricsFile !== undefined) await loadMetricsSdk();
@@ -142,14 +142,21 @@ async function readLog(config: LastmileConfig, store: StateStore, catalog: KeyCa
   }
 }
 
-async function compilePolicy(config: LastmileConfig, inForce: string): Promise<CompiledPolicy> {
+async function compilePolicy(config: LastmileConfig, inForce: Offer): Promise<CompiledPolicy> {
   const { policy: file, administrators, trustDomain } = config;
   const bytes = await readFile(file);
-  if (policyHash(bytes) !== inForce)
+  if (policyHash(bytes) !== inForce.policyHash)
     throw new Error(
       `${file} is not the policy in force: mend it, or put back what ${lastmile`policy show`} prints`,
     );
-  return compileInForce(bytes, { file, administrators, trustDomain });
+  const compiled = compileInForce(bytes, { file, administrators, trustDomain });
+  // As a reload does. Checked on this side: it is this reading of lastmile.yaml that comes into force.
+  const added = administrators.filter((id) => !inForce.administrators.includes(id));
+  if (added.length > 0 && compiled.policy.governance !== undefined)
+    throw new Error(
+      `administrators: the policy has \`governance\`, so that ${added.join(', ')} cannot be added by an upgrade: take them out of lastmile.yaml, and give them a role by ${commandName('policy propose')}`,
+    );
+  return compiled;
 }
 
 /** What workers were started by and do not look up again: every table about tokens and PINs, but that of the keys' objects. */

@@ -36,6 +36,8 @@ export interface Offer extends Upgrade {
   readonly stateDirectory: string;
   readonly logDirectory: string;
   readonly policyHash: string;
+  /** Those in force, which need not be those of lastmile.yaml. */
+  readonly administrators: readonly string[];
 }
 
 export interface TokenReport {
