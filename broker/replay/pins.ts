@@ -15,7 +15,7 @@ export class PinReplay implements Replayer {
 
   look(entry: Entry): void {
     if (entry.kind !== 'token' || entry.operation !== 'pin') return;
-    const { token: serial, number, held, step: said, old, next } = entry.detail ?? {};
+    const { token: serial, number, held, step: said, old, next, written = '' } = entry.detail ?? {};
     if (typeof serial !== 'string' || typeof number !== 'number') return;
     const step = PIN_STEPS.find((known) => known === said) ?? 'none';
     const row = {
@@ -25,6 +25,7 @@ export class PinReplay implements Replayer {
       step,
       old: String(old),
       next: String(next),
+      written: String(written),
     } as const;
     this.#last.set(serial, [row, placeOf(entry)]);
   }

@@ -54,6 +54,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     step: held('pins'),
     old: held('pins'),
     next: held('pins'),
+    written: held('pins'),
   },
   token_drain: { name: key, at: held('tokens') },
   token_finding: { token_serial: key, finding: held('tokens'), at: harmless('is for people') },

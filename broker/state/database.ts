@@ -242,6 +242,9 @@ const MIGRATIONS: readonly string[] = [
   `
   ALTER TABLE rotation ADD COLUMN token TEXT;
   `,
+  `
+  ALTER TABLE token_pin ADD COLUMN written TEXT NOT NULL DEFAULT '';
+  `,
 ];
 
 /** `PRAGMA user_version` of a state that this version has opened. */

@@ -21,6 +21,8 @@ export interface PinRow {
   /** Where the two PINs come from, as the login ledger names it (`file:/etc/…`). Never a PIN. */
   readonly old: string;
   readonly next: string;
+  /** When the file of `next` was last written before the token took its PIN (ns since 1970). Empty: no file, or not known. */
+  readonly written: string;
 }
 
 export type PinStore = Port<PinRows>;
@@ -34,19 +36,19 @@ export class PinRows {
 
   all(): readonly PinRow[] {
     return this.#store
-      .sql('SELECT serial, number, held, step, old, next FROM token_pin ORDER BY serial')
+      .sql('SELECT serial, number, held, step, old, next, written FROM token_pin ORDER BY serial')
       .all()
       .map(({ held, ...row }) => ({ ...row, isHeld: held === 1 }) as PinRow);
   }
 
   /** @returns false when the stored row has this number or a higher one: nothing is written then */
-  put({ serial, number, isHeld, step, old, next }: PinRow): boolean {
+  put({ serial, number, isHeld, step, old, next, written }: PinRow): boolean {
     const { changes } = this.#store
       .sql(
-        `INSERT INTO token_pin (serial, number, held, step, old, next) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
-         ON CONFLICT DO UPDATE SET number = ?2, held = ?3, step = ?4, old = ?5, next = ?6 WHERE number < ?2`,
+        `INSERT INTO token_pin (serial, number, held, step, old, next, written) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+         ON CONFLICT DO UPDATE SET number = ?2, held = ?3, step = ?4, old = ?5, next = ?6, written = ?7 WHERE number < ?2`,
       )
-      .run(serial, number, Number(isHeld), step, old, next);
+      .run(serial, number, Number(isHeld), step, old, next, written);
     return changes > 0;
   }
 }

@@ -12,8 +12,9 @@ import { isLoggedIn } from '../../keys/token-keys.ts';
 import { SerialWork } from '../../state/restriction-writes.ts';
 import type { PinRow } from '../../state/rotation/pin-rows.ts';
 import type { Log } from '../../telemetry/log.ts';
+import type { ModuleSwaps } from './module-swaps.ts';
 import { pinNoticeFile } from './pin-notice.ts';
-import { hasChanged, type PinsInForce, releaseAdvice } from './pins-in-force.ts';
+import { hasChanged, type PinsInForce, releaseAdvice, writtenAt } from './pins-in-force.ts';
 import { type PinTools, setPin } from './set-pin.ts';
 import { type SwappingToken, started } from './swapping-token.ts';
 
@@ -22,6 +23,7 @@ const RETRY_MS = 15_000;
 
 interface PinChangesOptions extends PinTools {
   readonly pins: PinsInForce;
+  readonly modules: Pick<ModuleSwaps, 'freshWorker'>;
   readonly tokens: () => readonly SwappingToken[];
   /** @throws Failure when the token's files are not fit for a worker */
   readonly check: (config: TokenConfig) => void;
@@ -57,19 +59,30 @@ export class PinChanges {
   }
 
   /**
-   * Begins a plan, or has it go on; durable when it resolves. Does nothing where the PIN is that of `next_pin` already.
+   * Begins a plan, or has it go on; durable when it resolves.
    *
    * @param othersHold the operator's word that no other broker will log in; without it the plan waits
-   * @throws Failure CONFLICT
+   * @throws Failure CONFLICT, also where `next_pin` is the PIN in use: it may lead to another by now, and the broker cannot look
    */
   change(token: SwappingToken, othersHold: boolean): Promise<void> {
     return this.#command(token, async (row) => {
       const { name } = token;
       const [old, next] = [pinName(token.current.config.pin), pinName(token.current.config.nextPin)];
       const isSame = row.old === old && row.next === next;
-      if (row.step === 'changing' || row.step === 'changed' || (row.step === 'done' && isSame)) return;
-      const objection = this.#options.pins.objection(token.current.config, old);
+      if (row.step === 'changing') return;
+      const objection = this.#options.pins.objectionToWorker(token.current.config);
       if (objection !== undefined) throw conflict(token, objection);
+      if (row.step === 'changed' && isSame) return;
+      if (row.step === 'changed')
+        throw conflict(
+          token,
+          `no fresh worker has taken over with the PIN of ${row.next} yet; ${releaseAdvice(row.serial)}`,
+        );
+      if (row.step === 'done' && isSame)
+        throw conflict(
+          token,
+          `its PIN was changed to that of ${next} already. To change it again, make that \`pin\` in lastmile.yaml, and name another \`next_pin\`. If it gives another PIN by now, the next login would be wrong: put the PIN that the token has where \`pin\` leads, then ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`,
+        );
       if (next === '') throw conflict(token, NO_NEXT_PIN);
       if (row.step === 'waiting' && !isSame)
         throw conflict(
@@ -80,7 +93,8 @@ export class PinChanges {
         throw conflict(token, `it is ${token.state}; see ${lastmile`tokens status ${name}`}`);
       this.#options.check(token.current.config);
       if (othersHold) await replaceFile(this.#receipt(row), BLANK_RECEIPT);
-      await this.#put(token, { step: othersHold ? 'changing' : 'waiting', old, next });
+      const written = writtenAt(token.current.config.nextPin);
+      await this.#put(token, { step: othersHold ? 'changing' : 'waiting', old, next, written });
     });
   }
 
@@ -103,7 +117,7 @@ export class PinChanges {
       const { pin, nextPin } = token.current.config;
       const [old, next] = use === 'pin' ? ['', pinName(pin)] : [pinName(pin), pinName(nextPin)];
       if (next === '') throw conflict(token, NO_NEXT_PIN);
-      await this.#put(token, { isHeld: false, step: 'changed', old, next });
+      await this.#put(token, { isHeld: false, step: 'changed', old, next, written: '' });
       await this.#options.ledger(token.name).clear(serial);
     });
   }
@@ -127,7 +141,7 @@ export class PinChanges {
     if (row.step === 'changing') return 'its PIN is being changed, and its logins are held';
     if (row.step === 'waiting')
       return `the change of its PIN waits: run ${lastmile`tokens hold ${row.serial} --reason '…'`} at every other broker that has this PIN, then ${lastmile`tokens change-pin ${name} --others-hold --reason '…'`} here`;
-    const objection = pins.objection(config, pinName(pins.pinOf(config)));
+    const objection = pins.objectionToWorker(config);
     if (objection !== undefined || !hasChanged(row) || row.old !== pinName(config.pin)) return objection;
     return `it has the PIN of ${row.next}: make that \`pin\` in lastmile.yaml, and remove \`next_pin\``;
   }
@@ -198,10 +212,14 @@ export class PinChanges {
       await started(token);
     }
     if (step === 'changed') {
-      const wentBack = await (await token.replaceWorker(undefined, 0)).wentBack;
+      // After a `release` the file may still be corrected, until the token has accepted what it holds.
+      const { nextPin } = token.current.config;
+      const written = row.written || (pinName(nextPin) === row.next ? writtenAt(nextPin) : '');
+      const wentBack = await this.#options.modules.freshWorker(token);
+      if (this.#isClosed && wentBack !== undefined) return;
       await started(token);
       if (wentBack !== undefined || !isLoggedIn(token)) throw new Error(wentBack ?? token.advice);
-      await this.#put(token, { step: 'done' });
+      await this.#put(token, { step: 'done', written });
     }
     await rm(this.#receipt(row), { force: true });
   }

@@ -1,5 +1,6 @@
 /** Which of `pin` and `next_pin` a token is sent, and when it is sent neither. */
 
+import { statSync } from 'node:fs';
 import type { PinReference, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../advice/command.ts';
@@ -13,6 +14,25 @@ export const releaseAdvice = (serial: string): string =>
 
 /** Whether the token has the next PIN of this row. */
 export const hasChanged = ({ step }: PinRow): boolean => step === 'changed' || step === 'done';
+
+/**
+ * `PinRow.written` as it would be now; of a file that cannot be looked at, the error's code. Not the size, which is the length of
+ * the PIN; and not of a credential, which systemd writes at every start.
+ */
+export function writtenAt(pin: PinReference | undefined): string {
+  if (pin?.kind !== 'file') return '';
+  try {
+    return String(statSync(pin.path, { bigint: true }).mtimeNs);
+  } catch (error) {
+    return String((error as NodeJS.ErrnoException).code);
+  }
+}
+
+/** Why `next_pin` may no longer hold the next PIN of this row, with the way on; undefined: nothing shows that. */
+export function rewritten({ serial, next, written }: PinRow, { nextPin }: TokenConfig): string | undefined {
+  if (written === '' || pinName(nextPin) !== next || writtenAt(nextPin) === written) return undefined;
+  return `${next} was rewritten or removed while it was in use as \`next_pin\`, and no login is tried with it: put the PIN that the token has now where \`pin\` leads, then ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`;
+}
 
 interface PinsOptions {
   readonly store: PinStore;
@@ -52,12 +72,14 @@ export class PinsInForce {
     const earlier = this.#options.known
       .devices(config.name)
       .flatMap((device) => this.#rows.get(device.serial) ?? []);
-    const blank = { serial, number: 0, isHeld: false, step: 'none', old: '', next: '' } as const;
+    const blank = { serial, number: 0, isHeld: false, step: 'none', old: '', next: '', written: '' } as const;
     const isInUse = earlier.some((row) => hasChanged(row) && row.next === pinName(config.pin));
     const last = isInUse
       ? undefined
       : earlier.find((row) => hasChanged(row) && row.old === pinName(config.pin));
-    return last === undefined ? blank : { ...blank, step: 'done', old: last.old, next: last.next };
+    return last === undefined
+      ? blank
+      : { ...blank, step: 'done', old: last.old, next: last.next, written: last.written };
   }
 
   #serialOf({ name, label, serial }: TokenConfig): string {
@@ -78,8 +100,14 @@ export class PinsInForce {
       return `its logins are held while its PIN is changed elsewhere; ${releaseAdvice(row.serial)}`;
     if (row.step === 'changing')
       return `its logins are held while its PIN is changed; see ${lastmile`status`}`;
-    if (!hasChanged(row) || row.old !== pin) return undefined;
+    if (!hasChanged(row)) return undefined;
+    if (row.old !== pin) return row.next === pin ? rewritten(row, config) : undefined;
     return `the PIN of ${row.old} was replaced by that of ${row.next}, and is not sent any more: make the new one \`pin\` in lastmile.yaml; or, if ${row.old} has the new PIN by now, ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`;
+  }
+
+  /** Why a fresh worker with these settings could not log in now. */
+  objectionToWorker(config: TokenConfig): string | undefined {
+    return this.objection(config, pinName(this.pinOf(config)));
   }
 
   /** In force when it resolves. `record` has to follow. @throws what the store throws; Failure CONFLICT */
@@ -98,8 +126,8 @@ export class PinsInForce {
   async record(serial: string): Promise<void> {
     const row = this.#rows.get(serial);
     if (row === undefined || !this.#unrecorded.has(serial)) return;
-    const { number, isHeld: held, step, old, next } = row;
-    const detail = { token: serial, number, held, step, old, next };
+    const { number, isHeld: held, step, old, next, written } = row;
+    const detail = { token: serial, number, held, step, old, next, written };
     await this.#options.audit.append({
       kind: 'token',
       subject: 'lastmile',

@@ -193,7 +193,10 @@ export class ReplaceableToken implements TokenAdapter {
     this.#holderOf(operation.object).adapter.decrypt(operation, context);
   readonly random: TokenAdapter['random'] = (bytes, context) => this.#current.adapter.random(bytes, context);
   readonly accept: TokenAdapter['accept'] = (serial) => this.#current.adapter.accept(serial);
-  readonly reconnect: TokenAdapter['reconnect'] = () => this.#current.adapter.reconnect();
+
+  reconnect(): Promise<void> {
+    return this.#current.adapter.reconnect();
+  }
 
   watch(listener: (token: TokenAdapter) => void): () => void {
     const watcher = (): void => listener(this);

@@ -8,7 +8,7 @@ import type { PinChanger } from '../../../hsm-adapters/supervisor/token-supervis
 import { lastmile } from '../../advice/command.ts';
 import { isLoggedIn } from '../../keys/token-keys.ts';
 import type { PinRow } from '../../state/rotation/pin-rows.ts';
-import { releaseAdvice } from './pins-in-force.ts';
+import { releaseAdvice, rewritten } from './pins-in-force.ts';
 import { type LoginObjection, type SwappingToken, started } from './swapping-token.ts';
 
 export interface PinTools {
@@ -73,7 +73,10 @@ export async function setPin(
   // Only a login can tell. The ledger sees to it that a wrong guess is made once, over restarts too.
   const probe = tools.start(
     { ...config, pin: config.nextPin! },
-    (found) => sameDevice(found) ?? (found.pinFinalTry ? 'one more wrong PIN would lock it' : undefined),
+    (found) =>
+      sameDevice(found) ??
+      rewritten(row, config) ??
+      (found.pinFinalTry ? 'one more wrong PIN would lock it' : undefined),
   );
   await started(probe);
   const [isAccepted, advice] = [isLoggedIn(probe), probe.advice];

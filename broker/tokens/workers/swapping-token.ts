@@ -25,6 +25,8 @@ export type LoginObjection = (found: TokenInfo) => string | undefined;
 interface SwappingOptions {
   /** Starts a supervised worker. Throws when the settings cannot work. */
   readonly start: (config: TokenConfig, isDrained: boolean, objection: LoginObjection) => TokenAdapter;
+  /** Why a fresh worker with these settings could not log in now, as during a hold. */
+  readonly objectionToWorker: (config: TokenConfig) => string | undefined;
   readonly keys: () => TokenKeys;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly log: Log;
@@ -87,6 +89,14 @@ export class SwappingToken extends ReplaceableToken {
       await started(this);
       return await work();
     });
+  }
+
+  /** @throws Failure CONFLICT where it would give up a login and get no other */
+  override async reconnect(): Promise<void> {
+    const why = isLoggedIn(this) ? this.#options.objectionToWorker(this.current.config) : undefined;
+    if (why !== undefined)
+      throw new Failure('CONFLICT', `token ${this.name} keeps its session, and is not read again: ${why}`);
+    await super.reconnect();
   }
 
   override async close(): Promise<void> {

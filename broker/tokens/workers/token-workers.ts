@@ -15,7 +15,7 @@ import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import type { Log } from '../../telemetry/log.ts';
 import { ModuleSwaps } from './module-swaps.ts';
 import { PinChanges } from './pin-changes.ts';
-import type { PinsInForce } from './pins-in-force.ts';
+import { hasChanged, type PinsInForce, rewritten } from './pins-in-force.ts';
 import { type LoginObjection, type Swapped, SwappingToken } from './swapping-token.ts';
 
 const LOOK_AT_MODULES_MS = 5000;
@@ -49,9 +49,15 @@ export class TokenWorkers {
 
   constructor(options: TokenWorkersOptions) {
     this.#options = options;
-    this.modules = new ModuleSwaps(options.tokens, options.log);
+    this.modules = new ModuleSwaps(options.tokens, options.log, (token) => {
+      const { step, isRunning } = this.pins.describe(token);
+      return step === 'changed' && isRunning
+        ? `a fresh worker is taking over after a change of its PIN; ${lastmile`status`} shows how far that is`
+        : options.pins.objectionToWorker(token.current.config);
+    });
     this.pins = new PinChanges({
       ...options,
+      modules: this.modules,
       directory: options.config.state,
       check: (config) => this.#check(config),
       start: (config, objection, pinReceipt) => {
@@ -72,21 +78,26 @@ export class TokenWorkers {
     const { pins } = this.#options;
     this.#supervisors.set(first.name, supervise);
     let isFirst = true;
-    return new SwappingToken(first, isDrained, {
+    const token: SwappingToken = new SwappingToken(first, isDrained, {
       ...this.#options,
+      objectionToWorker: (config) => pins.objectionToWorker(config),
       start: (config, isDrained, objection) => {
         if (!isFirst) this.#check(config);
         isFirst = false;
         const pin = pins.pinOf(config);
-        return supervise({
+        // `reconfigure` makes `next_pin` the `pin` of a worker that goes on.
+        const now = (): TokenConfig => (token.current.adapter === adapter ? token.current.config : config);
+        const adapter = supervise({
           config: { ...config, pin },
           // The supervisor starts a worker again by itself, and on `unblock` and `readmit`.
           beforeStart: () => this.#check({ ...config, pin, nextPin: undefined }),
           isDrained,
-          objection: (found) => objection(found) ?? pins.objection(config, pinName(pin), found.serial),
+          objection: (found) => objection(found) ?? pins.objection(now(), pinName(pin), found.serial),
         });
+        return adapter;
       },
     });
+    return token;
   }
 
   /** Goes on with interrupted PIN changes, and follows the module files from now on. */
@@ -111,9 +122,13 @@ export class TokenWorkers {
     return isTaken ? { wentBack: Promise.resolve(undefined) } : await token.replaceWorker(config, trialMs);
   }
 
-  /** @throws Failure CONFLICT when these settings would take a PIN away from a change that is under way */
+  /** @throws Failure CONFLICT when these settings would take a PIN away from a change that is under way, or make a rewritten `next_pin` the `pin` */
   requirePinsOfPlan({ name, pin, nextPin }: TokenConfig): void {
-    const { step, old, next } = this.#options.pins.rowOf(this.named(name).current.config);
+    const { config } = this.named(name).current;
+    const row = this.#options.pins.rowOf(config);
+    const { step, old, next } = row;
+    const why = hasChanged(row) && pinName(pin) === next ? rewritten(row, config) : undefined;
+    if (why !== undefined) throw new Failure('CONFLICT', `token ${name} keeps its \`pin\`: ${why}`);
     if (step === 'changing' && (pinName(pin) !== old || pinName(nextPin) !== next))
       throw new Failure(
         'CONFLICT',
@@ -180,7 +195,7 @@ export class TokenWorkers {
   warnings(): readonly string[] {
     return this.tokens.flatMap((token) => {
       const { problem, advice } = this.pins.describe(token);
-      return [problem, advice, this.modules.problem(token)].flatMap((text) =>
+      return [problem, advice, this.modules.problem(token), this.modules.waiting(token)].flatMap((text) =>
         text === '' ? [] : `token ${token.name}: ${text}`,
       );
     });

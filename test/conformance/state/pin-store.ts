@@ -14,12 +14,13 @@ export function describePinStore(name: string, make: () => PinStore): void {
       step: 'changing',
       old: 'file:/a',
       next: '',
+      written: '',
     } as const;
     const made = await Promise.all(['file:/b', 'file:/c'].map((next) => store.put({ ...row, next })));
     expect(made.toSorted()).toEqual([false, true]);
     expect(await store.put({ ...row, number: 1 })).toBe(false);
     expect(await store.all()).toEqual([{ ...row, next: made[0] ? 'file:/b' : 'file:/c' }]);
-    const later = { ...row, number: 5, isHeld: true, step: 'done' } as const;
+    const later = { ...row, number: 5, isHeld: true, step: 'done', written: '17' } as const;
     expect([await store.put(later), await store.all()]).toEqual([true, [later]]);
   });
 }

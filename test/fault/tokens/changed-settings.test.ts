@@ -1,4 +1,4 @@
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
@@ -9,10 +9,12 @@ import { StateStore } from '../../../broker/state/database.ts';
 import { FreezeRows } from '../../../broker/state/freeze-rows.ts';
 import { RestrictionWrites } from '../../../broker/state/restriction-writes.ts';
 import { ConfiguredTokens } from '../../../broker/tokens/configured-tokens.ts';
+import { lookAgain } from '../../../broker/tokens/readmission.ts';
 import { tokenChanges } from '../../../broker/tokens/token-changes.ts';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
+import { digestOf, installNextVersion } from '../../fakes/changing-tokens.ts';
 import { FakeLog } from '../../fakes/fake-log.ts';
 import { FAKE_CONFIG, FAKE_INFO, FakeWorker } from '../../fakes/fake-token-worker.ts';
 import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
@@ -24,7 +26,8 @@ const supervise: typeof createTokenAdapter = (options) => {
     ...options,
     startWorker: (spec, handlers) => (worker = new FakeWorker(spec, handlers)),
   });
-  setImmediate(() => worker.say(WorkerFrame.Found, 0, { ...FAKE_INFO, serial: device.serial }));
+  const found = { ...FAKE_INFO, serial: device.serial, moduleSha256: digestOf(at('m.so')) };
+  setImmediate(() => worker.say(WorkerFrame.Found, 0, found));
   const unwatch = token.watch(() => {
     if (worker.logins === 0) return;
     unwatch();
@@ -46,7 +49,8 @@ const at = (name: string) => join(directory, name);
 const file = (name: string) => ({ kind: 'file', path: at(name) }) as const;
 const keys = {
   settled: async () => undefined,
-  proveIn: async () => undefined,
+  proofs: 0,
+  proveIn: async () => void keys.proofs++,
   report: () => ({ proven: [], unusable: new Map() }),
   addToken: () => undefined,
   removeToken: () => undefined,
@@ -190,4 +194,51 @@ it('an upgrade is given up after a hold and during a change of the PIN', async (
   expect(pins.checkForUpgrade()).toThrow('token a');
   await pins.goOn(token);
   pins.checkForUpgrade()();
+});
+
+it('a rewritten `next_pin` that is in use does not become `pin`, and is not sent by the next broker', async () => {
+  const token = await open({ nextPin: file('next') });
+  device.pin = 'next';
+  await tokens.workers.pins.release(token, 'next_pin');
+  await tokens.workers.pins.goOn(token);
+  utimesSync(at('next'), 1, 1);
+  await expect(reload({ pin: file('next') })).rejects.toThrow('was rewritten');
+  await tokens.close();
+  const { advice } = await open({ nextPin: file('next') });
+  expect([advice, device.logins.length]).toEqual([expect.stringContaining('was rewritten'), 2]);
+});
+
+it('`change-pin` does not pass off the end of a `release --use pin` as a change', async () => {
+  const token = await open({ nextPin: file('next') });
+  const { pins } = tokens.workers;
+  device.pin = 'another';
+  await pins.release(token, 'pin');
+  await pins.goOn(token);
+  await expect(pins.change(token, true)).rejects.toThrow('tokens release');
+});
+
+it('a drained token is not read again during a hold: it would lose its session', async () => {
+  const token = await open();
+  await tokens.drain('a', () => undefined);
+  await tokens.workers.pins.hold(token);
+  await expect(lookAgain(keys as never, token)).rejects.toThrow(/logins are held.*tokens release/);
+  expect(token.state).toBe('draining');
+});
+
+it('a module that is installed during a hold waits, and gets a trial at the release, which holds up no stop', async () => {
+  const token = await open();
+  const { pins, modules } = tokens.workers;
+  await pins.hold(token);
+  const digest = installNextVersion(at('m.so'));
+  for (const _ of [1, 2]) await modules.look();
+  expect([modules.isPending(token), modules.problem(token)]).toEqual([false, '']);
+  expect(tokens.workers.warnings().join()).toContain('new module file waits');
+  expect(() => modules.swap([token])).toThrow(/logins are held.*tokens release/);
+  await pins.release(token, 'pin');
+  await vi.waitUntil(() => token.info?.moduleSha256 === digest, 10_000);
+  // A swap without a trial ends after one round of proofs.
+  keys.proofs = 0;
+  await vi.waitUntil(() => keys.proofs > 4, 10_000);
+  await tokens.workers.close();
+  expect(pins.describe(token).step).toBe('changed');
 });

@@ -1,4 +1,12 @@
-import { appendFileSync, chmodSync, copyFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  chmodSync,
+  copyFileSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest';
 import { AuditError } from '../../../broker/audit/entry/entry.ts';
 import type { Entry } from '../../../broker/audit/entry/entry-format.ts';
@@ -13,6 +21,7 @@ import { TokenWorkers } from '../../../broker/tokens/workers/token-workers.ts';
 import type { PinReference } from '../../../hsm-adapters/adapter.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
 import { PIN_LINES, SWAP_LINES } from '../../fakes/change-steps.ts';
+import { installNextVersion } from '../../fakes/changing-tokens.ts';
 import { FakeLog } from '../../fakes/fake-log.ts';
 import { FAKE_CONFIG, FakeLedger } from '../../fakes/fake-token-worker.ts';
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
@@ -120,7 +129,9 @@ it('waits for the word, changes the PIN once under load, refuses a second plan, 
   const first = ended();
   await expect(workers.pins.change(token, true)).rejects.toMatchObject({ reason: 'CONFLICT' });
   await expect(workers.pins.hold(token)).rejects.toMatchObject({ reason: 'CONFLICT' });
-  expect([await first, await ended(), module.calls('C_SetPIN')]).toMatchObject([DONE, DONE, 1]);
+  expect(await first).toMatchObject(DONE);
+  await expect(ended()).rejects.toThrow(/nothing is changed.*already.*make that `pin`/);
+  expect(module.calls('C_SetPIN')).toBe(1);
   expect((await load).flatMap(({ failure }) => failure ?? [])).toEqual([]);
   await expect(offer(undefined, token.current.config.pin)).rejects.toThrow('is not sent any more');
   const outsider = new TestWorker(soft);
@@ -189,6 +200,42 @@ it.each([...PIN_LINES.slice(1), ...SWAP_LINES.slice(0, -1)])(
     expect(killed).toBeDefined();
   },
 );
+
+it('neither claims a change to a rewritten `next_pin` nor sends it, and the way on works', async () => {
+  await ended();
+  const inUse = readFileSync(next);
+  writeFileSync(next, 'secret-again');
+  await expect(ended()).rejects.toThrow(/nothing is changed.*was rewritten.*--use pin/);
+  expect(workers.warnings().join()).toContain('was rewritten');
+  process.kill(token.worker!.pid, 'SIGKILL');
+  await becomes(token, ({ state }) => state === 'blocked');
+  writeFileSync(`${soft.directory}/pin-${round - 1}`, inUse);
+  expect(await ended(workers.pins.release(token, 'pin'))).toMatchObject(DONE);
+  const calls = module.calls('C_SetPIN');
+  expect([await ended(), module.calls('C_SetPIN')]).toMatchObject([DONE, calls + 1]);
+  // As `pin` it is a file like any other, also for the worker that was started before.
+  await offer(undefined);
+  writeFileSync(next, 'secret-again');
+  const { loginGeneration } = token;
+  process.kill(token.worker!.pid, 'SIGKILL');
+  await becomes(token, (now) => now.state === 'blocked' || now.loginGeneration > loginGeneration);
+  expect(token.state).toBe('ready');
+});
+
+it('a release gives a new module its trial, and one that fails there no second', async () => {
+  await ended(workers.pins.hold(token));
+  const [{ swaps, current }, before] = [token, `${module.module}.before`];
+  copyFileSync(module.module, before);
+  installNextVersion(module.module);
+  const released = ended(workers.pins.release(token, 'pin'));
+  await until(() => token.swaps > swaps);
+  process.kill(token.worker!.pid, 'SIGKILL');
+  const wentBack = { step: 'changed', problem: expect.stringContaining('keeps its old worker') };
+  expect([await released, await ended(workers.pins.goOn(token))]).toMatchObject([wentBack, wentBack]);
+  expect([token.current === current, token.swaps]).toEqual([true, swaps + 2]);
+  renameSync(before, module.module);
+  expect(await ended(workers.pins.goOn(token))).toMatchObject(DONE);
+});
 
 it('a hold keeps the sessions and lets no worker log in, also over an older state', async () => {
   await ended(workers.pins.hold(token));

@@ -35,6 +35,7 @@ beforeAll(async () => {
   token = new SwappingToken(good, false, {
     start: (config, isDrained, objection) =>
       createTokenAdapter({ config, isDrained, objection, ledger, log, timers, pipelining: PIPELINING + 2 }),
+    objectionToWorker: () => undefined,
     keys: () => all.keys,
     audit: { append: (draft) => all.log.append(draft) },
     log,
