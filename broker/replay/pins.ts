@@ -1,5 +1,6 @@
 /** Puts holds and PIN changes back into the state from the log: an older state would send a token a PIN that it no longer has. */
 
+import { withoutArguments } from '../../hsm-adapters/pin-command-name.ts';
 import type { Entry } from '../audit/entry/entry-format.ts';
 import { PIN_STEPS, type PinRow, type PinRows } from '../state/rotation/pin-rows.ts';
 import type { Differences, Replayer } from './differences.ts';
@@ -23,8 +24,8 @@ export class PinReplay implements Replayer {
       number,
       isHeld: held === true,
       step,
-      old: String(old),
-      next: String(next),
+      old: withoutArguments(String(old)),
+      next: withoutArguments(String(next)),
       written: String(written),
     } as const;
     this.#last.set(serial, [row, placeOf(entry)]);

@@ -285,8 +285,8 @@ describe('A2: a state that is older than the log', () => {
     });
 
     it('keeps them apart by PIN, however long what it is called', async () => {
-      const long = `command:${JSON.stringify(['/usr/bin/pin', 'x'.repeat(3000)])}`;
-      const other = `${long.slice(0, -3)}y"]`;
+      const long = `file:/${'x'.repeat(3000)}`;
+      const other = `${long.slice(0, -1)}y`;
       await copyState();
       for (const pin of [long, other]) await ledgerOf().recordAttempt('cafe', pin, false);
       await ledgerOf().recordOutcome('cafe', long, 'rejected');

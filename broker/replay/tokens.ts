@@ -1,5 +1,6 @@
 /** Puts what is known of tokens back into the state from the log: drains, findings, logins, serials and replicas. */
 
+import { withoutArguments } from '../../hsm-adapters/pin-command-name.ts';
 import type { Entry } from '../audit/entry/entry-format.ts';
 import type { KeyRows } from '../state/key-rows.ts';
 import type { DeviceRow, KnownTokenRows, TokenRows } from '../state/token-rows.ts';
@@ -88,7 +89,7 @@ export class LoginReplay implements Replayer {
 
   look(entry: Entry): void {
     if (entry.kind !== 'token') return;
-    const { token, pin, attempt } = entry.detail ?? {};
+    const { token, pin: said, attempt } = entry.detail ?? {};
     if (typeof token !== 'string') return;
     if (entry.operation === 'login-cleared') {
       for (const [about, last] of this.#last)
@@ -96,7 +97,8 @@ export class LoginReplay implements Replayer {
       return;
     }
     const outcome = OUTCOMES[entry.operation];
-    if (outcome === undefined || typeof pin !== 'string') return;
+    if (outcome === undefined || typeof said !== 'string') return;
+    const pin = withoutArguments(said);
     const number = typeof attempt === 'number' ? attempt : 0;
     this.#last.set(`${token} ${pin}`, { serial: token, pin, outcome, number, ...placeOf(entry) });
   }

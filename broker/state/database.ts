@@ -9,6 +9,7 @@
 
 import { rm, writeFile } from 'node:fs/promises';
 import { backup, type DatabaseSync, type StatementSync } from 'node:sqlite';
+import { withoutArguments } from '../../hsm-adapters/pin-command-name.ts';
 import { ForeignDatabaseError, type OwnDatabase } from '../files/own-database.ts';
 import { openPrivateDatabase } from '../files/private-database.ts';
 import { VERSION } from '../telemetry/version.ts';
@@ -250,6 +251,20 @@ const MIGRATIONS: readonly string[] = [
 /** `PRAGMA user_version` of a state that this version has opened. */
 export const STATE_SCHEMA: number = MIGRATIONS.length;
 
+/**
+ * Earlier versions named a PIN command with its arguments. One that writes for its successor in an upgrade leaves rows under both
+ * names: the outcome that forbids more counts.
+ */
+const RENAME_PIN_COMMANDS = `
+  INSERT INTO login_attempt (token_serial, pin_reference, outcome, at, number)
+    SELECT token_serial, without_arguments(pin_reference), outcome, at, number FROM login_attempt
+    WHERE pin_reference <> without_arguments(pin_reference)
+    ON CONFLICT DO UPDATE SET number = max(number, excluded.number),
+      outcome = iif(outcome <> 'rejected' AND excluded.outcome IN ('rejected', 'unfinished'), excluded.outcome, outcome);
+  DELETE FROM login_attempt WHERE pin_reference <> without_arguments(pin_reference);
+  UPDATE token_pin SET old = without_arguments(old), next = without_arguments(next)
+    WHERE old <> without_arguments(old) OR next <> without_arguments(next);`;
+
 /** `LMst`. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d7374, tables: ['key_version', 'freeze', 'login_attempt'] };
 
@@ -298,8 +313,9 @@ export class StateStore {
         this.#db.exec(`PRAGMA user_version = ${MIGRATIONS.length}`);
         this.#db.prepare('REPLACE INTO written_by VALUES (1, ?)').run(VERSION);
       });
-    // Takes the exclusive lock now rather than at the first write.
-    this.transaction(() => this.#db.exec('DELETE FROM freeze WHERE 0'));
+    this.#db.function('without_arguments', (name) => withoutArguments(String(name)));
+    // Also takes the exclusive lock now rather than at the first write.
+    this.transaction(() => this.#db.exec(RENAME_PIN_COMMANDS));
   }
 
   /** What is called within another one belongs to that: all of it is durable, or nothing. */

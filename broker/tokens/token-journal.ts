@@ -16,7 +16,7 @@ interface TokenJournalOptions {
 /** A token that comes and goes a hundred times a second is one entry a second, with the count. */
 const QUIET_MS = 1000;
 const MAX_TEXT = 256;
-/** A ledger is put right by it from the log, so that it has to be whole: a path, or a command with its arguments. */
+/** A ledger is put right by it from the log, so that it has to be whole: it has a path in it. */
 const MAX_PIN_TEXT = 8192;
 /** Entries that could not be written and are tried again. */
 const MAX_UNWRITTEN = 1000;

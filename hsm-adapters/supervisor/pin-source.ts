@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import type { PinReference } from '../adapter.ts';
+import { withoutArguments } from '../pin-command-name.ts';
 import { startProcess } from '../processes/start-process.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 
@@ -55,7 +56,8 @@ export function pinSource(
 /** `PinSource.reference`; empty for none. */
 export function pinName(pin: PinReference | undefined): string {
   if (pin === undefined) return '';
-  return `${pin.kind}:${pin.kind === 'file' ? pin.path : pin.kind === 'credential' ? pin.name : JSON.stringify(pin.argv)}`;
+  if (pin.kind === 'command') return withoutArguments(`command:${JSON.stringify(pin.argv)}`);
+  return `${pin.kind}:${pin.kind === 'file' ? pin.path : pin.name}`;
 }
 
 function fromFile(reference: string, file: string): PinSource {

@@ -33,6 +33,8 @@ const ENTRY = 'broker/audit/entry/';
 const CALLER = ['broker/identity/caller.ts', 'broker/identity/standing.ts'] as const;
 /** What people agree to. */
 const ACT = 'broker/approvals/act/';
+/** What a PIN command is called, for whoever writes that name or reads an earlier version's. */
+const PIN_COMMAND = 'hsm-adapters/pin-command-name.ts';
 const PROCESSES = 'hsm-adapters/processes/';
 
 const any = 'any' as const;
@@ -50,6 +52,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
 
   'hsm-adapters/algorithms.ts': { local: [], packages: [], builtins: [] },
+  [PIN_COMMAND]: { local: [], packages: [], builtins: ['node:crypto'] },
   'hsm-adapters/firmware.ts': { local: ['hsm-adapters/adapter.ts'], packages: [], builtins: [] },
   'hsm-adapters/adapter.ts': { local: [ALGORITHMS], packages: [], builtins: [] },
   'hsm-adapters/processes/': { local: [], packages: [], builtins: any },
@@ -57,7 +60,14 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'hsm-adapters/profiles/': { local: [...ADAPTER], packages: [], builtins: [] },
   // What operators are told of a token names commands. Text alone: it is no way into the broker.
   'hsm-adapters/supervisor/': {
-    local: [...ADAPTER, PROCESSES, 'hsm-adapters/protocol/', 'hsm-adapters/profiles/', 'broker/advice/'],
+    local: [
+      ...ADAPTER,
+      PROCESSES,
+      'hsm-adapters/protocol/',
+      'hsm-adapters/profiles/',
+      'broker/advice/',
+      PIN_COMMAND,
+    ],
     packages: [],
     builtins: any,
   },
@@ -110,14 +120,14 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/audit/': { local: ['broker/audit/', ...CONTRACT], packages: [], builtins: any },
 
   'broker/state/': {
-    local: [FILES, FAILURE, 'policy/names/', ...CONTRACT],
+    local: [FILES, FAILURE, PIN_COMMAND, 'policy/names/', ...CONTRACT],
     packages: [],
     builtins: any,
   },
   'broker/state/rotation/': { local: ['broker/state/', ...CONTRACT], packages: [], builtins: [] },
   'broker/state/certificates/': { local: ['broker/state/'], packages: [], builtins: [] },
   // Holds what the state says against what the log has: it knows both, and nobody who goes by either.
-  'broker/replay/': { local: [ENTRY, 'broker/state/', ...CONTRACT], packages: [], builtins: [] },
+  'broker/replay/': { local: [ENTRY, PIN_COMMAND, 'broker/state/', ...CONTRACT], packages: [], builtins: [] },
 
   'broker/approvals/act/': {
     local: [ENTRY, FAILURE, 'broker/state/writes.ts', 'policy/', ...CONTRACT],
@@ -198,6 +208,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/config/',
       'policy/names/',
       'hsm-adapters/supervisor/',
+      PIN_COMMAND,
       ...ADAPTER,
       ...CONTRACT,
     ],

@@ -89,7 +89,11 @@ export class Relay {
         return relayed<number>('recordAttempt')(...parameters);
       },
       recordOutcome: relayed('recordOutcome'),
-      lookup: relayed('lookup'),
+      lookup: async (serial, pin) => {
+        const last = await relayed<Awaited<ReturnType<LoginLedger['lookup']>>>('lookup')(serial, pin);
+        // An earlier version knows a PIN command by another name (`withoutArguments`); the copy has its rows renamed.
+        return last === 'clear' && pin.startsWith('command:') ? await own.lookup(serial, pin) : last;
+      },
       recordFinding: relayed('recordFinding'),
       finding: relayed('finding'),
     };

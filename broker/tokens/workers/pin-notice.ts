@@ -2,6 +2,7 @@
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { withoutArguments } from '../../../hsm-adapters/pin-command-name.ts';
 import type { PinRow } from '../../state/rotation/pin-rows.ts';
 
 /** JSON. The broker writes it at each change and each start, and never reads it. */
@@ -12,7 +13,8 @@ export function pinNoticeFile(stateDirectory: string, serial: string): string {
 /** Undefined: this serial has had neither a hold nor a change of its PIN. @throws when that cannot be told */
 export async function readPinNotice(stateDirectory: string, serial: string): Promise<PinRow | undefined> {
   try {
-    return JSON.parse(await readFile(pinNoticeFile(stateDirectory, serial), 'utf8')) as PinRow;
+    const row = JSON.parse(await readFile(pinNoticeFile(stateDirectory, serial), 'utf8')) as PinRow;
+    return { ...row, old: withoutArguments(row.old), next: withoutArguments(row.next) };
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw error;

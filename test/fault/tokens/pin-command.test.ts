@@ -1,0 +1,83 @@
+/** The arguments of a PIN command are in no name of it, and what earlier versions wrote under the name with arguments still counts. */
+
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import type { Entry } from '../../../broker/audit/entry/entry-format.ts';
+import { Differences } from '../../../broker/replay/differences.ts';
+import { PinReplay } from '../../../broker/replay/pins.ts';
+import { LoginReplay } from '../../../broker/replay/tokens.ts';
+import { Relay } from '../../../broker/start/upgrade/relay.ts';
+import { StateStore } from '../../../broker/state/database.ts';
+import { PinRows } from '../../../broker/state/rotation/pin-rows.ts';
+import { TokenRows } from '../../../broker/state/token-rows.ts';
+import { pinNoticeFile, readPinNotice } from '../../../broker/tokens/workers/pin-notice.ts';
+import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
+import { FakeLedger } from '../../fakes/fake-token-worker.ts';
+import { ledgerIn } from '../../fakes/stores.ts';
+
+const argv = ['/usr/bin/vault', '--token', 'hunter2'];
+const [EARLIER, NAME] = [`command:${JSON.stringify(argv)}`, pinName({ kind: 'command', argv })];
+const ROW = {
+  serial: 'cafe',
+  number: 1,
+  isHeld: false,
+  step: 'done',
+  old: EARLIER,
+  next: EARLIER,
+  written: '',
+} as const;
+const RENAMED = { ...ROW, old: NAME, next: NAME };
+
+it('names the program and no argument', () => {
+  expect(NAME).toMatch(/^command:\/usr\/bin\/vault#[0-9a-f]{16}$/);
+});
+
+it('a PIN that an earlier state has as refused or replaced stays so', async () => {
+  using directory = mkdtempDisposableSync(join(tmpdir(), 'lastmile-state-'));
+  const file = join(directory.path, 'state.db');
+  const store = new StateStore(file);
+  const logins = new TokenRows(store);
+  logins.putLogin('cafe', EARLIER, 'rejected', 3);
+  // During an upgrade the old broker writes under both names.
+  logins.putLogin('beef', EARLIER, 'rejected', 3);
+  logins.putLogin('beef', NAME, 'accepted', 1);
+  logins.putLogin('f00d', EARLIER, 'accepted', 3);
+  logins.putLogin('f00d', NAME, 'rejected', 1);
+  new PinRows(store).put(ROW);
+  store.switchTo(file);
+  for (const serial of ['cafe', 'beef', 'f00d']) {
+    expect(logins.lastLogin(serial, NAME)).toEqual({ outcome: 'rejected', number: 3 });
+    expect(logins.lastLogin(serial, EARLIER)).toBeUndefined();
+  }
+  writeFileSync(pinNoticeFile(directory.path, 'cafe'), JSON.stringify(ROW));
+  expect([...new PinRows(store).all(), await readPinNotice(directory.path, 'cafe')]).toEqual([
+    RENAMED,
+    RENAMED,
+  ]);
+  store.close();
+});
+
+it('so does one that only an earlier log has', async () => {
+  const [store, differences] = [new StateStore(':memory:'), new Differences()];
+  const detail = { ...ROW, token: 'cafe', pin: EARLIER, attempt: 1 };
+  for (const replay of [new LoginReplay(new TokenRows(store)), new PinReplay(new PinRows(store))]) {
+    for (const operation of ['login-rejected', 'pin'])
+      replay.look({ kind: 'token', operation, detail } as unknown as Entry);
+    replay.settle(differences);
+  }
+  expect([await ledgerIn(store).lookup('cafe', NAME), new PinRows(store).all()]).toEqual([
+    'rejected',
+    [RENAMED],
+  ]);
+  expect(JSON.stringify(differences.detail())).not.toContain('hunter2');
+});
+
+it('and in an upgrade from a broker that does not know the name', async () => {
+  const [old, copy] = [new FakeLedger(), new FakeLedger()];
+  await copy.recordOutcome('cafe', NAME, 'rejected');
+  const relay = new Relay({ on: () => undefined } as never, () => undefined);
+  relay.writeWith({ audit: {}, ledgerOf: () => old } as never);
+  expect(await relay.ledger('a', copy).lookup('cafe', NAME)).toBe('rejected');
+});
