@@ -10,4 +10,6 @@ export interface Caller {
   client?: string;
   /** Set once, when the trust bundle that comes into force vouches for it no more. */
   isDistrusted?: true;
+  /** This very request was signed with the workload's own key, and the broker has verified that. */
+  readonly isProven?: true;
 }

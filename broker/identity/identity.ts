@@ -1,5 +1,6 @@
 /** Who a workload was proven to be and by what, and why evidence of it was not accepted. */
 
+import type { Attested } from '../../policy/names/attested.ts';
 import type { SpiffeId } from '../../policy/names/spiffe-id.ts';
 
 /** Why evidence was not accepted. `api/wire/status.ts` maps each to UNAUTHENTICATED with this very reason. */
@@ -37,7 +38,7 @@ export class IdentityError extends Error {
   }
 }
 
-/** How a caller was proven. More kinds (JWT-SVID, OIDC, TPM) come beside this one. */
+/** The client certificate of the connection. */
 interface X509SvidCredential {
   readonly type: 'x509-svid';
   /** SHA-256 of the leaf's DER, hex. */
@@ -50,8 +51,21 @@ interface X509SvidCredential {
   readonly authority: string;
 }
 
+/** What `Attestation.Attest` has issued, and a request has shown. */
+interface IssuedCredential {
+  readonly type: 'issued';
+  /** SHA-256 of the credential's text, hex. */
+  readonly sha256: string;
+  /** Milliseconds since the epoch. */
+  readonly notAfter: number;
+  readonly notBefore: number;
+  /** As of an X.509-SVID, where one is among its evidence. */
+  readonly authority?: string | undefined;
+  readonly attested: Attested;
+}
+
 /** Who is at the other end of a connection, verified by the broker itself. */
 export interface WorkloadIdentity {
   readonly spiffeId: SpiffeId;
-  readonly credential: X509SvidCredential;
+  readonly credential: X509SvidCredential | IssuedCredential;
 }

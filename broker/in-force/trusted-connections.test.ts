@@ -24,7 +24,7 @@ describe('F4: connections when the trust bundle changes', () => {
     ];
     const stays = await seen(two, 3);
     expect(connections.judgeAgain()).toEqual([]);
-    const authority = gone[0]!.identity.credential.authority;
+    const authority = gone[0]!.identity.credential.authority!;
     expect(connections.restingOn(authority)).toBe(2);
 
     bundle = trustBundleFromPem('example.org', two.rootPem);

@@ -49,7 +49,7 @@ export class TrustedConnections {
     const distrusted: number[] = [];
     for (const [connection, { chain, caller }] of this.#open) {
       // Thousands rest on what has not changed: their signatures were checked when they opened.
-      if (authorities.has(caller.identity.credential.authority)) continue;
+      if (authorities.has(caller.identity.credential.authority ?? '')) continue;
       try {
         verifyX509Svid(chain, bundle, now);
       } catch (error) {

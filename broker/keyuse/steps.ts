@@ -127,6 +127,7 @@ export class Steps {
     const { operation, request, content, bytes, typed, recordedAs, stands, expiresAt } = intent;
     const { clock } = this.#options;
     const { peer } = caller;
+    const { credential } = caller.identity;
     return {
       caller,
       call,
@@ -143,7 +144,10 @@ export class Steps {
         content,
         version: request.version ?? 0,
         typed,
-        evidence: EVIDENCE[caller.identity.credential.type],
+        evidence:
+          credential.type === 'issued'
+            ? credential.attested.evidence.map(({ kind }) => kind)
+            : X509_SVID_ALONE,
         peerAddress: peer.slice(0, Math.max(0, peer.lastIndexOf(':'))),
       },
     };
@@ -631,7 +635,7 @@ export class Steps {
 
 type FindingIn<T> = (value: T, token: TokenAdapter) => string | undefined | Promise<string | undefined>;
 
-const EVIDENCE = { 'x509-svid': ['x509-svid'] } as const;
+const X509_SVID_ALONE = ['x509-svid'] as const;
 /** About what the facts of a typed request keep. */
 const TYPED_FACTS_BYTES = 2048;
 

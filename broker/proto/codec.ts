@@ -66,6 +66,7 @@ root.loadSync(
     'lastmile/v1/admin.proto',
     'lastmile/v1/audit.proto',
     'lastmile/v1/approvals.proto',
+    'lastmile/v1/attestation.proto',
   ],
   { keepCase: false },
 );
@@ -113,7 +114,7 @@ export function messageType(fullName: string): protobuf.Type {
 /** Every method of every service of the public contract, in the order of the .proto files. */
 export function declaredMethods(): readonly DeclaredMethod[] {
   const methods: DeclaredMethod[] = [];
-  for (const name of ['KeyUse', 'Admin', 'Audit', 'Approvals'] as const) {
+  for (const name of ['KeyUse', 'Attestation', 'Admin', 'Audit', 'Approvals'] as const) {
     for (const method of root.lookupService(`lastmile.v1.${name}`).methodsArray) {
       methods.push({
         service: name,
@@ -128,7 +129,7 @@ export function declaredMethods(): readonly DeclaredMethod[] {
 }
 
 interface DeclaredMethod {
-  readonly service: 'KeyUse' | 'Admin' | 'Audit' | 'Approvals';
+  readonly service: 'KeyUse' | 'Attestation' | 'Admin' | 'Audit' | 'Approvals';
   readonly name: string;
   readonly requestType: string;
   readonly responseType: string;

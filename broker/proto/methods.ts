@@ -4,7 +4,7 @@
  *
  * A test compares this table with the .proto files.
  */
-export type ServiceName = 'KeyUse' | 'Admin' | 'Audit' | 'Approvals' | 'Health';
+export type ServiceName = 'KeyUse' | 'Attestation' | 'Admin' | 'Audit' | 'Approvals' | 'Health';
 
 export interface Method {
   readonly number: number;
@@ -36,6 +36,7 @@ const KEY_USE = [
   'SignCertificate',
   'SignDsse',
 ] as const;
+const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
 const ADMIN = [
   'GetStatus',
   'ListKeyVersions',
@@ -145,6 +146,7 @@ function number(service: ServiceName, names: readonly string[], first: number): 
 /** Numbers are stable within one build only: parent and children always run the same one. */
 export const METHODS: readonly Method[] = [
   ...number('KeyUse', KEY_USE, 1),
+  ...number('Attestation', ATTESTATION, 48),
   ...number('Admin', ADMIN, 64),
   ...number('Audit', AUDIT, 192),
   ...number('Approvals', APPROVALS, 224),

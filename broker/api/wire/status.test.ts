@@ -15,6 +15,24 @@ const CODES: Readonly<Record<Reason, number>> = {
   SVID_UNTRUSTED: 16,
   SVID_FOREIGN_TRUST_DOMAIN: 16,
   CREDENTIAL_FROZEN: 16,
+  CREDENTIAL_MISSING: 16,
+  CREDENTIAL_INVALID: 16,
+  CREDENTIAL_EXPIRED: 16,
+  CREDENTIAL_REVOKED: 16,
+  CREDENTIAL_WRONG_HOLDER: 16,
+  EVIDENCE_INVALID: 16,
+  EVIDENCE_UNTRUSTED: 16,
+  EVIDENCE_EXPIRED: 16,
+  EVIDENCE_WRONG_AUDIENCE: 16,
+  EVIDENCE_WRONG_HOLDER: 16,
+  EVIDENCE_REPLAYED: 16,
+  EVIDENCE_CHALLENGE_INVALID: 16,
+  EVIDENCE_UNVERIFIABLE: 16,
+  PROOF_MISSING: 16,
+  PROOF_INVALID: 16,
+  PROOF_MISMATCH: 16,
+  PROOF_EXPIRED: 16,
+  PROOF_REPLAYED: 16,
   POLICY_DENIED: 7,
   APPROVAL_REQUIRED: 9,
   RATE_LIMITED: 8,
@@ -83,7 +101,7 @@ describe('wire status', () => {
   it('knows no OK and no UNKNOWN, UNAUTHENTICATED from identity alone, PERMISSION_DENIED from policy alone', () => {
     for (const reason of REASONS) {
       expect([0, 2]).not.toContain(codeOf(reason));
-      expect(codeOf(reason) === 16).toBe(/^(SVID|CREDENTIAL)_/.test(reason));
+      expect(codeOf(reason) === 16).toBe(/^(SVID|CREDENTIAL|EVIDENCE|PROOF)_/.test(reason));
       expect(codeOf(reason) === 7).toBe(reason === 'POLICY_DENIED');
     }
   });

@@ -59,7 +59,7 @@ describe('a good X.509-SVID', () => {
     expect(identity.spiffeId.id).toBe(WORKLOAD);
     const leaf = new X509Certificate(chain[0]!);
     expect(identity.credential.sha256).toBe(leaf.fingerprint256.replaceAll(':', '').toLowerCase());
-    expect(identity.credential.serialNumber).toBe(leaf.serialNumber);
+    expect(identity.credential).toMatchObject({ serialNumber: leaf.serialNumber });
     expect(identity.credential.notAfter).toBe(Date.parse(leaf.validTo));
   });
 

@@ -1,0 +1,15 @@
+// Original file: broker/proto/lastmile/v1/attestation.proto
+
+import type { Identity as _lastmile_v1_Identity, Identity__Output as _lastmile_v1_Identity__Output } from '../../lastmile/v1/Identity.ts';
+
+export interface AttestResponse {
+  'credential'?: (string);
+  'expiresInMs'?: (number);
+  'identity'?: (_lastmile_v1_Identity | null);
+}
+
+export interface AttestResponse__Output {
+  'credential': (string);
+  'expiresInMs': (number);
+  'identity': (_lastmile_v1_Identity__Output | null);
+}
