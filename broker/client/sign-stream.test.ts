@@ -220,6 +220,24 @@ describe('SignStream', () => {
     await stream.end();
   });
 
+  it('does not ask again over a stream whose connection has had its GOAWAY', async () => {
+    const stream = await open();
+    const [slow, refused] = [sign(stream, 'a'), sign(stream, 'b')];
+    await arrived(2);
+    broker.goAway();
+    const { stream: draining, request } = received[1]!;
+    draining.write({
+      requestId: request.requestId,
+      error: statusMessage('BUSY', 'ending', { performed: 'no' }),
+    });
+    await arrived(3);
+    expect(received[2]!.stream === draining).toBe(false);
+    answer(0);
+    answer(2);
+    expect(await Promise.all([slow, refused])).toEqual(['signed a', 'signed b']);
+    await stream.end();
+  });
+
   it('ends after what is in flight, and takes no more', async () => {
     const stream = await open();
     const last = sign(stream, 'a');

@@ -85,6 +85,8 @@ export class FakeBroker {
   admit: (socket: tls.TLSSocket) => boolean = () => true;
   /** Handshakes that were begun, whatever came of them. */
   handshakes = 0;
+  /** Sends GOAWAY over the connections that are open, as a gateway does that is being replaced. */
+  readonly goAway: () => void;
   readonly #sockets = new Set<tls.TLSSocket>();
   readonly #grpc: Server;
   readonly #tls: tls.Server;
@@ -93,6 +95,7 @@ export class FakeBroker {
     this.#grpc = new Server({ 'grpc.max_receive_message_length': 2 * 1024 * 1024 });
     for (const service of ['KeyUse', 'Admin', 'Audit', 'Approvals'] as const) this.#addService(service);
     const injector = this.#grpc.createConnectionInjector(ServerCredentials.createInsecure());
+    this.goAway = () => injector.drain(60_000);
     this.#tls = tls.createServer({
       cert: identity.certificate,
       key: identity.key,

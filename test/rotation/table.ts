@@ -9,6 +9,8 @@ export interface Row {
   retries: number;
   /** The most retries that a single call needed. */
   mostRetries: number;
+  /** What made that call try again. */
+  retriedFor: readonly string[];
   /** By reason. */
   readonly failed: Map<string, number>;
   /** Answers that do not hold: signatures that do not verify, plaintexts that are others. */
@@ -25,9 +27,13 @@ export class Table {
   async count(item: string, run: Request): Promise<void> {
     const row = this.#row(item);
     row.requests++;
-    const onRetry = (retry: number): void => {
+    const causes: string[] = [];
+    const onRetry = (retry: number, error: unknown): void => {
       row.retries++;
-      row.mostRetries = Math.max(row.mostRetries, retry);
+      causes.push(String(error));
+      if (retry <= row.mostRetries) return;
+      row.mostRetries = retry;
+      row.retriedFor = causes;
     };
     try {
       if (!(await run({ onRetry }))) row.wrong++;
@@ -60,6 +66,7 @@ export class Table {
       requests: 0,
       retries: 0,
       mostRetries: 0,
+      retriedFor: [],
       failed: new Map<string, number>(),
       wrong: 0,
     };
@@ -70,9 +77,11 @@ export class Table {
 
 /** What a workload would have noticed, a line each; none in a good run. */
 export function faultsOf(rows: readonly Row[], allowedRetries = 1): readonly string[] {
-  return rows.flatMap(({ item, failed, wrong, mostRetries }) => [
+  return rows.flatMap(({ item, failed, wrong, mostRetries, retriedFor }) => [
     ...[...failed].map(([why, times]) => `failed: ${item}: ${times} × ${why}`),
     ...(wrong > 0 ? [`wrong: ${item}: ${wrong}`] : []),
-    ...(mostRetries > allowedRetries ? [`retries: ${item}: one request needed ${mostRetries}`] : []),
+    ...(mostRetries > allowedRetries
+      ? [`retries: ${item}: one request needed ${mostRetries}: ${retriedFor.join('; ')}`]
+      : []),
   ]);
 }

@@ -17,6 +17,7 @@ export class Lane {
   readonly svid: Svid;
   #inUse = 0;
   #isRetired = false;
+  #connection = { isOver: true };
 
   constructor(target: Target, brokerId: string, svid: Svid, maxResponseBytes: number) {
     this.svid = svid;
@@ -57,6 +58,20 @@ export class Lane {
     if (this.#isRetired) return;
     this.#isRetired = true;
     if (this.#inUse === 0) this.client.close();
+  }
+
+  /** The connection that is up now. It is over from its GOAWAY on, though its calls still run and the channel may have another. */
+  get connection(): { readonly isOver: boolean } {
+    if (this.#connection.isOver && this.isReady) {
+      const connection = { isOver: false };
+      this.#connection = connection;
+      this.client
+        .getChannel()
+        .watchConnectivityState(connectivityState.READY, Number.POSITIVE_INFINITY, () => {
+          connection.isOver = true;
+        });
+    }
+    return this.#connection;
   }
 
   get isReady(): boolean {

@@ -78,7 +78,7 @@ export interface TransportSeams extends Partial<SvidClocks> {
 /** A bidirectional call. */
 interface DuplexCall<In, Out> {
   readonly stream: ClientDuplexStream<In, Out>;
-  /** False when newer calls go over another channel, because the SVID was renewed. */
+  /** False when newer calls go over another connection: the SVID was renewed, or the gateway has sent GOAWAY. */
   readonly isCurrent: () => boolean;
   /** What to say of a request on this stream that was refused with `error`: to try again, if the SVID was renewed meanwhile. */
   readonly orRenewed: (error: unknown) => Promise<unknown>;
@@ -224,6 +224,7 @@ export class Transport {
     patience: Patience,
   ): Promise<DuplexCall<In, Out>> {
     const lane = await this.#readyLane(patience);
+    const { connection } = lane;
     const stream = lane.client.makeBidiStreamRequest<In, Out>(
       path,
       request.encode,
@@ -236,7 +237,7 @@ export class Transport {
         const svid = this.#source.current();
         if (!(svid instanceof Promise)) this.#lanes.adopt(svid);
         else void svid.then((next) => this.#lanes.adopt(next));
-        return this.#lanes.current === lane && !this.#lanes.isClosed;
+        return this.#lanes.current === lane && !this.#lanes.isClosed && !connection.isOver;
       },
       orRenewed: (error) => this.#orRenewed(error, lane),
       release: () => lane.release(),
