@@ -2,6 +2,7 @@
 # One fresh machine, from debootstrap to its last test. Only for run.sh, which gives it namespaces and a place.
 set -euo pipefail
 suite="$1"
+shard="$2"
 root="$FRESH_SCRATCH/$suite"
 mkdir "$root"
 # In memory where there is plenty: writing small files, and removing them again, is most of the time otherwise.
@@ -89,7 +90,7 @@ clone() {
 }
 
 demonstrate() { inside sh -c 'cd /root/lastmile && npm start -- --once'; }
-unit_tests() { inside sh -c "cd /root/lastmile && npm test -- --project '!integration' --reporter=dot"; }
+unit_tests() { inside sh -c "cd /root/lastmile && npm test -- --project '!integration' --reporter=dot --shard=$shard"; }
 # Debian's packages are there by now; npm's are fetched by him, but not twice over the network.
 demonstrate_to_user() {
   inside useradd --create-home --shell /bin/sh somebody
@@ -116,7 +117,7 @@ main() {
   echo "fresh: $suite: Debian $(cat "$root/etc/debian_version"), Node $(inside node --version), npm $(inside npm --version)"
   clone /root
   step 'npm start -- --once, as root' demonstrate
-  step 'the unit tests of npm test, as root' unit_tests
+  step "the unit tests of npm test ($shard), as root" unit_tests
   grep -E '^ +(Test Files|Tests) ' "$output" | sed "s/^/fresh: $suite:/" || true
   step 'npm start -- --once, as an ordinary user' demonstrate_to_user
 }

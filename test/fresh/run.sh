@@ -3,7 +3,8 @@
 # debootstrap makes them, with their own nodejs, npm, git and ca-certificates. What this machine uses is used there too:
 # package sources, proxies, CA certificates, npm's registry.
 #
-# Usage: npm run test:fresh [-- SUITE ...]     needs root; bookworm and trixie side by side if none is named
+# Usage: npm run test:fresh [-- [--short] SUITE ...]     needs root; bookworm and trixie side by side if none is named
+#   --short   the machines share out the unit tests: each test runs on one of them
 #
 # Mounts and processes of a fresh machine are in namespaces of its own, which end with their first process, however that
 # ends. Its files go at the end, or with the next run after a kill. What apt has installed is kept for a week, below
@@ -11,6 +12,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
+is_short=false
+if [ "${1:-}" = --short ]; then is_short=true; shift; fi
 suites=("$@")
 if [ "$#" -eq 0 ]; then suites=(bookworm trixie); fi
 for suite in "${suites[@]}"; do
@@ -55,8 +58,10 @@ trap 'exit 129' HUP
 
 if [ -n "$(git status --porcelain)" ]; then echo 'fresh: what is not committed is not tried' >&2; fi
 for suite in "${suites[@]}"; do
+  shard=1/1
+  if "$is_short"; then shard="$((${#machines[@]} + 1))/${#suites[@]}"; fi
   # Killed with this script, whatever kills that.
-  setpriv --pdeathsig=KILL "${alone[@]}" bash test/fresh/machine.sh "$suite" </dev/null &
+  setpriv --pdeathsig=KILL "${alone[@]}" bash test/fresh/machine.sh "$suite" "$shard" </dev/null &
   machines+=("$!")
 done
 failed=()
