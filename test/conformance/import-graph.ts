@@ -362,6 +362,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: any,
   },
 
+  // Also for the child that follows the broker's own agent: it needs nothing else of the client.
+  'broker/client/workload-api/': { local: [], packages: ['@grpc/grpc-js', 'protobufjs'], builtins: any },
   'broker/client/': {
     local: ['broker/client/', 'broker/proto/'],
     packages: ['@grpc/grpc-js', '@grpc/proto-loader'],

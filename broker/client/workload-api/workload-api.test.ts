@@ -1,0 +1,107 @@
+import { EventEmitter, once } from 'node:events';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
+import { FakeWorkloadApi, x509SvidMessage } from '../../../test/fakes/workload-api.ts';
+import { WorkloadApi, WorkloadApiError } from './workload-api.ts';
+
+const ID = 'spiffe://example.org/api';
+const [ours, theirs] = await Promise.all([SvidIssuer.create(), SvidIssuer.create('partner.example')]);
+const issue = async () => ({ spiffeId: ID, ...(await ours.issue(ID)) });
+const [first, second] = await Promise.all([issue(), issue()]);
+const x509Bundles = {
+  'example.org': `${ours.certificate}\n`,
+  'partner.example': `${theirs.certificate}\n${ours.certificate}\n`,
+};
+const events = new EventEmitter();
+const watcher = {
+  onUpdate: (update: unknown) => void events.emit('update', update),
+  onError: (error: WorkloadApiError) => void events.emit(error.fault, error.message),
+};
+const next = async (event: string): Promise<unknown> => (await once(events, event))[0];
+const having = ({ certificate }: typeof first) => ({
+  svids: [{ spiffeId: ID, certificate: `${certificate}\n` }],
+});
+
+let agent: FakeWorkloadApi;
+let api: WorkloadApi;
+beforeEach(async () => {
+  agent = await FakeWorkloadApi.start({
+    svids: [first],
+    x509Bundles,
+    jwtBundles: { 'example.org': '{"keys":[]}' },
+  });
+  api = new WorkloadApi(agent.address);
+});
+afterEach(() => {
+  api.close();
+  agent.stop();
+});
+
+describe('the Workload API client', () => {
+  test('follows SVIDs, and keeps the bundles of trust domains apart', async () => {
+    api.watchX509Svids(watcher);
+    expect(await next('update')).toMatchObject({
+      ...having(first),
+      bundles: new Map(Object.entries(x509Bundles)),
+    });
+    agent.set({ svids: [second] });
+    expect(await next('update')).toMatchObject(having(second));
+  });
+
+  test('follows bundles of both kinds', async () => {
+    api.watchX509Bundles(watcher);
+    expect(await next('update')).toEqual(new Map(Object.entries(x509Bundles)));
+    api.watchJwtBundles(watcher);
+    expect(await next('update')).toEqual(new Map([['example.org', '{"keys":[]}']]));
+  });
+
+  test('goes on when the agent ends the stream, crashes, or has no identity for a while', async () => {
+    api.watchX509Svids(watcher);
+    await next('update');
+    agent.endStreams();
+    expect(await next('away')).toContain('it ended the stream');
+    await next('update');
+    agent.crash();
+    await next('away');
+    agent.set({ svids: [] });
+    await Promise.all([next('denied'), agent.listen()]);
+    agent.set({ svids: [second] });
+    expect(await next('update')).toMatchObject(having(second));
+  });
+
+  const good = x509SvidMessage(first, ours.certificate);
+  test.each([
+    ['no SVID', { svids: [] }],
+    ['no bundle', { svids: [{ ...good, bundle: undefined }] }],
+    ['the key of another', { svids: [x509SvidMessage({ ...first, key: second.key }, ours.certificate)] }],
+    ['another SPIFFE ID', { svids: [{ ...good, spiffeId: `${ID}/other` }] }],
+    ['a certificate cut short', { svids: [{ ...good, x509Svid: good.x509Svid.subarray(0, 99) }] }],
+    ['PEM for DER', { svids: [{ ...good, bundle: Buffer.from(ours.certificate) }] }],
+    ['a bad trust domain', { svids: [good], federatedBundles: { 'spiffe://UP': good.bundle } }],
+  ])('discards an answer with %s, and takes the next', async (_, message) => {
+    api.watchX509Svids(watcher);
+    await next('update');
+    agent.send('FetchX509SVID', message);
+    await next('malformed');
+    agent.set({ svids: [second] });
+    expect(await next('update')).toMatchObject(having(second));
+  });
+
+  test('fetches a JWT-SVID for one audience, and gives up when told', async () => {
+    const given = new AbortController();
+    await expect(api.fetchJwtSvid('aud', given.signal)).rejects.toMatchObject({ fault: 'denied' });
+    agent.set({ jwtSvid: (audience, spiffeId) => `${audience} ${spiffeId}` });
+    expect(await api.fetchJwtSvid('aud', given.signal, ID)).toBe(`aud ${ID}`);
+    agent.set({ jwtSvid: () => new Promise(() => given.abort()) });
+    await expect(api.fetchJwtSvid('aud', given.signal)).rejects.toMatchObject({ fault: 'away' });
+  });
+
+  test('takes only the addresses that the standard allows', () => {
+    for (const address of ['unix:/a', 'unix:///a/b', 'tcp://127.0.0.1:80', 'tcp://[::1]:80'])
+      expect(() => new WorkloadApi(address)).not.toThrow();
+    for (const address of '/a unix:a unix://host/a unix:///a?b tcp://host:80 tcp://1.2.3.4 tcp://1.2.3.4:80/a tcp://1.2.3.4:65536'.split(
+      ' ',
+    ))
+      expect(() => new WorkloadApi(address), address).toThrow(WorkloadApiError);
+  });
+});

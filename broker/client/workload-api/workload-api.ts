@@ -1,0 +1,169 @@
+/** A client of the SPIFFE Workload API: follows SVIDs and bundles, also over restarts of the agent, and fetches JWT-SVIDs. */
+
+import { isIP } from 'node:net';
+import { Client, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
+import {
+  type Bundles,
+  readJwtBundles,
+  readJwtSvid,
+  readX509Bundles,
+  readX509Context,
+  workloadMessage,
+  type X509Context,
+} from './messages.ts';
+
+/**
+ * `address`: not a Workload API address. `away`: no agent answers, or it ended the stream. `denied`: it has no identity for
+ * this process. `malformed`: an answer was discarded. `unsupported`: it refuses the method, and is not asked again.
+ */
+type Fault = 'address' | 'away' | 'denied' | 'malformed' | 'unsupported';
+
+export class WorkloadApiError extends Error {
+  override readonly name: string = 'WorkloadApiError';
+  readonly fault: Fault;
+
+  constructor(fault: Fault, message: string) {
+    super(message);
+    this.fault = fault;
+  }
+}
+
+/** Neither may throw. After an error the watch goes on, unless its fault is `unsupported`. */
+interface Watcher<T> {
+  readonly onUpdate: (update: T) => void;
+  readonly onError: (error: WorkloadApiError) => void;
+}
+
+const FIRST_RETRY_MS = 50;
+const LONGEST_RETRY_MS = 5000;
+const asIs = (bytes: Buffer): Buffer => bytes;
+
+/** Each call has a connection of its own. A watch keeps the process alive until `close`. */
+export class WorkloadApi {
+  readonly #name: string;
+  readonly #target: string;
+  readonly #closed = new AbortController();
+
+  /**
+   * @param address as in SPIFFE_ENDPOINT_SOCKET: `unix:///path` or `tcp://IP:port` (SPIFFE Workload Endpoint, section 4)
+   * @throws WorkloadApiError `address`
+   */
+  constructor(address: string) {
+    this.#name = `the Workload API at ${address}`;
+    this.#target = grpcTarget(address);
+  }
+
+  watchX509Svids(watcher: Watcher<X509Context>): void {
+    this.#watch('FetchX509SVID', readX509Context, watcher);
+  }
+
+  /** Bundles in PEM. */
+  watchX509Bundles(watcher: Watcher<Bundles>): void {
+    this.#watch('FetchX509Bundles', readX509Bundles, watcher);
+  }
+
+  /** Bundles as JWKS text. */
+  watchJwtBundles(watcher: Watcher<Bundles>): void {
+    this.#watch('FetchJWTBundles', readJwtBundles, watcher);
+  }
+
+  /** Without `spiffeId`, of the default identity. One try, until `signal`. @throws WorkloadApiError */
+  fetchJwtSvid(audience: string, signal: AbortSignal, spiffeId = ''): Promise<string> {
+    const request = workloadMessage('JWTSVIDRequest')
+      .encode({ audience: [audience], spiffeId })
+      .finish();
+    return new Promise((onUpdate, onError) => {
+      this.#call('FetchJWTSVID', Buffer.from(request), readJwtSvid, { onUpdate, onError }, signal).then(
+        onError,
+        onError,
+      );
+    });
+  }
+
+  /** Ends all watches; no watcher is called after it. */
+  close(): void {
+    this.#closed.abort();
+  }
+
+  #watch<T>(method: string, read: (bytes: Buffer) => T, watcher: Watcher<T>): void {
+    const { signal } = this.#closed;
+    let timer: NodeJS.Timeout | undefined;
+    signal.addEventListener('abort', () => clearTimeout(timer));
+    const follow = async (retryMs: number): Promise<void> => {
+      const startedAt = performance.now();
+      const error = await this.#call(method, Buffer.alloc(0), read, watcher, signal);
+      if (signal.aborted) return;
+      // By how long it lasted and not by whether it answered: an agent that answers and hangs up is not asked in a tight loop.
+      const waitMs = performance.now() - startedAt > LONGEST_RETRY_MS ? FIRST_RETRY_MS : retryMs;
+      const again = (): void => void follow(Math.min(2 * waitMs, LONGEST_RETRY_MS));
+      if (error.fault !== 'unsupported') timer = setTimeout(again, (waitMs * (1 + Math.random())) / 2);
+      watcher.onError(error);
+    };
+    void follow(FIRST_RETRY_MS);
+  }
+
+  /** Resolves with why the call ended. On the wire a unary call is a stream of one answer. */
+  async #call<T>(
+    method: string,
+    request: Buffer,
+    read: (bytes: Buffer) => T,
+    watcher: Watcher<T>,
+    signal: AbortSignal,
+  ): Promise<WorkloadApiError> {
+    if (signal.aborted) return this.#ended({ code: status.CANCELLED, details: 'given up' });
+    const client = new Client(this.#target, credentials.createInsecure(), {
+      'grpc.use_local_subchannel_pool': 1,
+      'grpc.enable_http_proxy': 0,
+    });
+    const metadata = new Metadata();
+    metadata.set('workload.spiffe.io', 'true');
+    const stream = client.makeServerStreamRequest(
+      `/SpiffeWorkloadAPI/${method}`,
+      asIs,
+      asIs,
+      request,
+      metadata,
+    );
+    const cancel = (): void => stream.cancel();
+    signal.addEventListener('abort', cancel);
+    stream.on('data', (bytes: Buffer) => {
+      if (signal.aborted) return;
+      let update: T;
+      try {
+        update = read(bytes);
+      } catch (error) {
+        const text = `an answer of ${this.#name} was discarded: ${(error as Error).message}`;
+        watcher.onError(new WorkloadApiError('malformed', text));
+        return;
+      }
+      watcher.onUpdate(update);
+    });
+    const end = await new Promise<Pick<StatusObject, 'code' | 'details'>>((resolve) => {
+      stream.on('error', resolve);
+      stream.on('end', () => resolve({ code: status.OK, details: 'it ended the stream' }));
+    });
+    signal.removeEventListener('abort', cancel);
+    client.close();
+    return this.#ended(end);
+  }
+
+  #ended({ code, details }: Pick<StatusObject, 'code' | 'details'>): WorkloadApiError {
+    if (code === status.PERMISSION_DENIED)
+      return new WorkloadApiError('denied', `${this.#name} has no identity for this process: ${details}`);
+    if (code === status.UNIMPLEMENTED || code === status.INVALID_ARGUMENT)
+      return new WorkloadApiError('unsupported', `${this.#name} refuses the request: ${details}`);
+    return new WorkloadApiError('away', `${this.#name} does not answer: ${details}`);
+  }
+}
+
+function grpcTarget(address: string): string {
+  const [, path] = /^unix:(?:\/\/)?(\/[^/?#][^?#]*)$/.exec(address) ?? [];
+  if (path !== undefined) return `unix:${path}`;
+  const [, v6 = '', v4 = '', port] = /^tcp:\/\/(?:\[(.+)\]|([\d.]+)):([1-9]\d{0,4})$/.exec(address) ?? [];
+  if (Number(port) <= 65535 && isIP(v4) === 4) return `ipv4:${v4}:${port}`;
+  if (Number(port) <= 65535 && isIP(v6) === 6) return `ipv6:[${v6}]:${port}`;
+  throw new WorkloadApiError(
+    'address',
+    `\`${address}\` is not the address of a Workload API: write unix:///path or tcp://IP:port`,
+  );
+}
