@@ -1,0 +1,74 @@
+/** Signatures with a workload's own key, as the SDK makes them and the broker checks them: `key_signature` of Attest. */
+
+import { constants, hash, type KeyObject, type SigningOptions, sign, verify } from 'node:crypto';
+
+/** How a key signs, as in JWS (RFC 7518, section 3; RFC 9864). */
+interface KeyAlgorithm {
+  readonly alg: 'ES256' | 'ES384' | 'ES512' | 'PS256' | 'Ed25519';
+  readonly digest: string | null;
+  readonly options: SigningOptions;
+}
+
+const RAW = { dsaEncoding: 'ieee-p1363' } as const;
+const PSS = { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: 32 };
+/** By curve, or by the type of the key. */
+const ALGORITHMS: Readonly<Record<string, KeyAlgorithm>> = {
+  prime256v1: { alg: 'ES256', digest: 'sha256', options: RAW },
+  secp384r1: { alg: 'ES384', digest: 'sha384', options: RAW },
+  secp521r1: { alg: 'ES512', digest: 'sha512', options: RAW },
+  rsa: { alg: 'PS256', digest: 'sha256', options: PSS },
+  ed25519: { alg: 'Ed25519', digest: null, options: {} },
+};
+
+export const WORKLOAD_KEYS = 'P-256, P-384, P-521, Ed25519, or RSA of 2048 to 8192 bits';
+
+/** The one algorithm of this public or private key. Undefined: it is not one of `WORKLOAD_KEYS`. */
+export function algorithmOfKey(key: KeyObject): KeyAlgorithm | undefined {
+  const { namedCurve, modulusLength = 2048, publicExponent = 65537n } = key.asymmetricKeyDetails ?? {};
+  // The upper bounds keep a stranger from choosing how long a verification takes.
+  if (modulusLength < 2048 || modulusLength > 8192 || publicExponent < 65537n || publicExponent >= 1n << 32n)
+    return undefined;
+  return ALGORITHMS[namedCurve ?? key.asymmetricKeyType ?? ''];
+}
+
+/** @throws TypeError when the key is not one of `WORKLOAD_KEYS` */
+export function signWithKey(key: KeyObject, bytes: Uint8Array): Buffer {
+  const algorithm = algorithmOfKey(key);
+  if (algorithm === undefined) throw new TypeError(`a workload's key must be ${WORKLOAD_KEYS}`);
+  return sign(algorithm.digest, bytes, { key, ...algorithm.options });
+}
+
+export function isSignedWithKey(key: KeyObject, bytes: Uint8Array, signature: Uint8Array): boolean {
+  const algorithm = algorithmOfKey(key);
+  return algorithm !== undefined && verify(algorithm.digest, bytes, { key, ...algorithm.options }, signature);
+}
+
+interface Evidence {
+  readonly kind: string;
+  readonly content: Uint8Array;
+}
+
+/** What `key_signature` signs: see AttestRequest in attestation.proto. */
+export function attestSigningInput(request: {
+  readonly challenge: Uint8Array;
+  readonly evidence: readonly Evidence[];
+  readonly subjectToken?: Evidence | null | undefined;
+  readonly bindToKey: boolean;
+}): Buffer {
+  const line = ({ kind, content }: Evidence): string => `${kind} ${hash('sha256', content)}`;
+  return Buffer.from(
+    [
+      'lastmile-attest-v1',
+      Buffer.from(request.challenge).toString('hex'),
+      request.bindToKey ? 'key' : 'certificate',
+      ...request.evidence.map(line),
+      ...(request.subjectToken ? [`subject ${line(request.subjectToken)}`] : []),
+    ].join('\n'),
+  );
+}
+
+/** The JWK thumbprint with SHA-256 (RFC 7638) of a public or private key, base64url: `jkt`. */
+export function keyThumbprint(key: KeyObject): string {
+  const { crv, e, kty, n, x, y } = key.export({ format: 'jwk' });
+  return hash('sha256', JSON.stringify({ crv, e, kty, n, x, y }), 'base64url');
+}
