@@ -43,12 +43,12 @@ export class Standing {
   }
 
   /** Why nothing is done for this caller now; undefined: its identity stands. Leaves no entry. */
-  objection({ identity, isDistrusted }: Caller): Failure | undefined {
+  objection({ identity, isDistrusted, over }: Caller): Failure | undefined {
     const { clock, freezes } = this.#options;
     if (clock.now() >= identity.credential.notAfter) {
       return new Failure('SVID_EXPIRED', 'your X.509-SVID has expired: connect again with a fresh one');
     }
-    if (isDistrusted === true) {
+    if (isDistrusted === true || over?.isDistrusted === true) {
       return new Failure(
         'SVID_UNTRUSTED',
         'no authority of the trust bundle vouches for your X.509-SVID any more: have it renewed and connect again',

@@ -25,7 +25,11 @@ export class TrustedConnections {
     connection: number,
     { chain, peer }: { readonly chain: readonly Uint8Array[]; readonly peer: string },
   ): Caller {
-    const caller: Caller = { identity: verifyX509Svid(chain, this.#bundle(), this.#now()), peer };
+    const caller: Caller = {
+      identity: verifyX509Svid(chain, this.#bundle(), this.#now()),
+      peer,
+      certificate: chain[0],
+    };
     this.#open.set(connection, { chain, caller });
     return caller;
   }

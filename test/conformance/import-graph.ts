@@ -96,6 +96,11 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/verify/': { local: [...ADAPTER, 'policy/names/'], packages: ['@noble/curves'], builtins: any },
 
   'broker/identity/': { local: ['policy/names/', FAILURE, ...CONTRACT], packages: [], builtins: [] },
+  'broker/identity/credential/': {
+    local: ['broker/identity/', 'policy/names/', FAILURE, ...CONTRACT],
+    packages: [],
+    builtins: ['node:crypto'],
+  },
   'broker/identity/x509/': {
     local: ['broker/identity/identity.ts', 'policy/names/', ...CONTRACT],
     packages: ['@peculiar/asn1-schema', '@peculiar/asn1-x509'],
@@ -303,6 +308,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/api/': {
     local: [
       'broker/api/',
+      'broker/identity/credential/',
       'broker/bulk/',
       'broker/keyuse/',
       'broker/consumption/repeat/',

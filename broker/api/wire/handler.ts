@@ -2,8 +2,21 @@
 
 import type { Call } from '../../consumption/repeat/call.ts';
 import type { Failure } from '../../failure/failure.ts';
-import type { Caller } from '../../identity/caller.ts';
+import type { Caller, Connected } from '../../identity/caller.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
+
+/** One undecoded request, from whatever carried it here. */
+export interface IncomingRequest {
+  readonly connection: number;
+  readonly method: number;
+  /** `performance.now()`, milliseconds. */
+  readonly deadline: number;
+  readonly payload: Uint8Array;
+  /** The metadata `lastmile-credential`; of a message of a stream, its stream's. */
+  readonly credential?: string | undefined;
+  /** The metadata `lastmile-proof`. */
+  readonly proof?: string | undefined;
+}
 
 export type Handler = (caller: Caller, call: Call, payload: Uint8Array) => Promise<Uint8Array>;
 
@@ -19,3 +32,13 @@ export type KeyUseHandlers = Readonly<Record<Exclude<KeyUseMethod, 'SignStream'>
     onFailure: (failure: Failure) => void,
   ) => Promise<Uint8Array>;
 };
+
+/** For the Attestation service. GetChallenge and Attest are the only handlers that a connection without an identity reaches. */
+export interface AttestationHandlers {
+  GetChallenge(connected: Connected, payload: Uint8Array): Uint8Array;
+  Attest(
+    connected: Connected,
+    payload: Uint8Array,
+  ): Promise<{ readonly bytes: Uint8Array; readonly identity: Caller['identity'] }>;
+  readonly GetIdentity: Handler;
+}

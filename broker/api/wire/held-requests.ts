@@ -1,8 +1,9 @@
 /** Stands in for the router while a new broker's gateways accept already and the old broker still has the log. */
 
 import { Failure } from '../../failure/failure.ts';
-import type { Caller } from '../../identity/caller.ts';
-import { type IncomingRequest, type Reply, type Router, refuse } from './router.ts';
+import type { Connected } from '../../identity/caller.ts';
+import type { IncomingRequest } from './handler.ts';
+import { type Reply, type Router, refuse } from './router.ts';
 
 export type Routing = Pick<Router, 'opened' | 'noteClient' | 'closed' | 'handle' | 'cancel'>;
 
@@ -13,12 +14,12 @@ const OVERHEAD_BYTES = 1024;
 
 /** Deadlines keep running: they are points in time, and the gateway cancels a request whose deadline has passed. */
 export class HeldRequests implements Routing {
-  readonly #callers = new Map<number, Caller>();
+  readonly #callers = new Map<number, Connected>();
   readonly #held = new Map<Reply, { readonly request: IncomingRequest; readonly spiffeId: string }>();
   readonly #bytes = new Map<string, number>();
   #allBytes = 0;
 
-  opened(connection: number, caller: Caller): void {
+  opened(connection: number, caller: Connected): void {
     this.#callers.set(connection, caller);
   }
 
@@ -32,8 +33,8 @@ export class HeldRequests implements Routing {
   }
 
   handle(request: IncomingRequest, reply: Reply): void {
-    const spiffeId = this.#callers.get(request.connection)?.identity.spiffeId.id ?? '';
-    const size = request.payload.length + OVERHEAD_BYTES;
+    const spiffeId = this.#callers.get(request.connection)?.identity?.spiffeId.id ?? '';
+    const size = sizeOf(request);
     if (
       (this.#bytes.get(spiffeId) ?? 0) + size > MAX_BYTES_PER_WORKLOAD ||
       this.#allBytes + size > MAX_BYTES
@@ -50,7 +51,7 @@ export class HeldRequests implements Routing {
     const held = this.#held.get(reply);
     if (held === undefined) return;
     this.#held.delete(reply);
-    this.#count(held.spiffeId, -held.request.payload.length - OVERHEAD_BYTES);
+    this.#count(held.spiffeId, -sizeOf(held.request));
   }
 
   /** Passes on the open connections, then the requests in the order in which they came. */
@@ -67,4 +68,8 @@ export class HeldRequests implements Routing {
     this.#bytes.set(spiffeId, (this.#bytes.get(spiffeId) ?? 0) + bytes);
     this.#allBytes += bytes;
   }
+}
+
+function sizeOf({ payload, credential = '', proof = '' }: IncomingRequest): number {
+  return payload.length + credential.length + proof.length + OVERHEAD_BYTES;
 }

@@ -1,33 +1,29 @@
 /** Requests of all connections, from their bytes to their status. */
 
-import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
 import { Call } from '../../consumption/repeat/call.ts';
 import { asFailure, brokerEnding, Failure } from '../../failure/failure.ts';
-import type { Caller } from '../../identity/caller.ts';
+import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
-import type { Handler, KeyUseHandlers } from './handler.ts';
+import { type Authenticating, authenticate } from './authenticate.ts';
+import type { AttestationHandlers, Handler, IncomingRequest, KeyUseHandlers } from './handler.ts';
 import { checkHealth, type Serving } from './health.ts';
 import { Unreadable } from './messages.ts';
+import { failureOf, recordRefusal } from './refusal-entry.ts';
 import { encodeStatus, NO_SUCH_SERVICE, wireStatus } from './status.ts';
 import { Turns } from './turns.ts';
-
-/** One undecoded request, from whatever carried it here. */
-export interface IncomingRequest {
-  readonly connection: number;
-  readonly method: number;
-  /** `performance.now()`, milliseconds. */
-  readonly deadline: number;
-  readonly payload: Uint8Array;
-}
 
 export interface Reply {
   ok(bytes: Uint8Array): void;
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs?: number): void;
 }
 
-interface RouterOptions {
+interface RouterOptions extends Authenticating {
   readonly keyUse: KeyUseHandlers;
+  readonly attestation?: AttestationHandlers;
+  /** A self-signed connection has got or shown its first credential, or one that ends later (milliseconds since the epoch). */
+  readonly onAuthenticated?: (connection: number, spiffeId: string, notAfter: number) => void;
   /** Admin and Audit, by gRPC path. */
   readonly operators: ReadonlyMap<string, Handler>;
   readonly audit: AuditLog;
@@ -50,7 +46,7 @@ const LEFT_TO_OTHERS = 32 << 20;
 const LITTLE = 1 << 20;
 
 /** Answered without a key, and without a rule: who asks for nothing else is answered no faster than who is refused. */
-const FREE: ReadonlySet<string> = new Set(['Check', 'ListKeys', 'WatchKeys', 'GetPublicKey']);
+const FREE: ReadonlySet<string> = new Set(['Check', 'ListKeys', 'WatchKeys', 'GetPublicKey', 'GetIdentity']);
 /** Whoever has waited so long for news floods nobody: thousands of replicas are told in time. */
 const PATIENT_MS = 10_000;
 
@@ -64,6 +60,13 @@ interface Open {
 
 const NOTHING_OPEN: Readonly<Open> = { bytes: 0, requests: 0, watches: 0 };
 
+/** Who asks. Without `caller`: the method needs none, or `refusal` says why there is none. */
+interface Asking {
+  readonly connected: Connected;
+  readonly caller?: Caller;
+  readonly refusal?: Failure;
+}
+
 /** A request whose turn has come. */
 interface Begun {
   readonly calls: Call[];
@@ -75,7 +78,8 @@ interface Begun {
 /** Brings each request to its handler, and every outcome back as a status. Nothing it is given makes it throw. */
 export class Router {
   readonly #options: RouterOptions;
-  readonly #callers = new Map<number, Caller>();
+  readonly #callers = new Map<number, Connected>();
+  readonly #authenticatedUntil = new WeakMap<Connected, number>();
   /** Undefined: it waits for its turn. */
   readonly #open = new Map<Reply, Begun | undefined>();
   readonly #workloads = new Map<string, Open>();
@@ -89,8 +93,8 @@ export class Router {
     this.#options = options;
   }
 
-  /** A connection whose chain the broker has verified. */
-  opened(connection: number, caller: Caller): void {
+  /** A connection whose chain the broker has verified, or found to be one self-signed certificate. */
+  opened(connection: number, caller: Connected): void {
     this.#callers.set(connection, caller);
   }
 
@@ -165,12 +169,13 @@ export class Router {
       return;
     }
     const method = methodByNumber(request.method);
-    const caller = this.#callers.get(request.connection);
-    if (method === undefined || caller === undefined) {
+    const connected = this.#callers.get(request.connection);
+    if (method === undefined || connected === undefined) {
       refuse(reply, new Failure('SVID_MISSING', 'the connection has no verified identity'));
       return;
     }
-    const { id } = caller.identity.spiffeId;
+    const asking = this.#whoAsks(connected, request, method);
+    const id = nameOf(asking.caller ?? connected);
     const size = request.payload.length;
     if (!this.#take(id, size, method)) {
       refuse(reply, new Failure('BUSY', 'too many bytes of requests are waiting: slow down and try again'));
@@ -185,13 +190,33 @@ export class Router {
         this.#options.onEnd?.(method, 'CANCELLED', performance.now() - begun);
         return false;
       }
-      this.#begin(method, caller, request, reply, begun);
+      this.#begin(method, asking, request, reply, begun);
       return true;
     });
   }
 
-  #begin(method: Method, caller: Caller, request: IncomingRequest, reply: Reply, begun: number): void {
-    const { id } = caller.identity.spiffeId;
+  #whoAsks(connected: Connected, request: IncomingRequest, method: Method): Asking {
+    if (method.service === 'Attestation' && method.name !== 'GetIdentity') return { connected };
+    try {
+      const caller = authenticate(this.#options, connected, request, method);
+      this.#authenticated(request, connected, caller.identity);
+      return { connected, caller };
+    } catch (error) {
+      return { connected, refusal: asFailure(error) };
+    }
+  }
+
+  #authenticated({ connection }: IncomingRequest, connected: Connected, identity: Caller['identity']): void {
+    const { notAfter } = identity.credential;
+    if (connected.identity !== undefined || notAfter <= (this.#authenticatedUntil.get(connected) ?? 0))
+      return;
+    this.#authenticatedUntil.set(connected, notAfter);
+    this.#options.onAuthenticated?.(connection, identity.spiffeId.id, notAfter);
+  }
+
+  #begin(method: Method, asking: Asking, request: IncomingRequest, reply: Reply, begun: number): void {
+    const asker = asking.caller ?? asking.connected;
+    const id = nameOf(asker);
     const own: Begun = { calls: [], isCancelled: false };
     this.#open.set(reply, own);
     const newCall = (deadline: number): Call => {
@@ -204,8 +229,9 @@ export class Router {
     const over = (): void => {
       this.#forget(reply);
       this.#give(id, request.payload.length, method);
-      // Refusals of a stream's messages are answers, too.
-      if (this.#options.audit.isOverQuota(id)) this.#options.onOverQuota(request.connection);
+      // Refusals of a stream's messages are answers, too. Strangers share one quota: a flood must not shut out who comes to attest.
+      if (asker.identity !== undefined && this.#options.audit.isOverQuota(id))
+        this.#options.onOverQuota(request.connection);
     };
     const end = (reason: Reason | undefined, answer: () => void): void => {
       if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - begun);
@@ -232,7 +258,7 @@ export class Router {
         answered();
       };
     };
-    if (method.service === 'Health') {
+    if (method.service === 'Health' && asking.caller !== undefined) {
       end(undefined, () => this.#health(request.payload, reply));
       return;
     }
@@ -241,17 +267,17 @@ export class Router {
     const onStreamFailure = ({ reason }: Failure): void => {
       inStream = reason;
     };
-    this.#dispatch(method, caller, newCall, request, onStreamFailure).then(
+    this.#dispatch(method, asking, newCall, request, onStreamFailure).then(
       (bytes) => end(inStream, () => reply.ok(bytes)),
       (error: unknown) => {
-        const failure = error instanceof AuditError ? fromAudit(error) : asFailure(error);
+        const failure = failureOf(error);
         if (failure.reason === 'INTERNAL')
           this.#options.onInternalError(method.path, failure.cause ?? failure);
-        if (!(failure instanceof Unreadable)) {
+        if (asking.caller !== undefined && !(failure instanceof Unreadable)) {
           end(failure.reason, () => refuse(reply, failure));
           return;
         }
-        this.#recordUnreadable(method, caller, failure).then((told) =>
+        recordRefusal(this.#options.audit, method, asker, failure).then((told) =>
           end(told.reason, () => refuse(reply, told)),
         );
       },
@@ -264,25 +290,6 @@ export class Router {
     return (isWatch ? requests : requests - watches) > 1
       ? this.#turns.refusalWaits(spiffeId, performance.now())
       : 0;
-  }
-
-  /** Garbage is counted like any refusal: a workload that sends nothing else shows in the log. */
-  async #recordUnreadable(method: Method, caller: Caller, failure: Failure): Promise<Failure> {
-    try {
-      await this.#options.audit.appendRefusal({
-        kind: method.service === 'KeyUse' ? 'key-use' : 'method',
-        subject: caller.identity.spiffeId.id,
-        credential: caller.identity.credential.sha256,
-        peer: caller.peer,
-        operation: `${method.service}.${method.name}`,
-        decision: 'deny',
-        reason: failure.reason,
-        performed: 'no',
-      });
-      return failure;
-    } catch (error) {
-      return error instanceof AuditError ? fromAudit(error) : asFailure(error);
-    }
   }
 
   #take(spiffeId: string, size: number, { isWatch }: Method): boolean {
@@ -310,11 +317,22 @@ export class Router {
 
   async #dispatch(
     method: Method,
-    caller: Caller,
+    { connected, caller, refusal }: Asking,
     newCall: (deadline: number) => Call,
     request: IncomingRequest,
     onStreamFailure: (failure: Failure) => void,
   ): Promise<Uint8Array> {
+    if (refusal !== undefined) throw refusal;
+    if (caller === undefined || method.service === 'Attestation') {
+      const { attestation } = this.#options;
+      if (attestation === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
+      if (caller !== undefined)
+        return attestation.GetIdentity(caller, newCall(request.deadline), request.payload);
+      if (method.name === 'GetChallenge') return attestation.GetChallenge(connected, request.payload);
+      const { bytes, identity } = await attestation.Attest(connected, request.payload);
+      this.#authenticated(request, connected, identity);
+      return bytes;
+    }
     if (method.name === 'SignStream') {
       return this.#options.keyUse.signStream(
         caller,
@@ -351,11 +369,4 @@ export class Router {
 export function refuse(reply: Reply, failure: Failure): void {
   const status = wireStatus(failure);
   reply.fail(status.code, status.message, encodeStatus(status), status.retryAfterMs);
-}
-
-function fromAudit(error: AuditError): Failure {
-  // Nothing was in the way of what was asked but a signature of the log's own key.
-  if (error.reason === 'KEY_UNUSABLE' || error.reason === 'TOKEN_UNREACHABLE')
-    return new Failure(error.reason, error.message, { metadata: { key_of: 'log' }, cause: error });
-  return new Failure(error.reason, 'the audit log cannot be written, so nothing is done', { cause: error });
 }

@@ -1,0 +1,43 @@
+/** Refusals that no handler has put on record: of a request that cannot be read, or whose credential or proof does not count. */
+
+import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
+import { asFailure, Failure } from '../../failure/failure.ts';
+import { type Connected, nameOf } from '../../identity/caller.ts';
+import { holderOf } from '../../identity/credential/holder.ts';
+import type { Method } from '../../proto/methods.ts';
+
+/**
+ * Resolves to what the caller is told. The subject is who is proven, never whom a refused credential names: a thief must not use up
+ * its victim's quota of log bytes.
+ */
+export async function recordRefusal(
+  audit: AuditLog,
+  method: Method,
+  asker: Connected,
+  failure: Failure,
+): Promise<Failure> {
+  try {
+    await audit.appendRefusal({
+      kind: method.service === 'KeyUse' ? 'key-use' : 'method',
+      subject: nameOf(asker),
+      credential: (asker.identity?.credential ?? holderOf(asker)).sha256,
+      peer: asker.peer,
+      operation: `${method.service}.${method.name}`,
+      decision: 'deny',
+      reason: failure.reason,
+      performed: 'no',
+    });
+    return failure;
+  } catch (error) {
+    return failureOf(error);
+  }
+}
+
+/** What a caller is told of anything that was thrown. */
+export function failureOf(error: unknown): Failure {
+  if (!(error instanceof AuditError)) return asFailure(error);
+  // Nothing was in the way of what was asked but a signature of the log's own key.
+  if (error.reason === 'KEY_UNUSABLE' || error.reason === 'TOKEN_UNREACHABLE')
+    return new Failure(error.reason, error.message, { metadata: { key_of: 'log' }, cause: error });
+  return new Failure(error.reason, 'the audit log cannot be written, so nothing is done', { cause: error });
+}
