@@ -8,28 +8,22 @@ import { join } from 'node:path';
 import { KeyUse } from '../api/workload/key-use.ts';
 import { ApprovalService } from '../approvals/approval-service.ts';
 import type { IsFrozen } from '../approvals/signatures/tally.ts';
-import type { Sequencer } from '../audit/sequencer.ts';
 import { systemClock } from '../audit/write/clock.ts';
-import { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { openConsumption } from '../consumption/open-consumption.ts';
 import { Failure } from '../failure/failure.ts';
-import type { ConfigInForce } from '../in-force/config-in-force.ts';
 import { FilesInForce } from '../in-force/files-in-force.ts';
 import { TlsInForce } from '../in-force/tls-in-force.ts';
 import { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { Destructions } from '../keys/destruction/destructions.ts';
-import type { KeyAdministration } from '../keys/key-administration.ts';
 import { KeyCatalog } from '../keys/key-catalog.ts';
 import { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import { isOnToken, severalKeysIn } from '../keys/public-keys.ts';
-import { PROVE_AGAIN_MS, type TokenKeys } from '../keys/token-keys.ts';
+import { PROVE_AGAIN_MS } from '../keys/token-keys.ts';
 import { PolicyHistory } from '../policy-in-force/history.ts';
 import { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import { ApprovalRows } from '../state/approval-rows.ts';
-import { CertificateRows } from '../state/certificates/certificate-rows.ts';
-import { CrlRows } from '../state/certificates/crl-rows.ts';
 import { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import { FreezeRows } from '../state/freeze-rows.ts';
@@ -51,43 +45,19 @@ import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
 import { followConfiguration, reloadAll } from './config/reloading.ts';
+import type { Core } from './core.ts';
 import { openRotating } from './keys/rotating.ts';
 import { keysOnTokens, provenKeys } from './keys-on-tokens.ts';
-import type { Listenable } from './listening.ts';
 import { metricsOf } from './metrics-of.ts';
 import { openPagesAndCourier } from './pages-and-courier.ts';
 import type { Parts, Prepared } from './parts.ts';
-import { PublicationService } from './publication.ts';
+import { openPublishing } from './publication.ts';
 import { routerOf } from './router-of.ts';
 import { openSignedLog } from './signed-log.ts';
 import { followGenerations } from './software-generation.ts';
 import { StateInStep } from './state-in-step.ts';
 import { StatusReport } from './status-report.ts';
 import { claimLogFormat } from './upgrade/log-format.ts';
-import type { Writer } from './upgrade/relay.ts';
-
-/** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
-export interface Core extends Listenable, Pick<Parts, 'tokens' | 'consumers'> {
-  /** `config` is its `current`. */
-  readonly configuration: ConfigInForce;
-  readonly administration: KeyAdministration;
-  readonly catalog: KeyCatalog;
-  readonly keys: TokenKeys;
-  readonly audit: Sequencer;
-  readonly policy: PolicyHolder;
-  readonly warnings: () => readonly string[];
-  /** Of files that count from the next start on alone. */
-  readonly files: Pick<FilesInForce, 'warnings'>;
-  /** What `lastmile config reload` does. @throws Failure, AuditError */
-  readonly reload: (by: string) => Promise<unknown>;
-  /** Writes the software generation; requests refer to it. */
-  readonly announce: () => Promise<void>;
-  readonly store: Pick<StateStore, 'copyTo'>;
-  readonly writer: Writer;
-  /** The first part of `close`: another broker can have state and log then, while the token workers are still there. */
-  release(): Promise<void>;
-  close(): Promise<void>;
-}
 
 /**
  * Opens state and log, starts the token workers, and resolves when each token serves or is known not to. What was opened is
@@ -258,60 +228,28 @@ export async function openCore(
   );
   opened.defer(() => probe.close());
   await signedLog.connectSigner(keys);
+  const { clock } = consumption;
+  const base = { store, catalog, policy, freezes, audit, reader: audit.reader, clock, log };
   const { rotations, plans } = opened.use(
     await openRotating({
       ...onTokens,
+      ...base,
       signers: signedLog.signers,
-      store,
-      catalog,
-      policy,
       consumers,
-      freezes,
       onChange: (key) => keyUse.watch.changed(key),
       tell: (type, data) => pagesAndCourier.tell(type, { origin: audit.origin, ...data }),
-      audit,
-      reader: audit.reader,
       generation: () => generation.current,
-      clock: consumption.clock,
-      log,
     }),
   );
   const destructions = await Destructions.open({
     ...onTokens,
+    ...base,
     store: asPort(new DestructionRows(store)),
-    catalog,
-    freezes,
     terms: (key) => policy.current.keyTerms(key),
-    audit,
-    reader: audit.reader,
-    clock: consumption.clock,
-    log,
   });
   opened.defer(() => destructions.close());
   opened.adopt(setInterval(() => keys.proveAgain(), PROVE_AGAIN_MS).unref(), clearInterval);
-  const certificates = new Certificates({
-    store: asPort(new CertificateRows(store)),
-    crlStore: asPort(new CrlRows(store)),
-    catalog,
-    profiles: () => policy.current.certificateProfiles,
-    signing: keyUse.ownSigning,
-    audit,
-    clock: consumption.clock,
-    after: (milliseconds, run) => systemClock.after(milliseconds, run),
-    log,
-  });
-  opened.defer(() => certificates.close());
-  policy.follow(() => void certificates.refresh(true));
-  const publication = new PublicationService({
-    certificates,
-    config,
-    catalog,
-    policy,
-    signedLog,
-    clock: consumption.clock,
-    log,
-  });
-  opened.defer(() => publication.close());
+  const { certificates, publication } = openPublishing(opened, { ...base, config, signedLog, keyUse });
 
   const parts: Parts = {
     ...onTokens,

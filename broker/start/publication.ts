@@ -1,8 +1,9 @@
 /** Puts together what verifiers outside are told of keys: what is made of catalog and policy, and the gateway that serves it. */
 
 import { treeRoot } from '../../hsm-adapters/processes/isolation.ts';
+import type { KeyUse } from '../api/workload/key-use.ts';
 import { systemClock } from '../audit/write/clock.ts';
-import type { Certificates } from '../certificates/certificates.ts';
+import { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { configuredUsers } from '../config/process-users.ts';
 import type { DrainOptions } from '../gateway/parent/listener-process.ts';
@@ -13,6 +14,10 @@ import type { TlsInForce } from '../in-force/tls-in-force.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { Publication } from '../keys/publication/publication.ts';
 import type { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
+import { CertificateRows } from '../state/certificates/certificate-rows.ts';
+import { CrlRows } from '../state/certificates/crl-rows.ts';
+import type { StateStore } from '../state/database.ts';
+import { asPort } from '../state/port.ts';
 import type { Log } from '../telemetry/log.ts';
 import { within } from './process/within.ts';
 import type { SignedLog } from './signed-log.ts';
@@ -26,13 +31,40 @@ interface PublicationServiceOptions {
   readonly certificates: Certificates;
   readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
   readonly signedLog: Pick<SignedLog, 'audit' | 'signers'>;
-  readonly clock: { now(): number };
+  readonly clock: { now(): number; doubtMs(): number };
   readonly log: Log;
 }
 
 export interface ServingPublication {
   readonly gateway: PublicationGateway;
   stop(options?: DrainOptions): Promise<void>;
+}
+
+/** Issued certificates with their CRLs, and the service that publishes them and the keys. `opened` closes both. */
+export function openPublishing(
+  opened: AsyncDisposableStack,
+  options: Omit<PublicationServiceOptions, 'certificates'> & {
+    readonly store: StateStore;
+    readonly keyUse: KeyUse;
+  },
+): { readonly certificates: Certificates; readonly publication: PublicationService } {
+  const { store, catalog, policy, keyUse, signedLog, clock, log } = options;
+  const certificates = new Certificates({
+    store: asPort(new CertificateRows(store)),
+    crlStore: asPort(new CrlRows(store)),
+    catalog,
+    profiles: () => policy.current.certificateProfiles,
+    signing: keyUse.ownSigning,
+    audit: signedLog.audit,
+    clock,
+    after: (milliseconds, run) => systemClock.after(milliseconds, run),
+    log,
+  });
+  opened.defer(() => certificates.close());
+  policy.follow(() => void certificates.refresh(true));
+  const publication = new PublicationService({ ...options, certificates });
+  opened.defer(() => publication.close());
+  return { certificates, publication };
 }
 
 export class PublicationService {

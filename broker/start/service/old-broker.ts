@@ -6,7 +6,7 @@ import { lastmile } from '../../advice/command.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../../state/database.ts';
-import type { Core } from '../broker.ts';
+import type { Core } from '../core.ts';
 import { within } from '../process/within.ts';
 import type { Peer } from '../upgrade/link.ts';
 import { messageOf, reached, type TokenReport, type Upgrade } from '../upgrade/messages.ts';

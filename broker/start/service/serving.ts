@@ -3,8 +3,9 @@
 import type { LastmileConfig } from '../../config/config.ts';
 import { formatAddress } from '../../config/values.ts';
 import type { Log, LogLevel } from '../../telemetry/log.ts';
-import { type Core, openCore } from '../broker.ts';
+import { openCore } from '../broker.ts';
 import { keepProfilesCurrent } from '../client-files.ts';
+import type { Core } from '../core.ts';
 import { Gateways, tokenLimitMs } from '../listening.ts';
 import { closeSockets, type Sockets } from '../process/sockets.ts';
 import type { ServingPublication } from '../publication.ts';
