@@ -10,8 +10,9 @@ import type { KeyUseMethod } from '../proto/methods.ts';
 import { readJwk } from './jwk.ts';
 import { type WatchedKeys, type WatchOptions, watchKeys } from './key-watch.ts';
 import { SignStream } from './sign-stream.ts';
+import type { SvidState } from './transport/connection.ts';
 import { LastmileError } from './transport/errors.ts';
-import { type CallOptions, type ConnectOptions, type SvidState, Transport } from './transport/transport.ts';
+import { type CallOptions, type ConnectOptions, Transport } from './transport/transport.ts';
 import {
   certificateMessage,
   certificatePem,
@@ -25,10 +26,11 @@ import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts'
 
 export type { Performed } from '../proto/reasons.ts';
 export type { WatchedKey, WatchedKeys, WatchedVersion, WatchOptions } from './key-watch.ts';
+export type { SvidState } from './transport/connection.ts';
 // biome-ignore lint/performance/noBarrelFile: `lastmile-client` is the package's one public door.
 export { type GrpcCode, LastmileError, type LastmileReason } from './transport/errors.ts';
 export type { SvidFiles } from './transport/svid.ts';
-export type { CallOptions, ConnectOptions, SvidState } from './transport/transport.ts';
+export type { CallOptions, ConnectOptions } from './transport/transport.ts';
 export type {
   CertificateApplicant,
   SignCertificateInput,

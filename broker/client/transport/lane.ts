@@ -9,7 +9,7 @@ import { cancelled, deadlineExceeded, type Patience } from './retry.ts';
 import type { Svid } from './svid.ts';
 
 /**
- * One gRPC channel and the SVID it was made with. Owned by Transport (transport.ts); retired when a newer SVID is there, and
+ * One gRPC channel and the SVID it was made with. Owned by Connection (connection.ts); retired when a newer SVID is there, and
  * closed when its last call is over.
  */
 export class Lane {
@@ -109,6 +109,7 @@ export function call<Out extends object>(
   request: Buffer,
   response: Codec<never, Out>,
   patience: Patience,
+  metadata: Metadata = new Metadata(),
 ): Promise<Out> {
   const { promise, resolve, reject } = deferred<Out>();
   const { signal } = patience;
@@ -124,7 +125,7 @@ export function call<Out extends object>(
     (bytes) => bytes,
     response.decode,
     request,
-    new Metadata(),
+    metadata,
     { deadline: Date.now() + remainingMs },
     (error: ServiceError | null, response?: Out) => {
       signal?.removeEventListener('abort', abort);

@@ -21,7 +21,7 @@ interface LaneWorks {
 }
 
 /**
- * Which channel calls go over, while the SVID changes. Owned by Transport (transport.ts).
+ * Which channel calls go over, while the SVID changes. Owned by Connection (connection.ts).
  *
  * A renewed SVID gets a connection of its own *beside* the one in use, and calls go over to it when it is up: none waits for
  * it, and none fails because the broker does not accept the new SVID yet. The old connection is only gone on with while it

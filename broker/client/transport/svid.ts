@@ -30,6 +30,17 @@ export interface Svid {
   readonly fingerprint: string;
 }
 
+/** Where the client's certificate comes from. Neither method rejects: what cannot be used leaves the previous one in place. */
+export interface CertificateSource {
+  /** Why the newest certificate is not the one in use. */
+  readonly refusal: LastmileError | undefined;
+  /** Asked before each call; a promise only when a new look is due. */
+  current(): Svid | Promise<Svid>;
+  /** Looks now. */
+  refresh(): Promise<Svid>;
+  close?(): void;
+}
+
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 /** How long a reading is trusted before the files are looked at again. */
 const CHECK_EVERY_MS = 1000;
@@ -137,7 +148,7 @@ const CLOCKS: SvidClocks = { now: () => performance.now(), wall: () => Date.now(
  * file is away, it has expired) is refused with the reason in `refusal`, the previous SVID stays in use, and the files
  * are read again at the next look.
  */
-export class SvidSource {
+export class SvidSource implements CertificateSource {
   readonly #files: SvidFiles;
   readonly #clocks: SvidClocks;
   #current: Svid;

@@ -3,14 +3,13 @@
 import { randomBytes } from 'node:crypto';
 import { type ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
+import { Connection, type Route, type Routes, type SvidState } from './connection.ts';
 import { LastmileError } from './errors.ts';
-import { explain, type Probe, parseTarget, probe, type Target } from './handshake.ts';
-import { call, connected, Lane } from './lane.ts';
-import { Lanes } from './lanes.ts';
-import { trustDomainOf, uriNames } from './names.ts';
-import { ownFault } from './own-svid.ts';
-import { deadlineExceeded, jitteredBackoff, type Patience, type RetryPolicy, withRetries } from './retry.ts';
-import { type Svid, type SvidClocks, type SvidFiles, SvidSource } from './svid.ts';
+import { parseTarget } from './handshake.ts';
+import { call } from './lane.ts';
+import { trustDomainOf } from './names.ts';
+import { jitteredBackoff, type Patience, type RetryPolicy, withRetries } from './retry.ts';
+import { type SvidClocks, type SvidFiles, SvidSource } from './svid.ts';
 
 /** How to reach a broker, and as whom. */
 export interface ConnectOptions {
@@ -61,15 +60,6 @@ export function requestIdFor({ requestId }: CallOptions): Uint8Array {
   });
 }
 
-/** As whom a client calls now. */
-export interface SvidState {
-  readonly spiffeId: string;
-  /** When the SVID in use ends. */
-  readonly notAfter: Date;
-  /** Why the newest one in the files is not in use: it cannot be read, or the broker refuses it. The previous one serves on. */
-  readonly refusal: LastmileError | undefined;
-}
-
 /** What a test may put in place of time and chance. */
 export interface TransportSeams extends Partial<SvidClocks> {
   readonly backoff?: (attempt: number) => number;
@@ -98,48 +88,25 @@ export interface UnaryMethod<In extends object, Out extends object> {
 /** 24 days. Timers of Node count milliseconds in 31 bits, on both sides: what is longer than 24.8 days would end at once. */
 const MAX_DEADLINE_MS = 24 * 86_400_000;
 const DEFAULT_DEADLINE_MS = 5000;
-const PROBE_TIMEOUT_MS = 2000;
 
 /**
  * What clients of the workload gateway and of the control gateway share: mTLS with an SVID from disk, deadlines,
  * retries, and errors that say what happened.
  */
 export class Transport {
-  readonly #target: Target;
-  readonly #targetText: string;
-  readonly #brokerId: string;
-  readonly #source: SvidSource;
+  readonly #connection: Connection;
+  readonly #routes: Routes;
   readonly #deadlineMs: number;
   readonly #retry: RetryPolicy;
-  readonly #lanes: Lanes;
-  #diagnosis: Promise<Probe> | undefined;
 
-  private constructor(
-    target: Target,
-    options: ConnectOptions,
-    source: SvidSource,
-    svid: Svid,
-    maxResponseBytes: number,
-    seams: TransportSeams,
-  ) {
-    this.#target = target;
-    this.#targetText = options.target;
-    this.#brokerId = options.brokerId;
-    this.#source = source;
+  constructor(options: ConnectOptions, connection: Connection, routes: Routes, seams: TransportSeams) {
+    this.#connection = connection;
+    this.#routes = routes;
     this.#deadlineMs = options.deadlineMs ?? DEFAULT_DEADLINE_MS;
     this.#retry = {
       maxAttempts: options.maxAttempts ?? Number.POSITIVE_INFINITY,
       backoff: seams.backoff ?? jitteredBackoff,
     };
-    this.#lanes = new Lanes(
-      {
-        make: (next) => new Lane(target, options.brokerId, next, maxResponseBytes),
-        diagnose: async (next) => this.#explained(await this.#probe(next, PROBE_TIMEOUT_MS), next),
-        now: seams.now ?? (() => performance.now()),
-        wall: seams.wall ?? (() => Date.now()),
-      },
-      svid,
-    );
   }
 
   /** Reads the SVID; the connection is made by the first call. */
@@ -148,7 +115,7 @@ export class Transport {
     maxResponseBytes: number,
     seams: TransportSeams = {},
   ): Promise<Transport> {
-    const target = parseTarget(options.target);
+    parseTarget(options.target);
     if (trustDomainOf(options.brokerId) === undefined) {
       throw new LastmileError('REQUEST_INVALID', `brokerId \`${options.brokerId}\` is not a SPIFFE ID`, {
         code: 'INVALID_ARGUMENT',
@@ -156,7 +123,8 @@ export class Transport {
       });
     }
     const source = await SvidSource.open(options.svid, seams);
-    return new Transport(target, options, source, await source.current(), maxResponseBytes, seams);
+    const connection = new Connection(options, source, await source.current(), maxResponseBytes, seams);
+    return new Transport(options, connection, connection, seams);
   }
 
   get retryPolicy(): RetryPolicy {
@@ -164,12 +132,7 @@ export class Transport {
   }
 
   get svid(): SvidState {
-    const { svid } = this.#lanes.current;
-    return {
-      spiffeId: uriNames(svid.chain[0]?.subjectAltName)?.[0] ?? '',
-      notAfter: new Date(svid.notAfter),
-      refusal: this.#source.refusal ?? this.#lanes.refusal,
-    };
+    return this.#connection.svid;
   }
 
   patience(options: CallOptions): Patience {
@@ -203,14 +166,15 @@ export class Transport {
     request: Buffer,
     patience: Patience,
   ): Promise<Out> {
-    const lane = await this.#readyLane(patience);
+    const route = await this.#routes.take(patience);
+    const { lane } = route;
     try {
-      return await call(lane.client, method.path, request, method.response, patience);
+      return await call(lane.client, method.path, request, method.response, patience, metadataOf(route));
     } catch (error) {
       if (error instanceof LastmileError && error.reason === 'BROKER_UNREACHABLE') {
-        throw await this.#whyNotConnected(lane, patience, error);
+        throw await this.#connection.whyNotConnected(lane, patience, error);
       }
-      throw await this.#orRenewed(error, lane);
+      throw await this.#routes.orRenewed(error, route);
     } finally {
       lane.release();
     }
@@ -223,130 +187,34 @@ export class Transport {
     response: Codec<never, Out>,
     patience: Patience,
   ): Promise<DuplexCall<In, Out>> {
-    const lane = await this.#readyLane(patience);
+    const route = await this.#routes.take(patience);
+    const { lane } = route;
     const { connection } = lane;
     const stream = lane.client.makeBidiStreamRequest<In, Out>(
       path,
       request.encode,
       response.decode,
-      new Metadata(),
+      metadataOf(route),
     );
     return {
       stream,
-      isCurrent: () => {
-        const svid = this.#source.current();
-        if (!(svid instanceof Promise)) this.#lanes.adopt(svid);
-        else void svid.then((next) => this.#lanes.adopt(next));
-        return this.#lanes.current === lane && !this.#lanes.isClosed && !connection.isOver;
-      },
-      orRenewed: (error) => this.#orRenewed(error, lane),
+      isCurrent: () => this.#routes.isCurrent(route) && !connection.isOver,
+      orRenewed: (error) => this.#routes.orRenewed(error, route),
       release: () => lane.release(),
     };
   }
 
   /** Calls in flight come to their end; new ones are refused. */
   close(): void {
-    this.#lanes.close();
-  }
-
-  /** A lane whose connection is up, taken for one call. Whatever goes wrong here was not sent: `performed: no`. */
-  async #readyLane(patience: Patience): Promise<Lane> {
-    const svid = this.#source.current();
-    this.#lanes.adopt(svid instanceof Promise ? await svid : svid);
-    // A connection is only made with what is in the files at that moment: a root that was removed is not trusted once more.
-    if (!this.#lanes.isClosed && !this.#lanes.current.isReady)
-      this.#lanes.adopt(await this.#source.refresh());
-    if (this.#lanes.isClosed) throw clientClosed();
-    const lane = this.#lanes.current;
-    lane.take();
-    if (lane.isReady) return lane;
-    try {
-      if (await connected(lane.client, patience)) return lane;
-      throw await this.#whyNotConnected(lane, patience);
-    } catch (error) {
-      lane.release();
-      throw error;
-    }
-  }
-
-  /**
-   * gRPC says UNAVAILABLE for a refused certificate, a false broker and a broker that is away alike. One handshake of
-   * our own tells them apart; calls that fail together share it.
-   */
-  async #whyNotConnected(lane: Lane, patience: Patience, cause?: LastmileError): Promise<LastmileError> {
-    const remainingMs = patience.deadlineAt - performance.now();
-    if (remainingMs <= 0) return deadlineExceeded('no', cause);
-    this.#diagnosis ??= this.#probe(lane.svid, Math.min(PROBE_TIMEOUT_MS, remainingMs)).finally(() => {
-      this.#diagnosis = undefined;
-    });
-    const result = await this.#diagnosis;
-    // The files may have been renewed since the lane was made: then the next attempt goes with the new SVID.
-    const svid = await this.#source.refresh();
-    if (this.#lanes.isClosed) return clientClosed();
-    if (svid.fingerprint !== lane.svid.fingerprint) {
-      this.#lanes.adopt(svid);
-      return renewed(cause);
-    }
-    // A channel that failed goes on dialling for as long as it lives, whether anybody calls or not. A fresh one waits for the
-    // next call, and does not sit out the old one's back-off then.
-    if (this.#lanes.current === lane && !lane.isReady) this.#lanes.replace(svid);
-    if (result.outcome !== 'accepted') return this.#explained(result, lane.svid);
-    return new LastmileError('BROKER_UNREACHABLE', `the connection to ${this.#targetText} broke`, {
-      performed: 'no',
-      cause,
-    });
-  }
-
-  /**
-   * A request that the broker refused for the identity of its connection, an SVID that ended or was frozen meanwhile: if
-   * another one is in the files, the next attempt goes with that. Otherwise `error` itself.
-   */
-  async #orRenewed(error: unknown, lane: Lane): Promise<unknown> {
-    if (!(error instanceof LastmileError)) return error;
-    if (error.code !== 'UNAUTHENTICATED' || error.performed !== 'no' || this.#lanes.isClosed) return error;
-    const svid = await this.#source.refresh();
-    if (svid.fingerprint === lane.svid.fingerprint) return this.#withRefusedFiles(error);
-    if (this.#lanes.current === lane) this.#lanes.replace(svid);
-    return renewed(error);
-  }
-
-  async #probe(svid: Svid, timeoutMs: number): Promise<Probe> {
-    const shakeHands = (): Promise<Probe> => probe(this.#target, svid, this.#brokerId, timeoutMs);
-    const result = await shakeHands();
-    const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
-    // A gateway that ends within a handshake hangs up as one does that refuses us without a word: that one does it again.
-    return isExplained || ownFault(svid, this.#brokerId, Date.now()) !== undefined ? result : shakeHands();
-  }
-
-  #explained(result: Probe, svid: Svid): LastmileError {
-    if (result.outcome === 'accepted') {
-      return new LastmileError('BROKER_UNREACHABLE', `the connection to ${this.#targetText} broke`, {
-        performed: 'no',
-      });
-    }
-    return this.#withRefusedFiles(explain(result, this.#targetText, svid, this.#brokerId));
-  }
-
-  /** An SVID that ends while its successor lies unusable on disk: both are said. */
-  #withRefusedFiles(error: LastmileError): LastmileError {
-    const { refusal } = this.#source;
-    if (refusal === undefined || error.code !== 'UNAUTHENTICATED') return error;
-    const { reason, code, performed, metadata, message } = error;
-    const text = `${message}; what is in the files now cannot be used: ${refusal.message}`;
-    return new LastmileError(reason, text, { code, performed, metadata, cause: error });
+    this.#routes.close();
   }
 }
 
-function clientClosed(): LastmileError {
-  return new LastmileError('CLIENT_CLOSED', 'the client was closed', { code: 'CANCELLED', performed: 'no' });
-}
-
-/** Tried again, as nothing was done. */
-function renewed(cause: unknown): LastmileError {
-  return new LastmileError('BROKER_UNREACHABLE', 'the X.509-SVID was renewed meanwhile', {
-    performed: 'no',
-    cause,
-  });
+/** The metadata of one attempt, or of one stream. */
+function metadataOf({ credential }: Route): Metadata {
+  const metadata = new Metadata();
+  if (credential !== undefined) metadata.set('lastmile-credential', credential);
+  return metadata;
 }
 
 function encoded<In extends object>(codec: Codec<In, never>, request: In): Buffer {

@@ -1,0 +1,192 @@
+/** The connection to a broker: follows the client's certificate, and finds out why it does not come up. */
+
+import { LastmileError } from './errors.ts';
+import { explain, type Probe, parseTarget, probe, type Target } from './handshake.ts';
+import { connected, Lane } from './lane.ts';
+import { Lanes } from './lanes.ts';
+import { uriNames } from './names.ts';
+import { ownFault } from './own-svid.ts';
+import { deadlineExceeded, type Patience } from './retry.ts';
+import type { CertificateSource, Svid, SvidClocks } from './svid.ts';
+
+/** As whom a client calls now. */
+export interface SvidState {
+  readonly spiffeId: string;
+  /** When the SVID in use ends. */
+  readonly notAfter: Date;
+  /** Why the newest one in the files is not in use: it cannot be read, or the broker refuses it. The previous one serves on. */
+  readonly refusal: LastmileError | undefined;
+}
+
+/** What one attempt goes with. The workload's key is `lane.svid.privateKey`. */
+export interface Route {
+  readonly lane: Lane;
+  /** Bound to the lane's certificate. Absent: the X.509-SVID alone says who calls. */
+  readonly credential?: string;
+}
+
+/** Where attempts get their routes: a Connection, or something above it that adds credentials. */
+export interface Routes {
+  /** Its lane is connected, and the caller releases it. Whatever goes wrong here was not sent: `performed: no`. */
+  take(patience: Patience): Promise<Route>;
+  /** False once new calls go another way. */
+  isCurrent(route: Route): boolean;
+  /** What to throw for a request refused with `error`: an error that is retried, if another route may succeed. */
+  orRenewed(error: unknown, route: Route): Promise<unknown>;
+  close(): void;
+}
+
+const PROBE_TIMEOUT_MS = 2000;
+
+/** Owns its certificate source. Nothing is dialled before the first `take`. */
+export class Connection implements Routes {
+  readonly #target: Target;
+  readonly #targetText: string;
+  readonly #brokerId: string;
+  readonly #source: CertificateSource;
+  readonly #lanes: Lanes;
+  #diagnosis: Promise<Probe> | undefined;
+
+  constructor(
+    options: { readonly target: string; readonly brokerId: string },
+    source: CertificateSource,
+    svid: Svid,
+    maxResponseBytes: number,
+    seams: Partial<SvidClocks>,
+  ) {
+    const target = parseTarget(options.target);
+    this.#target = target;
+    this.#targetText = options.target;
+    this.#brokerId = options.brokerId;
+    this.#source = source;
+    this.#lanes = new Lanes(
+      {
+        make: (next) => new Lane(target, options.brokerId, next, maxResponseBytes),
+        diagnose: async (next) => this.#explained(await this.#probe(next, PROBE_TIMEOUT_MS), next),
+        now: seams.now ?? (() => performance.now()),
+        wall: seams.wall ?? (() => Date.now()),
+      },
+      svid,
+    );
+  }
+
+  get svid(): SvidState {
+    const { svid } = this.#lanes.current;
+    return {
+      spiffeId: uriNames(svid.chain[0]?.subjectAltName)?.[0] ?? '',
+      notAfter: new Date(svid.notAfter),
+      refusal: this.#source.refusal ?? this.#lanes.refusal,
+    };
+  }
+
+  isCurrent({ lane }: Route): boolean {
+    const svid = this.#source.current();
+    if (!(svid instanceof Promise)) this.#lanes.adopt(svid);
+    else void svid.then((next) => this.#lanes.adopt(next));
+    return this.#lanes.current === lane && !this.#lanes.isClosed;
+  }
+
+  /** Calls in flight come to their end; new ones are refused. */
+  close(): void {
+    this.#lanes.close();
+    this.#source.close?.();
+  }
+
+  async take(patience: Patience): Promise<Route> {
+    const svid = this.#source.current();
+    this.#lanes.adopt(svid instanceof Promise ? await svid : svid);
+    // A connection is only made with what is in the files at that moment: a root that was removed is not trusted once more.
+    if (!this.#lanes.isClosed && !this.#lanes.current.isReady)
+      this.#lanes.adopt(await this.#source.refresh());
+    if (this.#lanes.isClosed) throw clientClosed();
+    const lane = this.#lanes.current;
+    lane.take();
+    if (lane.isReady) return { lane };
+    try {
+      if (await connected(lane.client, patience)) return { lane };
+      throw await this.whyNotConnected(lane, patience);
+    } catch (error) {
+      lane.release();
+      throw error;
+    }
+  }
+
+  /**
+   * gRPC says UNAVAILABLE for a refused certificate, a false broker and a broker that is away alike. One handshake of
+   * our own tells them apart; calls that fail together share it.
+   */
+  async whyNotConnected(lane: Lane, patience: Patience, cause?: LastmileError): Promise<LastmileError> {
+    const remainingMs = patience.deadlineAt - performance.now();
+    if (remainingMs <= 0) return deadlineExceeded('no', cause);
+    this.#diagnosis ??= this.#probe(lane.svid, Math.min(PROBE_TIMEOUT_MS, remainingMs)).finally(() => {
+      this.#diagnosis = undefined;
+    });
+    const result = await this.#diagnosis;
+    // The files may have been renewed since the lane was made: then the next attempt goes with the new SVID.
+    const svid = await this.#source.refresh();
+    if (this.#lanes.isClosed) return clientClosed();
+    if (svid.fingerprint !== lane.svid.fingerprint) {
+      this.#lanes.adopt(svid);
+      return renewed(cause);
+    }
+    // A channel that failed goes on dialling for as long as it lives, whether anybody calls or not. A fresh one waits for the
+    // next call, and does not sit out the old one's back-off then.
+    if (this.#lanes.current === lane && !lane.isReady) this.#lanes.replace(svid);
+    if (result.outcome !== 'accepted') return this.#explained(result, lane.svid);
+    return new LastmileError('BROKER_UNREACHABLE', `the connection to ${this.#targetText} broke`, {
+      performed: 'no',
+      cause,
+    });
+  }
+
+  /**
+   * A request that the broker refused for the identity of its connection, an SVID that ended or was frozen meanwhile: if
+   * another one is in the files, the next attempt goes with that. Otherwise `error` itself.
+   */
+  async orRenewed(error: unknown, { lane }: Route): Promise<unknown> {
+    if (!(error instanceof LastmileError)) return error;
+    if (error.code !== 'UNAUTHENTICATED' || error.performed !== 'no' || this.#lanes.isClosed) return error;
+    const svid = await this.#source.refresh();
+    if (svid.fingerprint === lane.svid.fingerprint) return this.#withRefusedFiles(error);
+    if (this.#lanes.current === lane) this.#lanes.replace(svid);
+    return renewed(error);
+  }
+
+  async #probe(svid: Svid, timeoutMs: number): Promise<Probe> {
+    const shakeHands = (): Promise<Probe> => probe(this.#target, svid, this.#brokerId, timeoutMs);
+    const result = await shakeHands();
+    const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
+    // A gateway that ends within a handshake hangs up as one does that refuses us without a word: that one does it again.
+    return isExplained || ownFault(svid, this.#brokerId, Date.now()) !== undefined ? result : shakeHands();
+  }
+
+  #explained(result: Probe, svid: Svid): LastmileError {
+    if (result.outcome === 'accepted') {
+      return new LastmileError('BROKER_UNREACHABLE', `the connection to ${this.#targetText} broke`, {
+        performed: 'no',
+      });
+    }
+    return this.#withRefusedFiles(explain(result, this.#targetText, svid, this.#brokerId));
+  }
+
+  /** An SVID that ends while its successor lies unusable on disk: both are said. */
+  #withRefusedFiles(error: LastmileError): LastmileError {
+    const { refusal } = this.#source;
+    if (refusal === undefined || error.code !== 'UNAUTHENTICATED') return error;
+    const { reason, code, performed, metadata, message } = error;
+    const text = `${message}; what is in the files now cannot be used: ${refusal.message}`;
+    return new LastmileError(reason, text, { code, performed, metadata, cause: error });
+  }
+}
+
+function clientClosed(): LastmileError {
+  return new LastmileError('CLIENT_CLOSED', 'the client was closed', { code: 'CANCELLED', performed: 'no' });
+}
+
+/** Tried again, as nothing was done. */
+function renewed(cause: unknown): LastmileError {
+  return new LastmileError('BROKER_UNREACHABLE', 'the X.509-SVID was renewed meanwhile', {
+    performed: 'no',
+    cause,
+  });
+}
