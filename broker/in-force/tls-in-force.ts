@@ -1,13 +1,14 @@
 /** The certificates, keys and trust bundle that the listeners go by, followed as their files change. */
 
-import type { X509Certificate } from 'node:crypto';
-import { createSecureContext } from 'node:tls';
 import type { LastmileConfig } from '../config/config.ts';
 import type { Prepared } from '../config/config-part.ts';
 import type { Place } from '../config/places.ts';
+import { configuredUsers } from '../config/process-users.ts';
 import { type FileContent, readContent } from '../files/file-content.ts';
 import { WatchedFiles } from '../files/watched-files.ts';
 import type { GatewayConfiguration, TlsMaterial } from '../gateway/protocol.ts';
+import { type JwtAuthority, readBundleFile, type SpiffeBundle } from '../identity/bundles/spiffe-bundle.ts';
+import { Fetcher } from '../identity/fetch/parent/fetcher.ts';
 import { IdentityError } from '../identity/identity.ts';
 import { lifeStage } from '../identity/x509/lifetime.ts';
 import {
@@ -15,7 +16,6 @@ import {
   type ServerCertificate,
   ServerCertificateError,
 } from '../identity/x509/server-certificate.ts';
-import { type TrustBundle, trustBundleFromPem } from '../identity/x509/trust-bundle.ts';
 import type { Log } from '../telemetry/log.ts';
 import { type Ending, EndingsTold, endingCertificate, endingRoots, endingWarning } from './endings.ts';
 import { NotTaken, type Outcome, TakenFiles } from './taken-files.ts';
@@ -59,12 +59,14 @@ const MAX_BYTES = 1 << 20;
  * A bad certificate keeps no root in force that was taken away: each stands for itself.
  */
 export class TlsInForce {
+  /** For bundle endpoints, and for the JWKS of issuers. */
+  readonly fetcher: Fetcher;
   readonly #log: Log;
   readonly #now: () => number;
   readonly #broker: TakenFiles<ServerCertificate>;
   readonly #pages: TakenFiles<ServerCertificate> | undefined;
   readonly #publication: TakenFiles<ServerCertificate> | undefined;
-  readonly #bundle: TakenFiles<{ readonly pem: string; readonly bundle: TrustBundle }>;
+  readonly #bundle: TakenFiles<SpiffeBundle>;
   #watched: WatchedFiles;
   #followed: Promise<unknown> = Promise.resolve();
   readonly #followers = new Set<TlsFollower>();
@@ -74,6 +76,7 @@ export class TlsInForce {
   private constructor(options: TlsInForceOptions, files: ReadonlyMap<string, FileContent>) {
     const { config, log, now = Date.now } = options;
     this.#log = log;
+    this.fetcher = new Fetcher(configuredUsers(config.isolation).fetcher, log);
     this.#now = now;
     this.#told = new EndingsTold(log);
     const place = (key: string): Place => {
@@ -142,8 +145,19 @@ export class TlsInForce {
     }
   }
 
-  get bundle(): TrustBundle {
-    return this.#bundle.value.bundle;
+  /** Of the broker's own trust domain. */
+  get bundle(): SpiffeBundle {
+    return this.#bundle.value;
+  }
+
+  /** Of every trust domain that is served. When one changes, followers are told `isBundleNew`. */
+  get bundles(): readonly SpiffeBundle[] {
+    return [this.bundle];
+  }
+
+  /** The keys that sign the JWT-SVIDs of a trust domain; none when it is not served. */
+  jwtAuthorities(trustDomain: string): readonly JwtAuthority[] {
+    return this.bundles.find((bundle) => bundle.trustDomain === trustDomain)?.jwtAuthorities ?? [];
   }
 
   /** SHA-256, hex, of the trust bundle's file as it was taken. */
@@ -163,7 +177,7 @@ export class TlsInForce {
     return {
       certificate,
       key,
-      trustBundle: [this.#bundle.value.pem],
+      trustBundle: this.bundle.roots.map(String),
       ...(pages === undefined ? {} : { pages: { certificate: pages.certificate, key: pages.key } }),
     };
   }
@@ -224,6 +238,7 @@ export class TlsInForce {
   close(): void {
     this.#watched.close();
     this.#followers.clear();
+    void this.fetcher.close();
   }
 
   files(): readonly TlsFile[] {
@@ -271,7 +286,7 @@ export class TlsInForce {
   #offer(contents: readonly FileContent[]): void {
     const files = new Map(contents.map((content) => [content.path, content]));
     const lines: (() => void)[] = [];
-    const bundle = this.#take(this.#bundle, files, lines, ({ bundle: { roots } }) => ({
+    const bundle = this.#take(this.#bundle, files, lines, ({ roots }) => ({
       roots: roots.length,
     }));
     const ends = ({ notAfter }: ServerCertificate) => ({ ends: moment(notAfter) });
@@ -345,30 +360,11 @@ function successor(
   return next;
 }
 
-function readBundle(
-  trustDomain: string,
-  pem: string,
-  isAnother: boolean,
-  now: number,
-): { readonly pem: string; readonly bundle: TrustBundle } {
-  return asNotTaken(() => {
-    const bundle = trustBundleFromPem(trustDomain, pem);
-    tryRoots(pem);
-    if (isAnother && bundle.roots.every((root) => !(now <= endOf(root))))
-      throw new NotTaken('every root of it has ended');
-    return { pem, bundle };
-  });
-}
-
-/** As the gateways will: what OpenSSL refuses there must not end them. */
-function tryRoots(pem: string): void {
-  try {
-    createSecureContext({ ca: pem });
-  } catch (cause) {
-    throw new NotTaken(`TLS cannot use it: ${cause instanceof Error ? cause.message : String(cause)}`, {
-      cause,
-    });
-  }
+function readBundle(trustDomain: string, text: string, isAnother: boolean, now: number): SpiffeBundle {
+  const bundle = asNotTaken(() => readBundleFile(trustDomain, text));
+  if (isAnother && bundle.roots.every((root) => !(now <= root.validToDate.getTime())))
+    throw new NotTaken('every root of it has ended');
+  return bundle;
 }
 
 function asNotTaken<T>(read: () => T): T {
@@ -383,8 +379,4 @@ function asNotTaken<T>(read: () => T): T {
 
 function moment(time: number): string {
   return Number.isNaN(time) ? 'a time that cannot be read' : new Date(time).toISOString();
-}
-
-function endOf(root: X509Certificate): number {
-  return root.validToDate.getTime();
 }

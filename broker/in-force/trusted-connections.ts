@@ -1,9 +1,8 @@
 /** Judges the chain of every open connection again when the trust bundle changes. */
 
-import { createHash } from 'node:crypto';
 import type { Caller } from '../identity/caller.ts';
 import { IdentityError } from '../identity/identity.ts';
-import type { TrustBundle } from '../identity/x509/trust-bundle.ts';
+import { hasAuthority, type TrustBundles } from '../identity/x509/trust-bundle.ts';
 import { verifyX509Svid } from '../identity/x509/x509-svid.ts';
 
 /**
@@ -12,10 +11,10 @@ import { verifyX509Svid } from '../identity/x509/x509-svid.ts';
  */
 export class TrustedConnections {
   readonly #open = new Map<number, { readonly chain: readonly Uint8Array[]; readonly caller: Caller }>();
-  readonly #bundle: () => TrustBundle;
+  readonly #bundle: () => TrustBundles;
   readonly #now: () => number;
 
-  constructor(bundle: () => TrustBundle, now: () => number = Date.now) {
+  constructor(bundle: () => TrustBundles, now: () => number = Date.now) {
     this.#bundle = bundle;
     this.#now = now;
   }
@@ -47,13 +46,11 @@ export class TrustedConnections {
   judgeAgain(): readonly number[] {
     const bundle = this.#bundle();
     const now = this.#now();
-    const authorities = new Set(
-      bundle.roots.map(({ raw }) => createHash('sha256').update(raw).digest('hex')),
-    );
     const distrusted: number[] = [];
     for (const [connection, { chain, caller }] of this.#open) {
       // Thousands rest on what has not changed: their signatures were checked when they opened.
-      if (authorities.has(caller.identity.credential.authority ?? '')) continue;
+      const { spiffeId, credential } = caller.identity;
+      if (hasAuthority(bundle, spiffeId.trustDomain, credential.authority ?? '')) continue;
       try {
         verifyX509Svid(chain, bundle, now);
       } catch (error) {

@@ -9,6 +9,7 @@ import {
   codePaths,
   DOCTOR_CODE,
   EXTENSION,
+  FETCHER_CODE,
   GATEWAY_CODE,
   PUBLICATION_CODE,
   type RoleCode,
@@ -45,6 +46,11 @@ const EVERY_ROLE = [
 /** For the gateway and the control gateway. `net` and `fs.read` are dropped once it listens. */
 export function gatewayFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, GATEWAY_CODE))];
+}
+
+/** For the fetcher, which calls out all its life. `fs.read` is dropped once it has loaded. */
+export function fetcherFlags(root: string): string[] {
+  return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, FETCHER_CODE))];
 }
 
 /** For the publication gateway, likewise: it reads its own few modules, and no package. */
@@ -127,6 +133,8 @@ export const DEFAULT_UID_BASE = 64_000;
 export interface RoleUsers {
   readonly gateway: ChildUser | undefined;
   readonly controlGateway: ChildUser | undefined;
+  readonly fetcher: ChildUser | undefined;
+  readonly workloadApi: ChildUser | undefined;
   readonly courier: ChildUser | undefined;
   readonly publicationGateway: ChildUser | undefined;
   /** `number` from 0 to 999. `groups` are the names of extra groups that the module needs. */
@@ -144,6 +152,8 @@ export function roleUsers(
     return {
       gateway: undefined,
       controlGateway: undefined,
+      fetcher: undefined,
+      workloadApi: undefined,
       courier: undefined,
       publicationGateway: undefined,
       worker: () => undefined,
@@ -156,6 +166,8 @@ export function roleUsers(
     controlGateway: { uid: base + 1, gid: base + 1, groups: [] },
     courier: { uid: base + 2, gid: base + 2, groups: [] },
     publicationGateway: { uid: base + 3, gid: base + 3, groups: [] },
+    fetcher: { uid: base + 5, gid: base + 5, groups: [] },
+    workloadApi: { uid: base + 6, gid: base + 6, groups: [] },
     worker: (number, groups = []) => {
       if (!Number.isInteger(number) || number < 0 || number > 999) {
         throw new Error(`no user id for token worker ${number}`);

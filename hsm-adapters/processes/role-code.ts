@@ -68,6 +68,26 @@ export const PUBLICATION_CODE: RoleCode = {
   packages: [],
 };
 
+export const FETCHER_CODE: RoleCode = {
+  own: [
+    'broker/identity/fetch/child/',
+    'broker/identity/fetch/protocol',
+    'broker/identity/identity',
+    'broker/identity/x509/',
+    'hsm-adapters/processes/',
+    'policy/names/',
+  ],
+  packages: [
+    '@peculiar/asn1-schema',
+    '@peculiar/asn1-x509',
+    '@peculiar/utils',
+    'asn1js',
+    'pvtsutils',
+    'pvutils',
+    'tslib',
+  ],
+};
+
 export const WORKER_CODE: RoleCode = {
   own: [
     'hsm-adapters/adapter',

@@ -101,6 +101,22 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: ['node:crypto'],
   },
+  'broker/identity/bundles/': {
+    local: ['broker/identity/identity.ts', 'broker/identity/x509/'],
+    packages: [],
+    builtins: ['node:crypto'],
+  },
+  'broker/identity/fetch/': {
+    local: [
+      'broker/identity/fetch/protocol.ts',
+      'broker/identity/x509/',
+      'policy/names/',
+      PROCESSES,
+      ...CONTRACT,
+    ],
+    packages: [],
+    builtins: any,
+  },
   'broker/identity/x509/': {
     local: ['broker/identity/identity.ts', 'policy/names/', ...CONTRACT],
     packages: ['@peculiar/asn1-schema', '@peculiar/asn1-x509'],
@@ -484,6 +500,7 @@ const RESERVED: readonly { readonly target: string; readonly importers: readonly
   { target: 'broker/main.ts', importers: [] },
   { target: 'broker/start/', importers: ['broker/start/', 'broker/main.ts'] },
   // A process boundary: whoever is on the other side is reached through its pipe.
+  { target: 'broker/identity/fetch/child/', importers: ['broker/identity/fetch/child/'] },
   { target: 'broker/gateway/child/', importers: ['broker/gateway/child/'] },
   { target: 'broker/courier/child/', importers: ['broker/courier/child/'] },
   { target: 'hsm-adapters/pkcs11/', importers: ['hsm-adapters/pkcs11/'] },

@@ -1,6 +1,6 @@
 /** The authorities of a trust domain. */
 
-import { X509Certificate } from 'node:crypto';
+import { hash, X509Certificate } from 'node:crypto';
 import { IdentityError } from '../identity.ts';
 import { pemCertificates } from './pem.ts';
 
@@ -14,6 +14,9 @@ export interface TrustBundle {
   readonly roots: readonly X509Certificate[];
 }
 
+/** One bundle for each trust domain that is served. */
+export type TrustBundles = TrustBundle | readonly TrustBundle[];
+
 const MAX_ROOTS = 64;
 
 /**
@@ -24,16 +27,38 @@ export function trustBundleFromPem(trustDomain: string, pem: string | readonly s
   const { blocks, isCutOff } = pemCertificates(typeof pem === 'string' ? [pem] : pem);
   if (isCutOff) throw new IdentityError('SVID_UNTRUSTED', 'trust bundle ends in the middle of a certificate');
   if (blocks.length === 0) throw new IdentityError('SVID_UNTRUSTED', 'trust bundle has no PEM certificate');
-  return bundle(trustDomain, blocks);
+  return trustBundleOf(trustDomain, blocks);
 }
 
-function bundle(trustDomain: string, certificates: readonly (string | Buffer)[]): TrustBundle {
+/** Whether the bundle of this very trust domain has the authority whose DER has this SHA-256, hex. */
+export function hasAuthority(bundles: TrustBundles, trustDomain: string, authority: string): boolean {
+  const bundle = bundleFor(bundles, trustDomain);
+  if (bundle === undefined) return false;
+  let known = digests.get(bundle);
+  if (known === undefined) {
+    known = new Set(bundle.roots.map(({ raw }) => hash('sha256', raw)));
+    digests.set(bundle, known);
+  }
+  return known.has(authority);
+}
+
+const digests = new WeakMap<TrustBundle, ReadonlySet<string>>();
+
+export function bundleFor(bundles: TrustBundles, trustDomain: string): TrustBundle | undefined {
+  return ('roots' in bundles ? [bundles] : bundles).find((bundle) => bundle.trustDomain === trustDomain);
+}
+
+/** @param certificates one each, PEM or DER @throws IdentityError when there are too many, or one cannot be read */
+export function trustBundleOf(trustDomain: string, certificates: readonly (string | Buffer)[]): TrustBundle {
   if (certificates.length > MAX_ROOTS) {
     throw new IdentityError('SVID_UNTRUSTED', `trust bundle has more than ${MAX_ROOTS} certificates`);
   }
   const roots = certificates.map((certificate, i) => {
     try {
-      return new X509Certificate(certificate);
+      const root = new X509Certificate(certificate);
+      // OpenSSL reads the key only when it is asked for.
+      void root.publicKey;
+      return root;
     } catch (cause) {
       throw new IdentityError('SVID_UNTRUSTED', `certificate ${i + 1} of the trust bundle cannot be read`, {
         cause,

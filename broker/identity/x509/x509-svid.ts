@@ -5,7 +5,7 @@ import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/nam
 import { IdentityError, type WorkloadIdentity } from '../identity.ts';
 import { type ParsedCertificate, parseCertificate } from './certificate.ts';
 import { checkNameConstraints } from './name-constraints.ts';
-import type { TrustBundle } from './trust-bundle.ts';
+import { bundleFor, type TrustBundle, type TrustBundles } from './trust-bundle.ts';
 
 export const MAX_CHAIN = 5;
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
@@ -25,7 +25,7 @@ const ANY_EXTENDED_KEY_USAGE = '2.5.29.37.0';
  */
 export function verifyX509Svid(
   chain: readonly Uint8Array[],
-  bundle: TrustBundle,
+  bundles: TrustBundles,
   now: number,
 ): WorkloadIdentity {
   if (chain.length === 0) throw new IdentityError('SVID_MISSING', 'no X.509-SVID was presented');
@@ -33,10 +33,12 @@ export function verifyX509Svid(
     throw new IdentityError('SVID_INVALID', `chain is longer than ${MAX_CHAIN}`, { rule: 'path-length' });
   const leaf = parseCertificate(chain[0]!);
   const spiffeId = checkLeaf(leaf);
-  if (spiffeId.trustDomain !== bundle.trustDomain) {
+  const bundle = bundleFor(bundles, spiffeId.trustDomain);
+  if (bundle === undefined) {
+    const served = [bundles].flat().map(({ trustDomain }) => trustDomain);
     throw new IdentityError(
       'SVID_FOREIGN_TRUST_DOMAIN',
-      `SPIFFE ID is not of the trust domain ${bundle.trustDomain}`,
+      `SPIFFE ID is not of the trust domain ${served.join(' or ')}`,
     );
   }
   let refusal: IdentityError | undefined;

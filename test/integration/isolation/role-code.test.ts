@@ -7,6 +7,7 @@ import {
   courierFlags,
   doctorFlags,
   entryUrl,
+  fetcherFlags,
   gatewayFlags,
   publicationFlags,
   treeRoot,
@@ -86,6 +87,12 @@ describe.each([
     program: 'broker/gateway/child/gateway',
     flags: () => gatewayFlags(root),
     served: ['broker/console/pages'],
+  },
+  {
+    role: 'fetcher',
+    program: 'broker/identity/fetch/child/fetcher',
+    flags: () => fetcherFlags(root),
+    served: [],
   },
   {
     role: 'publication gateway',

@@ -1,0 +1,121 @@
+import { existsSync, readFileSync } from 'node:fs';
+import fc from 'fast-check';
+import { describe, expect, test } from 'vitest';
+import { bundleJson, jwtKey, x509Key } from '../../../test/fakes/bundles.ts';
+import { createTestPki } from '../../../test/fakes/pki.ts';
+import { IdentityError } from '../identity.ts';
+import { verifyX509Svid } from '../x509/x509-svid.ts';
+import { readBundleFile, readSpiffeBundle } from './spiffe-bundle.ts';
+
+const ours = await createTestPki({ trustDomain: 'example.org' });
+const theirs = await createTestPki({ trustDomain: 'partner.org' });
+const [x509, jwt] = [x509Key(ours), jwtKey('one')];
+const read = (text: string) => readSpiffeBundle('example.org', text);
+
+describe('a bundle', () => {
+  test('needs `keys` alone, and keeps X.509 and JWT authorities apart', () => {
+    const { roots, jwtAuthorities } = read(
+      bundleJson([
+        { ...x509, kid: 'two' },
+        { ...jwt, x5c: x509Key(theirs).x5c },
+      ]),
+    );
+    expect(roots.map(({ subject }) => subject)).toEqual(['CN=root of example.org']);
+    expect(jwtAuthorities).toEqual([jwt]);
+  });
+
+  test('has a sequence number of 64 bits and a refresh hint in seconds', () => {
+    const bundle = read(
+      '{"keys":[],"spiffe_sequence":18446744073709551615,"spiffe_refresh_hint":60,"more":1}',
+    );
+    expect(bundle).toMatchObject({ sequence: 2n ** 64n - 1n, refreshHintMs: 60_000 });
+  });
+
+  test('ignores keys whose `kty` or `use` is missing or unknown', () => {
+    const changes = [
+      { kty: undefined },
+      { kty: 'oct' },
+      { use: undefined },
+      { use: 'sig' },
+      { use: 'JWT-SVID' },
+    ];
+    const keys = changes.flatMap((change) => [x509, jwt].map((key) => ({ ...key, ...change })));
+    expect(read(bundleJson(keys))).toMatchObject({ roots: [], jwtAuthorities: [] });
+  });
+
+  test('ignores a key without `x5c`, and every certificate but the first', () => {
+    const lists = [undefined, [], [...x509.x5c, ...x509Key(theirs).x5c, 7]];
+    const { roots } = read(bundleJson(lists.map((x5c) => ({ ...x509, x5c }))));
+    expect(roots.map(({ subject }) => subject)).toEqual(['CN=root of example.org']);
+  });
+
+  test('in a file has exactly one certificate in each `x5c`', () => {
+    const text = bundleJson([{ ...x509, x5c: [...x509.x5c, ...x509Key(theirs).x5c] }]);
+    expect(() => readBundleFile('example.org', text)).toThrow('several certificates');
+  });
+
+  test('vouches for its own trust domain and for no other', async () => {
+    const bundles = [read(bundleJson([x509])), readBundleFile('partner.org', theirs.rootPem)];
+    const verify = async (spiffeId: string) =>
+      verifyX509Svid((await theirs.issue({ spiffeId })).chain, bundles, Date.now()).spiffeId.id;
+    expect(await verify('spiffe://partner.org/a')).toBe('spiffe://partner.org/a');
+    await expect(verify('spiffe://example.org/a')).rejects.toMatchObject({ reason: 'SVID_UNTRUSTED' });
+    await expect(verify('spiffe://third.org/a')).rejects.toMatchObject({
+      reason: 'SVID_FOREIGN_TRUST_DOMAIN',
+    });
+  });
+
+  test.each([
+    ['cut off', bundleJson([x509]).slice(0, -2), 'not JSON'],
+    ['nested without end', `{"keys":${'['.repeat(200_000)}${']'.repeat(200_000)}}`, 'trust bundle'],
+    ['without `keys`', '{}', 'no list of JWKs'],
+    ['that is a bundle map', '{"trust_domains":{"example.org":{"keys":[]}}}', 'no list of JWKs'],
+    ['with a sequence number that is no integer', bundleJson([], 1.5), 'spiffe_sequence'],
+    ['with a refresh hint that is no integer', bundleJson([], 1, 0.5), 'spiffe_refresh_hint'],
+    ['with an `x5c` that is no certificate', bundleJson([{ ...x509, x5c: ['AAAA'] }]), 'cannot be read'],
+    ['with a JWT key without `kid`', bundleJson([{ ...jwt, kid: undefined }]), 'without `kid`'],
+    ['with one `kid` twice', bundleJson([jwt, jwtKey('one')]), 'the same `kid`'],
+    ['with a private key', bundleJson([{ ...jwt, d: jwt.x }]), 'private key'],
+    ['with a point off its curve', bundleJson([{ ...jwt, y: jwt.x }]), 'cannot be read'],
+    ['with a huge `kid`', bundleJson([jwtKey('k'.repeat(3000))]), 'too large'],
+    ['with 65 JWT keys', bundleJson(Array(65).fill(jwt)), 'more than 64'],
+    ['with 65 roots', bundleJson(Array(65).fill(x509)), 'more than 64'],
+  ])('%s is refused', (_name, text, why) => expect(() => read(text)).toThrow(why));
+
+  test('is read or refused by name, whatever is changed in it', () => {
+    const good = bundleJson([x509, jwt], 1, 60);
+    const member = fc.constantFrom(...Object.keys({ ...x509, ...jwt }));
+    const texts = fc.oneof(
+      fc.json(),
+      fc
+        .tuple(fc.nat(good.length), fc.string({ maxLength: 1 }))
+        .map(([at, put]) => good.slice(0, at) + put + good.slice(at + 1)),
+      fc
+        .tuple(fc.constantFrom<object>(x509, jwt), member, fc.jsonValue())
+        .map(([key, name, value]) => bundleJson([{ ...key, [name]: value }])),
+    );
+    const isHandled = (text: string) => {
+      try {
+        return read(text).roots.every(({ publicKey }) => publicKey.type === 'public');
+      } catch (error) {
+        return error instanceof IdentityError;
+      }
+    };
+    fc.assert(fc.property(texts, isHandled), { numRuns: 1500 });
+  });
+});
+
+const VECTORS = new URL('../../../../shared/vectors/spiffe/', import.meta.url);
+describe.skipIf(!existsSync(VECTORS))('go-spiffe vectors (skipped when ../shared/vectors is absent)', () => {
+  const vector = (name: string) =>
+    readBundleFile('example.org', readFileSync(new URL(`spiffebundle_${name}.json`, VECTORS), 'utf8'));
+
+  test('valid_1 has one authority of each kind', () => {
+    const { roots, jwtAuthorities } = vector('valid_1');
+    expect([roots.length, jwtAuthorities.length]).toEqual([1, 1]);
+  });
+
+  test.each(['no_keys', 'missing_kid', 'multiple_x509'])('%s is refused', (name) =>
+    expect(() => vector(name)).toThrow(IdentityError),
+  );
+});

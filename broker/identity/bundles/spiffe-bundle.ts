@@ -1,0 +1,115 @@
+/** Reads the bundle of a trust domain: PEM certificates, or a JWK Set (SPIFFE_Trust_Domain_and_Bundle.md, section 4). */
+
+import { createPublicKey } from 'node:crypto';
+import { IdentityError } from '../identity.ts';
+import { type TrustBundle, trustBundleFromPem, trustBundleOf } from '../x509/trust-bundle.ts';
+
+/** A public JWK that signs JWT-SVIDs: `kty`, `kid`, `use: jwt-svid` and the key's parameters, nothing else. */
+export type JwtAuthority = Readonly<Record<string, string>> & { readonly kid: string };
+
+export interface SpiffeBundle extends TrustBundle {
+  readonly jwtAuthorities: readonly JwtAuthority[];
+  /** `spiffe_sequence`. */
+  readonly sequence?: bigint | undefined;
+  /** `spiffe_refresh_hint`, in milliseconds. */
+  readonly refreshHintMs?: number | undefined;
+}
+
+type Members = Readonly<Record<string, unknown>>;
+
+const KEY_TYPES: readonly unknown[] = ['EC', 'RSA', 'OKP'];
+const MAX_JWT_AUTHORITIES = 64;
+/** Room for RSA with 8192 bits and a long `kid`. */
+const MAX_JWK_LENGTH = 2048;
+
+/**
+ * Either form, told apart by the first character. A key with several certificates breaks X509-SVID.md, section 6.1, and is
+ * refused here: whoever wrote the file would believe that all of them are trusted.
+ *
+ * @throws IdentityError
+ */
+export function readBundleFile(trustDomain: string, text: string): SpiffeBundle {
+  if (!text.trimStart().startsWith('{'))
+    return { ...trustBundleFromPem(trustDomain, text), jwtAuthorities: [] };
+  const bundle = readSpiffeBundle(trustDomain, text);
+  const keys = parse(text)['keys'] as Members[];
+  if (keys.some(({ use, x5c }) => use === 'x509-svid' && Array.isArray(x5c) && x5c.length > 1))
+    throw refused('has several certificates in one `x5c`: give each a JWK of its own');
+  return bundle;
+}
+
+/**
+ * Keys of an unknown `kty` or `use` are ignored. A bundle without usable keys is valid, and vouches for nobody.
+ *
+ * @param defaultUse for keys without `use`: the JWT bundles of the Workload API are plain JWK Sets
+ * @throws IdentityError
+ */
+export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?: 'jwt-svid'): SpiffeBundle {
+  const document = parse(text);
+  const { keys } = document;
+  if (!Array.isArray(keys) || !keys.every(isObject)) throw refused('has no list of JWKs in `keys`');
+  const usedFor = (wanted: string) =>
+    keys.filter(({ kty, use = defaultUse }) => use === wanted && KEY_TYPES.includes(kty));
+  const forJwt = usedFor('jwt-svid');
+  if (forJwt.length > MAX_JWT_AUTHORITIES) throw refused(`has more than ${MAX_JWT_AUTHORITIES} JWT keys`);
+  const jwtAuthorities = forJwt.map(jwtAuthority);
+  if (new Set(jwtAuthorities.map(({ kid }) => kid)).size < forJwt.length)
+    throw refused('has two JWT keys with the same `kid`');
+  const hint = integer(document, 'spiffe_refresh_hint');
+  return {
+    ...trustBundleOf(trustDomain, usedFor('x509-svid').flatMap(firstCertificate)),
+    jwtAuthorities,
+    sequence: integer(document, 'spiffe_sequence'),
+    refreshHintMs: hint === undefined ? undefined : Number(hint) * 1000,
+  };
+}
+
+/** Whole numbers become `bigint`: a sequence number has 64 bits. */
+function parse(text: string): Members {
+  let document: unknown;
+  try {
+    document = JSON.parse(text, (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
+      /^\d{1,20}$/.test(source) ? BigInt(source) : value,
+    );
+  } catch (cause) {
+    throw refused('is not JSON', cause);
+  }
+  if (!isObject(document)) throw refused('is not a JSON object');
+  return document;
+}
+
+function integer(document: Members, name: string): bigint | undefined {
+  const value = document[name];
+  if (value === undefined || typeof value === 'bigint') return value;
+  throw refused(`has a \`${name}\` that is not a whole number`);
+}
+
+/** X509-SVID.md, section 6.2: a key without `x5c` is ignored, and so is every certificate but the first. */
+function firstCertificate({ x5c = [] }: Members): Buffer[] {
+  if (!Array.isArray(x5c) || !x5c.slice(0, 1).every((value) => typeof value === 'string'))
+    throw refused('has an `x5c` that is not a list of certificates');
+  return x5c.slice(0, 1).map((value: string) => Buffer.from(value, 'base64'));
+}
+
+function jwtAuthority(jwk: Members): JwtAuthority {
+  const { kid } = jwk;
+  if (typeof kid !== 'string' || kid === '') throw refused('has a JWT key without `kid`');
+  if ('d' in jwk) throw refused('has a private key');
+  let authority: JwtAuthority;
+  try {
+    const parameters = createPublicKey({ key: jwk, format: 'jwk' }).export({ format: 'jwk' });
+    authority = { ...(parameters as Record<string, string>), kid, use: 'jwt-svid' };
+  } catch (cause) {
+    throw refused('has a JWT key that cannot be read', cause);
+  }
+  if (JSON.stringify(authority).length > MAX_JWK_LENGTH) throw refused('has a JWT key that is too large');
+  return authority;
+}
+
+function isObject(value: unknown): value is Members {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function refused(what: string, cause?: unknown): IdentityError {
+  return new IdentityError('SVID_UNTRUSTED', `trust bundle ${what}`, { cause });
+}
