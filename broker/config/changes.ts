@@ -48,6 +48,28 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'listen.publication.certificate': LIVE,
   'listen.publication.key': LIVE,
   administrators: LIVE,
+  'attestation.self_signed': 'the listener of a gateway takes it at its start',
+  'attestation.audience': LIVE,
+  'attestation.credential_lifetime': LIVE,
+  'attestation.jwt_svid': LIVE,
+  'attestation.issuers[]': LIVE,
+  'attestation.issuers[].name': LIVE,
+  'attestation.issuers[].type': LIVE,
+  'attestation.issuers[].issuer': LIVE,
+  'attestation.issuers[].audience': LIVE,
+  'attestation.issuers[].jwks_file': LIVE,
+  'attestation.issuers[].jwks_url': LIVE,
+  'attestation.issuers[].jwks_ca': LIVE,
+  'attestation.issuers[].jwks_refresh': LIVE,
+  'attestation.issuers[].jwks_max_age': LIVE,
+  'attestation.issuers[].spiffe_id': LIVE,
+  'attestation.issuers[].require': LIVE,
+  'attestation.issuers[].record': LIVE,
+  'attestation.issuers[].strength': LIVE,
+  'attestation.issuers[].vouches_for': LIVE,
+  'attestation.issuers[].max_lifetime': LIVE,
+  'attestation.issuers[].rebind': LIVE,
+  'attestation.issuers[].rebinds_per_hour': LIVE,
   policy: 'the policy changes through its own file',
   state: 'the state is open and locked',
   'audit.directory': LOG,
@@ -103,7 +125,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
 } satisfies Record<KeysOf<ConfigDocument>, string>;
 
 /** People put credentials into URLs, arguments and variables: these values reach neither the log nor a caller. */
-const NOT_SHOWN = /\.(url|hook|command|environment)$/;
+const NOT_SHOWN = /\.(url|jwks_url|hook|command|environment)$/;
 
 /** Why a key, such as `tokens[].sessions`, needs a restart. Empty: it changes live. Undefined: it only groups others. */
 export function needsRestart(key: string): string | undefined {
@@ -163,6 +185,8 @@ function describe(before: Settings, after: Settings): string {
     );
   }
   const shown = ({ parsed, written }: Settings) =>
-    String(written ?? (parsed === undefined ? '(none)' : '(default)'));
+    typeof written === 'object'
+      ? JSON.stringify(written)
+      : String(written ?? (parsed === undefined ? '(none)' : '(default)'));
   return `${shown(before)} -> ${shown(after)}`;
 }

@@ -8,6 +8,7 @@ import { productionObjection } from '../../hsm-adapters/profiles/profiles.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../policy/names/spiffe-id.ts';
 import type { YamlPath } from '../../policy/source/source.ts';
 import { quoteSource } from '../../policy/source/source-issue.ts';
+import { checkAttestation } from './attestation.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { checkCourier } from './pages-and-courier.ts';
 import type { ConfigDocument } from './schema.ts';
@@ -24,6 +25,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
     findings.add(['audit', 'directory'], 'is the directory of `state` too; the log has one of its own');
   }
   checkTokens(document.tokens, findings);
+  checkAttestation(document, findings);
   checkCourier(document, findings);
   if (document.profile === 'production') checkProfiles(document.tokens, findings);
 }

@@ -9,6 +9,7 @@ import { formatSourceIssue, type SourceIssue } from '../../policy/source/source-
 import { readSource } from '../../policy/source/source-schema.ts';
 import type { Destination } from '../courier/protocol.ts';
 import type { LogLevel } from '../telemetry/log.ts';
+import { type AttestationConfig, toAttestation } from './attestation.ts';
 import type { Settings } from './changes.ts';
 import { checkDocument } from './checks.ts';
 import type { FileFinding, Findings } from './files.ts';
@@ -49,6 +50,7 @@ export interface LastmileConfig {
     | undefined;
   /** SPIFFE IDs. */
   readonly administrators: readonly string[];
+  readonly attestation: AttestationConfig;
   readonly policy: string;
   readonly state: string;
   readonly audit: {
@@ -195,6 +197,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       giveUpAfterMs: document.courier.give_up_after,
     },
     administrators: document.administrators,
+    attestation: toAttestation(document, at),
     policy: at(document.policy),
     state: at(document.state),
     audit: {

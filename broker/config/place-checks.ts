@@ -40,6 +40,7 @@ const CARE: Readonly<Record<PlaceKind, Care>> = {
   certificate: { isNeeded: true, isMarked: true, isAlways: true },
   'private-key': { isSecret: true, isNeeded: true, isMarked: true, isAlways: true },
   roots: { isNeeded: true, isAlways: true },
+  jwks: { isNeeded: true, isMarked: true, isAlways: true },
   pin: { isSecret: true, isMarked: true, isAlways: true },
   'pin-credential': { isSecret: true },
   'webhook-secret': { isSecret: true, isNeeded: true, isAlways: true },

@@ -18,6 +18,8 @@ export type PlaceKind =
   | 'private-key'
   /** Who a webhook's receiver is trusted by. */
   | 'roots'
+  /** The public keys of an OIDC issuer. */
+  | 'jwks'
   /** Read by a token's worker alone. */
   | 'pin'
   /** Read by the courier alone. */

@@ -10,6 +10,7 @@ import { isFirmwareCondition } from '../../hsm-adapters/firmware.ts';
 import { PROFILE_NAMES } from '../../hsm-adapters/profiles/profiles.ts';
 import { commandName } from '../advice/command.ts';
 import { NOTICE_TYPES } from '../courier/notice.ts';
+import { attestationSchema } from './attestation-schema.ts';
 import { leadsTo, type PlaceKind } from './places.ts';
 import { duration, listenAddress, size } from './values.ts';
 
@@ -248,6 +249,7 @@ export const configSchema = z.strictObject({
     .describe(
       'SPIFFE IDs that may call all of Admin and Audit, so that there is somebody before there are roles. While the policy has `governance`, adding one needs a restart.',
     ),
+  attestation: attestationSchema,
   policy: path('policy').describe('The policy file. Watched, and reloaded whole when it changes.'),
   state: path('state-directory').describe(
     'Directory for what the broker remembers: key catalog, freezes, counters, login attempts.',

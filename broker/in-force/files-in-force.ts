@@ -23,6 +23,7 @@ const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
   certificate: undefined,
   'private-key': undefined,
   roots: undefined,
+  jwks: undefined,
   'webhook-secret': undefined,
   'webhook-credential': undefined,
   // A worker that serves stays logged in, and the next login reads the PIN again.

@@ -1,7 +1,7 @@
 /** What a Verifier found out about a caller (RFC 9334: an attestation result), as rules and entries see it. Plain data. */
 
 /** One piece of evidence that passed its appraisal. It never holds a bearer token. */
-interface AppraisedEvidence {
+export interface AppraisedEvidence {
   readonly kind: 'x509-svid' | 'jwt-svid' | 'oidc';
   /**
    * `said`: its issuer repeats what it was told. `observed`: its issuer started or inspected the workload itself.

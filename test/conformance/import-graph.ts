@@ -419,6 +419,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/config/': {
     local: [
+      // What it can say of issuers.
+      'broker/identity/oidc/',
       // What lastmile.yaml can say of destinations.
       'broker/courier/protocol.ts',
       'broker/courier/notice.ts',

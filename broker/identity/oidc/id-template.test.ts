@@ -1,0 +1,18 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { canMeet, fillTemplate } from './id-template.ts';
+
+const TEMPLATE = 'spiffe://example.org/ci/{a}/job/{/nested/b}';
+
+test('no claim forges a path: each value is read back from its own segment', () => {
+  const tricky = fc.string({ unit: fc.constantFrom('/', '_', '2f', '%', '{a}', '$&', '*', '.') });
+  const value = fc.oneof(tricky, fc.string({ unit: 'binary' }));
+  fc.assert(
+    fc.property(value, value, (a, b) => {
+      const id = fillTemplate(TEMPLATE, (name) => (name === 'a' ? a : b));
+      const segments = /^spiffe:\/\/example.org\/ci\/([\w.-]*)\/job\/([\w.-]*)$/.exec(id)!.slice(1);
+      expect(segments.map((segment) => decodeURIComponent(segment.replaceAll('_', '%')))).toEqual([a, b]);
+      expect([canMeet(TEMPLATE, id), canMeet(TEMPLATE, `${id}/x`)]).toEqual([true, false]);
+    }),
+  );
+});
