@@ -15,6 +15,8 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Closed          | ← gateway | connection | – |
  * | Reject          | broker →  | connection | UTF-8 reason: the gateway closes that connection |
  * | Request         | ← gateway | request    | u32be connection · u8 method · u32be milliseconds left · protobuf bytes |
+ * | RequestWithMetadata | ← gateway | request | the same, with u16be length · credential · u16be length · proof before the protobuf bytes |
+ * | Attested        | broker →  | connection | ASCII SPIFFE ID: a connection with a self-signed certificate counts under it from now on |
  * | Cancel          | ← gateway | request    | – |
  * | Reply           | broker →  | request    | protobuf bytes |
  * | Failure         | broker →  | request    | u8 gRPC code · i32be milliseconds until a retry, or -1 · u16be message length · message · google.rpc.Status bytes |
@@ -69,6 +71,8 @@ export const EdgeFrame = {
   Accept: 25,
   Draining: 26,
   Limits: 27,
+  RequestWithMetadata: 28,
+  Attested: 29,
 } as const;
 
 /** How a gateway gets its connections. */
@@ -131,6 +135,8 @@ export interface GatewayConfiguration {
   readonly maxRequestsPerWorkload: number;
   /** Upper bound for every deadline, and the deadline of callers that give none. */
   readonly maxDeadlineMs: number;
+  /** `attestation.self_signed`: a client with a self-signed certificate may connect, to attest. Never to the control gateway. */
+  readonly allowsSelfSigned?: boolean | undefined;
 }
 
 /** What can change while a gateway serves. Lower ones end no connection that is open. */
@@ -141,6 +147,7 @@ export type GatewayLimits = Pick<
   | 'maxStreamInFlight'
   | 'maxRequestsPerWorkload'
   | 'maxDeadlineMs'
+  | 'allowsSelfSigned'
 >;
 
 /** What the publication gateway starts with. */
@@ -162,6 +169,9 @@ export const FAILURE_HEADER_BYTES = 7;
 /** What precedes the protobuf bytes in a Request. */
 export const REQUEST_HEADER_BYTES = 9;
 
+/** Of `lastmile-credential` and of `lastmile-proof`, each. */
+export const MAX_METADATA_BYTES = 8192;
+
 /** Why a handshake or a connection was refused: the keys of `refused_handshakes` in `status`. */
 export const REFUSALS = [
   'no-certificate',
@@ -173,6 +183,7 @@ export const REFUSALS = [
   'foreign-trust-domain',
   'broker-not-believed',
   'handshake-timeout',
+  'not-attested',
   'not-tls',
   'too-many-connections',
   'other',
@@ -200,4 +211,8 @@ export interface EdgeRequest {
   /** On the broker's monotonic clock (`performance.now()`), milliseconds. */
   readonly deadline: number;
   readonly payload: Buffer;
+  /** The metadata `lastmile-credential`, unverified. Each message of a stream has that of its stream. */
+  readonly credential?: string;
+  /** The metadata `lastmile-proof`, likewise. */
+  readonly proof?: string;
 }

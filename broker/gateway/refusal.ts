@@ -16,6 +16,11 @@ export interface Verdict {
   readonly why?: string | undefined;
 }
 
+export const NOT_ATTESTED: Verdict = {
+  reason: 'not-attested',
+  why: 'its certificate is self-signed, and it neither obtained nor showed a credential in time',
+};
+
 const OF_IDENTITY: Readonly<Record<IdentityReason, Refusal>> = {
   SVID_MISSING: 'no-certificate',
   SVID_INVALID: 'not-an-x509-svid',

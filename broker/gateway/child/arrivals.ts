@@ -11,6 +11,9 @@ export interface Arrival {
   readonly stream: ServerHttp2Stream;
   readonly headerBytes: number;
   readonly userAgent?: string | undefined;
+  /** `lastmile-credential` and `lastmile-proof`. Node joins repeated headers with a comma, which neither may contain. */
+  readonly credential?: string | undefined;
+  readonly proof?: string | undefined;
 }
 
 /**
@@ -44,7 +47,13 @@ export class Arrivals {
       session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
         if (isBeyond(headers['grpc-timeout'], this.maxDeadlineMs)) delete headers['grpc-timeout'];
         keepNoNeighbours(stream);
-        this.#current = { stream, headerBytes: sizeOf(headers), userAgent: headers['user-agent'] };
+        this.#current = {
+          stream,
+          headerBytes: sizeOf(headers),
+          userAgent: headers['user-agent'],
+          credential: headers['lastmile-credential']?.toString(),
+          proof: headers['lastmile-proof']?.toString(),
+        };
       });
       session.on('stream', (stream: ServerHttp2Stream) => {
         // Nobody has made a call of it: it was refused for its path or its content type.

@@ -14,6 +14,7 @@ import {
   EdgeFrame,
   FAILURE_HEADER_BYTES,
   type GatewayConfiguration,
+  MAX_METADATA_BYTES,
   REQUEST_HEADER_BYTES,
 } from '../protocol.ts';
 import type { Arrivals } from './arrivals.ts';
@@ -139,7 +140,18 @@ export class Calls implements Desk {
     this.#header.writeUInt32BE(context.connection.number, 0);
     this.#header.writeUInt8(context.method.number, 4);
     this.#header.writeUInt32BE(Math.max(0, Math.ceil(deadline - performance.now())), 5);
-    this.#channel.send(EdgeFrame.Request, id, this.#header, payload);
+    const { credential = '', proof = '' } = context.arrival;
+    if ((credential === '' && proof === '') || this.configuration.role === 'control')
+      this.#channel.send(EdgeFrame.Request, id, this.#header, payload);
+    else
+      this.#channel.send(
+        EdgeFrame.RequestWithMetadata,
+        id,
+        this.#header,
+        withLength(credential),
+        withLength(proof),
+        payload,
+      );
   }
 
   /** One workload after the other, as the broker takes them. */
@@ -238,4 +250,13 @@ export class Calls implements Desk {
     else if (this.#draining) call.sendStatus(DRAINING);
     else call.start(new StreamCall(this, call, context));
   }
+}
+
+/** A value that is too long travels as one that is malformed: the broker refuses it by name, and records that. */
+function withLength(value: string): Buffer {
+  const text = value.length > MAX_METADATA_BYTES ? 'too long' : value;
+  const bytes = Buffer.allocUnsafe(2 + text.length);
+  bytes.writeUInt16BE(text.length);
+  bytes.write(text, 2, 'latin1');
+  return bytes;
 }

@@ -28,11 +28,11 @@ import { Pages } from './pages.ts';
  * A gateway: the process that strangers talk to. It ends TLS, HTTP/2 and gRPC framing, and passes request bytes to
  * the broker undecoded. It holds no PIN, no state and no permission but to serve the sockets that it accepts.
  *
- * The same program plays both roles: `workload` admits KeyUse and nothing else, `control` the opposite. The broker
+ * The same program plays both roles: `workload` admits KeyUse and Attestation, `control` the others. The broker
  * enforces that again on the frames.
  */
 const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly ServiceName[]>> = {
-  workload: ['KeyUse'],
+  workload: ['KeyUse', 'Attestation'],
   control: ['Admin', 'Audit', 'Approvals'],
 };
 /** MiB of answers that wait in one connection, and of what HTTP/2 itself keeps for it: beyond, it opens no streams. */
@@ -63,6 +63,9 @@ const channel = connectToParent({
         return;
       case EdgeFrame.Reject:
         running?.listener.close(id);
+        return;
+      case EdgeFrame.Attested:
+        running?.listener.attested(id, payload.toString('latin1'));
         return;
       case EdgeFrame.Limits:
         running?.setLimits(JSON.parse(payload.toString('utf8')) as GatewayLimits);

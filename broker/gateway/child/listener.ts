@@ -14,13 +14,13 @@ import { IdentityError } from '../../identity/identity.ts';
 import { type TrustBundle, trustBundleFromPem } from '../../identity/x509/trust-bundle.ts';
 import { MAX_CHAIN, verifyX509Svid } from '../../identity/x509/x509-svid.ts';
 import type { GatewayConfiguration, Refusal, RefusedPeer, TlsMaterial } from '../protocol.ts';
-import { refusedPeer, type Verdict, verdictOfIdentity, verdictOfTls } from '../refusal.ts';
+import { NOT_ATTESTED, refusedPeer, type Verdict, verdictOfIdentity, verdictOfTls } from '../refusal.ts';
 import { keyOf, type SocketAddresses, Strangers, UNKNOWN } from './strangers.ts';
 import { HeldBytes, Workload } from './workload.ts';
 
 /** A client must have finished its handshake after so long … */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
-/** … and have sent its first request after so long again. */
+/** … and have sent its first request, or attested if its certificate is self-signed, after so long again. */
 const FIRST_REQUEST_MS = 15_000;
 
 /** Connections whose handshake is not finished, beside those that have been let in. */
@@ -32,7 +32,7 @@ const BACKLOG = 4_096;
 /** A sixteenth of the places is for SPIFFE IDs that have fewer than that: one alone, or a few, do not take all. */
 const LEFT_TO_OTHERS = 16;
 
-/** One mutually authenticated connection. */
+/** One connection whose handshake is over. */
 export interface Connection {
   /** Unique in this process, never used again. */
   readonly number: number;
@@ -42,7 +42,9 @@ export interface Connection {
   readonly chain: readonly Buffer[];
   readonly socket: TLSSocket;
   readonly openedAt: number;
-  readonly workload: Workload;
+  readonly isSelfSigned: boolean;
+  /** Replaced once, when a connection with a self-signed certificate has attested. */
+  workload: Workload;
   /** What its calls have this process hold. */
   readonly held: HeldBytes;
   hasSpoken: boolean;
@@ -60,7 +62,8 @@ interface ListenerHandlers {
  * The TLS 1.3 listener: who may connect, how many, and which connection is whose.
  *
  * Invariants:
- *   - no connection is handed on without a chain that `verifyX509Svid` accepted
+ *   - no connection is handed on without a chain that `verifyX509Svid` accepted, or a self-signed certificate where
+ *     that is allowed: such a one stays one of the `Strangers` until the broker says that it has attested
  *   - a request is attributed by all four of its connection's addresses and ports; two connections that look alike
  *     (the old one not yet reported closed) do not coexist: the newer is refused
  *   - a connection counts against the limits from the end of its handshake until it is closed; before, it is one of the
@@ -79,6 +82,8 @@ export class Listener {
   #crowdedOut = 0;
   readonly #workloads = new Map<string, Workload>();
   readonly #held = HeldBytes.ofAll();
+  readonly #heldByStrangers = HeldBytes.ofStrangers();
+  readonly #unattested = new Set<Connection>();
   readonly #greetings = new WeakMap<TLSSocket, Greeting>();
   #lastNumber = 0;
   #bundle: TrustBundle;
@@ -92,7 +97,7 @@ export class Listener {
     this.#tls = createTlsServer({
       ...secureContext(configuration.tls),
       requestCert: true,
-      rejectUnauthorized: true,
+      rejectUnauthorized: !this.#allowsSelfSigned,
       // Node calls it on the socket, which nobody else is shown before its handshake is over.
       ALPNCallback(this: unknown, { protocols }) {
         if (this instanceof TLSSocket) greetings.set(this, greeting(this));
@@ -156,17 +161,41 @@ export class Listener {
     });
     this.#bundle = bundle;
     for (const connection of this.#byNumber.values()) {
-      if ('fault' in this.#judge(connection.chain)) connection.socket.destroy();
+      if (!connection.isSelfSigned && 'fault' in this.#judge(connection.chain)) connection.socket.destroy();
     }
   }
 
   /** The limits in its configuration have changed. */
   resize(): void {
     this.#strangers.most = placesOfStrangers(this.#configuration);
+    // Node reads it for each connection; `#secured` refuses whatever OpenSSL did not accept, either way.
+    Object.assign(this.#tls, { rejectUnauthorized: !this.#allowsSelfSigned });
+    if (this.#allowsSelfSigned) return;
+    for (const { isSelfSigned, socket } of this.#byNumber.values()) if (isSelfSigned) socket.destroy();
   }
 
-  /** Ends connections that have been open for long without a single request. */
+  get #allowsSelfSigned(): boolean {
+    return this.#configuration.role === 'workload' && this.#configuration.allowsSelfSigned === true;
+  }
+
+  /** On the broker's word: the connection, with the calls that it has open, counts under this SPIFFE ID from now on. */
+  attested(number: number, spiffeId: string): void {
+    const connection = this.#byNumber.get(number);
+    if (connection === undefined || connection.socket.destroyed || !this.#unattested.has(connection)) return;
+    const workload = this.#letIn(connection.socket, spiffeId);
+    if (workload === undefined) return;
+    this.#unattested.delete(connection);
+    const stranger = connection.workload;
+    connection.workload = workload;
+    connection.held.moveTo(workload.held);
+    workload.takeOver(stranger);
+  }
+
+  /** Ends connections that have been open for long without a single request, or without having attested. */
   closeSilent(now: number): void {
+    for (const { openedAt, socket } of this.#unattested) {
+      if (now - openedAt > FIRST_REQUEST_MS && !socket.destroyed) this.#refuse(NOT_ATTESTED, socket);
+    }
     for (const { hasSpoken, openedAt, socket } of this.#byNumber.values()) {
       if (!hasSpoken && now - openedAt > FIRST_REQUEST_MS) socket.destroy();
     }
@@ -188,13 +217,14 @@ export class Listener {
     const leaving = this.#hasRoomFor(normal(address))
       ? this.#strangers.come(key, socket, address, performance.now())
       : socket;
-    leaving?.destroy();
-    if (leaving === socket) {
-      this.#handlers.refused('too-many-connections');
-      return;
+    if (leaving !== undefined) {
+      if (leaving === socket || this.#byAddresses.has(keyOf(leaving)))
+        this.#handlers.refused('too-many-connections');
+      // Its handshake fails with that, and is counted there.
+      else this.#crowdedOut += 1;
+      leaving.destroy();
+      if (leaving === socket) return;
     }
-    // Its handshake fails with that, and is counted there.
-    if (leaving !== undefined) this.#crowdedOut += 1;
     socket.once('close', () => this.#strangers.leave(key, socket));
     this.#tls.emit('connection', socket);
   }
@@ -207,7 +237,7 @@ export class Listener {
       return taken < (own < rest ? most : most - rest);
     };
     return (
-      isBelow(this.#byNumber.size, maxConnections) &&
+      isBelow(this.#byNumber.size - this.#unattested.size, maxConnections) &&
       isBelow(this.#perAddress.get(address) ?? 0, maxConnectionsPerAddress)
     );
   }
@@ -218,9 +248,14 @@ export class Listener {
     const chain = chainOf(this.#greetings.get(socket)?.leaf ?? socket.getPeerX509Certificate());
     const verdict = this.#judge(chain);
     const key = keyOf(socket);
+    // OpenSSL's last word on the chain: a self-signed certificate outside its validity has another.
+    const isSelfSigned =
+      this.#allowsSelfSigned &&
+      chain.length === 1 &&
+      String(socket.authorizationError) === 'DEPTH_ZERO_SELF_SIGNED_CERT';
+    const isTrusted = socket.authorized && !('fault' in verdict);
     if (
-      !socket.authorized ||
-      'fault' in verdict ||
+      !(isTrusted || isSelfSigned) ||
       socket.alpnProtocol !== 'h2' ||
       key === UNKNOWN ||
       this.#byAddresses.has(key)
@@ -228,23 +263,16 @@ export class Listener {
       this.#refuse('fault' in verdict ? verdictOfIdentity(verdict.fault) : { reason: 'other' }, socket);
       return;
     }
-    this.#strangers.leave(key);
     const address = normal(socket.remoteAddress ?? '');
-    const { spiffeId } = verdict;
-    // Others may have been let in since it came.
-    if (!this.#hasRoomFor(address, this.#workloads.get(spiffeId)?.connections)) {
-      this.#refuse({ reason: 'too-many-connections' }, socket);
-      return;
-    }
-    this.#perAddress.set(address, (this.#perAddress.get(address) ?? 0) + 1);
-    const workload =
-      this.#workloads.get(spiffeId) ?? new Workload(spiffeId, this.#held.ofWorkload(), this.#configuration);
-    workload.connections += 1;
-    this.#workloads.set(spiffeId, workload);
+    const workload = isTrusted
+      ? this.#letIn(socket, verdict.spiffeId)
+      : Workload.ofStranger(this.#heldByStrangers, this.#configuration);
+    if (workload === undefined) return;
     const connection: Connection = {
       number: ++this.#lastNumber,
       peer: `${address}:${socket.remotePort}`,
       chain,
+      isSelfSigned,
       socket,
       openedAt: performance.now(),
       workload,
@@ -253,17 +281,38 @@ export class Listener {
     };
     this.#byAddresses.set(key, connection);
     this.#byNumber.set(connection.number, connection);
+    if (isSelfSigned) this.#unattested.add(connection);
     socket.once('close', () => {
       this.#byAddresses.delete(key);
       this.#byNumber.delete(connection.number);
+      this.#unattested.delete(connection);
+      this.#handlers.closed(connection);
+    });
+    this.#handlers.opened(connection);
+  }
+
+  /** Counts it under its address and SPIFFE ID until it closes. Undefined: there was no room, and it has been refused. */
+  #letIn(socket: TLSSocket, spiffeId: string): Workload | undefined {
+    this.#strangers.leave(keyOf(socket));
+    const address = normal(socket.remoteAddress ?? '');
+    // Others may have been let in since it came.
+    if (!this.#hasRoomFor(address, this.#workloads.get(spiffeId)?.connections)) {
+      this.#refuse({ reason: 'too-many-connections' }, socket);
+      return undefined;
+    }
+    this.#perAddress.set(address, (this.#perAddress.get(address) ?? 0) + 1);
+    const workload =
+      this.#workloads.get(spiffeId) ?? new Workload(spiffeId, this.#held.ofWorkload(), this.#configuration);
+    workload.connections += 1;
+    this.#workloads.set(spiffeId, workload);
+    socket.once('close', () => {
       const left = (this.#perAddress.get(address) ?? 1) - 1;
       if (left === 0) this.#perAddress.delete(address);
       else this.#perAddress.set(address, left);
       workload.connections -= 1;
       if (workload.connections === 0) this.#workloads.delete(spiffeId);
-      this.#handlers.closed(connection);
     });
-    this.#handlers.opened(connection);
+    return workload;
   }
 
   #judge(chain: readonly Buffer[]): { readonly spiffeId: string } | { readonly fault: IdentityError } {

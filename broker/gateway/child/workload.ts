@@ -9,8 +9,17 @@ const MAX_PER_WORKLOAD = 32 << 20;
 /** … and everybody together. */
 const MAX_IN_ALL = 128 << 20;
 /** Of that, for workloads that hold little: a few that hold all they may do not keep out the others. */
-const LEFT_TO_OTHERS = 16 << 20;
-const LITTLE = 1 << 20;
+const RESERVE: Reserve = { bytes: 16 << 20, little: 1 << 20 };
+/** Connections that have not attested hold theirs apart, … */
+const MAX_OF_STRANGERS = 48 << 20;
+/** … and each of the 1,024 that there can be has room for an ordinary Attest, whatever the others hold. */
+const RESERVE_OF_STRANGERS: Reserve = { bytes: 32 << 20, little: 32 << 10 };
+
+/** The last `bytes` of a limit are for those who hold no more than `little`. */
+interface Reserve {
+  readonly bytes: number;
+  readonly little: number;
+}
 
 /**
  * Bytes that callers have this process hold, counted before they are held: requests while they arrive and wait, answers
@@ -18,16 +27,29 @@ const LITTLE = 1 << 20;
  */
 export class HeldBytes {
   readonly #limit: number;
-  readonly #above: HeldBytes | undefined;
+  #above: HeldBytes | undefined;
+  readonly #reserve: Reserve | undefined;
   #bytes = 0;
 
-  private constructor(limit: number, above?: HeldBytes) {
+  private constructor(limit: number, above?: HeldBytes, reserve?: Reserve) {
+    this.#reserve = reserve;
     this.#limit = limit;
     this.#above = above;
   }
 
   static ofAll(): HeldBytes {
-    return new HeldBytes(MAX_IN_ALL);
+    return new HeldBytes(MAX_IN_ALL, undefined, RESERVE);
+  }
+
+  static ofStrangers(): HeldBytes {
+    return new HeldBytes(MAX_OF_STRANGERS, undefined, RESERVE_OF_STRANGERS);
+  }
+
+  /** Of a connection that has attested: what it holds counts for its workload from now on. */
+  moveTo(workload: HeldBytes): void {
+    this.#above?.give(this.#bytes);
+    this.#above = workload;
+    workload.add(this.#bytes);
   }
 
   ofWorkload(): HeldBytes {
@@ -47,8 +69,9 @@ export class HeldBytes {
     let below = 0;
     for (let at: HeldBytes | undefined = this; at !== undefined; at = at.#above) {
       const held = at.#bytes + bytes;
-      const isForOthers = at.#above === undefined && below > LITTLE;
-      if (held > at.#limit - (isForOthers ? LEFT_TO_OTHERS : 0)) return false;
+      const reserve = at.#reserve;
+      if (held > at.#limit - (reserve !== undefined && below > reserve.little ? reserve.bytes : 0))
+        return false;
       below = held;
     }
     this.add(bytes);
@@ -69,8 +92,13 @@ export class HeldBytes {
 const MIN_STREAMS = 4;
 /** Calls that wait for news: they take no place of a request, and have a few of their own on each connection. */
 const WATCHES_PER_CONNECTION = 4;
+/** Open at once on a connection that has not attested. */
+const REQUESTS_PER_STRANGER = 8;
 /** After so long without too many calls, connections are as wide as before. */
 const CALM_MS = 10_000;
+
+/** How many streams each connection has been told it may have; that outlasts its change of workload when it attests. */
+const told = new WeakMap<Http2Session, number>();
 
 interface WorkloadLimits {
   readonly maxRequestsPerWorkload: number;
@@ -88,8 +116,6 @@ export class Workload {
   readonly spiffeId: string;
   readonly held: HeldBytes;
   readonly #limits: WorkloadLimits;
-  /** What each connection has been told. */
-  readonly #told = new WeakMap<Http2Session, number>();
   /** Streams that read no further because of what their workload has open. */
   readonly #stalled = new Set<() => void>();
   connections = 0;
@@ -103,6 +129,16 @@ export class Workload {
     this.held = held;
     this.#limits = limits;
     this.#streams = limits.maxStreamsPerConnection;
+  }
+
+  /** Of one connection that has not attested. All of these have the empty SPIFFE ID, and so share one turn at the pipe. */
+  static ofStranger(held: HeldBytes, { maxStreamsPerConnection }: WorkloadLimits): Workload {
+    const stranger = new Workload('', held, {
+      maxStreamsPerConnection,
+      maxRequestsPerWorkload: REQUESTS_PER_STRANGER,
+    });
+    stranger.connections = 1;
+    return stranger;
   }
 
   /** Unary calls from their headers on, and messages of streams that the broker has. */
@@ -145,6 +181,13 @@ export class Workload {
     this.#watches -= 1;
   }
 
+  /** Takes over the calls that a connection opened before it had attested. */
+  takeOver(stranger: Workload): void {
+    this.#requests += stranger.#requests;
+    this.#watches += stranger.#watches;
+    for (const resume of stranger.#stalled) resume();
+  }
+
   /** Called once when there is room again. */
   whenNotFull(resume: () => void): void {
     this.#stalled.add(resume);
@@ -164,10 +207,10 @@ export class Workload {
     } else if (this.#streams < widest && this.#requests < most / 4 && now - this.#lastExcess > CALM_MS) {
       this.#streams = widest;
     }
-    if (session === undefined || (this.#told.get(session) ?? widest) === this.#streams) return;
+    if (session === undefined || (told.get(session) ?? widest) === this.#streams) return;
     // The next call tells it, once the last word has been heard.
     if (session.closed || session.destroyed || session.pendingSettingsAck) return;
-    this.#told.set(session, this.#streams);
+    told.set(session, this.#streams);
     session.settings({ maxConcurrentStreams: this.#streams });
   }
 }

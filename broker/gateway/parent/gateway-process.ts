@@ -8,9 +8,11 @@ import { type Method, methodByNumber } from '../../proto/methods.ts';
 import {
   clientOf,
   EdgeFrame,
+  type EdgeRequest,
   FAILURE_HEADER_BYTES,
   type GatewayConfiguration,
   type GatewayLimits,
+  MAX_METADATA_BYTES,
   MAX_REFUSED_PEER_BYTES,
   REFUSALS,
   REQUEST_HEADER_BYTES,
@@ -29,7 +31,7 @@ import type { ListeningSocket } from './listening-sockets.ts';
 import { PageInlet } from './page-inlet.ts';
 
 const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly string[]>> = {
-  workload: ['KeyUse', 'Health'],
+  workload: ['KeyUse', 'Attestation', 'Health'],
   control: ['Admin', 'Audit', 'Approvals', 'Health'],
 };
 /** Twice what an honest gateway keeps in flight. */
@@ -53,6 +55,8 @@ export class GatewayProcess {
   readonly #options: GatewayOptions;
   readonly #process: ListenerProcess;
   readonly #open = new Set<number>();
+  /** Of those, the ones that an Attested frame was sent for. */
+  readonly #attested = new Set<number>();
   readonly #waiting = new Map<number, Reply>();
   readonly #pages: PageInlet | undefined;
   #instance = 0;
@@ -105,6 +109,13 @@ export class GatewayProcess {
     if (this.#open.has(local)) this.#process.send(EdgeFrame.Reject, local, Buffer.from(reason));
   }
 
+  attested(connection: number, spiffeId: string): void {
+    const local = connection - this.#instance * CONNECTIONS_PER_INSTANCE;
+    if (!this.#open.has(local) || this.#attested.has(local)) return;
+    this.#attested.add(local);
+    this.#process.send(EdgeFrame.Attested, local, Buffer.from(spiffeId));
+  }
+
   renewCertificates(tls: TlsMaterial): Promise<void> {
     return this.#process.renewCertificates(tls);
   }
@@ -150,7 +161,8 @@ export class GatewayProcess {
   #frame(type: number, id: number, payload: Buffer): void {
     switch (type) {
       case EdgeFrame.Request:
-        this.#request(id, payload);
+      case EdgeFrame.RequestWithMetadata:
+        this.#request(id, payload, type === EdgeFrame.RequestWithMetadata);
         return;
       case EdgeFrame.Cancel:
         this.#cancelled(id);
@@ -164,6 +176,7 @@ export class GatewayProcess {
         return;
       case EdgeFrame.Closed:
         if (!this.#open.delete(id)) throw new ProtocolError('closed a connection that is not open');
+        this.#attested.delete(id);
         this.#options.onClosed(this.#global(id));
         return;
       case EdgeFrame.RefusedPeer:
@@ -200,7 +213,7 @@ export class GatewayProcess {
     this.#options.onOpen(this.#global(id), peer);
   }
 
-  #request(id: number, payload: Buffer): void {
+  #request(id: number, payload: Buffer, hasMetadata: boolean): void {
     if (payload.length < REQUEST_HEADER_BYTES) throw new ProtocolError('request without its header');
     const connection = payload.readUInt32BE(0);
     const method = methodByNumber(payload.readUInt8(4));
@@ -211,17 +224,18 @@ export class GatewayProcess {
     if (this.#waiting.size >= MAX_WAITING)
       throw new ProtocolError('more requests than it may have in flight');
     const left = Math.min(payload.readUInt32BE(5), this.#maxDeadlineMs);
+    if (hasMetadata && this.#options.configuration.role === 'control')
+      throw new ProtocolError('credential or proof on the control listener');
+    const plain = {
+      connection: this.#global(connection),
+      method: method.number,
+      deadline: performance.now() + left,
+      payload: payload.subarray(REQUEST_HEADER_BYTES),
+    };
+    const request = hasMetadata ? withMetadata(plain) : plain;
     const reply = new Reply(this.#waiting, id, this.#process);
     this.#waiting.set(id, reply);
-    this.#options.onRequest(
-      {
-        connection: this.#global(connection),
-        method: method.number,
-        deadline: performance.now() + left,
-        payload: payload.subarray(REQUEST_HEADER_BYTES),
-      },
-      reply,
-    );
+    this.#options.onRequest(request, reply);
   }
 
   #admits(method: Method): boolean {
@@ -233,6 +247,7 @@ export class GatewayProcess {
     const open = [...this.#open];
     this.#waiting.clear();
     this.#open.clear();
+    this.#attested.clear();
     if (this.#pages !== undefined) {
       this.#pages.ended();
       this.#options.onPagesGone?.();
@@ -275,6 +290,27 @@ class Reply implements Responder {
   #isFirst(): boolean {
     return this.#waiting.get(this.#id) === this && this.#waiting.delete(this.#id);
   }
+}
+
+/** Takes credential and proof off the front of the payload. */
+function withMetadata({ connection, method, deadline, payload }: EdgeRequest): EdgeRequest {
+  let at = 0;
+  const next = (): string => {
+    const length = at + 2 > payload.length ? 0 : payload.readUInt16BE(at);
+    at += 2 + length;
+    if (length > MAX_METADATA_BYTES || at > payload.length) throw new ProtocolError('metadata is malformed');
+    return payload.toString('latin1', at - length, at);
+  };
+  const credential = next();
+  const proof = next();
+  return {
+    connection,
+    method,
+    deadline,
+    payload: payload.subarray(at),
+    ...(credential === '' ? {} : { credential }),
+    ...(proof === '' ? {} : { proof }),
+  };
 }
 
 function readRefusedPeer(payload: Buffer): RefusedPeer {

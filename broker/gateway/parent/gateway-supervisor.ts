@@ -81,6 +81,11 @@ export interface Gateway {
   /** The gateway closes that connection, and `onClosed` follows. Does nothing when it is gone. */
   reject(connection: number, reason: string): void;
   /**
+   * A connection with a self-signed certificate has been issued a credential, or has shown a valid one: from now on it counts
+   * under `spiffeId`, and is not closed as a stranger's. The first call for a connection decides; further ones cost nothing.
+   */
+  attested(connection: number, spiffeId: string): void;
+  /**
    * For new connections; open ones that the new trust bundle does not accept are ended. Resolves when no process is left
    * that shows the old ones.
    */
@@ -127,6 +132,9 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       pagesPort: pagesSocket?.port,
       reject: (connection, reason) => {
         for (const process of processes) process.reject(connection, reason);
+      },
+      attested: (connection, spiffeId) => {
+        for (const process of processes) process.attested(connection, spiffeId);
       },
       renewCertificates: async (tls) => {
         shared.tls = tls;

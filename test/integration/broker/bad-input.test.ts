@@ -245,7 +245,11 @@ describe('garbage for a message', () => {
       const path = `/lastmile.v1.${method.service}/${method.name}`;
       for (const payload of garbage) {
         const call = method.streaming ? rawStream : rawCall;
-        const answer = await call(method.service === 'KeyUse' ? raw : rawAdmin, path, payload);
+        const answer = await call(
+          ['KeyUse', 'Attestation'].includes(method.service) ? raw : rawAdmin,
+          path,
+          payload,
+        );
         expect(answer, `${path} ${payload.toString('hex')}`).toMatchObject({
           code: INVALID_ARGUMENT,
           reason: 'REQUEST_INVALID',

@@ -2,6 +2,7 @@ import {
   type Client,
   type ClientOptions,
   credentials,
+  Metadata,
   makeGenericClientConstructor,
   type ServiceError,
 } from '@grpc/grpc-js';
@@ -179,13 +180,20 @@ export function method(name: string): Method {
 
 export type Outcome = { readonly ok: Buffer } | { readonly error: ServiceError };
 
-export function call(client: Client, path: string, payload: Buffer, deadlineMs = 8_000): Promise<Outcome> {
+export function call(
+  client: Client,
+  path: string,
+  payload: Buffer,
+  deadlineMs = 8_000,
+  metadata = new Metadata(),
+): Promise<Outcome> {
   return new Promise((resolve) => {
     client.makeUnaryRequest(
       path,
       asIs,
       asIs,
       payload,
+      metadata,
       { deadline: Date.now() + deadlineMs },
       (error, value) => {
         resolve(error === null ? { ok: value! } : { error });
@@ -194,6 +202,6 @@ export function call(client: Client, path: string, payload: Buffer, deadlineMs =
   });
 }
 
-export function openStream(client: Client, path = method('SignStream').path) {
-  return client.makeBidiStreamRequest(path, asIs, asIs);
+export function openStream(client: Client, path = method('SignStream').path, metadata = new Metadata()) {
+  return client.makeBidiStreamRequest(path, asIs, asIs, metadata);
 }
