@@ -1,5 +1,6 @@
 /** What a policy is asked and what it answers: the words of a decision. */
 
+import type { IdentityFacts } from './names/identity-facts.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
 
 /** `now`: `nbf` is there, and is the moment of signing. */
@@ -50,6 +51,8 @@ export interface KeyUseQuestion {
    * deny rule.
    */
   readonly circumstances?: Circumstances | undefined;
+  /** Set by the policy itself while it asks a subject's own rules: `spiffeId` is the subject then, and this is the caller. */
+  readonly actor?: string | undefined;
 }
 
 /** What a condition can compute with. Frozen by whoever makes it; plain prototypes only. */
@@ -65,7 +68,7 @@ export type FactValue =
 export type Facts = { readonly [name: string]: FactValue };
 
 /** The moment and the request, as the broker saw them; all of it goes into the entry, so that it can be replayed. */
-export interface Circumstances {
+export interface Circumstances extends IdentityFacts {
   /** Milliseconds of the Unix epoch. */
   readonly now: number;
   /** How far `now` may be wrong, milliseconds; Infinity: nobody knows. Windows fail closed beyond the policy's bound. */
@@ -80,13 +83,11 @@ export interface Circumstances {
   readonly version: number;
   /** Typed signing: what is to be built, under its type's name. */
   readonly typed?: { readonly type: FactsType; readonly facts: Facts } | undefined;
-  /** Evidence that the identity rests on: `x509-svid`, later `jwt-svid`, `oidc`, `tpm`. */
-  readonly evidence: readonly string[];
   /** Without the port. Empty when unknown. */
   readonly peerAddress: string;
 }
 
-export type LimitScope = 'workload' | 'key' | 'workload-and-key' | 'trust-domain' | 'rule';
+export type LimitScope = 'workload' | 'key' | 'workload-and-key' | 'trust-domain' | 'rule' | 'subject';
 
 /** One of a rule's limits. All of a request are checked and consumed in one step, by whoever keeps the counters. */
 export interface Limit {
@@ -101,6 +102,8 @@ export interface Limit {
   readonly window: 'smooth' | 'fixed';
   /** How much may come at once, below `max`; it comes back at `max` in `perMs`, evenly. Not for life. */
   readonly burst?: number | undefined;
+  /** It is of one of the subject's own rules, and counts as if the subject had asked. */
+  readonly isOfSubject?: boolean | undefined;
 }
 
 /** What must hold against history. The value is reserved durably before a token is asked. */
@@ -115,6 +118,8 @@ export interface Guard {
 /** One allow rule that holds, and what it costs to use it. */
 export interface Allowance {
   readonly rule: string;
+  /** On behalf of a subject, two rules hold together. `rule` is then the one with a quorum, or else the actor's. */
+  readonly rules?: { readonly actor: string; readonly subject: string } | undefined;
   readonly limits: readonly Limit[];
   readonly guards: readonly Guard[];
   /** Absent: nobody has to agree. */
@@ -143,6 +148,8 @@ export interface RuleVerdict {
   readonly rule: string;
   readonly effect: 'allow' | 'deny';
   readonly matched: boolean;
+  /** It was asked about the subject that the caller acts for, not about the caller. */
+  readonly forSubject?: boolean | undefined;
   /**
    * What did not hold, in words: `workload does not match`, `operation decrypt is not among sign, verify`. Of a rule that
    * matches, what is left to be done: `needs 2 approvals of treasury, within 15m`.
@@ -163,6 +170,20 @@ export interface Decision {
    */
   readonly alternatives?: readonly Allowance[] | undefined;
   readonly observed?: readonly Observation[] | undefined;
+  /** Of a denial by default: what the caller's identity lacks, or what is too old, in words that the caller may hear. */
+  readonly missing?: readonly string[] | undefined;
+}
+
+/** An identity at a moment: all that `evidence`, `proof` and `subjects` of a rule look at. */
+export type IdentityAtMoment = IdentityFacts & Pick<Circumstances, 'now' | 'clockDoubtMs'>;
+
+/** An allow rule, as a workload that it names may see it. */
+export interface OwnRule {
+  readonly id: string;
+  readonly keys: string[];
+  readonly operations: Operation[];
+  /** What the rule's `evidence`, `proof` and `subjects` ask for and the identity lacks, in words. */
+  readonly missing: string[];
 }
 
 export interface ExplainedDecision extends Decision {
@@ -231,9 +252,11 @@ export interface PolicySet extends ApprovalPolicy {
   decideMethod(question: MethodQuestion): MethodDecision;
   /**
    * What this identity may do with this key in at least one algorithm; empty: it may not learn that the key exists.
-   * For reads (`GetPublicKey`, `ListKeys`), which are allowed where any use is.
+   * For reads (`GetPublicKey`, `ListKeys`), which are allowed where any use is. With a `subject`: what both may do.
    */
-  usableOperations(spiffeId: string, key: string): readonly Operation[];
+  usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];
+  /** The allow rules that name this workload, in the order of the file. */
+  ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[];
   /** False: an allow rule of typed signing names the key, so that nobody signs with it what is not understood. */
   takesRawSigning(key: string): boolean;
   /**

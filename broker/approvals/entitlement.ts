@@ -66,6 +66,7 @@ export class Entitlement {
       approval: id,
       origin: audit.origin,
       requester,
+      onBehalfOf: petition.onBehalfOf,
       operation,
       key,
       version,

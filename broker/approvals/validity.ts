@@ -6,7 +6,7 @@
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import { Failure } from '../failure/failure.ts';
 import type { ApprovalRow } from '../state/approval-rows.ts';
-import type { Act } from './act/act.ts';
+import type { Act, Requesting } from './act/act.ts';
 import { isWithin } from './act/coverage.ts';
 import type { Petition } from './act/petition.ts';
 import { type ActTerms, authorityDigest, termsOf } from './act/terms.ts';
@@ -53,7 +53,7 @@ export class Validity {
   /** What gives its rule a meaning is no longer what it was when it was asked for. */
   isVoid({ act, row }: { readonly act: Act; readonly row: Pick<ApprovalRow, 'catalogEntry'> }): boolean {
     try {
-      return this.authority(act.rule, act.requester, act.key, row.catalogEntry) !== act.authority;
+      return this.authority(act.rule, act, act.key, row.catalogEntry) !== act.authority;
     } catch (error) {
       if (error instanceof Failure) return true;
       throw error;
@@ -71,19 +71,21 @@ export class Validity {
   }
 
   /** @throws Failure POLICY_DENIED when the policy in force knows no such rule */
-  authority(rule: string, requester: string, key: string, catalogEntry: string): string {
+  authority(rule: string, { requester, onBehalfOf }: Requesting, key: string, catalogEntry: string): string {
     const policy = this.#options.policy();
     let known = this.#authorities.get(policy);
     if (known === undefined || known.size > MAX_REMEMBERED) {
       known = new Map();
       this.#authorities.set(policy, known);
     }
-    const name = JSON.stringify([rule, requester, key, catalogEntry]);
+    const name = JSON.stringify([rule, requester, onBehalfOf?.subject, key, catalogEntry]);
     let authority = known.get(name);
     if (authority === undefined) {
       const meaning = policy.authorityOf(rule, requester, key);
       if (meaning === '') throw new Failure('POLICY_DENIED', 'the policy does not allow this');
-      authority = authorityDigest(meaning, catalogEntry);
+      // The deny rules that reach the subject are part of what people agree to.
+      const ofSubject = onBehalfOf === undefined ? '' : policy.authorityOf(rule, onBehalfOf.subject, key);
+      authority = authorityDigest(meaning + ofSubject, catalogEntry);
       known.set(name, authority);
     }
     return authority;

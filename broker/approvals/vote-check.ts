@@ -64,7 +64,7 @@ export class VoteCheck {
 
   /** The votes that count now for this quorum, one for each person. */
   counting({ votes, act }: Pick<OpenApproval, 'votes' | 'act'>, quorum: Quorum): readonly CastVote[] {
-    return countingVotes(votes, quorum, act.requester, this.context(), (vote) => this.#verified.get(vote));
+    return countingVotes(votes, quorum, act, this.context(), (vote) => this.#verified.get(vote));
   }
 
   /** Why votes cannot count now, by their leaf index; each text has the approver as its subject. */
@@ -73,8 +73,7 @@ export class VoteCheck {
     return new Map(
       votes.map(({ leafIndex, approver, key }) => [
         leafIndex,
-        approverObjection(approver, quorum, act.requester, context) ??
-          keyObjection(approver, key, quorum, context),
+        approverObjection(approver, quorum, act, context) ?? keyObjection(approver, key, quorum, context),
       ]),
     );
   }

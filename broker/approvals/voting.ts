@@ -74,7 +74,7 @@ export class Voting {
       if (open.act.content.kind === 'attached')
         requireContent(id, await answered(store.attachment(id)), proof);
       const context = votes.context();
-      const objection = approverObjection(person, open.quorum, open.act.requester, context);
+      const objection = approverObjection(person, open.quorum, open.act, context);
       if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${objection}`);
       const { key, verification } = await votes.keyOf(person, signature, open);
       const kept = keptSignature(signature);
@@ -166,7 +166,7 @@ export class Voting {
       requireReason(reason);
       // Also what has its last use out: that use may come back, and must not find it open.
       const open = await this.#votable(approvals.unsettled(id), id, by);
-      const objection = approverObjection(by.approver, open.quorum, open.act.requester, votes.context());
+      const objection = approverObjection(by.approver, open.quorum, open.act, votes.context());
       if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${by.approver}\` ${objection}`);
       return this.#end(open, 'rejected', reason, by, by.approver);
     });

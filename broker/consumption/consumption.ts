@@ -4,6 +4,7 @@ import type { Allowance, Decision, Observation } from '../../policy/decision.ts'
 import type { ApprovalBefore, Approvals, Petition } from '../approvals/act/petition.ts';
 import type { EntryDraft, EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../failure/failure.ts';
+import { actsFor } from '../identity/caller-facts.ts';
 import type { WorkloadIdentity } from '../identity/identity.ts';
 import type { ReservationStore } from '../state/writes.ts';
 import { type Consumed, ConsumedBefore, ConsumedNow, NothingConsumed } from './consumed.ts';
@@ -77,7 +78,10 @@ export class Consumption {
   /** To be told of a use that ran and has no entry: after a restart nothing else would know of it. */
   counted({ charges }: Consumed, { identity, key }: Pick<Costs, 'identity' | 'key'>): void {
     if (charges.length > 0)
-      this.#options.onCounted?.(this.#options.now(), decodeCharges(charges, identity.spiffeId.id, key));
+      this.#options.onCounted?.(
+        this.#options.now(),
+        decodeCharges(charges, identity.spiffeId.id, key, actsFor(identity)),
+      );
   }
 
   /** Resolves when people have agreed. @throws Failure when they have not, or nobody waits any longer */
@@ -139,7 +143,7 @@ export class Consumption {
   }
 
   #charges(limits: Allowance['limits'], { identity, key, bytes }: Costs): readonly Charge[] {
-    return chargesFor(limits, { spiffeId: identity.spiffeId.id, key, bytes });
+    return chargesFor(limits, { spiffeId: identity.spiffeId.id, onBehalfOf: actsFor(identity), key, bytes });
   }
 
   async #takeFirst(alternatives: readonly Allowance[], costs: Costs): Promise<ConsumedNow | ConsumedBefore> {

@@ -205,7 +205,8 @@ function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUs
   const { subject, key = '', rule = '', inputs, request } = entry;
   const { charges: encoded, guards, approval, request: digest } = inputs ?? {};
   if (encoded === undefined && digest === undefined) return undefined;
-  const charges: readonly LoggedCharge[] = encoded === undefined ? [] : decodeCharges(encoded, subject, key);
+  const charges: readonly LoggedCharge[] =
+    encoded === undefined ? [] : decodeCharges(encoded, subject, key, entry.attested?.onBehalfOf?.subject);
   if (request === undefined || typeof digest !== 'string') return { leafIndex, timeMs, charges };
   const isLasting =
     guards !== undefined ||

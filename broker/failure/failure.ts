@@ -22,8 +22,10 @@ export class Failure extends Error {
 }
 
 /** The same for what no rule allows and for a key that is not there: neither is told from the other. */
-export function denied(): Failure {
-  return new Failure('POLICY_DENIED', 'the policy does not allow this');
+export function denied(missing?: readonly string[]): Failure {
+  // `Decision.missing` is about the caller's identity, and says nothing of whether the key exists.
+  const why = missing === undefined ? '' : `: ${missing.join('; ')}`;
+  return new Failure('POLICY_DENIED', `the policy does not allow this${why}`);
 }
 
 /** The same for everything that can be wrong with a ciphertext. */

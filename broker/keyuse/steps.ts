@@ -34,6 +34,7 @@ import { isWorthAnotherAttempt, toFailure } from '../failure/adapter-failure.ts'
 import { auditFailure } from '../failure/audit-failure.ts';
 import { ciphertextRejected, denied, Failure } from '../failure/failure.ts';
 import type { Caller } from '../identity/caller.ts';
+import { actsFor, identityFacts } from '../identity/caller-facts.ts';
 import type { Standing } from '../identity/standing.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { catalogEntryOf, type KeyCatalog } from '../keys/key-catalog.ts';
@@ -127,7 +128,7 @@ export class Steps {
     const { operation, request, content, bytes, typed, recordedAs, stands, expiresAt } = intent;
     const { clock } = this.#options;
     const { peer } = caller;
-    const { credential } = caller.identity;
+    const { evidence, attested, svidIssuedAt, isProven } = identityFacts(caller);
     return {
       caller,
       call,
@@ -144,10 +145,10 @@ export class Steps {
         content,
         version: request.version ?? 0,
         typed,
-        evidence:
-          credential.type === 'issued'
-            ? credential.attested.evidence.map(({ kind }) => kind)
-            : X509_SVID_ALONE,
+        evidence,
+        attested,
+        svidIssuedAt,
+        isProven,
         peerAddress: peer.slice(0, Math.max(0, peer.lastIndexOf(':'))),
       },
     };
@@ -171,8 +172,11 @@ export class Steps {
   /** Policy on identity, operation and name. @throws Refused */
   decide(use: Use, object: Objecting = endWith): Decision {
     const decision = this.#ask(use, use.circumstances);
-    if (decision.effect === 'deny')
-      object(new Refused(use, denied(), decision, {}, deniedWords(decision.rule)));
+    if (decision.effect === 'deny') {
+      const missing = decision.missing?.map((words) => words.slice(0, MAX_MISSING_LENGTH));
+      const unsaid = deniedWords(decision.rule, decision.missing);
+      object(new Refused(use, denied(missing), decision, missing && { missing }, unsaid));
+    }
     return decision;
   }
 
@@ -242,7 +246,8 @@ export class Steps {
   withOnlyAlgorithm(use: Use, wanted: number): Use {
     const { catalog, policy } = this.#options;
     if (use.algorithm !== '' || isReservedKeyName(use.key)) return use;
-    if (policy().usableOperations(use.caller.identity.spiffeId.id, use.key).length === 0) return use;
+    const { identity } = use.caller;
+    if (policy().usableOperations(identity.spiffeId.id, use.key, actsFor(identity)).length === 0) return use;
     const algorithms = catalog.find(use.key, wanted)?.algorithms;
     return algorithms?.length === 1 ? { ...use, algorithm: algorithms[0]! } : use;
   }
@@ -291,6 +296,7 @@ export class Steps {
       request: call.request,
       petition: () => ({
         requester: caller.identity.spiffeId.id,
+        onBehalfOf: circumstances.attested?.onBehalfOf,
         operation,
         key,
         version: circumstances.version,
@@ -599,6 +605,21 @@ export class Steps {
   }
 
   /**
+   * The same SPIFFE ID can come back with other evidence, or without a proof. It gets an earlier result only if every rule that
+   * holds for the first caller holds for it too: it is not known here which of them was paid for.
+   */
+  #lesserIdentity(first: Use, again: Use): Failure | undefined {
+    const [before, now] = [first, again].map((use) => this.#ask(use, use.circumstances)) as [
+      Decision,
+      Decision,
+    ];
+    const holding = ({ effect, rule, alternatives }: Decision): string[] =>
+      effect === 'deny' ? [] : (alternatives?.map((one) => JSON.stringify(one.rules ?? one.rule)) ?? [rule]);
+    const held = holding(now);
+    return holding(before).every((rule) => held.includes(rule)) ? undefined : denied(now.missing);
+  }
+
+  /**
    * A result that was released before is handed out once more, to the same workload: as long as it may ask for it, and on
    * record. @throws Failure
    */
@@ -611,8 +632,12 @@ export class Steps {
     const { decision, version } = before;
     const { request } = before.call;
     const { audit, generation } = this.#options;
-    const permitted: Permitted = { ...before, caller, call };
-    const change = this.recheck(permitted, new NothingConsumed(decision.rule, undefined), 'released');
+    const { evidence, attested, svidIssuedAt, isProven } = identityFacts(caller);
+    const circumstances = { ...before.circumstances, evidence, attested, svidIssuedAt, isProven };
+    const permitted: Permitted = { ...before, caller, call, circumstances };
+    const change =
+      this.#lesserIdentity(before, permitted) ??
+      this.recheck(permitted, new NothingConsumed(decision.rule, undefined), 'released');
     if (change instanceof Failure) throw await this.refuse(new Refused(permitted, change, decision));
     if (leafIndex === undefined) return;
     try {
@@ -635,7 +660,7 @@ export class Steps {
 
 type FindingIn<T> = (value: T, token: TokenAdapter) => string | undefined | Promise<string | undefined>;
 
-const X509_SVID_ALONE = ['x509-svid'] as const;
+const MAX_MISSING_LENGTH = 200;
 /** About what the facts of a typed request keep. */
 const TYPED_FACTS_BYTES = 2048;
 

@@ -5,6 +5,7 @@ import { encodeInputs } from '../../policy/replay/replay-inputs.ts';
 import type { Attempt, DigestedContent, EntryDraft, EntryValue } from '../audit/entry/entry.ts';
 import type { Consumed } from '../consumption/consumed.ts';
 import { Failure } from '../failure/failure.ts';
+import { callerFields } from '../identity/caller-facts.ts';
 import { isCompromised } from '../keys/key-state.ts';
 import type { Performed, Reason } from '../proto/reasons.ts';
 import type { Permitted, Use, Work } from './use.ts';
@@ -27,9 +28,7 @@ export function subjectOf(use: Use, generation: number): Omit<EntryDraft, 'decis
   const { caller, key, algorithm } = use;
   return {
     kind: 'key-use',
-    subject: caller.identity.spiffeId.id,
-    credential: caller.identity.credential.sha256,
-    peer: caller.peer,
+    ...callerFields(caller),
     operation: use.recordedAs ?? use.operation,
     ...(key === '' ? {} : { key }),
     ...(algorithm === '' ? {} : { algorithm }),
@@ -126,10 +125,12 @@ function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDr
     call: { request },
   } = permitted;
   const { charges, guards, observed, approval } = consumed;
+  const rules = consumed.allowance?.rules;
   const hasCosts = charges.length > 0 || guards.length > 0 || approval !== undefined;
   // Of plain uses nothing is remembered beyond the broker's life: their entries have the id alone.
   const digest = request !== undefined && (hasCosts || request.isKept) ? request.digestText : undefined;
-  if (!hasCosts && observed.length === 0 && digest === undefined) return seen(permitted);
+  if (!hasCosts && observed.length === 0 && digest === undefined && rules === undefined)
+    return seen(permitted);
   const costs: { [name: string]: EntryValue } = {
     ...(digest === undefined ? {} : { request: digest }),
     ...(charges.length === 0 ? {} : { charges }),
@@ -142,6 +143,7 @@ function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDr
   const all = {
     ...seen(permitted),
     ...costs,
+    ...(rules === undefined ? {} : { rules }),
     ...(notes.length === 0 ? {} : { observed: notes }),
   };
   if (Buffer.byteLength(JSON.stringify(all)) <= MAX_INPUTS_BYTES) return all;

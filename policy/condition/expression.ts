@@ -12,7 +12,9 @@ import {
   type ParseResult,
 } from '@marcbachmann/cel-js';
 import type { KeyUseQuestion } from '../decision.ts';
+import type { Attested } from '../names/attested.ts';
 import { BoundsError, bindExpression, FactError, type Uses } from './bounds.ts';
+import { type Claims, claimsOf, SubjectFacts } from './claim-facts.ts';
 import { checkFacts, type FactWarning } from './fact-check.ts';
 import type { FactContext, Shape } from './fact-shapes.ts';
 import { nameOf } from './fact-types.ts';
@@ -78,12 +80,19 @@ function makeEnvironment(): Environment {
       ctor: WorkloadFacts,
       fields: { id: 'string', trustDomain: 'string', path: 'list<string>' },
     })
+    .registerType('Subject', {
+      ctor: SubjectFacts,
+      fields: { id: 'string', trustDomain: 'string', path: 'list<string>', claims: 'map' },
+    })
     .registerType('Key', { ctor: KeyFacts, fields: { name: 'string', path: 'list<string>' } })
     .registerType('Connection', { ctor: ConnectionFacts, fields: { peerAddress: 'string' } })
     .registerType('Pattern', { ctor: LinearPattern, fields: {} })
     .registerVariable('request', 'Request')
     .registerVariable('workload', 'Workload')
     .registerVariable('evidence', 'list<string>')
+    .registerVariable('claims', 'map')
+    .registerVariable('subject', 'Subject')
+    .registerVariable('actor', 'Workload')
     .registerVariable('key', 'Key')
     .registerVariable('connection', 'Connection')
     .registerVariable('now', 'google.protobuf.Timestamp')
@@ -257,6 +266,11 @@ export class Activation {
   readonly now: Date;
   /** False: the clock is in more doubt than the policy allows. */
   readonly isNowKnown: boolean;
+  /** The caller, also while a subject's own rules are asked. */
+  readonly actor: WorkloadFacts;
+  readonly #attested: Attested | undefined;
+  #claims: Claims | undefined;
+  #subject: SubjectFacts | undefined;
 
   /**
    * `spiffeId` and `key` of the question must be well-formed.
@@ -271,5 +285,17 @@ export class Activation {
     this.connection = new ConnectionFacts(question.circumstances?.peerAddress ?? '');
     this.now = new Date(now);
     this.isNowKnown = isNowKnown;
+    this.actor = question.actor === undefined ? this.workload : new WorkloadFacts(question.actor);
+    this.#attested = question.circumstances?.attested;
+  }
+
+  get claims(): Claims {
+    this.#claims ??= claimsOf(this.#attested?.evidence ?? []);
+    return this.#claims;
+  }
+
+  get subject(): SubjectFacts {
+    this.#subject ??= new SubjectFacts(this.#attested?.onBehalfOf);
+    return this.#subject;
   }
 }

@@ -13,6 +13,7 @@ import {
   type Operation,
   TYPED_OPERATIONS,
 } from '../decision.ts';
+import type { EvidenceSource } from '../names/identity-facts.ts';
 import {
   EVIDENCE_KINDS,
   KEY_USAGES,
@@ -141,10 +142,26 @@ export interface FactContext {
   /** Ids of the certificate profiles that there are. */
   readonly profiles: readonly string[];
   readonly operations: readonly Operation[];
+  /** Undefined: any issuer, and any claim. */
+  readonly sources?: readonly EvidenceSource[] | undefined;
+}
+
+/** Claims by the name of their issuer. */
+function claimsShape(sources: readonly EvidenceSource[] | undefined): Shape {
+  if (sources === undefined) return record({}, { rest: record({}, { rest: TEXT }) });
+  const issuers = [...Map.groupBy(sources, ({ issuer }) => issuer)].map(([issuer, same]) => [
+    issuer,
+    record(Object.fromEntries(same.flatMap(({ claims }) => claims.map((name) => [name, TEXT])))),
+  ]);
+  return record(Object.fromEntries(issuers));
 }
 
 /** The variables of an expression. */
-export function variableShapes({ profiles, operations }: FactContext): Readonly<Record<string, Shape>> {
+export function variableShapes({
+  profiles,
+  operations,
+  sources,
+}: FactContext): Readonly<Record<string, Shape>> {
   const isRandom = operations.every((operation) => operation === 'random');
   const typed = Object.entries(typedShapes(profiles)).map(([type, shape]) => {
     const operation = TYPED_OPERATIONS.find((one) => FACTS_TYPE[one] === type);
@@ -156,6 +173,7 @@ export function variableShapes({ profiles, operations }: FactContext): Readonly<
       why: `is only there for \`${operation}\`, which is none of the operations`,
     };
   });
+  const named = { id: TEXT, trustDomain: TEXT, path: TEXTS };
   const usesNoKey = 'is empty, because `random` uses no key';
   return {
     request: record(
@@ -182,7 +200,10 @@ export function variableShapes({ profiles, operations }: FactContext): Readonly<
         ),
       },
     ),
-    workload: record({ id: TEXT, trustDomain: TEXT, path: TEXTS }),
+    workload: record(named),
+    actor: record(named),
+    subject: record({ ...named, claims: claimsShape(sources?.filter(({ isForSubjects }) => isForSubjects)) }),
+    claims: claimsShape(sources),
     key: isRandom
       ? record({}, { absent: { name: usesNoKey, path: usesNoKey } })
       : record({ name: TEXT, path: TEXTS }),

@@ -55,7 +55,11 @@ function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: st
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   const all = [deciding, ...denies];
   const readsClock = all.some(
-    ({ dynamic }) => dynamic !== undefined && (dynamic.when !== undefined || !isAlwaysOpen(dynamic.schedule)),
+    ({ dynamic }) =>
+      dynamic !== undefined &&
+      (dynamic.when !== undefined ||
+        dynamic.identity?.evidence?.maxAgeMs !== undefined ||
+        !isAlwaysOpen(dynamic.schedule)),
   );
   return {
     rule: ruleJson(deciding),
@@ -107,12 +111,17 @@ function ruleJson(rule: LoadedRule): Json {
 
 /** Field by field, so that a term that is added later cannot be forgotten here without a word of the type checker. */
 function termsJson(dynamic: NonNullable<LoadedRule['dynamic']>): Json {
-  const { schedule, when, evidence, typed, limits, guards, quorum, observeUntil, ...rest } = dynamic;
+  const { schedule, when, evidence, identity, typed, limits, guards, quorum, observeUntil, ...rest } =
+    dynamic;
   rest satisfies Record<string, never>;
   return {
     schedule: json({ ...schedule, windows: sorted(schedule.windows) }),
     when: when ?? null,
     evidence: evidence.toSorted(),
+    // Left out where there is none, so that approvals from before these terms existed stay valid.
+    ...(identity === undefined
+      ? {}
+      : { identity: json({ ...identity, subjects: identity.subjects && texts(identity.subjects) }) }),
     typed: json(typed),
     limits: sorted(limits),
     guards: sorted(guards),

@@ -91,7 +91,7 @@ describe('refused at load', () => {
     expect(found.join('\n')).toContain(expected);
   });
 
-  it.each(['proof', 'raw'])('%s, which this version would not obey', (name) => {
+  it.each(['raw'])('%s, which this version would not obey', (name) => {
     expect(refusals(rules(`{id: a, ${OK}, ${name}: []}`))).toEqual([
       expect.stringContaining(`\`${name}\` is not supported by this version`),
     ]);

@@ -2,18 +2,17 @@
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import {
-  type Allowance,
   type CertificateProfile,
   type Decision,
   type ExplainedDecision,
-  type Guard,
+  type IdentityAtMoment,
   type JwtNotBefore,
   type KeyUseQuestion,
   type MethodDecision,
   type MethodQuestion,
-  type Observation,
   OPERATIONS,
   type Operation,
+  type OwnRule,
   type PolicySet,
   TYPED_OPERATIONS,
 } from '../decision.ts';
@@ -28,14 +27,9 @@ import { DEFAULT_WEIGHT } from '../schema/schema.ts';
 import { OPERATION_ALGORITHMS, roleMethodMatches } from '../schema/vocabulary.ts';
 import { PolicyError } from '../source/source-issue.ts';
 import { authorityOf } from './authority.ts';
-import {
-  byRank,
-  concerns,
-  type DecidingRule,
-  isDenied,
-  KNOWN_ALGORITHMS,
-  verdictOf,
-} from './deciding-rule.ts';
+import { byRank, concerns, type DecidingRule, KNOWN_ALGORITHMS, verdictOf } from './deciding-rule.ts';
+import { intersection, subjectsQuestion } from './delegation.ts';
+import { decideNow, makePlan, type Plan } from './plan.ts';
 import { RequestView, RuleAtMoment } from './rule-at-moment.ts';
 
 interface CompileOptions extends PolicyOptions {
@@ -72,17 +66,6 @@ interface PairRules {
   readonly plans: Map<Operation, Map<string, Plan>>;
   usable: readonly Operation[] | undefined;
 }
-
-/** What is left to decide once identity, key, operation and algorithm are known. */
-type Plan =
-  | { readonly decision: Decision }
-  | {
-      readonly decision: undefined;
-      /** Deny rules that look at the moment or the request. */
-      readonly denies: readonly DecidingRule[];
-      /** In the order of `Decision.alternatives`. */
-      readonly allows: readonly DecidingRule[];
-    };
 
 /**
  * Immutable but for its memos, which only remember. They are bounded, and pairs without any rule are not kept, so
@@ -168,18 +151,44 @@ class CompiledPolicy implements PolicySet {
   }
 
   decide(question: KeyUseQuestion): Decision {
+    const own = this.#decideAlone(question);
+    const theirs = own.effect === 'allow' ? subjectsQuestion(question) : undefined;
+    return theirs === undefined ? own : intersection(own, this.#decideAlone(theirs), theirs);
+  }
+
+  #decideAlone(question: KeyUseQuestion): Decision {
     const { operation } = question;
     if (operation === 'random' && question.key !== '') return this.#defaultDeny;
     const pair = this.#pair(question.spiffeId, question.key);
     if (pair === undefined) return this.#defaultDeny;
     const plan = this.#plan(pair, operation, currentName(question.algorithm));
-    return plan.decision ?? this.#decideNow(plan.denies, plan.allows, question);
+    if (plan.decision !== undefined) return plan.decision;
+    return decideNow(plan, new RequestView(question, this.maxClockDoubtMs), this.#defaultDeny);
   }
 
   explain(question: KeyUseQuestion): ExplainedDecision {
     const decision = this.decide(question);
-    const view = new RequestView(question, this.maxClockDoubtMs);
-    return { ...decision, considered: this.#rules.map((rule) => verdictOf(rule, view)) };
+    const verdicts = (asked: KeyUseQuestion) => {
+      const view = new RequestView(asked, this.maxClockDoubtMs);
+      return this.#rules.map((rule) => verdictOf(rule, view));
+    };
+    const theirs = subjectsQuestion(question);
+    const ofSubject =
+      theirs === undefined ? [] : verdicts(theirs).map((one) => ({ ...one, forSubject: true }));
+    return { ...decision, considered: [...verdicts(question), ...ofSubject] };
+  }
+
+  ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[] {
+    return [...(this.#identity(spiffeId) ?? [])]
+      .sort((a, b) => a - b)
+      .map((index) => this.#rules[index]!)
+      .filter(({ effect }) => effect === 'allow')
+      .map(({ id, keys, operations, dynamic }) => ({
+        id,
+        keys: keys.map(({ text }) => text),
+        operations: [...operations],
+        missing: dynamic?.identityGaps({ spiffeId }, identity) ?? [],
+      }));
   }
 
   decideMethod(question: MethodQuestion): MethodDecision {
@@ -195,7 +204,11 @@ class CompiledPolicy implements PolicySet {
     return { effect: 'allow', rule: role.id, policyHash: this.hash, scope: role.scope };
   }
 
-  usableOperations(spiffeId: string, key: string): readonly Operation[] {
+  usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[] {
+    if (subject !== undefined) {
+      const theirs = this.usableOperations(subject, key);
+      return this.usableOperations(spiffeId, key).filter((operation) => theirs.includes(operation));
+    }
     const pair = this.#pair(spiffeId, key);
     if (pair === undefined) return NO_OPERATIONS;
     // Reads show a key to whoever may do something with it at some time; only a denial for good hides it.
@@ -274,7 +287,10 @@ class CompiledPolicy implements PolicySet {
     let byAlgorithm = pair.plans.get(operation);
     const known = byAlgorithm?.get(algorithm);
     if (known !== undefined) return known;
-    const plan = this.#makePlan(pair.rules.filter((rule) => concerns(rule, operation, algorithm)));
+    const plan = makePlan(
+      pair.rules.filter((rule) => concerns(rule, operation, algorithm)),
+      this.#defaultDeny,
+    );
     // Callers choose these strings: only the closed lists are remembered.
     if (KNOWN_ALGORITHMS.has(algorithm) && OPERATIONS.includes(operation)) {
       if (byAlgorithm === undefined) {
@@ -284,59 +300,6 @@ class CompiledPolicy implements PolicySet {
       byAlgorithm.set(algorithm, plan);
     }
     return plan;
-  }
-
-  #makePlan(rules: readonly DecidingRule[]): Plan {
-    const denies = rules.filter(({ effect }) => effect === 'deny');
-    const allows = rules.filter(({ effect }) => effect === 'allow');
-    const [first] = allows;
-    const surely = denies.find(({ dynamic }) => dynamic === undefined);
-    if (surely !== undefined && denies.every(({ dynamic }) => dynamic === undefined)) return surely;
-    if (first === undefined && denies.length === 0) return { decision: this.#defaultDeny };
-    const isObserved = allows.some(({ dynamic }) => dynamic?.observeUntil !== undefined);
-    if (first !== undefined && first.dynamic === undefined && denies.length === 0 && !isObserved)
-      return first;
-    return { decision: undefined, denies, allows };
-  }
-
-  #decideNow(
-    denies: readonly DecidingRule[],
-    allows: readonly DecidingRule[],
-    question: KeyUseQuestion,
-  ): Decision {
-    const view = new RequestView(question, this.maxClockDoubtMs);
-    for (const deny of denies) if (isDenied(deny, view)) return deny.decision;
-    const alternatives: Allowance[] = [];
-    const observed: Observation[] = [];
-    for (const rule of allows) {
-      const { dynamic } = rule;
-      const guards: Guard[] = [];
-      const isObserving = dynamic?.isObserving(view) === true;
-      const gaps = dynamic?.gaps(view, guards, isObserving) ?? [];
-      if (isObserving) observed.push({ rule: rule.id, missing: gaps, limits: dynamic.limits });
-      else if (gaps.length > 0) continue;
-      alternatives.push({
-        rule: rule.id,
-        limits: isObserving ? [] : (dynamic?.limits ?? []),
-        guards,
-        ...(dynamic?.quorum === undefined ? {} : { quorum: dynamic.quorum }),
-        isOpenAt: (now, clockDoubtMs) => {
-          const then = view.at(now, clockDoubtMs);
-          if (denies.some((deny) => isDenied(deny, then))) return false;
-          if (dynamic === undefined) return true;
-          return isObserving ? dynamic.isObserving(then) : dynamic.stillHolds(then);
-        },
-      });
-    }
-    const [first] = alternatives;
-    if (first === undefined) return this.#defaultDeny;
-    return {
-      effect: 'allow',
-      rule: first.rule,
-      policyHash: this.hash,
-      alternatives,
-      ...(observed.length === 0 ? {} : { observed }),
-    };
   }
 
   /** The rules about this identity and this key (empty: those for `random`); undefined when there are none. */

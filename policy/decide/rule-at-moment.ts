@@ -8,9 +8,17 @@ import {
   type ExpressionKind,
 } from '../condition/expression.ts';
 import { FactsError } from '../condition/facts.ts';
-import type { Circumstances, Guard, JwtNotBefore, KeyUseQuestion, Limit } from '../decision.ts';
+import type {
+  Circumstances,
+  Guard,
+  IdentityAtMoment,
+  JwtNotBefore,
+  KeyUseQuestion,
+  Limit,
+} from '../decision.ts';
 import { type DynamicParts, MAX_OBSERVATION_MS } from '../load/load-rule.ts';
 import type { Quorum } from '../quorum.ts';
+import { identityGaps } from '../rule/identity-terms.ts';
 import { quorumWords } from '../rule/quorum-words.ts';
 import { typedGaps } from '../rule/typed-rule.ts';
 import {
@@ -146,9 +154,7 @@ export class RuleAtMoment {
     const isDone = (): boolean => !all && gaps.length > 0;
     gaps.push(...this.#timeGaps(view));
     if (isDone()) return gaps;
-    for (const kind of this.#parts.evidence) {
-      if (view.circumstances?.evidence.includes(kind) !== true) gaps.push(`evidence ${kind} is missing`);
-    }
+    gaps.push(...this.identityGaps(view.question, view.circumstances));
     if (isDone()) return gaps;
     gaps.push(...typedGaps(this.#parts.typed, view.question.operation, view.circumstances));
     if (isDone()) return gaps;
@@ -163,6 +169,14 @@ export class RuleAtMoment {
         guards.push({ id: guard.id, kind: guard.kind, value: result.value });
     }
     return gaps;
+  }
+
+  /** For an allow rule: what `evidence`, `proof` and `subjects` ask for and the identity lacks. */
+  identityGaps(
+    asker: Pick<KeyUseQuestion, 'spiffeId' | 'actor'>,
+    facts: IdentityAtMoment | undefined,
+  ): string[] {
+    return identityGaps(this.#parts.evidence, this.#parts.identity, asker, facts);
   }
 
   /** For a deny rule. Whatever is not known, or fails, is a match. */
@@ -184,6 +198,8 @@ export class RuleAtMoment {
   /** Whether what depends on time still holds, for an allow rule that held a moment ago. */
   stillHolds(view: RequestView): boolean {
     if (this.#timeGaps(view).length > 0) return false;
+    const ages = this.#parts.identity?.evidence?.maxAgeMs !== undefined;
+    if (ages && this.identityGaps(view.question, view.circumstances).length > 0) return false;
     return this.#when?.usesNow !== true || this.#conditionGaps(view).length === 0;
   }
 

@@ -2,6 +2,7 @@
 
 import { type Limit, type Operation, TYPED_OPERATIONS } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
+import type { EvidenceSource } from '../names/identity-facts.ts';
 import { matchesPattern, type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { dayOfInstant, opensWithin } from '../rule/windows.ts';
 import { OPERATION_ALGORITHMS } from '../schema/vocabulary.ts';
@@ -16,6 +17,8 @@ export interface KnownNames {
   readonly knownKeys?: readonly string[] | undefined;
   /** SPIFFE IDs of all workloads that are known, to warn of rules about none of them. */
   readonly knownWorkloads?: readonly string[] | undefined;
+  /** What lastmile.yaml lets vouch for identities. With it, a rule that asks for other evidence or claims is refused. */
+  readonly evidenceSources?: readonly EvidenceSource[] | undefined;
 }
 
 interface Look extends KnownNames {

@@ -4,16 +4,18 @@ import { currentName } from '../../hsm-adapters/algorithms.ts';
 import { compileExpression, type ExpressionKind } from '../condition/expression.ts';
 import { type Limit, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../decision.ts';
 import { formatDuration, parseDuration } from '../names/duration.ts';
+import type { EvidenceSource } from '../names/identity-facts.ts';
 import type { Quorum } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
+import type { IdentityTerms } from '../rule/identity-terms.ts';
 import { type Pattern, PatternError, parseKeyPattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
 import type { TypedConstraints } from '../rule/typed-rule.ts';
 import type { Schedule } from '../rule/windows.ts';
 import type { RuleDocument } from '../schema/schema.ts';
-
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
+import { loadIdentityTerms } from './load-identity.ts';
 import type { People } from './load-quorum.ts';
 import { loadInstant, loadSchedule } from './load-schedule.ts';
 
@@ -35,7 +37,9 @@ export interface LoadedRule {
 export interface DynamicParts {
   readonly schedule: Schedule;
   readonly when: string | undefined;
+  /** Kinds: `evidence.has`. */
   readonly evidence: readonly string[];
+  readonly identity: IdentityTerms | undefined;
   readonly typed: TypedConstraints;
   readonly limits: readonly Limit[];
   readonly guards: readonly LoadedGuard[];
@@ -56,6 +60,7 @@ export interface RuleContext {
   readonly calendars: ReadonlyMap<string, readonly CalendarDates[]>;
   readonly profiles: ReadonlySet<string>;
   readonly people: People;
+  readonly sources: readonly EvidenceSource[] | undefined;
   readonly now: number | undefined;
   readonly report: Report;
 }
@@ -118,8 +123,19 @@ function checkRandom(rule: RuleDocument, path: YamlPath, report: Report): void {
   }
 }
 
-const ALLOW_ONLY = ['limits', 'guards', 'quorum', 'evidence', 'jwt', 'certificate', 'dsse', 'until'] as const;
-const NOT_CONDITIONS: ReadonlySet<string> = new Set(['until', 'limits', 'guards', 'quorum']);
+const ALLOW_ONLY = [
+  'limits',
+  'guards',
+  'quorum',
+  'evidence',
+  'proof',
+  'subjects',
+  'jwt',
+  'certificate',
+  'dsse',
+  'until',
+] as const;
+const NOT_CONDITIONS: ReadonlySet<string> = new Set(['until', 'limits', 'guards', 'quorum', 'proof']);
 const DYNAMIC = ['windows', 'not-before', 'not-after', 'when', ...ALLOW_ONLY] as const;
 
 function loadDynamicParts(
@@ -141,10 +157,13 @@ function loadDynamicParts(
   }
   if (rule.when !== undefined)
     checkExpression(rule.when, 'condition', [...path, 'when'], rule.operations, context);
+  const subjects =
+    rule.subjects && loadPatterns(rule.subjects, parseSpiffeIdPattern, [...path, 'subjects'], report);
   return {
     schedule: loadSchedule(rule, path, context),
     when: rule.when,
     evidence: rule.evidence?.has ?? [],
+    identity: loadIdentityTerms(rule, subjects, path, context),
     typed: loadTyped(rule, path, context),
     limits: loadLimits(rule, path, report),
     guards: loadGuards(rule, path, context),
@@ -158,9 +177,9 @@ function checkExpression(
   kind: ExpressionKind,
   path: YamlPath,
   operations: readonly Operation[],
-  { report, profiles }: RuleContext,
+  { report, profiles, sources }: RuleContext,
 ): void {
-  const compiled = compileExpression(text, kind, { profiles: [...profiles], operations });
+  const compiled = compileExpression(text, kind, { profiles: [...profiles], operations, sources });
   if (!compiled.ok) {
     const { offset, message } = compiled;
     const words = `the expression: ${message}${placeIn(text, offset)}`;

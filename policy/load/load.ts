@@ -120,6 +120,7 @@ export function loadPolicySource(parsed: ParsedYaml, options: PolicyOptions = {}
   const people = new People(document, report);
   const context: RuleContext = {
     people,
+    sources: options.evidenceSources,
     calendars: loadCalendars(document.calendars, report),
     profiles: new Set(certificateProfiles.map(({ id }) => id)),
     now: options.now,

@@ -24,13 +24,14 @@ interface ExplainedRefusal {
 export function explainRequest(policy: ReplayedPolicy, question: KeyUseQuestion): ExplainedRequest {
   const { effect, rule, why } = new PolicyPlayer(policy).play(question);
   const reason = effect === 'pending' ? 'APPROVAL_REQUIRED' : 'POLICY_DENIED';
-  const { considered, policyHash } = policy.explain(question);
-  const text = why === '' ? deniedWords(rule) : why;
+  const { considered, policyHash, missing } = policy.explain(question);
+  const text = why === '' ? deniedWords(rule, missing) : why;
   return { effect, rule, policyHash, considered, refusals: effect === 'allow' ? [] : [{ reason, text }] };
 }
 
 /** By the rules: nothing else was looked at. */
-export function deniedWords(rule: string): string {
+export function deniedWords(rule: string, missing?: readonly string[]): string {
+  if (missing !== undefined) return missing.join('; ');
   return rule === '' ? 'no rule allows it' : `the rule ${rule} denies it`;
 }
 
@@ -50,7 +51,8 @@ export function explainText(explained: ExplainedRequest): string {
     const missing = verdict.missing.join('; ');
     const left = missing === '' ? '' : `: ${missing}`;
     const finding = verdict.matched ? `matches${left}` : `does not match${left}`;
-    lines.push(`  ${verdict.effect.padEnd(5)} ${verdict.rule}  ${finding}`);
+    const whom = verdict.forSubject === true ? 'for the subject, ' : '';
+    lines.push(`  ${verdict.effect.padEnd(5)} ${verdict.rule}  ${whom}${finding}`);
   }
   const rest = considered.length - SHOWN_VERDICTS;
   if (rest > 0) lines.push(`  and ${rest} more ${rest === 1 ? 'rule' : 'rules'}, further from matching`);

@@ -11,6 +11,8 @@ import { counterSubject } from '../rule/counter-subject.ts';
 /** What of a request limits look at. */
 interface CountedRequest {
   readonly spiffeId: string;
+  /** SPIFFE ID of whom it acts for. */
+  readonly onBehalfOf?: string | undefined;
   readonly key: string;
   readonly bytes: number;
   /** Milliseconds of the Unix epoch. A time before that of an earlier request is taken for that one's. */
@@ -70,8 +72,8 @@ export class ReplayLimits {
   }
 
   #counter(limit: Limit, request: CountedRequest): Counter {
-    const { id, by, window, perMs } = limit;
-    const subject = counterSubject(by, request.spiffeId, request.key);
+    const { id, window, perMs } = limit;
+    const subject = counterSubject(limit, request.spiffeId, request.key, request.onBehalfOf);
     // What is for life has no window, and the broker keeps one count of it.
     const name = JSON.stringify([id, subject, ...(perMs === undefined ? [] : [window, perMs])]);
     let counter = this.#counters.get(name);

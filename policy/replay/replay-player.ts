@@ -3,6 +3,7 @@
  */
 
 import { type ExplainedDecision, type KeyUseQuestion, type PolicySet, RAW_REFUSED } from '../decision.ts';
+import { subjectIn } from '../names/identity-facts.ts';
 import { quorumWords } from '../rule/quorum-words.ts';
 import { ReplayGuards, ReplayLimits } from './replay-counters.ts';
 
@@ -64,6 +65,7 @@ export class PolicyPlayer {
     const { circumstances } = question;
     const request = {
       spiffeId: question.spiffeId,
+      onBehalfOf: subjectIn(circumstances),
       key: question.key,
       bytes: circumstances?.bytes ?? 0,
       now: circumstances?.now ?? 0,
@@ -114,8 +116,9 @@ function limitWords(
 export function whyDenied(explained: ExplainedDecision): string {
   const denying = explained.considered.find(({ effect, matched }) => effect === 'deny' && matched);
   if (denying !== undefined) return `denied by the rule ${denying.rule}`;
+  if (explained.missing !== undefined) return `no rule allows it; ${explained.missing.join('; ')}`;
   const [nearest] = explained.considered
-    .filter(({ effect, matched }) => effect === 'allow' && !matched)
+    .filter(({ effect, matched, forSubject }) => effect === 'allow' && !matched && forSubject !== true)
     .toSorted((a, b) => a.missing.length - b.missing.length);
   return nearest === undefined
     ? 'no rule allows it'

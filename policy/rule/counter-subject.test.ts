@@ -7,13 +7,13 @@ const SCOPES: readonly LimitScope[] = ['workload', 'key', 'workload-and-key', 't
 
 describe('the subject of a limit', () => {
   it('is whom its scope counts', () => {
-    expect(SCOPES.map((by) => counterSubject(by, ID, 'payments/jwt'))).toEqual([
+    expect(SCOPES.map((by) => counterSubject({ by }, ID, 'payments/jwt'))).toEqual([
       ID,
       'payments/jwt',
       `${ID} payments/jwt`,
       'example.org',
       '',
     ]);
-    expect(counterSubject('trust-domain', 'spiffe://example.org', 'k')).toBe('example.org');
+    expect(counterSubject({ by: 'trust-domain' }, 'spiffe://example.org', 'k')).toBe('example.org');
   });
 });

@@ -1,15 +1,24 @@
 /** Names the counter that a use of a limit goes to. */
 
-import type { LimitScope } from '../decision.ts';
+import type { Limit } from '../decision.ts';
 
 /**
  * Whom a limit counts: uses with the same subject share its counter. The broker and a replay name it alike.
  *
- * @param spiffeId well-formed, as a request has it that was allowed: it is not parsed again for each limit
+ * @param caller well-formed, as a request has it that was allowed: it is not parsed again for each limit
  * @param key empty for an operation that uses none
+ * @param onBehalfOf SPIFFE ID of whom the caller acts for
  */
-export function counterSubject(by: LimitScope, spiffeId: string, key: string): string {
+export function counterSubject(
+  { by, isOfSubject }: Pick<Limit, 'by' | 'isOfSubject'>,
+  caller: string,
+  key: string,
+  onBehalfOf: string = caller,
+): string {
+  const spiffeId = isOfSubject === true ? onBehalfOf : caller;
   switch (by) {
+    case 'subject':
+      return onBehalfOf;
     case 'workload':
       return spiffeId;
     case 'key':

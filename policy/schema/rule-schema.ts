@@ -5,7 +5,7 @@ import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { JWT_NOT_BEFORE, OPERATIONS } from '../decision.ts';
 import { quorum } from './quorum-schema.ts';
 import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
-import { EVIDENCE_KINDS } from './vocabulary.ts';
+import { EVIDENCE_KINDS, STRENGTHS } from './vocabulary.ts';
 
 const instant = z.string().min(1).max(40);
 const description = z.string().max(1024).optional().describe('For people.');
@@ -48,8 +48,10 @@ const limit = z.strictObject({
     .max(16)
     .describe('`1s`, `1m`, `1h`, `1d`, `30d`, or `life`: then what is used up never comes back.'),
   by: z
-    .enum(['workload', 'key', 'workload-and-key', 'trust-domain', 'rule'])
-    .describe('What is counted apart from others of its kind.'),
+    .enum(['workload', 'key', 'workload-and-key', 'trust-domain', 'rule', 'subject'])
+    .describe(
+      'What is counted apart from others of its kind. `subject`: whom the workload acts for, or else itself.',
+    ),
   unit: z
     .enum(['calls', 'bytes'])
     .default('calls')
@@ -127,6 +129,26 @@ const dsse = z
   })
   .describe('What a DSSE envelope must hold. Only for `sign-dsse`.');
 
+const evidence = z
+  .strictObject({
+    has: z.array(z.enum(EVIDENCE_KINDS)).min(1).max(8).optional().describe('All of these kinds.'),
+    issuer: z
+      .array(z.string().min(1).max(255))
+      .min(1)
+      .max(64)
+      .optional()
+      .describe('From one of these: names of issuers in lastmile.yaml; of an SVID, its trust domain.'),
+    strength: z.enum(STRENGTHS).optional().describe('At least this strong.'),
+    max_age: duration.optional().describe('Issued at most so long ago, by its `iat` or `notBefore`.'),
+    bearer: z
+      .literal(false)
+      .optional()
+      .describe("Its issuer named the workload's key in it: it never was a bearer token."),
+  })
+  .describe(
+    'What the identity must rest on. One piece of evidence must meet all of it; with `has`, one of each kind.',
+  );
+
 export const rule = z.strictObject({
   id,
   effect: z
@@ -161,14 +183,20 @@ export const rule = z.strictObject({
     .max(4096)
     .optional()
     .describe(
-      'A condition (CEL) over `request`, `workload`, `evidence`, `key`, `connection` and `now`. If it fails, an allow rule does not hold and a deny rule matches.',
+      'A condition (CEL) over `request`, `workload`, `evidence`, `claims`, `subject`, `actor`, `key`, `connection` and `now`. If it fails, an allow rule does not hold and a deny rule matches.',
     ),
-  evidence: z
-    .strictObject({
-      has: z.array(z.enum(EVIDENCE_KINDS)).min(1).max(8).describe('All of these.'),
-    })
+  evidence: evidence.optional(),
+  proof: z
+    .enum(['required'])
     .optional()
-    .describe('What the identity must rest on.'),
+    .describe(
+      "The request must be signed with the workload's own key, so that no gateway can make or alter it.",
+    ),
+  subjects: workloadPatterns
+    .optional()
+    .describe(
+      'Only on behalf of one of these subjects (patterns of SPIFFE IDs), whose own rules must allow it too.',
+    ),
   jwt: jwt.optional(),
   certificate: certificate.optional(),
   dsse: dsse.optional(),

@@ -10,11 +10,8 @@ import { ROLE_METHOD_PATTERNS } from './vocabulary.ts';
 
 /** What the format will have and this version does not enforce: a policy that says it is refused, never half obeyed. */
 export const NOT_YET_IN_POLICY: ReadonlySet<string> = new Set([
-  'proof',
   'raw',
   'is',
-  'jwt-svid',
-  'oidc',
   'tpm',
   'sign-ssh-certificate',
   'Approvals.*',

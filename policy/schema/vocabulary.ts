@@ -45,7 +45,9 @@ export const OPERATION_CONTENTS: { readonly [operation in Operation]: readonly [
 };
 
 /** Kinds of evidence that some verifier of this version can produce. */
-export const EVIDENCE_KINDS = ['x509-svid'] as const;
+export const EVIDENCE_KINDS = ['x509-svid', 'jwt-svid', 'oidc'] as const;
+/** Weakest first. */
+export const STRENGTHS = ['said', 'observed', 'hardware-signed'] as const;
 
 /** RFC 4519, those that a certificate may have. */
 export const SUBJECT_ATTRIBUTES = ['C', 'ST', 'L', 'O', 'OU', 'CN', 'serialNumber'] as const;

@@ -30,7 +30,11 @@ const FILES = 'broker/files/';
 const FAILURE = 'broker/failure/';
 const ENTRY = 'broker/audit/entry/';
 /** Who asks, and whether that still holds. How it was found out is in the folders below. */
-const CALLER = ['broker/identity/caller.ts', 'broker/identity/standing.ts'] as const;
+const CALLER = [
+  'broker/identity/caller.ts',
+  'broker/identity/caller-facts.ts',
+  'broker/identity/standing.ts',
+] as const;
 /** What people agree to. */
 const ACT = 'broker/approvals/act/';
 /** What a PIN command is called, for whoever writes that name or reads an earlier version's. */

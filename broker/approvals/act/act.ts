@@ -16,6 +16,8 @@ export interface Act {
   readonly origin: string;
   /** SPIFFE ID of who asks. */
   readonly requester: string;
+  /** SPIFFE ID of whom the requester acts for, and who acted for them before it, latest first. Absent: it acts for itself. */
+  readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
   /** `sign`, `Admin.CreateKey`, `policy.activate`. */
   readonly operation: string;
   /** Key name; empty where there is none. */
@@ -35,6 +37,9 @@ export interface Act {
   /** 128 random bits, base64url: the same request asked again later is another act. */
   readonly nonce: string;
 }
+
+/** Who asks, and for whom. */
+export type Requesting = Pick<Act, 'requester' | 'onBehalfOf'>;
 
 export type ActContent =
   /** Typed signing, a new key, a policy: everything that is signed or done, for people. At most 16 KiB as JSON. */
@@ -165,7 +170,10 @@ export function actOf(value: unknown): Act {
 }
 
 function isAct(value: unknown): value is Act {
-  if (!isObject(value) || Object.keys(value).sort().join() !== MEMBERS.join()) return false;
+  if (!isObject(value)) return false;
+  const { onBehalfOf, ...always } = value;
+  if (Object.keys(always).sort().join() !== MEMBERS.join()) return false;
+  if (onBehalfOf !== undefined && !isDelegation(onBehalfOf)) return false;
   const texts = ['origin', 'requester', 'operation', 'key', 'algorithm', 'rule', 'authority', 'nonce'];
   return (
     value['v'] === 1 &&
@@ -177,6 +185,12 @@ function isAct(value: unknown): value is Act {
     value['uses'] >= 1 &&
     isContent(value['content'])
   );
+}
+
+function isDelegation(value: unknown): boolean {
+  if (!isObject(value) || Object.keys(value).length !== 2) return false;
+  const { subject, priorActors } = value;
+  return Array.isArray(priorActors) && [subject, ...priorActors].every((name) => typeof name === 'string');
 }
 
 function isContent(value: unknown): value is ActContent {
@@ -245,10 +259,12 @@ const NAME_COLUMNS = 12;
  * in them is obeyed by a terminal.
  */
 export function renderAct(act: Act): string {
-  const { content } = act;
+  const { content, onBehalfOf } = act;
   const rows: (readonly [string, string])[] = [
     ['approval', approvalId(actDocument(act))],
     ['who asks', act.requester],
+    ...(onBehalfOf === undefined ? [] : [['acting for', onBehalfOf.subject] as const]),
+    ...(onBehalfOf?.priorActors ?? []).map((actor) => ['via', actor] as const),
     ['for', act.operation === ANY ? 'everything that the rule allows' : act.operation],
     ...(act.key === ''
       ? []

@@ -56,10 +56,11 @@ const useOf = (act: Act, more: Partial<UseReport> = {}): UseReport => ({
 });
 
 /** Another value for every member of an act: a member that is added does not compile until it is here. */
-const OTHER: { readonly [Part in keyof Act]-?: Act[Part] } = {
+const OTHER: { readonly [Part in keyof Act]-?: Required<Act>[Part] } = {
   v: 2 as 1,
   origin: 'log.example.org/other',
   requester: 'spiffe://example.org/ns/treasury/sa/settle2',
+  onBehalfOf: { subject: 'spiffe://example.org/people/anna', priorActors: [] },
   operation: 'sign-jwt',
   key: 'treasury/other',
   version: 3,
@@ -75,7 +76,7 @@ const OTHER: { readonly [Part in keyof Act]-?: Act[Part] } = {
 const parts = Object.keys(OTHER) as (keyof Act)[];
 
 /** What a use can fail to tell; of the act itself nothing has to be told. */
-const UNTOLD: { readonly [Part in Exclude<keyof Act, 'v'>]-?: Partial<UseReport> } = {
+const UNTOLD: { readonly [Part in Exclude<keyof Act, 'v' | 'onBehalfOf'>]-?: Partial<UseReport> } = {
   origin: { origin: undefined },
   requester: { requester: undefined },
   operation: { operation: undefined },

@@ -18,6 +18,8 @@ export interface UseReport {
   readonly approval: string | undefined;
   readonly origin: string | undefined;
   readonly requester: string | undefined;
+  /** Here undefined means that the requester acted for itself. */
+  readonly onBehalfOf?: { readonly subject?: unknown; readonly priorActors?: unknown } | undefined;
   readonly operation: string | undefined;
   /** Empty: of no key. */
   readonly key: string | undefined;
@@ -88,6 +90,7 @@ const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Fin
   v: ({ v }) => same(v, 1),
   origin: ({ origin }, use) => same(origin, use.origin),
   requester: ({ requester }, use) => same(requester, use.requester),
+  onBehalfOf: (act, use) => same(chainOf(act), chainOf(use)),
   // Of a standing grant the rule says which operations, versions and algorithms there are.
   operation: (act, use) => (isGrant(act) ? undefined : same(act.operation, use.operation)),
   key: ({ key }, use) => same(key, use.key),
@@ -127,6 +130,10 @@ function compareContent(content: ActContent, use: ContentReport): Finding {
   // The kind is the member of the union that its comparison takes.
   const compare = CONTENTS[content.kind] as (content: ActContent, use: ContentReport) => Finding;
   return compare(content, use);
+}
+
+function chainOf({ onBehalfOf }: Pick<UseReport, 'onBehalfOf'>): string {
+  return JSON.stringify([onBehalfOf?.subject, onBehalfOf?.priorActors]);
 }
 
 function isGrant({ content }: Act): boolean {

@@ -4,11 +4,12 @@ import type { Allowance } from '../../../policy/decision.ts';
 import type { EntryValue } from '../../audit/entry/entry.ts';
 import type { Failure } from '../../failure/failure.ts';
 import type { Write } from '../../state/writes.ts';
-import type { ActContent } from './act.ts';
+import type { Act, ActContent } from './act.ts';
 
 /** A request that needs people to agree, as whoever decided on it describes it. */
 export interface Petition {
   readonly requester: string;
+  readonly onBehalfOf?: Act['onBehalfOf'] | undefined;
   readonly operation: string;
   readonly key: string;
   readonly version: number;

@@ -6,13 +6,22 @@
 import { createHash } from 'node:crypto';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { Failure } from '../../failure/failure.ts';
-import { type Act, ANY, contentProblem } from './act.ts';
+import { type Act, ANY, contentProblem, type Requesting } from './act.ts';
 import type { Petition } from './petition.ts';
 
 /** An act before it has times and a nonce. */
 export type ActTerms = Pick<
   Act,
-  'requester' | 'operation' | 'key' | 'version' | 'algorithm' | 'content' | 'rule' | 'authority' | 'uses'
+  | 'requester'
+  | 'onBehalfOf'
+  | 'operation'
+  | 'key'
+  | 'version'
+  | 'algorithm'
+  | 'content'
+  | 'rule'
+  | 'authority'
+  | 'uses'
 >;
 
 /**
@@ -22,16 +31,22 @@ export type ActTerms = Pick<
  */
 export function termsOf(
   petition: Petition,
-  authority: (rule: string, requester: string, key: string, catalogEntry: string) => string,
+  authority: (rule: string, who: Requesting, key: string, catalogEntry: string) => string,
 ): ActTerms {
-  const { requester, operation, key, version, algorithm, content, attachment, allowance } = petition;
+  const { requester, onBehalfOf, operation, key, version, algorithm, content, attachment, allowance } =
+    petition;
   const { rule, quorum } = allowance;
   if (quorum === undefined || !Number.isSafeInteger(quorum.approvals) || quorum.approvals < 1)
     throw new Failure('POLICY_DENIED', 'the policy does not allow this');
-  const meaning = authority(rule, requester, key, petition.catalogEntry);
+  // By name alone: the subject's token is renewed while people decide.
+  const who =
+    onBehalfOf === undefined
+      ? { requester }
+      : { requester, onBehalfOf: { subject: onBehalfOf.subject, priorActors: onBehalfOf.priorActors } };
+  const meaning = authority(rule, who, key, petition.catalogEntry);
   if (quorum.covers === 'rule') {
     return {
-      requester,
+      ...who,
       operation: ANY,
       key,
       version: 0,
@@ -51,7 +66,7 @@ export function termsOf(
       'approvers would not see what they approve: send the message, not its digest',
     );
   return {
-    requester,
+    ...who,
     operation,
     key,
     version,

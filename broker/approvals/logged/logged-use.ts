@@ -191,6 +191,7 @@ function reportOf({ use, origin }: UseEvidence, cited: CitedApproval, act: Act):
     approval: cited.id,
     origin,
     requester: textOf(entry['subject']),
+    onBehalfOf: partsOf(partsOf(entry['attested'])['onBehalfOf']),
     operation: textOf(entry['operation']),
     key: textOf(entry['key']) ?? '',
     version: 0,
@@ -325,7 +326,7 @@ function tally(
   const context: TallyContext = { policy: policy.policy, isFrozen: () => false, isBrokersOwn: () => false };
   for (const { vote, verification } of cast) {
     const objection =
-      approverObjection(vote.approver, quorum, act.requester, context) ??
+      approverObjection(vote.approver, quorum, act, context) ??
       keyObjection(vote.approver, vote.key, quorum, context) ??
       presenceObjection(vote, verification, quorum);
     if (objection !== undefined) problems.push(`by the policy of then, \`${vote.approver}\` ${objection}`);

@@ -1,7 +1,8 @@
 /** Whose approvals count, now: a pure function of the act, the votes and the policy in force. */
 
 import type { ApprovalPolicy, Approver, ApproverKey, Quorum } from '../../../policy/quorum.ts';
-import type { VoteSignature } from '../act/act.ts';
+import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
+import type { Requesting, VoteSignature } from '../act/act.ts';
 import type { VerifiedVote } from './vote-signature.ts';
 
 /** An approval as it was handed in. */
@@ -28,7 +29,7 @@ export interface TallyContext {
 export function approverObjection(
   id: string,
   quorum: Pick<Quorum, 'groups'>,
-  requester: string,
+  { requester, onBehalfOf }: Requesting,
   { policy, isFrozen }: TallyContext,
 ): string | undefined {
   const approver = policy.approvers.get(id);
@@ -37,6 +38,11 @@ export function approverObjection(
     return 'is in none of the groups of the rule';
   if (isFrozen(approver)) return 'is frozen';
   if (policy.isOwnRequest(id, requester)) return 'is who asks';
+  if (onBehalfOf === undefined) return undefined;
+  if (policy.isOwnRequest(id, onBehalfOf.subject)) return 'is whom it is asked for';
+  // A prior actor's name need not be a SPIFFE ID; one that is none is nobody's here.
+  const priors = onBehalfOf.priorActors.filter((name) => spiffeIdOrUndefined(name) !== undefined);
+  if (priors.some((name) => policy.isOwnRequest(id, name))) return 'is a prior actor of the request';
   return undefined;
 }
 
@@ -73,7 +79,7 @@ export function presenceObjection(
 export function countingVotes(
   votes: readonly CastVote[],
   quorum: Quorum,
-  requester: string,
+  who: Requesting,
   context: TallyContext,
   verified: (vote: CastVote) => VerifiedVote | undefined,
 ): readonly CastVote[] {
@@ -84,7 +90,7 @@ export function countingVotes(
     if (
       verification === undefined ||
       presenceObjection(vote, verification, quorum) !== undefined ||
-      approverObjection(vote.approver, quorum, requester, context) !== undefined ||
+      approverObjection(vote.approver, quorum, who, context) !== undefined ||
       keyObjection(vote.approver, vote.key, quorum, context) !== undefined
     )
       continue;

@@ -49,6 +49,8 @@ export const BOUNDS = {
   /** 64 bytes as base64url. */
   request: 86,
   inputs: 4096,
+  /** As JSON; more than a credential can hold. Its room is that which a SPIFFE ID as `subject` needs for no escapes. */
+  attested: 10_240,
   detail: 24_576,
   attempts: 8,
 } as const;
@@ -106,6 +108,19 @@ function freeForm(value: unknown, max: number): string {
   return bytes <= max ? text : `{"omittedBytes":${bytes}}`;
 }
 
+const attestedTexts = new WeakMap<object, string>();
+
+/** Made once for all requests of a credential. Never cut: limits are counted again by the subject in it. */
+function attestedText(attested: object): string {
+  let text = attestedTexts.get(attested);
+  if (text === undefined) {
+    text = canonicalize(attested);
+    if (Buffer.byteLength(text) > BOUNDS.attested) throw new TypeError('attested does not fit into an entry');
+    attestedTexts.set(attested, text);
+  }
+  return text;
+}
+
 /**
  * The entry in canonical JSON (RFC 8785): names in order, no white space.
  *
@@ -119,6 +134,7 @@ export function formatEntry(draft: EntryDraft, place: EntryPlace): string {
   if (draft.algorithm !== undefined) text += `"algorithm":${quote(draft.algorithm, BOUNDS.short)},`;
   if (draft.attempts !== undefined)
     text += `"attempts":[${draft.attempts.slice(-BOUNDS.attempts).map(attempt).join(',')}],`;
+  if (draft.attested !== undefined) text += `"attested":${attestedText(draft.attested)},`;
   if (draft.credential !== undefined) text += `"credential":${quote(draft.credential, BOUNDS.short)},`;
   text += `"decision":${quote(draft.decision, BOUNDS.short)},`;
   if (draft.detail !== undefined) text += `"detail":${freeForm(draft.detail, BOUNDS.detail)},`;
@@ -135,6 +151,7 @@ export function formatEntry(draft: EntryDraft, place: EntryPlace): string {
   if (draft.performed !== undefined) text += `"performed":${quote(draft.performed, BOUNDS.short)},`;
   if (draft.policy !== undefined) text += `"policy":${quote(draft.policy, BOUNDS.policy)},`;
   text += `"prev":"${place.prev}",`;
+  if (draft.proof === true) text += '"proof":true,';
   if (draft.reason !== undefined) text += `"reason":${quote(draft.reason, BOUNDS.short)},`;
   if (draft.repeats !== undefined) text += `"repeats":${count(draft.repeats, 'repeats')},`;
   if (draft.request !== undefined) text += `"request":${quote(draft.request, BOUNDS.request)},`;

@@ -68,6 +68,12 @@ export interface EntryDraft {
   readonly subject: string;
   /** SHA-256 of the leaf certificate, hex; of `refusals`, where all that are counted had the same. */
   readonly credential?: string | undefined;
+  /** The attestation result of the caller's credential, as rules saw it: `Attested` of policy/names/attested.ts. */
+  readonly attested?:
+    | { readonly evidence: readonly object[]; readonly onBehalfOf?: { readonly subject: string } | undefined }
+    | undefined;
+  /** The request was signed with the workload's own key, and the broker has verified that. */
+  readonly proof?: true | undefined;
   /** Address and port of the peer. */
   readonly peer?: string | undefined;
   /** `sign`, or `Admin.CreateKey`. */

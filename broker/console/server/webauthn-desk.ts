@@ -38,7 +38,7 @@ export function approvalDesk({ service, policy, isFrozen }: ApprovalDeskOptions)
     state === 'open' &&
     quorum.methods.includes('webauthn') &&
     // Only a button that is not shown: the service says it again, of the vote.
-    approverObjection(approver, quorum, act.requester, {
+    approverObjection(approver, quorum, act, {
       policy: policy(),
       isFrozen,
       isBrokersOwn: () => false,

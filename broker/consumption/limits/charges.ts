@@ -16,6 +16,8 @@ export interface Charge {
 /** Who asks, and for what. */
 interface LimitedUse {
   readonly spiffeId: string;
+  /** SPIFFE ID of whom it acts for. */
+  readonly onBehalfOf?: string | undefined;
   readonly key: string;
   /** Of what is handed in, or asked for: see `Circumstances.bytes`. */
   readonly bytes: number;
@@ -36,12 +38,14 @@ export interface LoggedCharge {
  */
 export const MAX_CHARGES_BYTES = 1536;
 
+/** In upper case for a limit of one of the subject's own rules. */
 const LETTERS = {
   workload: 'w',
   key: 'k',
   'workload-and-key': 'b',
   'trust-domain': 'd',
   rule: 'r',
+  subject: 's',
 } as const satisfies Record<LimitScope, string>;
 const SCOPES: ReadonlyMap<unknown, LimitScope> = new Map(
   Object.entries(LETTERS).map(([scope, letter]) => [letter, scope as LimitScope]),
@@ -51,7 +55,7 @@ const SCOPES: ReadonlyMap<unknown, LimitScope> = new Map(
 export function chargesFor(limits: readonly Limit[], use: LimitedUse): readonly Charge[] {
   return limits.map((limit) => ({
     limit,
-    subject: counterSubject(limit.by, use.spiffeId, use.key),
+    subject: counterSubject(limit, use.spiffeId, use.key, use.onBehalfOf),
     amount: limit.unit === 'bytes' ? use.bytes : 1,
   }));
 }
@@ -70,7 +74,7 @@ export function encodeCharges(charges: readonly Charge[]): readonly EntryValue[]
     prefix,
     ...charges.map(({ limit, amount }) => [
       limit.id.slice(prefix.length),
-      LETTERS[limit.by],
+      limit.isOfSubject === true ? LETTERS[limit.by].toUpperCase() : LETTERS[limit.by],
       amount,
       limit.perMs ?? 0,
     ]),
@@ -81,7 +85,12 @@ export function encodeCharges(charges: readonly Charge[]): readonly EntryValue[]
 }
 
 /** @throws TypeError for what `encodeCharges` did not write */
-export function decodeCharges(encoded: unknown, spiffeId: string, key: string): readonly LoggedCharge[] {
+export function decodeCharges(
+  encoded: unknown,
+  spiffeId: string,
+  key: string,
+  onBehalfOf?: string,
+): readonly LoggedCharge[] {
   if (!Array.isArray(encoded)) throw new TypeError('charges are a list');
   const [prefix, ...items]: unknown[] = encoded;
   if (prefix === undefined) return [];
@@ -89,12 +98,13 @@ export function decodeCharges(encoded: unknown, spiffeId: string, key: string): 
   return items.map((item) => {
     if (!Array.isArray(item) || item.length !== 4) throw new TypeError('a charge has four parts');
     const [rest, letter, amount, perMs]: unknown[] = item;
-    const by = SCOPES.get(letter);
+    const isOfSubject = onBehalfOf !== undefined && typeof letter === 'string' && !SCOPES.has(letter);
+    const by = SCOPES.get(isOfSubject ? letter.toLowerCase() : letter);
     if (typeof rest !== 'string' || by === undefined || !isCount(amount) || !isCount(perMs))
       throw new TypeError('a charge is [rest of the name, scope, amount, milliseconds]');
     return {
       counter: prefix + rest,
-      subject: counterSubject(by, spiffeId, key),
+      subject: counterSubject({ by, isOfSubject }, spiffeId, key, onBehalfOf),
       amount,
       perMs: perMs === 0 ? undefined : perMs,
     };

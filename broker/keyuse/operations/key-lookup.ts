@@ -5,6 +5,7 @@ import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import { denied, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
+import { actsFor } from '../../identity/caller-facts.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog, KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
 import { severalKeys } from '../../keys/public-keys.ts';
@@ -69,7 +70,11 @@ export class KeyLookup {
           ? 'the next version comes with the active one: name no version'
           : acceptsProblem(accepts),
       );
-      const usable = this.#policy().usableOperations(caller.identity.spiffeId.id, request.key);
+      const usable = this.#policy().usableOperations(
+        caller.identity.spiffeId.id,
+        request.key,
+        actsFor(caller.identity),
+      );
       const version = isReservedKeyName(request.key)
         ? undefined
         : this.#catalog.find(request.key, request.version);
@@ -112,7 +117,7 @@ export class KeyLookup {
         const version = this.#catalog.find(name, 0);
         if (version === undefined) continue;
         const operations = policy
-          .usableOperations(caller.identity.spiffeId.id, name)
+          .usableOperations(caller.identity.spiffeId.id, name, actsFor(caller.identity))
           .filter((operation) => PURPOSE_OF[operation] === version.purpose);
         if (operations.length > 0) usable.push({ version, operations });
       }

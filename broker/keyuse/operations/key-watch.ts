@@ -6,6 +6,7 @@ import { isKeyName, isReservedKeyName } from '../../../policy/names/key-name.ts'
 import { RecentMemo } from '../../../policy/names/recent-memo.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import type { Caller } from '../../identity/caller.ts';
+import { actsFor } from '../../identity/caller-facts.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import { type KeyCatalog, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
@@ -67,7 +68,7 @@ interface Waiting {
 export class KeyWatch {
   readonly #options: KeyWatchOptions;
   readonly #waiting = new Set<Waiting>();
-  /** Names of keys by SPIFFE ID, under this policy and of these keys. */
+  /** Names of keys by SPIFFE ID and subject, under this policy and of these keys. */
   #usable = new RecentMemo<readonly string[]>(WORKLOADS);
   #policy: PolicySet | undefined;
   #names: ReadonlySet<string> = new Set();
@@ -116,7 +117,7 @@ export class KeyWatch {
         });
         // After each wait: who was frozen meanwhile hears nothing more.
         steps.wellFormed(use, () => objection(asked) ?? acceptsProblem(accepts));
-        const names = this.#namesFor(caller.identity.spiffeId.id, asked.keys);
+        const names = this.#namesFor(caller, asked.keys);
         const news = this.#look(names);
         const isNew = news.cursor !== asked.cursor;
         if (isNew || call.aborted || performance.now() >= call.answerBy) {
@@ -164,19 +165,23 @@ export class KeyWatch {
   }
 
   /** Of all that are asked about, those that exist and may be used: the others are told apart by nothing, time included. */
-  #namesFor(spiffeId: string, asked: readonly string[]): readonly string[] {
+  #namesFor({ identity }: Caller, asked: readonly string[]): readonly string[] {
     const { catalog, policy } = this.#options;
     const set = policy();
     if (set !== this.#policy) this.#usable = new RecentMemo(WORKLOADS);
     this.#policy = set;
-    let names = this.#usable.get(spiffeId);
+    const [spiffeId, subject] = [identity.spiffeId.id, actsFor(identity)];
+    const who = `${spiffeId} ${subject ?? ''}`;
+    let names = this.#usable.get(who);
     if (names === undefined) {
       names = catalog.names().filter((name) => {
         const purpose = isReservedKeyName(name) ? undefined : catalog.versions(name)[0]?.purpose;
         if (purpose === undefined) return false;
-        return set.usableOperations(spiffeId, name).some((operation) => PURPOSE_OF[operation] === purpose);
+        return set
+          .usableOperations(spiffeId, name, subject)
+          .some((operation) => PURPOSE_OF[operation] === purpose);
       });
-      this.#usable.set(spiffeId, names);
+      this.#usable.set(who, names);
     }
     return asked.length === 0 ? names : names.filter((name) => asked.includes(name));
   }

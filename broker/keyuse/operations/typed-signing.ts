@@ -12,6 +12,7 @@ import type { StoredResult } from '../../consumption/repeat/stored-request.ts';
 import { toFailure } from '../../failure/adapter-failure.ts';
 import { denied, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
+import { actsFor } from '../../identity/caller-facts.ts';
 import type { Standing } from '../../identity/standing.ts';
 import { FACTS } from '../../keys/algorithms.ts';
 import { publishKey } from '../../keys/key-catalog.ts';
@@ -178,7 +179,9 @@ export class TypedSigning {
   mayAskFor(caller: Caller, operation: TypedOperation, key: string): boolean {
     return (
       this.#standing.objection(caller) === undefined &&
-      this.#policy().usableOperations(caller.identity.spiffeId.id, key).includes(operation)
+      this.#policy()
+        .usableOperations(caller.identity.spiffeId.id, key, actsFor(caller.identity))
+        .includes(operation)
     );
   }
 

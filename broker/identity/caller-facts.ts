@@ -1,0 +1,36 @@
+/** What rules see of a caller and what entries say of it. Both are made here alone, so that they cannot differ. */
+
+import type { Attested } from '../../policy/names/attested.ts';
+import type { IdentityFacts } from '../../policy/names/identity-facts.ts';
+import type { Caller } from './caller.ts';
+import type { WorkloadIdentity } from './identity.ts';
+
+const X509_SVID_ALONE = ['x509-svid'] as const;
+
+export function identityFacts({ identity: { credential }, isProven }: Caller): IdentityFacts {
+  if (credential.type !== 'issued')
+    return { evidence: X509_SVID_ALONE, svidIssuedAt: credential.notBefore, isProven };
+  const { attested } = credential;
+  return { evidence: attested.evidence.map(({ kind }) => kind), attested, isProven };
+}
+
+/** SPIFFE ID of whom the workload acts for; undefined: for itself. */
+export function actsFor({ credential }: WorkloadIdentity): string | undefined {
+  return credential.type === 'issued' ? credential.attested.onBehalfOf?.subject : undefined;
+}
+
+interface CallerFields {
+  subject: string;
+  credential: string;
+  peer: string;
+  attested?: Attested;
+  proof?: true;
+}
+
+/** The fields of an entry that say who asked, and how that was proven. */
+export function callerFields({ identity: { spiffeId, credential }, peer, isProven }: Caller): CallerFields {
+  const fields: CallerFields = { subject: spiffeId.id, credential: credential.sha256, peer };
+  if (credential.type === 'issued') fields.attested = credential.attested;
+  if (isProven === true) fields.proof = true;
+  return fields;
+}

@@ -1,0 +1,117 @@
+/**
+ * A request on behalf of a subject is decided twice: for the caller (the actor), and as if the subject had made it. It is
+ * allowed where both are, and costs what both rules cost: acting for somebody never gains either of them anything.
+ */
+
+import type { Allowance, Decision, KeyUseQuestion, Limit, Observation } from '../decision.ts';
+import type { Quorum } from '../quorum.ts';
+import { counterSubject } from '../rule/counter-subject.ts';
+
+/** What an entry has room for, of two rules that both have some. */
+const MAX_LIMITS = 10;
+const MAX_GUARDS = 8;
+
+type SubjectsQuestion = KeyUseQuestion & { readonly actor: string };
+
+/** The same request by the subject, whose only evidence is its own token. Undefined: the caller acts for itself. */
+export function subjectsQuestion(question: KeyUseQuestion): SubjectsQuestion | undefined {
+  const { circumstances } = question;
+  const onBehalfOf = circumstances?.attested?.onBehalfOf;
+  if (circumstances === undefined || onBehalfOf === undefined) return undefined;
+  const { subject, evidence } = onBehalfOf;
+  return {
+    ...question,
+    spiffeId: subject,
+    actor: question.spiffeId,
+    circumstances: {
+      ...circumstances,
+      evidence: [evidence.kind],
+      attested: { evidence: [evidence], onBehalfOf },
+    },
+  };
+}
+
+/** @param own the actor's decision, which allows */
+export function intersection(own: Decision, theirs: Decision, question: SubjectsQuestion): Decision {
+  const { policyHash } = own;
+  if (theirs.effect === 'deny') {
+    if (theirs.rule !== '') return theirs;
+    const missing = theirs.missing?.map((gap) => `the subject's ${gap}`);
+    return { ...theirs, missing: missing ?? ["the subject's own rules do not allow it"] };
+  }
+  const pairs = allowances(own).flatMap((one) =>
+    allowances(theirs).map((other) => both(one, other, question)),
+  );
+  const alternatives = pairs.filter((pair) => typeof pair !== 'string').sort((a, b) => rank(a) - rank(b));
+  const [first] = alternatives;
+  if (first === undefined) return { effect: 'deny', rule: '', policyHash, missing: [String(pairs[0])] };
+  const watched = own.observed ?? [];
+  const counted = watched.flatMap(({ limits }) => limits);
+  const observed: Observation[] = [
+    ...watched,
+    ...(theirs.observed ?? []).map((one) => ({
+      ...one,
+      limits: furtherLimits(counted, one.limits, question),
+    })),
+  ];
+  return {
+    effect: 'allow',
+    rule: first.rule,
+    policyHash,
+    alternatives,
+    ...(observed.length === 0 ? {} : { observed }),
+  };
+}
+
+function allowances({ rule, alternatives }: Decision): readonly Allowance[] {
+  return alternatives ?? [{ rule, limits: [], guards: [], isOpenAt: () => true }];
+}
+
+function rank({ quorum }: Allowance): number {
+  return quorum === undefined ? 0 : 1 + Number(quorum.emergency);
+}
+
+/** A text: why the two cannot hold together. */
+function both(own: Allowance, theirs: Allowance, question: SubjectsQuestion): Allowance | string {
+  const names = `rule ${own.rule} and the subject's rule ${theirs.rule}`;
+  if (
+    own.quorum !== undefined &&
+    theirs.quorum !== undefined &&
+    termsOf(own.quorum) !== termsOf(theirs.quorum)
+  )
+    return `${names} have different quorums, and one approval cannot meet both`;
+  const limits = [...own.limits, ...furtherLimits(own.limits, theirs.limits, question)];
+  if (limits.length > Math.max(MAX_LIMITS, own.limits.length, theirs.limits.length))
+    return `${names} have more than ${MAX_LIMITS} limits together`;
+  const isOneRule = own.rule === theirs.rule;
+  if (isOneRule && own.guards.some(({ value }, i) => value !== theirs.guards[i]?.value))
+    return `a guard of rule ${own.rule} has one value for the actor and another for the subject`;
+  const guards = isOneRule ? own.guards : [...own.guards, ...theirs.guards];
+  if (guards.length > MAX_GUARDS) return `${names} have more than ${MAX_GUARDS} guards together`;
+  const { rule, quorum } = own.quorum === undefined && theirs.quorum !== undefined ? theirs : own;
+  return {
+    rule,
+    rules: { actor: own.rule, subject: theirs.rule },
+    limits,
+    guards,
+    quorum,
+    isOpenAt: (now, doubtMs) => own.isOpenAt(now, doubtMs) && theirs.isOpenAt(now, doubtMs),
+  };
+}
+
+function termsOf(quorum: Quorum): string {
+  return JSON.stringify({ ...quorum, groups: quorum.groups.toSorted(), methods: quorum.methods.toSorted() });
+}
+
+/** The subject's limits, but for counters that the actor's rule takes from already: one use counts once. */
+function furtherLimits(
+  own: readonly Limit[],
+  theirs: readonly Limit[],
+  { actor, spiffeId, key }: SubjectsQuestion,
+): Limit[] {
+  const counter = (limit: Limit): string => `${limit.id} ${counterSubject(limit, actor, key, spiffeId)}`;
+  const taken = own.map(counter);
+  return theirs
+    .map((limit) => ({ ...limit, isOfSubject: true }))
+    .filter((limit) => !taken.includes(counter(limit)));
+}

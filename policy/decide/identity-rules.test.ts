@@ -1,0 +1,212 @@
+import { describe, expect, it } from 'vitest';
+import { ANNA, actingFor, appraised, BEN } from '../../test/fakes/attested.ts';
+import { OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import type { Circumstances, KeyUseQuestion } from '../decision.ts';
+import type { AppraisedEvidence } from '../names/attested.ts';
+import { type EvidenceSource, SVID_STRENGTH } from '../names/identity-facts.ts';
+import { explainRequest, explainText } from '../replay/explained.ts';
+import { PolicyPlayer } from '../replay/replay-player.ts';
+import { compilePolicy } from './compile.ts';
+
+const W = 'spiffe://example.org/w';
+const NOW = appraised().issuedAt + 60_000;
+const PEOPLE = `approvers:\n${['p', 'q'].map((id) => `  - {id: ${id}, keys: [{method: jws, publicKey: '${JSON.stringify({ kty: 'OKP', crv: 'Ed25519', x: Buffer.alloc(32, id).toString('base64url') })}'}]}\n`).join('')}groups: {g: [p, q]}\n`;
+const policyOf = (...lines: string[]) => compilePolicy(policyBytes(rules(...lines) + PEOPLE), { hash: 'h' });
+const own = (more = '') => `{id: a, ${OK}, ${more}}`;
+const people = (more = '', id = 'p') =>
+  `{id: ${id}, workloads: ["spiffe://example.org/people/*"], keys: [k], operations: [sign], ${more}}`;
+const ask = (more: Partial<Circumstances> = {}, spiffeId = W): KeyUseQuestion => ({
+  spiffeId,
+  operation: 'sign',
+  key: 'k',
+  algorithm: 'ES256',
+  circumstances: {
+    now: NOW,
+    clockDoubtMs: 0,
+    bytes: 1,
+    content: 'message',
+    version: 0,
+    peerAddress: '',
+    evidence: more.attested?.evidence.map(({ kind }) => kind) ?? ['x509-svid'],
+    ...more,
+  },
+});
+const showing = (...pieces: Partial<AppraisedEvidence>[]) => ({
+  attested: { evidence: pieces.map(appraised) },
+});
+const [forAnna, forBen] = [{ attested: actingFor(ANNA) }, { attested: actingFor(BEN) }];
+
+describe('what a rule asks of an identity', () => {
+  it.each<[string, Partial<Circumstances>, Partial<Circumstances>, string]>([
+    ['evidence: {has: [oidc]}', showing({}), {}, 'evidence oidc is missing'],
+    [
+      'evidence: {strength: observed}',
+      showing({ strength: 'hardware-signed' }),
+      showing({ strength: 'said' }),
+      'has strength said, below observed',
+    ],
+    ['evidence: {issuer: [github]}', showing({}), {}, 'is from example.org, not from github'],
+    ['evidence: {bearer: false}', {}, showing({}), 'was a bearer token'],
+    [
+      'evidence: {max_age: 1m}',
+      showing({}),
+      { ...showing({}), now: NOW + 60_000 },
+      'is too old: issued 2m ago, and max_age is 1m',
+    ],
+    ['evidence: {max_age: 1m}', { svidIssuedAt: NOW }, { ...showing({}), clockDoubtMs: 1 }, 'is too old'],
+    ['evidence: {max_age: 1m}', showing({}), { ...showing({}), clockDoubtMs: Infinity }, 'clock is in doubt'],
+    ['evidence: {max_age: 1m}', showing({}), showing({ issuedAt: 0 }), 'does not say when'],
+    // One piece is strong and the other is young.
+    [
+      'evidence: {max_age: 1m, strength: observed}',
+      showing({ issuedAt: 1 }, {}),
+      showing({ issuedAt: 1 }, { strength: 'said' }),
+      'too old',
+    ],
+    [
+      'evidence: {has: [oidc], bearer: false}',
+      showing({ isBearer: false }),
+      showing({ kind: 'x509-svid', isBearer: false }, {}),
+      'oidc was a bearer',
+    ],
+    ['evidence: {issuer: [staff]}', showing({ issuer: 'staff' }), forAnna, 'is from github'],
+    ['proof: required', { isProven: true }, {}, 'proof is missing'],
+    [`subjects: ["${ANNA}"]`, forAnna, {}, 'a subject is missing'],
+    [`subjects: ["${ANNA}"]`, forAnna, { attested: actingFor(BEN, [ANNA]) }, 'subject does not match'],
+  ])('%s: decision, explain and ownRules say what is missing (%#)', (terms, good, bad, words) => {
+    const policy = policyOf(own(terms), people());
+    const missing = [expect.stringContaining(words)];
+    expect(policy.decide(ask(good)).effect).toBe('allow');
+    expect(policy.decide(ask(bad))).toMatchObject({ effect: 'deny', missing });
+    expect(policy.explain(ask(bad)).considered[0]).toMatchObject({ matched: false, missing });
+    expect(policy.ownRules(W, ask(bad).circumstances!)).toEqual([
+      { id: 'a', keys: ['k'], operations: ['sign'], missing },
+    ]);
+    expect(policy.decide({ ...ask(), circumstances: undefined }).effect).toBe('deny');
+    expect(policy.authorityOf('a', W, 'k')).not.toBe(
+      policyOf(own('evidence: {has: [x509-svid]}')).authorityOf('a', W, 'k'),
+    );
+  });
+
+  it('evidence that grows too old while a request waits no longer counts', () => {
+    const [allowance] = policyOf(own('evidence: {max_age: 1m}')).decide(ask(showing({}))).alternatives!;
+    expect([allowance?.isOpenAt(NOW, 0), allowance?.isOpenAt(NOW + 1, 0)]).toEqual([true, false]);
+  });
+
+  it('a claim counts from its issuer alone, and not when two tokens of it differ', () => {
+    const policy = policyOf(own(`when: 'claims.github.ref == "refs/heads/main"'`));
+    const other = { claims: { ref: 'refs/heads/x' } };
+    expect(policy.decide(ask(showing({}))).effect).toBe('allow');
+    for (const bad of [
+      {},
+      showing(other),
+      showing({ issuer: 'gitlab' }),
+      showing({}, other),
+      showing(other, {}),
+    ])
+      expect(policy.decide(ask(bad)).effect).toBe('deny');
+  });
+
+  const evidenceSources: EvidenceSource[] = [
+    { kind: 'x509-svid', issuer: 'example.org', strength: SVID_STRENGTH, claims: [], isForSubjects: false },
+    { kind: 'oidc', issuer: 'github', strength: 'said', claims: ['ref'], isForSubjects: false },
+  ];
+  it.each([
+    ['evidence: {has: [jwt-svid]}', 'can produce evidence jwt-svid'],
+    ['evidence: {strength: hardware-signed}', 'of strength hardware-signed'],
+    ['evidence: {has: [oidc], strength: observed}', 'oidc of strength observed'],
+    ['evidence: {issuer: [github, gitlab]}', 'no issuer or trust domain `gitlab`'],
+    [`subjects: ["${ANNA}"]`, 'vouches_for: subjects'],
+    [`when: 'claims.github.reff == "x"'`, 'reff'],
+    [`when: 'claims.gitlab.ref == "x"'`, 'gitlab'],
+  ])('%s is refused at load where nothing configured can produce it', (terms, words) => {
+    expect(refusals(rules(own(terms)))).toBe('');
+    expect(refusals(rules(own(terms)), { evidenceSources })).toContain(words);
+  });
+
+  it.each([
+    'evidence: {}',
+    'effect: deny, proof: required',
+    `when: 'size(subject.priorActors) > 0'`,
+    `when: 'claims.github.run_id == 42'`,
+  ])('%s is always refused', (terms) => {
+    expect(refusals(rules(own(terms)))).toContain('p.yaml:3:');
+  });
+});
+
+describe('on behalf of a subject', () => {
+  it.each<[string, string, string[]]>([
+    ['allow', 'both are allowed', [own(), people()]],
+    ['deny', 'only the actor is', [own()]],
+    ['deny', 'only the subject is', [people()]],
+    ['deny', 'a rule denies the subject', [own(), people(), people('effect: deny', 'no')]],
+    [
+      'deny',
+      "the subject's rule wants evidence that only the actor has",
+      [own(), people('evidence: {strength: observed}')],
+    ],
+    ['deny', 'the subject too may act only for others', [own(), people(`subjects: ["${ANNA}"]`)]],
+    [
+      'allow',
+      'conditions name both',
+      [
+        own(`when: 'subject.id == "${ANNA}" && subject.claims.staff.team == "treasury"'`),
+        people(`when: 'actor.id == "${W}" && workload.id == "${ANNA}"'`),
+      ],
+    ],
+  ])('%s where %s', (effect, _what, lines) => {
+    expect(policyOf(...lines).decide(ask(forAnna)).effect).toBe(effect);
+  });
+
+  it('a deny rule about one subject leaves a caller alone that acts for itself', () => {
+    const policy = policyOf(own(), people(), `{id: no, effect: deny, ${OK}, when: 'subject.id == "${BEN}"'}`);
+    expect([{}, forAnna, forBen].map((who) => policy.decide(ask(who)).effect)).toEqual([
+      'allow',
+      'allow',
+      'deny',
+    ]);
+  });
+
+  it("shows only keys that both may use, and explains the subject's rules apart", () => {
+    const policy = policyOf(own());
+    expect([policy.usableOperations(W, 'k'), policy.usableOperations(W, 'k', ANNA)]).toEqual([['sign'], []]);
+    expect(explainText(explainRequest(policy, ask(forAnna)))).toBe(
+      "deny: the subject's own rules do not allow it\npolicy h\n  allow a  matches\n  allow a  for the subject, does not match: workload does not match\n",
+    );
+  });
+
+  const played = (lines: string[], ...questions: KeyUseQuestion[]) => {
+    const player = new PolicyPlayer(policyOf(...lines));
+    return questions.map((question) => player.play(question).effect).join(' ');
+  };
+  const once = (by: string) => `limits: [{max: 1, per: 1h, by: ${by}}]`;
+
+  it('`by: subject` counts each subject apart', () => {
+    expect(played([own(once('subject')), people()], ask(forAnna), ask(forBen), ask(forAnna), ask())).toBe(
+      'allow allow deny allow',
+    );
+  });
+
+  it("uses up the subject's own limit", () => {
+    expect(played([own(), people(once('workload'))], ask(forAnna), ask({}, ANNA), ask(forBen))).toBe(
+      'allow deny allow',
+    );
+  });
+
+  it('counts once under a rule that names both', () => {
+    const all = `{id: all, workloads: ["spiffe://example.org/**"], keys: [k], operations: [sign], ${once('key')}}`;
+    expect(played([all], ask(forAnna), ask(forAnna))).toBe('allow deny');
+  });
+
+  it('needs the quorum of either rule, and fails closed on two that differ', () => {
+    const quorum = (n: number) => `quorum: {approvals: ${n}, of: g, within: 1h}`;
+    const decide = (mine: string, theirs: string) => policyOf(own(mine), people(theirs)).decide(ask(forAnna));
+    expect(decide('', quorum(2)).alternatives).toMatchObject([{ rule: 'p', quorum: { approvals: 2 } }]);
+    expect(decide(quorum(1), '').alternatives).toMatchObject([{ rule: 'a', quorum: { approvals: 1 } }]);
+    expect(decide(quorum(2), quorum(2)).alternatives).toMatchObject([{ quorum: { approvals: 2 } }]);
+    expect(decide(quorum(1), quorum(2))).toMatchObject({
+      effect: 'deny',
+      missing: [expect.stringContaining('different quorums')],
+    });
+  });
+});

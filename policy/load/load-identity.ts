@@ -1,0 +1,77 @@
+/** `evidence`, `proof` and `subjects` of one rule; refuses what no configured verifier can produce. */
+
+import { parseDuration } from '../names/duration.ts';
+import type { EvidenceSource } from '../names/identity-facts.ts';
+import { type IdentityTerms, isAsStrong } from '../rule/identity-terms.ts';
+import type { Pattern } from '../rule/pattern.ts';
+import type { RuleDocument } from '../schema/schema.ts';
+import type { Report } from '../source/report.ts';
+import type { YamlPath } from '../source/source.ts';
+import { quoteSource } from '../source/source-issue.ts';
+
+/** Undefined: the rule asks for nothing beyond `evidence.has`. Without `sources`, the configuration is not known. */
+export function loadIdentityTerms(
+  { evidence, proof }: RuleDocument,
+  subjects: readonly Pattern[] | undefined,
+  path: YamlPath,
+  { report, sources }: { readonly report: Report; readonly sources: readonly EvidenceSource[] | undefined },
+): IdentityTerms | undefined {
+  const { has, ...asked } = evidence ?? {};
+  const at = [...path, 'evidence'];
+  const asksMore = Object.keys(asked).length > 0;
+  const maxAgeMs = asked.max_age === undefined ? undefined : (parseDuration(asked.max_age) ?? 0);
+  if (evidence !== undefined && has === undefined && !asksMore)
+    report.refuse(at, 'an empty `evidence` says nothing; leave it out');
+  if (maxAgeMs === 0) report.refuse([...at, 'max_age'], 'no evidence is that young');
+  if (evidence !== undefined && sources !== undefined) checkSources(evidence, sources, at, report);
+  if (subjects !== undefined && sources?.some(({ isForSubjects }) => isForSubjects) === false)
+    report.refuseName([...path, 'subjects'], 'no issuer in lastmile.yaml has `vouches_for: subjects`');
+  if (!asksMore && proof === undefined && subjects === undefined) return undefined;
+  return {
+    evidence: asksMore
+      ? {
+          issuers: asked.issuer?.toSorted(),
+          strength: asked.strength,
+          maxAgeMs,
+          refusesBearer: asked.bearer === false,
+        }
+      : undefined,
+    needsProof: proof !== undefined,
+    subjects,
+  };
+}
+
+function checkSources(
+  { has, issuer: issuers, strength }: NonNullable<RuleDocument['evidence']>,
+  sources: readonly EvidenceSource[],
+  path: YamlPath,
+  report: Report,
+): void {
+  const configured = sources.map((one) => `${one.kind} from ${one.issuer} (${one.strength})`).join(', ');
+  const unknown = issuers?.find((name) => !sources.some(({ issuer }) => issuer === name));
+  if (unknown !== undefined) {
+    report.refuse(
+      [...path, 'issuer'],
+      `lastmile.yaml has no issuer or trust domain ${quoteSource(unknown)}`,
+      configured,
+    );
+    return;
+  }
+  const fitting = sources.filter(
+    (one) => issuers?.includes(one.issuer) !== false && isAsStrong(one.strength, strength),
+  );
+  for (const kind of has ?? [undefined]) {
+    if (fitting.some((one) => kind === undefined || one.kind === kind)) continue;
+    const what = [
+      'evidence',
+      kind,
+      issuers && `from ${issuers.map((name) => quoteSource(name)).join(' or ')}`,
+      strength && `of strength ${strength}`,
+    ];
+    report.refuse(
+      path,
+      `no verifier in lastmile.yaml can produce ${what.filter(Boolean).join(' ')}`,
+      configured,
+    );
+  }
+}

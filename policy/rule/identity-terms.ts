@@ -1,0 +1,91 @@
+/** What a rule asks of an identity (`evidence`, `proof`, `subjects`), and what an identity lacks of it, in words. */
+
+import type { IdentityAtMoment } from '../decision.ts';
+import { formatDuration } from '../names/duration.ts';
+import { type EvidenceFacts, evidenceOf, subjectIn } from '../names/identity-facts.ts';
+import { STRENGTHS } from '../schema/vocabulary.ts';
+import { matchesPattern, type Pattern } from './pattern.ts';
+
+/** What one piece of evidence must be. Undefined: anything. */
+interface EvidenceTerms {
+  readonly issuers: readonly string[] | undefined;
+  readonly strength: EvidenceFacts['strength'] | undefined;
+  readonly maxAgeMs: number | undefined;
+  readonly refusesBearer: boolean;
+}
+
+export interface IdentityTerms {
+  readonly evidence: EvidenceTerms | undefined;
+  readonly needsProof: boolean;
+  readonly subjects: readonly Pattern[] | undefined;
+}
+
+export function isAsStrong(strength: EvidenceFacts['strength'], asked: EvidenceTerms['strength']): boolean {
+  return STRENGTHS.indexOf(strength) >= STRENGTHS.indexOf(asked ?? 'said');
+}
+
+/**
+ * @param kinds `evidence.has` of the rule
+ * @param asker with `actor` it is a subject whose own rules are asked, and acts for nobody itself
+ */
+export function identityGaps(
+  kinds: readonly string[],
+  terms: IdentityTerms | undefined,
+  asker: { readonly spiffeId: string; readonly actor?: string | undefined },
+  facts: IdentityAtMoment | undefined,
+): string[] {
+  const absent = kinds.filter((kind) => facts?.evidence.includes(kind) !== true);
+  const gaps = absent.map((kind) => `evidence ${kind} is missing`);
+  if (terms === undefined) return gaps;
+  if (facts === undefined) return [...gaps, 'what the identity rests on is not known'];
+  const { evidence, needsProof, subjects } = terms;
+  if (evidence !== undefined) {
+    const all = evidenceOf(asker.spiffeId, facts);
+    const groups =
+      kinds.length === 0
+        ? [all]
+        : kinds
+            .filter((kind) => !absent.includes(kind))
+            .map((kind) => all.filter((one) => one.kind === kind));
+    for (const group of groups) {
+      const [nearest] = group
+        .map((one) => shortcomings(one, evidence, facts))
+        .sort((a, b) => a.length - b.length);
+      gaps.push(...(nearest ?? ['issuer, strength and age of the evidence are not known']));
+    }
+  }
+  if (needsProof && facts.isProven !== true)
+    gaps.push("proof is missing: the request is not signed with the workload's key");
+  if (subjects !== undefined) {
+    const subject = asker.actor === undefined ? subjectIn(facts) : undefined;
+    const segments = subject?.split('/').slice(2);
+    if (segments === undefined) gaps.push('a subject is missing: the rule holds only on behalf of somebody');
+    else if (!subjects.some((pattern) => matchesPattern(pattern, segments)))
+      gaps.push('subject does not match');
+  }
+  return gaps;
+}
+
+function shortcomings(
+  one: EvidenceFacts,
+  terms: EvidenceTerms,
+  { now, clockDoubtMs }: IdentityAtMoment,
+): string[] {
+  const { issuers, strength, maxAgeMs, refusesBearer } = terms;
+  const found: string[] = [];
+  if (issuers?.includes(one.issuer) === false)
+    found.push(`is from ${one.issuer}, not from ${issuers.join(' or ')}`);
+  if (!isAsStrong(one.strength, strength)) found.push(`has strength ${one.strength}, below ${strength}`);
+  if (refusesBearer && one.isBearer) found.push("was a bearer token: it does not name the workload's key");
+  if (maxAgeMs !== undefined) {
+    // The most that it can be: a clock in doubt makes evidence older, never younger.
+    const ageMs = now + clockDoubtMs - one.issuedAt;
+    const limit = `max_age is ${formatDuration(maxAgeMs)}`;
+    if (one.issuedAt === 0) found.push(`does not say when it was issued, and ${limit}`);
+    else if (!Number.isFinite(ageMs))
+      found.push(`has no known age while the clock is in doubt, and ${limit}`);
+    else if (ageMs > maxAgeMs)
+      found.push(`is too old: issued ${formatDuration(Math.ceil(ageMs / 1000) * 1000)} ago, and ${limit}`);
+  }
+  return found.map((words) => `evidence ${one.kind} ${words}`);
+}
