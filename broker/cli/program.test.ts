@@ -53,6 +53,8 @@ describe('help', () => {
       'random',
       'public-key',
       'receipt',
+      'attest',
+      'identity show',
       'status',
       'keys list',
       'keys mine',
@@ -181,6 +183,8 @@ describe('help', () => {
         random [options] <bytes>                random bytes of a token's generator
         public-key [options] <key>              the public half of a key
         receipt [options] <leaf>                proof that an own use of a key is in the log
+        attest [options]                        try the evidence of a profile
+        identity                                who you are to the broker
 
       Operators and auditors:
         status [options]                        how the broker is

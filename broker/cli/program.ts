@@ -24,6 +24,7 @@ import { formatReport, reportJson, reportOf } from './shared/failure.ts';
 import { json, write } from './shared/output.ts';
 import { addDecrypt } from './workload/decrypt.ts';
 import { addEncrypt } from './workload/encrypt.ts';
+import { addAttest, addIdentity } from './workload/identity.ts';
 import { addMac } from './workload/mac.ts';
 import { addPublicKey } from './workload/public-key.ts';
 import { addRandom } from './workload/random.ts';
@@ -75,6 +76,8 @@ export function buildProgram(context: CliContext): Command {
     addRandom,
     addPublicKey,
     addReceipt,
+    addAttest,
+    addIdentity,
   ]) {
     add(program, context);
   }

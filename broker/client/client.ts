@@ -7,12 +7,15 @@ import type { SignRequest } from '../proto/gen/lastmile/v1/SignRequest.ts';
 import type { SignResponse__Output } from '../proto/gen/lastmile/v1/SignResponse.ts';
 import type { VerifyRequest } from '../proto/gen/lastmile/v1/VerifyRequest.ts';
 import type { KeyUseMethod } from '../proto/methods.ts';
+import { forSubject, openTransport } from './identity/open.ts';
 import { readJwk } from './jwk.ts';
 import { type WatchedKeys, type WatchOptions, watchKeys } from './key-watch.ts';
+import { type Identity, ownIdentity } from './own-identity.ts';
 import { SignStream } from './sign-stream.ts';
 import type { SvidState } from './transport/connection.ts';
-import { LastmileError } from './transport/errors.ts';
-import { type CallOptions, type ConnectOptions, Transport } from './transport/transport.ts';
+import { invalidRequest, LastmileError } from './transport/errors.ts';
+import type { EvidenceSource } from './transport/identity-options.ts';
+import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
 import {
   certificateMessage,
   certificatePem,
@@ -26,9 +29,17 @@ import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts'
 
 export type { Performed } from '../proto/reasons.ts';
 export type { WatchedKey, WatchedKeys, WatchedVersion, WatchOptions } from './key-watch.ts';
+export type { AppraisedEvidence, Identity } from './own-identity.ts';
 export type { SvidState } from './transport/connection.ts';
 // biome-ignore lint/performance/noBarrelFile: `lastmile-client` is the package's one public door.
 export { type GrpcCode, LastmileError, type LastmileReason } from './transport/errors.ts';
+export type {
+  EvidenceSource,
+  IdentityOptions,
+  SelfSigned,
+  ShownEvidence,
+  WorkloadApiSvid,
+} from './transport/identity-options.ts';
 export type { SvidFiles } from './transport/svid.ts';
 export type { CallOptions, ConnectOptions } from './transport/transport.ts';
 export type {
@@ -232,7 +243,7 @@ const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 const DEFAULT_MAX_IN_FLIGHT = 256;
 
 /**
- * Reads the workload's SVID and returns a client; the first call makes the connection.
+ * Gets the workload's certificate (see `IdentityOptions`) and returns a client; the first call connects and, if need be, attests.
  *
  * ```ts
  * await using lastmile = await connect({
@@ -246,7 +257,7 @@ const DEFAULT_MAX_IN_FLIGHT = 256;
  * @throws LastmileError SVID_MISSING, SVID_INVALID or REQUEST_INVALID
  */
 export async function connect(options: ConnectOptions): Promise<LastmileClient> {
-  return new LastmileClient(await Transport.open(options, MAX_RESPONSE_BYTES));
+  return new LastmileClient(await openTransport(options, MAX_RESPONSE_BYTES));
 }
 
 /** A workload's connection to the broker. Every call rejects with LastmileError and nothing else. */
@@ -262,6 +273,24 @@ export class LastmileClient implements AsyncDisposable {
   /** As whom calls are made now, until when, and what is wrong with a newer SVID in the files, if anything. */
   get svid(): SvidState {
     return this.#transport.svid;
+  }
+
+  /** What the broker sees of this client, and which rules name it. */
+  identity(options: CallOptions = {}): Promise<Identity> {
+    return ownIdentity(this.#transport, options);
+  }
+
+  /**
+   * A client whose calls act for the subject of this token (RFC 8693), with a credential of its own on the same connection.
+   * Keep it for as long as you act for that subject: each new one attests. Closing it leaves this client open.
+   *
+   * @param subjectToken an OIDC issuer's JWT, or a source that is asked again at each renewal
+   * @throws LastmileError REQUEST_INVALID
+   */
+  onBehalfOf(subjectToken: string | EvidenceSource): LastmileClient {
+    const source: EvidenceSource =
+      typeof subjectToken === 'string' ? { from: 'callback', get: () => subjectToken } : subjectToken;
+    return new LastmileClient(forSubject(this.#transport, source));
   }
 
   async sign(input: SignInput, options: CallOptions = {}): Promise<Signed> {
@@ -428,9 +457,9 @@ export class LastmileClient implements AsyncDisposable {
     payload: Uint8Array | string | Readonly<Record<string, unknown>>,
     options: KeyRef & CallOptions,
   ): Promise<string> {
-    if (typeof header.alg !== 'string') throw invalid('a JWS header needs `alg`');
+    if (typeof header.alg !== 'string') throw invalidRequest('a JWS header needs `alg`');
     // RFC 7797 changes what is signed; a verifier that does not know it would accept another payload.
-    if (header.b64 !== undefined) throw invalid('unencoded payloads (`b64`) are not supported');
+    if (header.b64 !== undefined) throw invalidRequest('unencoded payloads (`b64`) are not supported');
     const content =
       payload instanceof Uint8Array
         ? payload
@@ -467,7 +496,8 @@ export class LastmileClient implements AsyncDisposable {
 function signRequest(input: SignInput): SignRequest {
   const { key, version, algorithm, message, digest } = input;
   // The oneof on the wire would silently take one of the two.
-  if ((message === undefined) === (digest === undefined)) throw invalid('give either `message` or `digest`');
+  if ((message === undefined) === (digest === undefined))
+    throw invalidRequest('give either `message` or `digest`');
   return {
     key,
     algorithm,
@@ -498,8 +528,4 @@ function position(log: LogPosition__Output | null | undefined): LogPosition {
 
 function base64url(content: Uint8Array): string {
   return Buffer.from(content.buffer, content.byteOffset, content.byteLength).toString('base64url');
-}
-
-function invalid(message: string): LastmileError {
-  return new LastmileError('REQUEST_INVALID', message, { code: 'INVALID_ARGUMENT', performed: 'no' });
 }

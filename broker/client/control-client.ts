@@ -9,7 +9,8 @@ import {
   type ApprovalsMethod,
   type AuditMethod,
 } from '../proto/methods.ts';
-import { type CallOptions, type ConnectOptions, Transport } from './transport/transport.ts';
+import { openTransport } from './identity/open.ts';
+import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
 import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts';
 
 /** A page of the longest query: 1000 entries of at most 65,535 bytes (C2SP tlog-tiles). */
@@ -17,7 +18,7 @@ const MAX_RESPONSE_BYTES = 68 * 1024 * 1024;
 
 /** @throws as `connect` of client.ts does */
 export async function connectControl(options: ConnectOptions): Promise<ControlClient> {
-  return new ControlClient(await Transport.open(options, MAX_RESPONSE_BYTES));
+  return new ControlClient(await openTransport(options, MAX_RESPONSE_BYTES));
 }
 
 /** Calls reject with LastmileError and nothing else. */

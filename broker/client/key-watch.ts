@@ -84,11 +84,15 @@ export async function* watchKeys(
   }
 }
 
-/** Who watches has nobody to tell of an outage: it goes on where the next call would. A renewed SVID may be late, too. */
+/** Who watches has nobody to tell of an outage: it goes on where the next call would. A renewed SVID or JWT may be late, too. */
 function mayPass(error: unknown): boolean {
   if (!(error instanceof LastmileError)) return false;
   const { reason } = error;
-  return reason === 'DEADLINE_EXCEEDED' || reason.startsWith('SVID_') || isRetryable(error, true);
+  return (
+    reason === 'DEADLINE_EXCEEDED' ||
+    /^(SVID_|EVIDENCE_(EXPIRED|UNAVAILABLE))/.test(reason) ||
+    isRetryable(error, true)
+  );
 }
 
 function watchedKey({ key, purpose, versions }: WatchKeysResponse__Output['keys'][number]): WatchedKey {

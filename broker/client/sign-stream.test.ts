@@ -5,9 +5,10 @@ import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { FakeBroker, refusal, statusMessage } from '../../test/fakes/fake-broker.ts';
 import { SvidIssuer, writeSvidFiles } from '../../test/fakes/svid-files.ts';
+import { openTransport } from './identity/open.ts';
 import { SignStream } from './sign-stream.ts';
 import type { SvidFiles } from './transport/svid.ts';
-import { Transport, type TransportSeams } from './transport/transport.ts';
+import type { Transport, TransportSeams } from './transport/transport.ts';
 
 const BROKER = 'spiffe://example.org/lastmile/broker';
 const PAYMENTS = 'spiffe://example.org/ns/payments/sa/api';
@@ -54,7 +55,7 @@ afterEach(async () => {
 });
 
 async function open(maxInFlight: number = 256, seams: TransportSeams = {}): Promise<SignStream> {
-  transport = await Transport.open({ target: broker.target, brokerId: BROKER, svid: files }, 4 << 20, {
+  transport = await openTransport({ target: broker.target, brokerId: BROKER, svid: files }, 4 << 20, {
     backoff: () => 1,
     ...seams,
   });

@@ -8,7 +8,7 @@ import type { SignStreamRequest } from '../proto/gen/lastmile/v1/SignStreamReque
 import type { SignStreamResponse__Output } from '../proto/gen/lastmile/v1/SignStreamResponse.ts';
 import { deferred } from './transport/deferred.ts';
 import { fromServiceError, fromStatus, LastmileError } from './transport/errors.ts';
-import { cancelled, deadlineExceeded, type Patience, withRetries } from './transport/retry.ts';
+import { cancelled, deadlineExceeded, type Patience, within, withRetries } from './transport/retry.ts';
 import { type CallOptions, requestIdFor, type Transport } from './transport/transport.ts';
 
 const PATH = '/lastmile.v1.KeyUse/SignStream';
@@ -277,23 +277,4 @@ function halfCloseWhenIdle(pipe: Pipe, retire: boolean): void {
   if (retire) retiring.add(pipe);
   if (retiring.has(pipe) && pipe.waiting.size === 0 && !pipe.isOver && !pipe.stream.writableEnded)
     pipe.stream.end();
-}
-
-/** Waits for `work` no longer than the caller has patience. The work itself goes on. */
-async function within<T>(work: Promise<T>, patience: Patience, performed: 'no' | 'unknown'): Promise<T> {
-  const { signal } = patience;
-  if (signal?.aborted) throw cancelled(signal, performed);
-  const { promise: lost, reject } = deferred<never>();
-  const timer = setTimeout(
-    () => reject(deadlineExceeded(performed)),
-    Math.max(0, patience.deadlineAt - performance.now()),
-  );
-  const abort = (): void => reject(cancelled(signal!, performed));
-  signal?.addEventListener('abort', abort, { once: true });
-  try {
-    return await Promise.race([work, lost]);
-  } finally {
-    clearTimeout(timer);
-    signal?.removeEventListener('abort', abort);
-  }
 }

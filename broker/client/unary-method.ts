@@ -18,7 +18,7 @@ export type ResponseOf<Definition> =
 
 /** A method of `lastmile.v1`. `messages`: what its request and response are named after, by default the method. */
 export function unaryMethod<In extends object, Out extends object>(
-  service: 'KeyUse' | 'Admin' | 'Audit' | 'Approvals',
+  service: 'KeyUse' | 'Attestation' | 'Admin' | 'Audit' | 'Approvals',
   name: string,
   messages: string = name,
 ): UnaryMethod<In, Out> {

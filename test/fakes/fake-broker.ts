@@ -21,6 +21,7 @@ export type Answer = (
   request: Message,
   call: {
     readonly deadline: Date | number;
+    readonly metadata: Metadata;
     readonly cancelled: Promise<void>;
     readonly peerSpiffeId: string | undefined;
     /** Of the certificate that the connection of this call was made with. */
@@ -93,7 +94,8 @@ export class FakeBroker {
 
   private constructor(identity: IssuedPem, trustBundle: string, options: tls.TlsOptions) {
     this.#grpc = new Server({ 'grpc.max_receive_message_length': 2 * 1024 * 1024 });
-    for (const service of ['KeyUse', 'Admin', 'Audit', 'Approvals'] as const) this.#addService(service);
+    for (const service of ['KeyUse', 'Attestation', 'Admin', 'Audit', 'Approvals'] as const)
+      this.#addService(service);
     const injector = this.#grpc.createConnectionInjector(ServerCredentials.createInsecure());
     this.goAway = () => injector.drain(60_000);
     this.#tls = tls.createServer({
@@ -121,6 +123,8 @@ export class FakeBroker {
       const peer = socket.getPeerCertificate();
       this.accepted.push(peer.subjectaltname ?? '');
       this.acceptedSerials.push(peer.serialNumber ?? '');
+      // Otherwise grpc-js hides a self-signed certificate, which `rejectUnauthorized: false` has let in.
+      socket.authorized = true;
       injector.injectConnection(socket);
     });
   }
@@ -161,7 +165,7 @@ export class FakeBroker {
     if (this.#tls.listening) await once(this.#tls, 'close');
   }
 
-  #addService(service: 'KeyUse' | 'Admin' | 'Audit' | 'Approvals'): void {
+  #addService(service: 'KeyUse' | 'Attestation' | 'Admin' | 'Audit' | 'Approvals'): void {
     const definition: Record<string, MethodDefinition<Message, Message>> = {};
     const handlers: UntypedServiceImplementation = {};
     for (const method of declaredMethods().filter((m) => m.service === service)) {
@@ -201,6 +205,7 @@ export class FakeBroker {
         null,
         await answer(call.request, {
           deadline: call.getDeadline(),
+          metadata: call.metadata,
           cancelled,
           peerSpiffeId: peer?.subjectaltname?.slice('URI:'.length),
           peerCertificate: peer,

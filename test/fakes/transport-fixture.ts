@@ -1,12 +1,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { openTransport } from '../../broker/client/identity/open.ts';
 import type { SvidFiles } from '../../broker/client/transport/svid.ts';
-import {
-  type ConnectOptions,
-  Transport,
-  type TransportSeams,
-} from '../../broker/client/transport/transport.ts';
+import type { ConnectOptions, Transport, TransportSeams } from '../../broker/client/transport/transport.ts';
 import { unaryMethod } from '../../broker/client/unary-method.ts';
 import type { GenerateRandomRequest } from '../../broker/proto/gen/lastmile/v1/GenerateRandomRequest.ts';
 import type { GenerateRandomResponse__Output } from '../../broker/proto/gen/lastmile/v1/GenerateRandomResponse.ts';
@@ -45,7 +42,7 @@ export class TransportFixture {
   }
 
   async open(options: Partial<ConnectOptions> = {}, seams: TransportSeams = {}): Promise<Transport> {
-    this.#transport = await Transport.open(
+    this.#transport = await openTransport(
       { target: options.target ?? this.broker.target, brokerId: BROKER, svid: this.files, ...options },
       4 << 20,
       { backoff: () => 1, ...seams },

@@ -3,13 +3,13 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { z } from 'zod';
 import { lastmile } from '../../advice/command.ts';
 import type { LastmileClient } from '../../client/client.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { ConnectOptions } from '../../client/transport/transport.ts';
 import { type CliContext, CliError, EXIT } from './context.ts';
+import { checkedProfile, identityOf, needed, type Profile } from './profile.ts';
 
 /** What every command that speaks to a broker takes. */
 export interface ConnectionFlags {
@@ -25,16 +25,6 @@ export interface ConnectionFlags {
   readonly timeout: number;
   readonly json?: boolean;
 }
-
-const profileSchema = z.object({
-  target: z.string(),
-  control: z.string(),
-  brokerId: z.string(),
-  certificate: z.string(),
-  key: z.string(),
-  trustBundle: z.string(),
-});
-type Profile = z.infer<typeof profileSchema>;
 
 const DEFAULT_INSTANCE = '.lastmile';
 const OPERATOR = 'operator';
@@ -77,11 +67,12 @@ function seconds(text: string): number {
   return Math.round(value * 1000);
 }
 
-/** Runs `use` with a workload's client and closes it. */
+/** Runs `use` with a workload's client and closes it. `more` gives options beyond those of profile and flags. */
 export async function asWorkload<T>(
   context: CliContext,
   flags: ConnectionFlags,
   use: (client: LastmileClient) => Promise<T>,
+  more?: (options: ConnectOptions) => Partial<ConnectOptions>,
 ): Promise<T> {
   // Loaded when there is something to connect to: `serve` is a command, too, and the broker speaks no gRPC.
   const { connect } = await import('../../client/client.ts');
@@ -89,7 +80,8 @@ export async function asWorkload<T>(
   return await marked(
     name === OPERATOR || name === AUDITOR ? 'operator-as-workload' : 'workload',
     async () => {
-      await using client = await connect(connectOptions(context, flags, 'target'));
+      const options = connectOptions(context, flags, 'target');
+      await using client = await connect({ ...options, ...more?.(options) });
       return await use(client);
     },
   );
@@ -156,16 +148,21 @@ function connectOptions(
     trustBundle: fromCwd(context, flags.trustBundle),
   };
   const isComplete = flags.as === undefined && Object.values(given).every((value) => value !== undefined);
-  const profile = isComplete ? undefined : readProfile(context, flags, listener);
-  const pick = (name: Exclude<keyof Profile, 'target' | 'control'>): string => given[name] ?? profile![name];
+  const profile: Profile = {
+    ...(isComplete ? { file: 'the command line' } : readProfile(context, flags, listener)),
+    ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
+  };
+  if (listener === 'control' && (profile.evidence ?? profile.onBehalfOf) !== undefined) {
+    throw new CliError(EXIT.usage, `${profile.file}: \`evidence\` and \`onBehalfOf\` are for workloads`, {
+      advice:
+        'operators, auditors and approvers are known by an X.509-SVID alone: name such a profile with --as',
+    });
+  }
   return {
-    target: given[listener] ?? profile![listener],
-    brokerId: pick('brokerId'),
-    svid: {
-      certificateFile: pick('certificate'),
-      keyFile: pick('key'),
-      trustBundleFile: pick('trustBundle'),
-    },
+    target: needed(profile, listener),
+    brokerId: needed(profile, 'brokerId'),
+    ...identityOf(profile),
+    env: context.env,
     deadlineMs: flags.timeout,
     maxAttempts: CLI_ATTEMPTS,
   };
@@ -181,18 +178,7 @@ function readProfile(context: CliContext, flags: ConnectionFlags, listener: 'tar
   if (!/^[A-Za-z0-9_-]+$/.test(name))
     throw new CliError(EXIT.usage, `\`${name}\` is not the name of a profile`);
   const file = join(instance, 'client', `${name}.json`);
-  const parsed = profileSchema.safeParse(parseProfile(file, instance));
-  if (!parsed.success) {
-    const issue = parsed.error.issues[0]!;
-    throw new CliError(EXIT.usage, `${file}: ${issue.path.join('.')}: ${issue.message}`);
-  }
-  const { certificate, key, trustBundle, ...rest } = parsed.data;
-  return {
-    ...rest,
-    certificate: resolve(instance, certificate),
-    key: resolve(instance, key),
-    trustBundle: resolve(instance, trustBundle),
-  };
+  return checkedProfile(parseProfile(file, instance), file, instance);
 }
 
 function parseProfile(file: string, instance: string): unknown {

@@ -21,9 +21,12 @@ interface FailureReport {
   readonly advice?: string;
 }
 
+const EXPLAIN = `${lastmile`attest --explain`} shows the claims that were sent`;
+
 /** What to do next. For readers who did not write the policy and do not know the broker from inside. */
 const ADVICE: Readonly<Record<LastmileReason, string>> = {
-  SVID_MISSING: 'check the paths of the profile, or of --certificate, --private-key and --trust-bundle',
+  SVID_MISSING:
+    'check the paths of the profile, or of --certificate, --private-key and --trust-bundle; with `workloadApi`, that the agent runs and has an entry for this process',
   SVID_INVALID:
     'compare the certificate with SPIFFE X509-SVID: one URI name, not a CA; the broker has the refusal in its log',
   SVID_EXPIRED: `renew the X.509-SVID; in a development instance ${lastmile`init`} renews it`,
@@ -35,14 +38,16 @@ const ADVICE: Readonly<Record<LastmileReason, string>> = {
   CREDENTIAL_EXPIRED: 'attest again, before half of its lifetime has passed',
   CREDENTIAL_REVOKED: 'attest again with fresh evidence',
   CREDENTIAL_WRONG_HOLDER: 'attest with this certificate',
-  EVIDENCE_INVALID: 'read the message: it names the part',
-  EVIDENCE_UNTRUSTED: 'check the issuer, or ask the operator to configure it',
-  EVIDENCE_EXPIRED: 'fetch fresh evidence, and check the clock',
-  EVIDENCE_WRONG_AUDIENCE: 'ask its issuer for the audience of this broker, and no other',
+  EVIDENCE_INVALID: `correct what the message names; ${EXPLAIN}`,
+  EVIDENCE_UNTRUSTED: `ask the operator whether \`attestation\` in lastmile.yaml admits this issuer and these claims; ${EXPLAIN}`,
+  EVIDENCE_EXPIRED: `fetch fresh evidence, and check the clock; ${EXPLAIN}`,
+  EVIDENCE_WRONG_AUDIENCE: `ask its issuer for the audience of this broker, and no other; ${EXPLAIN}`,
   EVIDENCE_WRONG_HOLDER: 'show evidence that was issued to this workload',
-  EVIDENCE_REPLAYED: 'fetch a fresh one; if you did not use it, tell your security team',
+  EVIDENCE_REPLAYED:
+    'use the same `key` in every command that shows this bearer token, or fetch a fresh one; if you never used it, tell your security team',
   EVIDENCE_CHALLENGE_INVALID: 'get a new challenge',
   EVIDENCE_UNVERIFIABLE: 'try again; the operator sees why in the status',
+  EVIDENCE_UNAVAILABLE: 'check `evidence` and `onBehalfOf` in the profile, and that their source is there',
   PROOF_MISSING: 'sign each request with that key',
   PROOF_INVALID: 'sign it with the key of the client certificate',
   PROOF_MISMATCH: 'make a proof for this very request',

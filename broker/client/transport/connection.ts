@@ -1,20 +1,21 @@
 /** The connection to a broker: follows the client's certificate, and finds out why it does not come up. */
 
-import { LastmileError } from './errors.ts';
+import { LastmileError, Retryable } from './errors.ts';
 import { explain, type Probe, parseTarget, probe, type Target } from './handshake.ts';
 import { connected, Lane } from './lane.ts';
 import { Lanes } from './lanes.ts';
 import { uriNames } from './names.ts';
 import { ownFault } from './own-svid.ts';
 import { deadlineExceeded, type Patience } from './retry.ts';
-import type { CertificateSource, Svid, SvidClocks } from './svid.ts';
+import type { Svid, SvidClocks, SvidSource } from './svid.ts';
 
 /** As whom a client calls now. */
 export interface SvidState {
+  /** Empty with a self-signed certificate: `identity()` asks the broker. */
   readonly spiffeId: string;
   /** When the SVID in use ends. */
   readonly notAfter: Date;
-  /** Why the newest one in the files is not in use: it cannot be read, or the broker refuses it. The previous one serves on. */
+  /** Why there is no newer SVID or credential in use: it cannot be had, or the broker refuses it. The previous one serves on. */
   readonly refusal: LastmileError | undefined;
 }
 
@@ -27,6 +28,8 @@ export interface Route {
 
 /** Where attempts get their routes: a Connection, or something above it that adds credentials. */
 export interface Routes {
+  /** Why the last attestation failed, if it did. */
+  readonly refusal?: LastmileError | undefined;
   /** Its lane is connected, and the caller releases it. Whatever goes wrong here was not sent: `performed: no`. */
   take(patience: Patience): Promise<Route>;
   /** False once new calls go another way. */
@@ -43,13 +46,13 @@ export class Connection implements Routes {
   readonly #target: Target;
   readonly #targetText: string;
   readonly #brokerId: string;
-  readonly #source: CertificateSource;
+  readonly #source: SvidSource;
   readonly #lanes: Lanes;
   #diagnosis: Promise<Probe> | undefined;
 
   constructor(
     options: { readonly target: string; readonly brokerId: string },
-    source: CertificateSource,
+    source: SvidSource,
     svid: Svid,
     maxResponseBytes: number,
     seams: Partial<SvidClocks>,
@@ -80,16 +83,21 @@ export class Connection implements Routes {
   }
 
   isCurrent({ lane }: Route): boolean {
+    return this.newestLane() === lane;
+  }
+
+  /** The lane that new calls go over, connected or not; undefined once closed. */
+  newestLane(): Lane | undefined {
     const svid = this.#source.current();
     if (!(svid instanceof Promise)) this.#lanes.adopt(svid);
     else void svid.then((next) => this.#lanes.adopt(next));
-    return this.#lanes.current === lane && !this.#lanes.isClosed;
+    return this.#lanes.isClosed ? undefined : this.#lanes.current;
   }
 
   /** Calls in flight come to their end; new ones are refused. */
   close(): void {
     this.#lanes.close();
-    this.#source.close?.();
+    this.#source.close();
   }
 
   async take(patience: Patience): Promise<Route> {
@@ -157,7 +165,10 @@ export class Connection implements Routes {
     const result = await shakeHands();
     const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
     // A gateway that ends within a handshake hangs up as one does that refuses us without a word: that one does it again.
-    return isExplained || ownFault(svid, this.#brokerId, Date.now()) !== undefined ? result : shakeHands();
+    const [fault] = ownFault(svid, this.#brokerId, Date.now()) ?? [];
+    // Whether self-signed certificates and other trust domains are accepted is the broker's setting, which is not known here.
+    const isSure = fault !== undefined && fault !== 'SVID_FOREIGN_TRUST_DOMAIN' && svid.isSelfSigned !== true;
+    return isExplained || isSure ? result : shakeHands();
   }
 
   #explained(result: Probe, svid: Svid): LastmileError {
@@ -172,21 +183,19 @@ export class Connection implements Routes {
   /** An SVID that ends while its successor lies unusable on disk: both are said. */
   #withRefusedFiles(error: LastmileError): LastmileError {
     const { refusal } = this.#source;
-    if (refusal === undefined || error.code !== 'UNAUTHENTICATED') return error;
+    if (refusal === undefined || error.code !== 'UNAUTHENTICATED' || error instanceof Retryable) return error;
     const { reason, code, performed, metadata, message } = error;
-    const text = `${message}; what is in the files now cannot be used: ${refusal.message}`;
+    const text = `${message}; what is in ${this.#source.place} now cannot be used: ${refusal.message}`;
     return new LastmileError(reason, text, { code, performed, metadata, cause: error });
   }
 }
 
-function clientClosed(): LastmileError {
+export function clientClosed(): LastmileError {
   return new LastmileError('CLIENT_CLOSED', 'the client was closed', { code: 'CANCELLED', performed: 'no' });
 }
 
 /** Tried again, as nothing was done. */
 function renewed(cause: unknown): LastmileError {
-  return new LastmileError('BROKER_UNREACHABLE', 'the X.509-SVID was renewed meanwhile', {
-    performed: 'no',
-    cause,
-  });
+  const text = 'the X.509-SVID was renewed meanwhile';
+  return new Retryable(new LastmileError('BROKER_UNREACHABLE', text, { performed: 'no', cause }));
 }

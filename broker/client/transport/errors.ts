@@ -19,6 +19,8 @@ export const CLIENT_REASONS = [
   'CONNECTION_LOST',
   /** The server does not speak what this client speaks. */
   'PROTOCOL_MISMATCH',
+  /** A file, variable, agent or issuer gave no JWT to attest with; the request was not sent. */
+  'EVIDENCE_UNAVAILABLE',
   /** The client was closed. */
   'CLIENT_CLOSED',
 ] as const;
@@ -60,6 +62,18 @@ export class LastmileError extends Error {
   }
 }
 
+/** The same error, where the client knows that another attempt may succeed: with a new credential, for example. */
+export class Retryable extends LastmileError {
+  constructor({ reason, message, code, performed, metadata, cause }: LastmileError) {
+    super(reason, message, { code, performed, metadata, cause });
+  }
+}
+
+/** Of options or a request that the client refuses before anything is sent. */
+export function invalidRequest(message: string): LastmileError {
+  return new LastmileError('REQUEST_INVALID', message, { code: 'INVALID_ARGUMENT', performed: 'no' });
+}
+
 /**
  * True when the very same call may be made again: time alone may cure it, and it provably did not run, or it carries an id
  * (`isNamed`) under which the broker uses nothing up twice.
@@ -68,7 +82,8 @@ export function isRetryable(error: unknown, isNamed = false): error is LastmileE
   if (!(error instanceof LastmileError)) return false;
   // The call waited for approvals at a broker that has ended: it goes on waiting at the next one.
   if (error.reason === 'APPROVAL_REQUIRED') return error.metadata['ask_again'] === 'true';
-  const mayPass = isTransient(error.reason) || error.reason === 'BROKER_UNREACHABLE';
+  const mayPass =
+    error instanceof Retryable || isTransient(error.reason) || error.reason === 'BROKER_UNREACHABLE';
   if (error.performed === 'no') return mayPass;
   return isNamed && (mayPass || error.reason === 'CONNECTION_LOST');
 }

@@ -6,7 +6,7 @@ import { deferred } from './deferred.ts';
 import { fromServiceError } from './errors.ts';
 import { brokerIdentityCheck, serverName, type Target } from './handshake.ts';
 import { cancelled, deadlineExceeded, type Patience } from './retry.ts';
-import type { Svid } from './svid.ts';
+import { isInTime, type Svid } from './svid.ts';
 
 /**
  * One gRPC channel and the SVID it was made with. Owned by Connection (connection.ts); retired when a newer SVID is there, and
@@ -72,6 +72,13 @@ export class Lane {
         });
     }
     return this.#connection;
+  }
+
+  /** Whether it may go on although `next` is there: it is up, valid at `wall` (epoch ms), and trusts no root that `next` has dropped. */
+  canServeBeside(next: Svid, wall: number): boolean {
+    if (!this.isReady || !isInTime(this.svid, wall)) return false;
+    const trusted = new Set(next.trustBundle.map((root) => root.fingerprint256));
+    return this.svid.trustBundle.every((root) => trusted.has(root.fingerprint256));
   }
 
   get isReady(): boolean {

@@ -2,7 +2,7 @@
 
 import type { LastmileError } from './errors.ts';
 import { connected, type Lane } from './lane.ts';
-import { isInTime, type Svid } from './svid.ts';
+import type { Svid } from './svid.ts';
 
 /** How long a new connection may take to come up beside the one that is in use. */
 const CONNECT_LIMIT_MS = 10_000;
@@ -60,7 +60,7 @@ export class Lanes {
     if (svid.fingerprint === this.#lane.svid.fingerprint) {
       this.#dropSuccessor();
       this.#refusal = undefined;
-    } else if (!this.#canGoOn(svid)) {
+    } else if (!this.#lane.canServeBeside(svid, this.#works.wall())) {
       this.replace(svid);
     } else if (this.#successor?.svid.fingerprint !== svid.fingerprint && !this.#wasJustRefused(svid)) {
       this.#dropSuccessor();
@@ -82,13 +82,6 @@ export class Lanes {
     this.#isClosed = true;
     this.#dropSuccessor();
     this.#lane.retire();
-  }
-
-  #canGoOn(next: Svid): boolean {
-    const { svid, isReady } = this.#lane;
-    if (!isReady || !isInTime(svid, this.#works.wall())) return false;
-    const trusted = new Set(next.trustBundle.map((root) => root.fingerprint256));
-    return svid.trustBundle.every((root) => trusted.has(root.fingerprint256));
   }
 
   #wasJustRefused(svid: Svid): boolean {

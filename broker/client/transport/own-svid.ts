@@ -18,6 +18,11 @@ type Fault = readonly [Reason, string];
  * the rules of broker/identity/x509/x509-svid.ts that certificates in the field break; own-svid.test.ts holds the two together.
  */
 export function ownFault(svid: Svid, brokerId: string, now: number): Fault | undefined {
+  if (svid.isSelfSigned === true)
+    return [
+      'SVID_UNTRUSTED',
+      'our certificate is self-signed, which needs `attestation.self_signed: true` in its lastmile.yaml',
+    ];
   const leaf = svid.chain[0]!;
   return (
     faultOfDates(svid.chain, now) ??

@@ -1,6 +1,7 @@
 /** Tries a call again, within its deadline. */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { deferred } from './deferred.ts';
 import { isRetryable, LastmileError, retryAfterMs } from './errors.ts';
 
 /** Until when, and on whose word, a call goes on. */
@@ -93,5 +94,29 @@ async function pause(
   } catch (error) {
     if (signal?.aborted) throw cancelled(signal, performed);
     throw error;
+  }
+}
+
+/** Waits for `work` no longer than the caller has patience. The work itself goes on. */
+export async function within<T>(
+  work: Promise<T>,
+  patience: Patience,
+  performed: 'no' | 'unknown',
+): Promise<T> {
+  const { signal } = patience;
+  const { promise: lost, reject } = deferred<never>();
+  const timer = setTimeout(
+    () => reject(deadlineExceeded(performed)),
+    Math.max(0, patience.deadlineAt - performance.now()),
+  );
+  const abort = (): void => reject(cancelled(signal!, performed));
+  signal?.addEventListener('abort', abort, { once: true });
+  // Not thrown before the race, which also takes care of a later rejection of `work`.
+  if (signal?.aborted) abort();
+  try {
+    return await Promise.race([lost, work]);
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener('abort', abort);
   }
 }

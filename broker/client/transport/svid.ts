@@ -20,6 +20,8 @@ export interface Svid {
   readonly chain: readonly X509Certificate[];
   readonly trustBundle: readonly X509Certificate[];
   readonly privateKey: KeyObject;
+  /** No X.509-SVID at all, but a certificate that this client made over its own key. */
+  readonly isSelfSigned?: boolean;
   /** TLS 1.3 with the workload's own SVID, and nothing but the trust bundle as roots. */
   readonly secureContext: SecureContext;
   /** The chain holds from here, milliseconds since the epoch, */
@@ -30,14 +32,24 @@ export interface Svid {
   readonly fingerprint: string;
 }
 
-/** Where the client's certificate comes from. Neither method rejects: what cannot be used leaves the previous one in place. */
-export interface CertificateSource {
-  /** Why the newest certificate is not the one in use. */
-  readonly refusal: LastmileError | undefined;
-  /** Asked before each call; a promise only when a new look is due. */
-  current(): Svid | Promise<Svid>;
-  /** Looks now. */
-  refresh(): Promise<Svid>;
+/** Certificate, key and trust bundle in PEM, of one moment as far as they do not change meanwhile. */
+export interface Pems {
+  readonly certificate: Buffer;
+  readonly key: Buffer;
+  readonly trustBundle: Buffer;
+  readonly isSelfSigned?: true;
+  /** Why there is nothing newer. */
+  readonly refusal?: LastmileError | undefined;
+}
+
+/** Where they come from: files, the Workload API, or the client itself. */
+export interface SvidOrigin {
+  /** What messages call it, if not "the files", */
+  readonly place?: string;
+  /** and its three parts. */
+  readonly names: SvidFiles;
+  /** @throws LastmileError */
+  read(): Promise<Pems>;
   close?(): void;
 }
 
@@ -51,26 +63,33 @@ function refused(reason: 'SVID_MISSING' | 'SVID_INVALID' | 'SVID_EXPIRED' | 'SVI
 }
 const invalid = refused('SVID_INVALID');
 
-/** The bytes of the three files, of one moment as far as they do not change meanwhile. */
-interface Contents {
-  readonly certificate: Buffer;
-  readonly key: Buffer;
-  readonly trustBundle: Buffer;
+interface Contents extends Pems {
   readonly fingerprint: string;
 }
 
-async function readAll(files: SvidFiles): Promise<Contents> {
-  const [certificate, key, trustBundle] = await Promise.all([
-    read(files.certificateFile, 'certificate'),
-    read(files.keyFile, 'private key'),
-    read(files.trustBundleFile, 'trust bundle'),
-  ]);
-  const hash = createHash('sha256');
-  for (const pem of [certificate, key, trustBundle]) hash.update(`${pem.length}:`).update(pem);
-  return { certificate, key, trustBundle, fingerprint: hash.digest('hex') };
+function originOf(from: SvidFiles | SvidOrigin): SvidOrigin {
+  if ('read' in from) return from;
+  const read = async (): Promise<Pems> => {
+    const [certificate, key, trustBundle] = await Promise.all([
+      readPem(from.certificateFile, 'certificate'),
+      readPem(from.keyFile, 'private key'),
+      readPem(from.trustBundleFile, 'trust bundle'),
+    ]);
+    return { certificate, key, trustBundle };
+  };
+  return { names: from, read };
 }
 
-async function read(file: string, what: string): Promise<Buffer> {
+async function readAll(origin: SvidOrigin): Promise<Contents> {
+  const pems = await origin.read();
+  const { certificate, key, trustBundle } = pems;
+  const hash = createHash('sha256');
+  for (const pem of [certificate, key, trustBundle]) hash.update(`${pem.length}:`).update(pem);
+  return { ...pems, fingerprint: hash.digest('hex') };
+}
+
+/** @throws LastmileError SVID_MISSING */
+export async function readPem(file: string, what: string): Promise<Buffer> {
   try {
     return await readFile(file);
   } catch (cause) {
@@ -107,6 +126,7 @@ function parse(contents: Contents, files: SvidFiles): Svid {
     chain,
     trustBundle,
     privateKey,
+    isSelfSigned: contents.isSelfSigned === true,
     secureContext: secureContextOf(contents, files),
     notBefore: Math.max(...chain.map((certificate) => Date.parse(certificate.validFrom))),
     notAfter: Math.min(...chain.map((certificate) => Date.parse(certificate.validTo))),
@@ -125,8 +145,9 @@ function secureContextOf(contents: Contents, files: SvidFiles): SecureContext {
 }
 
 /** @throws LastmileError SVID_MISSING or SVID_INVALID that names the file */
-export async function loadSvid(files: SvidFiles): Promise<Svid> {
-  return parse(await readAll(files), files);
+export async function loadSvid(from: SvidFiles | SvidOrigin): Promise<Svid> {
+  const origin = originOf(from);
+  return parse(await readAll(origin), origin.names);
 }
 
 /** What a test may put in place of the two clocks. */
@@ -137,10 +158,10 @@ export interface SvidClocks {
   readonly wall: () => number;
 }
 
-const CLOCKS: SvidClocks = { now: () => performance.now(), wall: () => Date.now() };
+export const CLOCKS: SvidClocks = { now: () => performance.now(), wall: () => Date.now() };
 
 /**
- * The newest SVID on disk that can be used.
+ * The newest SVID of an origin that can be used.
  *
  * Files are read when somebody asks and the last reading is a second old, and compared by what is in them: no watcher,
  * hence nothing to lose on file systems where watching does not work, behind links that are swapped, or where a copy
@@ -148,23 +169,38 @@ const CLOCKS: SvidClocks = { now: () => performance.now(), wall: () => Date.now(
  * file is away, it has expired) is refused with the reason in `refusal`, the previous SVID stays in use, and the files
  * are read again at the next look.
  */
-export class SvidSource implements CertificateSource {
-  readonly #files: SvidFiles;
+export class SvidSource {
+  readonly #origin: SvidOrigin;
   readonly #clocks: SvidClocks;
   #current: Svid;
   #refusal: LastmileError | undefined;
   #nextCheck: number;
   #checking: Promise<Svid> | undefined;
 
-  private constructor(files: SvidFiles, clocks: SvidClocks, svid: Svid) {
-    this.#files = files;
+  private constructor(origin: SvidOrigin, clocks: SvidClocks, svid: Svid) {
+    this.#origin = origin;
     this.#clocks = clocks;
     this.#current = svid;
     this.#nextCheck = clocks.now() + CHECK_EVERY_MS;
   }
 
-  static async open(files: SvidFiles, clocks: Partial<SvidClocks> = {}): Promise<SvidSource> {
-    return new SvidSource(files, { ...CLOCKS, ...clocks }, await loadSvid(files));
+  /** Owns the origin from here on, and closes it if the first reading fails. */
+  static async open(from: SvidFiles | SvidOrigin, clocks: Partial<SvidClocks> = {}): Promise<SvidSource> {
+    const origin = originOf(from);
+    try {
+      return new SvidSource(origin, { ...CLOCKS, ...clocks }, await loadSvid(origin));
+    } catch (error) {
+      origin.close?.();
+      throw error;
+    }
+  }
+
+  get place(): string {
+    return this.#origin.place ?? 'the files';
+  }
+
+  close(): void {
+    this.#origin.close?.();
   }
 
   /** Why what is in the files now is not what is in use; undefined when it is. */
@@ -188,13 +224,13 @@ export class SvidSource implements CertificateSource {
 
   async #look(): Promise<Svid> {
     try {
-      const contents = await readAll(this.#files);
+      const contents = await readAll(this.#origin);
       if (contents.fingerprint !== this.#current.fingerprint) {
-        const next = parse(contents, this.#files);
+        const next = parse(contents, this.#origin.names);
         this.#refuseOutOfTime(next);
         this.#current = next;
       }
-      this.#refusal = undefined;
+      this.#refusal = contents.refusal;
     } catch (error) {
       if (!(error instanceof LastmileError)) throw error;
       this.#refusal = error;
@@ -206,7 +242,7 @@ export class SvidSource implements CertificateSource {
   #refuseOutOfTime(next: Svid): void {
     const now = this.#clocks.wall();
     if (!isInTime(this.#current, now) || isInTime(next, now)) return;
-    const file = `the certificate in \`${this.#files.certificateFile}\``;
+    const file = `the certificate in \`${this.#origin.names.certificateFile}\``;
     if (now >= next.notAfter) {
       throw refused('SVID_EXPIRED')(`${file} expired at ${new Date(next.notAfter).toISOString()}`);
     }

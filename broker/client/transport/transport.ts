@@ -3,22 +3,19 @@
 import { randomBytes } from 'node:crypto';
 import { type ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
-import { Connection, type Route, type Routes, type SvidState } from './connection.ts';
+import type { Connection, Route, Routes, SvidState } from './connection.ts';
 import { LastmileError } from './errors.ts';
-import { parseTarget } from './handshake.ts';
+import type { IdentityOptions } from './identity-options.ts';
 import { call } from './lane.ts';
-import { trustDomainOf } from './names.ts';
 import { jitteredBackoff, type Patience, type RetryPolicy, withRetries } from './retry.ts';
-import { type SvidClocks, type SvidFiles, SvidSource } from './svid.ts';
+import type { SvidClocks } from './svid.ts';
 
 /** How to reach a broker, and as whom. */
-export interface ConnectOptions {
+export interface ConnectOptions extends IdentityOptions {
   /** `host:port` of the gateway. */
   readonly target: string;
   /** The broker's own SPIFFE ID; a server with any other is refused, whatever name was dialled. */
   readonly brokerId: string;
-  /** Read again when they change, without a restart and without a failed call; see `SvidState`. */
-  readonly svid: SvidFiles;
   /** For every call that does not say its own; default 5000. */
   readonly deadlineMs?: number;
   /** Attempts of one call, the first included; default: as many as the deadline has room for. */
@@ -89,42 +86,43 @@ export interface UnaryMethod<In extends object, Out extends object> {
 const MAX_DEADLINE_MS = 24 * 86_400_000;
 const DEFAULT_DEADLINE_MS = 5000;
 
+export function deadlineMsOf({ deadlineMs = DEFAULT_DEADLINE_MS }: ConnectOptions): number {
+  return Math.min(deadlineMs, MAX_DEADLINE_MS);
+}
+
 /**
- * What clients of the workload gateway and of the control gateway share: mTLS with an SVID from disk, deadlines,
+ * What clients of the workload gateway and of the control gateway share: mTLS, deadlines,
  * retries, and errors that say what happened.
  */
 export class Transport {
   readonly #connection: Connection;
   readonly #routes: Routes;
+  readonly #options: ConnectOptions;
+  readonly #seams: TransportSeams;
+  #ownsConnection = true;
   readonly #deadlineMs: number;
   readonly #retry: RetryPolicy;
 
   constructor(options: ConnectOptions, connection: Connection, routes: Routes, seams: TransportSeams) {
     this.#connection = connection;
     this.#routes = routes;
-    this.#deadlineMs = options.deadlineMs ?? DEFAULT_DEADLINE_MS;
+    this.#options = options;
+    this.#seams = seams;
+    this.#deadlineMs = deadlineMsOf(options);
     this.#retry = {
       maxAttempts: options.maxAttempts ?? Number.POSITIVE_INFINITY,
       backoff: seams.backoff ?? jitteredBackoff,
     };
   }
 
-  /** Reads the SVID; the connection is made by the first call. */
-  static async open(
-    options: ConnectOptions,
-    maxResponseBytes: number,
-    seams: TransportSeams = {},
-  ): Promise<Transport> {
-    parseTarget(options.target);
-    if (trustDomainOf(options.brokerId) === undefined) {
-      throw new LastmileError('REQUEST_INVALID', `brokerId \`${options.brokerId}\` is not a SPIFFE ID`, {
-        code: 'INVALID_ARGUMENT',
-        performed: 'no',
-      });
-    }
-    const source = await SvidSource.open(options.svid, seams);
-    const connection = new Connection(options, source, await source.current(), maxResponseBytes, seams);
-    return new Transport(options, connection, connection, seams);
+  /** Another transport on the same connection, with routes of its own. Closing it leaves the connection open. */
+  sharing(
+    routesOf: (connection: Connection, options: ConnectOptions, seams: TransportSeams) => Routes,
+  ): Transport {
+    const routes = routesOf(this.#connection, this.#options, this.#seams);
+    const other = new Transport(this.#options, this.#connection, routes, this.#seams);
+    other.#ownsConnection = false;
+    return other;
   }
 
   get retryPolicy(): RetryPolicy {
@@ -132,7 +130,8 @@ export class Transport {
   }
 
   get svid(): SvidState {
-    return this.#connection.svid;
+    const { svid } = this.#connection;
+    return { ...svid, refusal: svid.refusal ?? this.#routes.refusal };
   }
 
   patience(options: CallOptions): Patience {
@@ -207,6 +206,7 @@ export class Transport {
   /** Calls in flight come to their end; new ones are refused. */
   close(): void {
     this.#routes.close();
+    if (this.#ownsConnection) this.#connection.close();
   }
 }
 

@@ -1,0 +1,104 @@
+/** A profile, `client/NAME.json`: where the broker is, and as whom a command calls it (deploy/clients.md). */
+
+import { resolve } from 'node:path';
+import { z } from 'zod';
+import type { EvidenceSource, IdentityOptions } from '../../client/transport/identity-options.ts';
+import { CliError, EXIT } from './context.ts';
+
+function schemaIn(instance: string) {
+  const text = z.string().min(1);
+  const path = text.transform((file) => resolve(instance, file));
+  const kind = z.enum(['oidc', 'jwt-svid']).optional();
+  const source = z.discriminatedUnion('from', [
+    z.strictObject({ from: z.literal('file'), path, kind }),
+    z.strictObject({ from: z.literal('variable'), name: text, kind }),
+    z.strictObject({ from: z.literal('github'), audience: text }),
+    z.strictObject({
+      from: z.literal('workload-api'),
+      audience: text,
+      address: text.optional(),
+      spiffeId: text.optional(),
+    }),
+  ]);
+  return z
+    .object({
+      target: z.string(),
+      control: z.string(),
+      brokerId: z.string(),
+      certificate: path,
+      key: path,
+      trustBundle: path,
+      workloadApi: z.union([z.literal(true), text]),
+      spiffeId: text,
+      evidence: z.preprocess((given) => [given].flat(), z.array(source).min(1).max(4)),
+      onBehalfOf: source,
+    })
+    .partial();
+}
+
+type Text = 'target' | 'control' | 'brokerId' | 'certificate' | 'key' | 'trustBundle' | 'spiffeId';
+
+/** Paths are absolute. Which members are needed depends on the command and on each other: `needed`, `identityOf`. */
+export type Profile = { readonly [name in Text]?: string | undefined } & {
+  /** For messages. */
+  readonly file: string;
+  readonly workloadApi?: string | true | undefined;
+  readonly evidence?: readonly EvidenceSource[] | undefined;
+  readonly onBehalfOf?: EvidenceSource | undefined;
+};
+
+/** @param instance the directory that relative paths start from */
+export function checkedProfile(json: unknown, file: string, instance: string): Profile {
+  const parsed = schemaIn(instance).safeParse(json);
+  if (parsed.success) return { ...parsed.data, file };
+  const issue = parsed.error.issues[0]!;
+  throw new CliError(EXIT.usage, `${file}: ${issue.path.join('.')}: ${issue.message}`);
+}
+
+export function needed(profile: Profile, name: Text, advice?: string): string {
+  const value = profile[name];
+  if (value !== undefined) return value;
+  throw new CliError(
+    EXIT.usage,
+    `${profile.file}: ${name}: is missing`,
+    advice === undefined ? {} : { advice },
+  );
+}
+
+/** @throws CliError where members are missing or contradict each other */
+export function identityOf(profile: Profile): IdentityOptions {
+  const { workloadApi, spiffeId, certificate, key, trustBundle, evidence, onBehalfOf } = profile;
+  const shown = { evidence, onBehalfOf };
+  if (workloadApi !== undefined) {
+    if ((certificate ?? key ?? trustBundle) === undefined)
+      return { ...shown, svid: { workloadApi, spiffeId } };
+    throw new CliError(
+      EXIT.usage,
+      `${profile.file}: workloadApi: the agent gives certificate, key and trust bundle`,
+      { advice: 'name no files for them, or leave out `workloadApi`' },
+    );
+  }
+  if (certificate !== undefined || evidence === undefined) {
+    const certificateFile = needed(
+      profile,
+      'certificate',
+      'say who you are with `certificate`, `workloadApi` or `evidence`',
+    );
+    return {
+      ...shown,
+      svid: {
+        certificateFile,
+        keyFile: needed(profile, 'key'),
+        trustBundleFile: needed(profile, 'trustBundle'),
+      },
+    };
+  }
+  // With a new key for each command, the first would work and the second be refused as a replay.
+  if ([...evidence, onBehalfOf].some((source) => source?.from === 'file' || source?.from === 'variable'))
+    needed(
+      profile,
+      'key',
+      'the broker accepts a bearer token with one key only, so all commands must share one: name a file for it, which the first command creates',
+    );
+  return { ...shown, selfSigned: { keyFile: key, trustBundleFile: needed(profile, 'trustBundle') } };
+}

@@ -1,0 +1,124 @@
+/** `lastmile attest` and `lastmile identity show`: who the broker takes the caller for, and why. */
+
+import type { Command } from 'commander';
+import type { AppraisedEvidence, Identity, ShownEvidence } from '../../client/client.ts';
+import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { fields, json, table, write } from '../shared/output.ts';
+
+export function addAttest(program: Command, context: CliContext): void {
+  const command = program
+    .command('attest')
+    .summary('try the evidence of a profile')
+    .description(
+      "Sends the profile's evidence to the broker and prints the attestation result. The credential is neither printed nor kept: every other command attests by itself.",
+    )
+    .option('--explain', 'also print the claims of each JWT sent, even if it is refused, and the rules')
+    .addHelpText('after', '\nExample:\n  lastmile attest --as payments --explain\n')
+    .action(async (flags: ConnectionFlags & { readonly explain?: boolean }) => {
+      const isExplained = flags.explain === true;
+      // A retry sends each of them again.
+      const sent = new Map<string, ShownEvidence>();
+      let identity: Identity | undefined;
+      try {
+        identity = await asWorkload(
+          context,
+          flags,
+          (client) => client.identity(),
+          ({ evidence = [] }) => ({
+            evidence,
+            onEvidence: (jwt) => isExplained && sent.set(`${jwt.of} ${jwt.source}`, jwt),
+          }),
+        );
+      } finally {
+        const jwts = [...sent.values()];
+        const parts = [
+          ...jwts.map(sentText),
+          ...(identity === undefined ? [] : identityTexts(identity, isExplained)),
+        ];
+        if (parts.length > 0)
+          await write(
+            context.stdout,
+            flags.json === true
+              ? json({ ...identity, sent: isExplained ? jwts : undefined })
+              : parts.join('\n'),
+          );
+      }
+    });
+  withConnection(command, context);
+}
+
+export function addIdentity(program: Command, context: CliContext): void {
+  const command = program
+    .command('identity')
+    .description('who you are to the broker')
+    .command('show')
+    .summary('what the broker sees of you, and which rules apply')
+    .description(
+      'Prints your SPIFFE ID, the evidence it rests on, the claims that rules see, and the allow rules that name you, each with what you lack for it.',
+    )
+    .addHelpText('after', '\nExample:\n  lastmile identity show --as payments\n')
+    .action(async (flags: ConnectionFlags) => {
+      const identity = await asWorkload(context, flags, (client) => client.identity());
+      await write(
+        context.stdout,
+        flags.json === true ? json(identity) : identityTexts(identity, true).join('\n'),
+      );
+    });
+  withConnection(command, context);
+}
+
+function sentText({ of, kind, source, header, claims }: ShownEvidence): string {
+  const lines = Object.entries(claims).map(([name, value]) => {
+    const at = ['iat', 'nbf', 'exp'].includes(name) ? new Date(Number(value) * 1000).toJSON() : null;
+    return `${name} = ${JSON.stringify(value)}${at === null ? '' : ` (${at})`}`;
+  });
+  return fields([
+    ['sent', `${kind} of the ${of}, from ${source}; decoded here, not verified`],
+    ['header', JSON.stringify(header)],
+    ['claims', lines],
+  ]);
+}
+
+function identityTexts(identity: Identity, inDetail: boolean): string[] {
+  const { onBehalfOf, rules } = identity;
+  const lines = (evidence: AppraisedEvidence): string[] =>
+    evidenceLines(evidence).slice(0, inDetail ? undefined : 1);
+  const who = fields([
+    ['workload', identity.spiffeId],
+    ['credential', identity.credentialSha256],
+    ['valid until', identity.notAfter.toISOString()],
+    ['evidence', identity.evidence.flatMap(lines)],
+    ['on behalf of', onBehalfOf && [onBehalfOf.subject, ...lines(onBehalfOf.evidence)]],
+    ['prior actors', onBehalfOf?.priorActors],
+    ['proof', identity.proven ? "this request was signed with the workload's key" : undefined],
+  ]);
+  if (!inDetail) return [who];
+  if (rules.length === 0) return [who, 'no allow rule names this workload: it can use no key\n'];
+  const rows = rules.map(({ id, keys, operations, missing }) => [
+    id,
+    keys.join(' '),
+    operations.join(' '),
+    missing.join('; ') || '-',
+  ]);
+  return [who, table(['RULE', 'KEYS', 'OPERATIONS', 'YOU LACK'], rows)];
+}
+
+function evidenceLines({
+  kind,
+  issuer,
+  strength,
+  bearer,
+  sub,
+  issuedAt,
+  digest,
+  claims,
+}: AppraisedEvidence): string[] {
+  return [
+    `${kind} of ${issuer}, strength ${strength}, ${bearer ? 'began as a bearer token' : 'issued for this key'}`,
+    `  sub ${sub}`,
+    ...(issuedAt === undefined ? [] : [`  issued ${issuedAt.toISOString()}`]),
+    `  digest ${digest}`,
+    ...Object.entries(claims).map(([name, value]) => `  claim ${name} = ${value}`),
+  ];
+}

@@ -1,0 +1,85 @@
+/** The workload's X.509-SVID and the broker's trust bundle, as the SPIFFE Workload API streams them. */
+
+import { deferred } from '../transport/deferred.ts';
+import { invalidRequest, LastmileError } from '../transport/errors.ts';
+import type { IdentityOptions } from '../transport/identity-options.ts';
+import type { Pems, SvidOrigin } from '../transport/svid.ts';
+import { WorkloadApi } from '../workload-api/workload-api.ts';
+
+/** @throws LastmileError REQUEST_INVALID when there is no address, or a wrong one */
+export function workloadApiAt(
+  given: string | true | undefined,
+  { env = process.env }: IdentityOptions,
+): WorkloadApi {
+  const address = typeof given === 'string' ? given : env['SPIFFE_ENDPOINT_SOCKET'];
+  if (!address)
+    throw invalidRequest('no address of the Workload API is given, and SPIFFE_ENDPOINT_SOCKET is not set');
+  try {
+    return new WorkloadApi(address);
+  } catch (error) {
+    throw invalidRequest((error as Error).message);
+  }
+}
+
+const missing = (text: string): LastmileError =>
+  new LastmileError('SVID_MISSING', text, { code: 'UNAUTHENTICATED', performed: 'no' });
+
+/**
+ * Waits up to `waitMs` for the first SVID: an agent needs a moment to learn of a workload that has just started. Later, while
+ * the agent is away or has none, the last one stays in use until it expires.
+ *
+ * @param wanted `trustDomain` is the broker's: no other bundle may vouch for the broker
+ */
+export async function agentOrigin(
+  api: WorkloadApi,
+  wanted: { readonly spiffeId: string | undefined; readonly trustDomain: string },
+  waitMs: number,
+): Promise<SvidOrigin> {
+  let { spiffeId } = wanted;
+  let latest: Pems | undefined;
+  let refusal: LastmileError | undefined = missing(`the Workload API sent nothing within ${waitMs} ms`);
+  const first = deferred<void>();
+  api.watchX509Svids({
+    onUpdate: ({ svids, bundles }) => {
+      // Kept from then on: a workload does not become another because the agent's list has changed its order.
+      spiffeId ??= svids[0].spiffeId;
+      const svid = svids.find((one) => one.spiffeId === spiffeId);
+      const bundle = bundles.get(wanted.trustDomain);
+      if (!bundle) {
+        refusal = missing(
+          `the Workload API has no bundle of the broker's trust domain ${wanted.trustDomain}`,
+        );
+      } else if (svid === undefined) {
+        refusal = missing(
+          `the Workload API has no X.509-SVID of ${spiffeId}, only of ${svids.map((one) => one.spiffeId).join(', ')}`,
+        );
+        latest &&= { ...latest, trustBundle: Buffer.from(bundle) };
+      } else {
+        latest = {
+          certificate: Buffer.from(svid.certificate),
+          key: Buffer.from(svid.key),
+          trustBundle: Buffer.from(bundle),
+        };
+        refusal = undefined;
+        first.resolve();
+      }
+    },
+    onError: ({ fault, message }) => {
+      refusal = missing(message);
+      if (fault === 'unsupported') first.resolve();
+    },
+  });
+  const timer = setTimeout(first.resolve, waitMs);
+  await first.promise;
+  clearTimeout(timer);
+  return {
+    place: 'the Workload API',
+    names: {
+      certificateFile: 'Workload API: x509_svid',
+      keyFile: 'Workload API: x509_svid_key',
+      trustBundleFile: 'Workload API: bundle',
+    },
+    read: () => (latest === undefined ? Promise.reject(refusal) : Promise.resolve({ ...latest, refusal })),
+    close: () => api.close(),
+  };
+}

@@ -1,0 +1,82 @@
+/** One attestation: a challenge, then the evidence signed with the workload's key, over the same connection. */
+
+import { codec } from '../../proto/codec.ts';
+import type { AttestRequest } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
+import type { AttestResponse__Output } from '../../proto/gen/lastmile/v1/AttestResponse.ts';
+import type { GetChallengeResponse__Output } from '../../proto/gen/lastmile/v1/GetChallengeResponse.ts';
+import { attestSigningInput, keyThumbprint, signWithKey } from '../../proto/key-signature.ts';
+import { isRetryable, LastmileError, Retryable } from '../transport/errors.ts';
+import type { EvidenceSource, IdentityOptions } from '../transport/identity-options.ts';
+import { call, type Lane } from '../transport/lane.ts';
+import type { Patience } from '../transport/retry.ts';
+import { fetchJwt, type Jwt } from './evidence.ts';
+
+const SERVICE = '/lastmile.v1.Attestation';
+const CHALLENGE = codec<never, GetChallengeResponse__Output>('lastmile.v1.GetChallengeResponse');
+const REQUEST = codec<AttestRequest, never>('lastmile.v1.AttestRequest');
+const RESPONSE = codec<never, AttestResponse__Output>('lastmile.v1.AttestResponse');
+
+export interface Shown extends Jwt {
+  readonly of: 'workload' | 'subject';
+}
+
+/** Fresh JWTs from every source in `options`, for the key of `lane`. */
+export function gather(lane: Lane, options: IdentityOptions, patience: Patience): Promise<Shown[]> {
+  const thumbprint = keyThumbprint(lane.svid.privateKey);
+  const all = (of: Shown['of'], sources: EvidenceSource | readonly EvidenceSource[] = []) =>
+    [sources]
+      .flat()
+      .map(async (source) => ({ of, ...(await fetchJwt(source, thumbprint, options, patience)) }));
+  return Promise.all([...all('workload', options.evidence), ...all('subject', options.onBehalfOf)]);
+}
+
+/** Returns a credential that is bound to the certificate of `lane`. */
+export async function attest(
+  lane: Lane,
+  jwts: readonly Shown[],
+  patience: Patience,
+): Promise<{ credential: string; expiresInMs: number }> {
+  const { challenge } = await call(
+    lane.client,
+    `${SERVICE}/GetChallenge`,
+    Buffer.alloc(0),
+    CHALLENGE,
+    patience,
+  );
+  const request = {
+    challenge,
+    evidence: jwts.filter(({ of }) => of === 'workload'),
+    subjectToken: jwts.find(({ of }) => of === 'subject') ?? null,
+    bindToKey: false,
+  };
+  const bytes = REQUEST.encode({
+    ...request,
+    keySignature: signWithKey(lane.svid.privateKey, attestSigningInput(request)),
+  });
+  const response = await call(lane.client, `${SERVICE}/Attest`, bytes, RESPONSE, patience);
+  if (/^[!-~]{1,8192}$/.test(response.credential)) return response;
+  throw new LastmileError('PROTOCOL_MISMATCH', 'the answer to Attest holds no credential', {
+    code: 'INTERNAL',
+    performed: 'no',
+  });
+}
+
+const MAY_PASS: readonly string[] = [
+  'DEADLINE_EXCEEDED',
+  'CANCELLED',
+  'EVIDENCE_CHALLENGE_INVALID',
+  'EVIDENCE_UNVERIFIABLE',
+];
+
+/** A failed attestation as the error of the call that waited for it. That call was not sent, whatever became of Attest. */
+export function asErrorOfCall(cause: unknown): LastmileError {
+  if (!(cause instanceof LastmileError))
+    return new LastmileError('INTERNAL', `cannot attest: ${String(cause)}`, {
+      code: 'INTERNAL',
+      performed: 'no',
+      cause,
+    });
+  const { reason, message, code, metadata } = cause;
+  const error = new LastmileError(reason, message, { code, metadata, performed: 'no', cause });
+  return MAY_PASS.includes(reason) || isRetryable(cause, true) ? new Retryable(error) : error;
+}

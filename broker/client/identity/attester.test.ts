@@ -1,0 +1,196 @@
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { FakeAttestation, unsignedJwt } from '../../../test/fakes/fake-attestation.ts';
+import { refusal } from '../../../test/fakes/fake-broker.ts';
+import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/svid-files.ts';
+import { PAYMENTS, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { type ConnectOptions, LastmileClient } from '../client.ts';
+
+const issuer = await SvidIssuer.create();
+let fixture: TransportFixture;
+let broker: FakeAttestation;
+let now: number;
+let minted = 0;
+beforeEach(async () => {
+  fixture = await TransportFixture.start(issuer);
+  broker = new FakeAttestation(fixture.broker);
+  now = 0;
+});
+afterEach(() => fixture.stop());
+
+const evidence = { from: 'callback', get: () => unsignedJwt({ jti: minted++ }) } as const;
+const open = async (options: Partial<ConnectOptions> = { evidence }) =>
+  new LastmileClient(await fixture.open({ deadlineMs: 30_000, ...options }, { now: () => now }));
+/** The credential that a call goes with. */
+const shown = async (client: LastmileClient, options = {}) =>
+  Buffer.from((await client.generateRandom(1, options)).random).toString();
+const ofMany = async (client: LastmileClient) => [
+  ...new Set(await Promise.all(Array.from({ length: 10 }, () => shown(client)))),
+];
+/** Unlike `expect.poll`, fails with the first call that fails. */
+async function callUntil(
+  isDone: (credential: string) => boolean,
+  call: () => Promise<string>,
+): Promise<void> {
+  if (!isDone(await call())) await callUntil(isDone, call);
+}
+const refuseAttest = (reason: string): void => {
+  broker.onAttest = () => Promise.reject(refusal(reason, 'no'));
+};
+async function renewSvid(trustBundle = issuer.certificate): Promise<void> {
+  writeSvidFiles(fixture.directory, await issuer.issue(PAYMENTS), trustBundle);
+  now += 1000;
+}
+
+describe('the credential', () => {
+  test('is got once for all calls, and renewed from half of its lifetime on while they go on', async () => {
+    const client = await open();
+    expect(await ofMany(client)).toEqual(['0']);
+    const held = Promise.withResolvers<void>();
+    broker.onAttest = () => held.promise;
+    now = 300_000;
+    await callUntil(
+      () => broker.attempts === 2,
+      () => shown(client),
+    );
+    expect(await ofMany(client)).toEqual(['0']);
+    held.resolve();
+    await callUntil(
+      (credential) => credential === '1',
+      () => shown(client),
+    );
+    expect(broker.attempts).toBe(2);
+    expect(broker.issued[1]?.evidence).not.toEqual(broker.issued[0]?.evidence);
+  });
+
+  test('serves on when its renewal is refused; after its end no call goes without one', async () => {
+    const client = await open();
+    await shown(client);
+    refuseAttest('EVIDENCE_UNTRUSTED');
+    now = 300_000;
+    await callUntil(
+      () => client.svid.refusal?.reason === 'EVIDENCE_UNTRUSTED',
+      () => shown(client),
+    );
+    expect(await ofMany(client)).toEqual(['0']);
+    now = 600_000;
+    for (let n = 0; n < 3; n++)
+      await expect(shown(client)).rejects.toMatchObject({ reason: 'EVIDENCE_UNTRUSTED', performed: 'no' });
+    expect(broker.attempts).toBe(3);
+    broker.onAttest = () => undefined;
+    now += 1000;
+    expect([await shown(client), client.svid.refusal]).toEqual(['1', undefined]);
+  });
+
+  test.each(['INVALID', 'EXPIRED', 'REVOKED'])(
+    'is replaced once, unnoticed, after CREDENTIAL_%s',
+    async (reason) => {
+      const client = await open();
+      await shown(client);
+      broker.refused.set('0', `CREDENTIAL_${reason}`);
+      expect(await ofMany(client)).toEqual(['1']);
+      expect(broker.attempts).toBe(2);
+    },
+  );
+
+  test('is not replaced to get around a freeze', async () => {
+    const client = await open();
+    broker.refused.set('0', 'CREDENTIAL_FROZEN');
+    for (let n = 0; n < 2; n++)
+      await expect(shown(client)).rejects.toMatchObject({ reason: 'CREDENTIAL_FROZEN' });
+    expect(broker.attempts).toBe(1);
+  });
+
+  test('is got although the connection breaks and the verifier is away at first', async () => {
+    const steps = [() => fixture.broker.cut(), () => Promise.reject(refusal('EVIDENCE_UNVERIFIABLE', 'no'))];
+    broker.onAttest = () => steps.shift()?.();
+    const performed = new Set<string>();
+    const onRetry = (_: number, error: { performed: string }): void => {
+      now += 100;
+      performed.add(error.performed);
+    };
+    expect([await shown(await open(), { onRetry }), ...performed]).toEqual(['1', 'no']);
+  });
+
+  test('is still got for other calls when the one that began it is cancelled', async () => {
+    const client = await open();
+    const first = new AbortController();
+    broker.onAttest = () => first.abort();
+    const outcomes = await Promise.allSettled([shown(client, { signal: first.signal }), shown(client)]);
+    expect(outcomes).toMatchObject([{ reason: { reason: 'CANCELLED', performed: 'no' } }, { value: '0' }]);
+  });
+
+  test('of a stream is renewed, and replaced when the broker ends the stream for it', async () => {
+    await using stream = (await open()).signStream();
+    const sign = async () =>
+      Buffer.from(
+        (await stream.sign({ key: 'k', algorithm: 'ES256', message: Buffer.of(1) })).signature,
+      ).toString();
+    expect(await sign()).toBe('0');
+    now = 300_000;
+    await callUntil((credential) => credential === '1', sign);
+    broker.refused.set('1', 'CREDENTIAL_INVALID');
+    expect(await sign()).toBe('2');
+  });
+
+  test('of a watch is replaced when it ends during a poll', async () => {
+    fixture.broker.answers.set('WatchKeys', ({ cursor }, { metadata }) => {
+      const [credential] = metadata.get('lastmile-credential');
+      if (cursor === credential) throw refusal('CREDENTIAL_EXPIRED', 'no');
+      return { cursor: credential, leftOff: Number(credential) };
+    });
+    const watch = (await open()).watchKeys();
+    for (const leftOff of [0, 1, 2]) expect((await watch.next()).value).toMatchObject({ leftOff });
+  });
+
+  test('moves to a renewed SVID, and the old connection closes', async () => {
+    const client = await open();
+    await shown(client);
+    await renewSvid();
+    await callUntil(
+      (credential) => credential === '1',
+      () => shown(client),
+    );
+    expect(broker.issued[1]?.jkt).not.toBe(broker.issued[0]?.jkt);
+    await expect.poll(() => fixture.broker.openConnections, { timeout: 20_000 }).toBe(1);
+    client.close();
+    await expect.poll(() => fixture.broker.openConnections, { timeout: 20_000 }).toBe(0);
+  });
+});
+
+describe('on behalf of somebody', () => {
+  const [alice, bob] = [unsignedJwt({ sub: 'alice' }), unsignedJwt({ sub: 'bob' })];
+
+  test('each subject has its own credential on the one connection, and the workload itself none', async () => {
+    const client = await open({});
+    const [forAlice, forBob] = [client.onBehalfOf(alice), client.onBehalfOf(bob)];
+    const credentials = await Promise.all([forAlice, forBob, client].map((one) => shown(one)));
+    expect(credentials.map((one) => broker.issued[Number(one)]?.subject)).toEqual([alice, bob, undefined]);
+    forAlice.close();
+    await expect(shown(forAlice)).rejects.toMatchObject({ reason: 'CLIENT_CLOSED' });
+    expect([await shown(forBob), fixture.broker.accepted.length]).toEqual([credentials[1], 1]);
+    client.close();
+    await expect(shown(forBob)).rejects.toMatchObject({ reason: 'CLIENT_CLOSED' });
+  });
+
+  test('a missing token never means the workload itself', async () => {
+    const client = await open({});
+    expect(() => client.onBehalfOf(undefined as never)).toThrow('onBehalfOf.from');
+    await expect(shown(client.onBehalfOf(''))).rejects.toMatchObject({ reason: 'EVIDENCE_UNAVAILABLE' });
+  });
+
+  test('a token stays with the key it was bound to when the SVID is renewed, but not past a removed root', async () => {
+    const twoRoots = `${issuer.certificate}\n${(await SvidIssuer.create()).certificate}`;
+    await renewSvid(twoRoots);
+    const client = (await open({})).onBehalfOf(alice);
+    await shown(client);
+    await renewSvid(twoRoots);
+    await callUntil(
+      (credential) => credential === '1',
+      () => shown(client),
+    );
+    expect(broker.issued[1]?.jkt).toBe(broker.issued[0]?.jkt);
+    await renewSvid();
+    expect(await shown(client)).toBe('2');
+    expect(broker.issued[2]?.jkt).not.toBe(broker.issued[0]?.jkt);
+  });
+});

@@ -1,0 +1,127 @@
+/** Fetches the JWTs that a workload shows as evidence. No error of this file quotes one. */
+
+import { readFile } from 'node:fs/promises';
+import { LastmileError, Retryable } from '../transport/errors.ts';
+import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transport/identity-options.ts';
+import { type Patience, within } from '../transport/retry.ts';
+import { WorkloadApiError } from '../workload-api/workload-api.ts';
+import { workloadApiAt } from './agent-svid.ts';
+
+export interface Jwt extends Omit<ShownEvidence, 'of'> {
+  /** Compact serialization. */
+  readonly content: Buffer;
+}
+
+/** A source failed in a way that time may cure. */
+class Outage extends Error {}
+
+const MAX_BYTES = 64 * 1024;
+
+/**
+ * @param keyThumbprint of the key that the credential will be bound to (RFC 7638)
+ * @throws LastmileError EVIDENCE_UNAVAILABLE, retryable where the source is only away
+ */
+export async function fetchJwt(
+  from: EvidenceSource,
+  keyThumbprint: string,
+  options: IdentityOptions,
+  patience: Patience,
+): Promise<Jwt> {
+  const over = new AbortController();
+  const [source, read] = readerOf(from, keyThumbprint, options, over.signal);
+  try {
+    const text = (await within(Promise.resolve(read()), patience, 'no')).trim();
+    const kind =
+      from.from === 'workload-api' ? 'jwt-svid' : (('kind' in from ? from.kind : undefined) ?? 'oidc');
+    return { kind, source, ...decoded(text), content: Buffer.from(text) };
+  } catch (cause) {
+    const isLate = cause instanceof LastmileError && cause.reason === 'DEADLINE_EXCEEDED';
+    const why = isLate ? 'it did not answer in time' : cause instanceof Error ? cause.message : String(cause);
+    const error = new LastmileError('EVIDENCE_UNAVAILABLE', `no JWT from ${source}: ${why}`, {
+      code: 'UNAUTHENTICATED',
+      performed: 'no',
+      cause,
+    });
+    const isAway =
+      cause instanceof Outage || (cause instanceof WorkloadApiError && cause.fault !== 'unsupported');
+    throw isLate || isAway ? new Retryable(error) : error;
+  } finally {
+    over.abort();
+  }
+}
+
+function readerOf(
+  source: EvidenceSource,
+  keyThumbprint: string,
+  options: IdentityOptions,
+  signal: AbortSignal,
+): readonly [name: string, read: () => string | Promise<string>] {
+  switch (source.from) {
+    case 'file':
+      return [`the file \`${source.path}\``, () => readFile(source.path, { encoding: 'utf8', signal })];
+    case 'variable':
+      return [
+        `the variable ${source.name}`,
+        () => variable(source.name, options, 'in GitLab CI, list it under `id_tokens`'),
+      ];
+    case 'github':
+      return ['GitHub Actions', () => fromGitHub(`${source.audience}#${keyThumbprint}`, options, signal)];
+    case 'workload-api':
+      return [
+        'the Workload API',
+        () =>
+          workloadApiAt(source.address, options).fetchJwtSvid(
+            `${source.audience}#${keyThumbprint}`,
+            signal,
+            source.spiffeId,
+          ),
+      ];
+    case 'callback':
+      return ['the callback', () => source.get({ keyThumbprint, signal })];
+    default:
+      return source satisfies never;
+  }
+}
+
+function variable(name: string, { env = process.env }: IdentityOptions, advice: string): string {
+  const value = env[name];
+  if (!value) throw new Error(`${name} is not set; ${advice}`);
+  return value;
+}
+
+async function fromGitHub(audience: string, options: IdentityOptions, signal: AbortSignal): Promise<string> {
+  const advice = 'the job needs `permissions: id-token: write`';
+  const url = new URL(variable('ACTIONS_ID_TOKEN_REQUEST_URL', options, advice));
+  const authorization = `Bearer ${variable('ACTIONS_ID_TOKEN_REQUEST_TOKEN', options, advice)}`;
+  if (url.protocol !== 'https:' && !['127.0.0.1', '[::1]'].includes(url.hostname))
+    throw new Error('ACTIONS_ID_TOKEN_REQUEST_URL is neither https nor on the loopback address');
+  url.searchParams.set('audience', audience);
+  const away = ({ cause }: Error): never => {
+    throw new Outage(`${url.host} cannot be reached${cause instanceof Error ? `: ${cause.message}` : ''}`);
+  };
+  const response = await fetch(url, { headers: { authorization }, redirect: 'manual', signal }).catch(away);
+  const { status } = response;
+  if (status !== 200)
+    throw new (status >= 500 || status === 429 ? Outage : Error)(`${url.host} answered HTTP ${status}`);
+  return String(objectOf(await response.text().catch(away))?.['value']);
+}
+
+/** What is no JWT is never sent: a wrong path or variable must not hand some other secret to the broker. */
+function decoded(text: string): Pick<Jwt, 'header' | 'claims'> {
+  const parts = text.length <= MAX_BYTES && /^[\w-]+\.[\w-]+\.[\w-]*$/.test(text) ? text.split('.', 2) : [];
+  const [header, claims] = parts.map((part) => objectOf(Buffer.from(part, 'base64url').toString()));
+  if (header === undefined || claims === undefined)
+    throw new Error('what it gave is not a JWT in compact form');
+  return { header, claims };
+}
+
+function objectOf(json: string): Record<string, unknown> | undefined {
+  try {
+    const value: unknown = JSON.parse(json);
+    return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : undefined;
+  } catch (error) {
+    // Its message quotes the text.
+    if (error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+}

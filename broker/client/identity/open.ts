@@ -1,0 +1,82 @@
+/** From the options of `connect` to a Transport that calls as that workload. */
+
+import { Connection } from '../transport/connection.ts';
+import { invalidRequest } from '../transport/errors.ts';
+import { parseTarget } from '../transport/handshake.ts';
+import type { EvidenceSource, IdentityOptions } from '../transport/identity-options.ts';
+import { trustDomainOf } from '../transport/names.ts';
+import { CLOCKS, type SvidFiles, type SvidOrigin, SvidSource } from '../transport/svid.ts';
+import { type ConnectOptions, deadlineMsOf, Transport, type TransportSeams } from '../transport/transport.ts';
+import { agentOrigin, workloadApiAt } from './agent-svid.ts';
+import { Attester } from './attester.ts';
+import { selfSignedOrigin } from './self-signed.ts';
+
+/** Gets the client certificate; the first call connects and attests. @throws as `connect` of client.ts does */
+export async function openTransport(
+  options: ConnectOptions,
+  maxResponseBytes: number,
+  seams: TransportSeams = {},
+): Promise<Transport> {
+  parseTarget(options.target);
+  const { evidence, onBehalfOf } = options;
+  for (const source of ownSources(options)) check(source, 'evidence');
+  if (onBehalfOf !== undefined) check(onBehalfOf, 'onBehalfOf');
+  const source = await SvidSource.open(await originOf(options, seams), seams);
+  const connection = new Connection(options, source, await source.current(), maxResponseBytes, seams);
+  const attests = evidence !== undefined || onBehalfOf !== undefined;
+  return new Transport(
+    options,
+    connection,
+    attests ? new Attester(connection, options, seams) : connection,
+    seams,
+  );
+}
+
+/** A transport on the connection of `transport`, with a credential of its own for this subject. */
+export function forSubject(transport: Transport, onBehalfOf: EvidenceSource): Transport {
+  check(onBehalfOf, 'onBehalfOf');
+  return transport.sharing(
+    (connection, options, seams) => new Attester(connection, { ...options, onBehalfOf }, seams),
+  );
+}
+
+const ownSources = ({ evidence = [] }: IdentityOptions): readonly EvidenceSource[] => [evidence].flat();
+
+function originOf(options: ConnectOptions, seams: TransportSeams): SvidFiles | Promise<SvidOrigin> {
+  const { svid, selfSigned, brokerId } = options;
+  const trustDomain = trustDomainOf(brokerId);
+  if (trustDomain === undefined) throw invalidRequest(`brokerId \`${brokerId}\` is not a SPIFFE ID`);
+  if (selfSigned && !svid) {
+    if (ownSources(options).length === 0)
+      throw invalidRequest('`selfSigned` needs `evidence`: the certificate names nobody');
+    return selfSignedOrigin(selfSigned, seams.wall ?? CLOCKS.wall);
+  }
+  if (selfSigned || !svid) throw invalidRequest('give either `svid` or `selfSigned`');
+  if (!('workloadApi' in svid)) return svid;
+  return agentOrigin(
+    workloadApiAt(svid.workloadApi, options),
+    { spiffeId: svid.spiffeId, trustDomain },
+    deadlineMsOf(options),
+  );
+}
+
+/** The member that each source needs. */
+const NEEDS: ReadonlyMap<unknown, string> = new Map(
+  Object.entries({
+    file: 'path',
+    variable: 'name',
+    github: 'audience',
+    'workload-api': 'audience',
+    callback: 'get',
+  }),
+);
+
+/** Options often come from JSON, where no compiler has seen them. A subject that is missing must not mean "as myself". */
+function check(source: EvidenceSource | undefined, option: string): void {
+  const members: Record<string, unknown> = { ...source };
+  const needed = NEEDS.get(members['from']);
+  if (needed === undefined)
+    throw invalidRequest(`${option}.from must be one of ${[...NEEDS.keys()].join(', ')}`);
+  if (!members[needed] || typeof members[needed] !== (needed === 'get' ? 'function' : 'string'))
+    throw invalidRequest(`${option} from \`${members['from']}\` needs \`${needed}\``);
+}

@@ -1,0 +1,70 @@
+/** The Attestation service on a FakeBroker: checks possession of the key and the binding of credentials, and believes any JWT. */
+
+import { randomBytes, X509Certificate } from 'node:crypto';
+import type { AttestRequest__Output } from '../../broker/proto/gen/lastmile/v1/AttestRequest.ts';
+import { attestSigningInput, isSignedWithKey, keyThumbprint } from '../../broker/proto/key-signature.ts';
+import { type FakeBroker, refusal } from './fake-broker.ts';
+
+export const unsignedJwt = (claims: object): string =>
+  `${[{ alg: 'ES256' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')}.c2lnbmF0dXJl`;
+
+interface Issued {
+  readonly certificate: X509Certificate;
+  readonly jkt: string;
+  /** `KIND JWT` each. */
+  readonly evidence: readonly string[];
+  readonly subject: string | undefined;
+}
+
+/** A credential is its index in `issued`, valid for 600 s. GenerateRandom and SignStream answer with the one they were shown. */
+export class FakeAttestation {
+  readonly issued: Issued[] = [];
+  /** Credentials that are refused, with the reason. */
+  readonly refused: Map<string, string> = new Map();
+  /** Runs in each Attest: throw to refuse it, wait to hold it up. */
+  onAttest: () => unknown = () => undefined;
+  attempts = 0;
+
+  constructor(broker: FakeBroker) {
+    const challenges = new Set<string>();
+    broker.answers.set('GetChallenge', () => {
+      const challenge = randomBytes(32);
+      challenges.add(challenge.toString('hex'));
+      return { challenge };
+    });
+    broker.answers.set('Attest', async (message, { peerCertificate }) => {
+      const request = message as unknown as AttestRequest__Output;
+      const certificate = new X509Certificate(peerCertificate!.raw);
+      if (
+        !challenges.delete(request.challenge.toString('hex')) ||
+        !isSignedWithKey(certificate.publicKey, attestSigningInput(request), request.keySignature)
+      )
+        throw refusal('EVIDENCE_WRONG_HOLDER', 'no');
+      this.attempts++;
+      await this.onAttest();
+      const evidence = request.evidence.map(({ kind, content }) => `${kind} ${content}`);
+      const subject = request.subjectToken?.content.toString();
+      this.issued.push({ certificate, jkt: keyThumbprint(certificate.publicKey), evidence, subject });
+      return { credential: String(this.issued.length - 1), expiresInMs: 600_000 };
+    });
+    const log = { origin: 'o', leafIndex: 1 };
+    broker.answers.set('GenerateRandom', (_, { metadata, peerCertificate }) => {
+      const credential = String(metadata.get('lastmile-credential')[0]);
+      const isMisused =
+        this.issued[Number(credential)]?.certificate.raw.equals(peerCertificate!.raw) === false;
+      // Not the broker's reason for it, which the client would get over by attesting again.
+      const reason = isMisused ? 'INTERNAL' : this.refused.get(credential);
+      if (reason !== undefined) throw refusal(reason, 'no');
+      return { random: Buffer.from(credential), log };
+    });
+    broker.signStream = (stream) => {
+      const credential = String(stream.metadata.get('lastmile-credential')[0]);
+      stream.on('end', () => stream.end());
+      stream.on('data', ({ requestId }) => {
+        const reason = this.refused.get(credential);
+        if (reason !== undefined) stream.emit('error', refusal(reason, 'no'));
+        else stream.write({ requestId, signed: { signature: Buffer.from(credential), log } });
+      });
+    };
+  }
+}
