@@ -20,6 +20,8 @@ export interface Caller extends Connection {
   readonly over?: Connection;
   /** This very request was signed with the workload's own key, and the broker has verified that. */
   readonly isProven?: true;
+  /** Its proof asks that the plaintext leave the broker encrypted, and this makes the JWE. */
+  readonly seal?: (plaintext: Uint8Array) => Promise<string>;
 }
 
 /** A connection with a self-signed certificate. It has no identity, so that no handler of a `Caller` can be given it. */

@@ -182,6 +182,11 @@ export class TlsInForce {
     };
   }
 
+  /** The SPIFFE ID in the broker's own certificate; empty if it has none. */
+  get brokerId(): string {
+    return this.#broker.value.uri ?? '';
+  }
+
   /** The broker's own certificate has ended: nobody who checks it connects any more. */
   get hasEnded(): boolean {
     return lifeStage(this.#broker.value, this.#now()) === 'ended';

@@ -4,6 +4,7 @@ import { approvalsHandlers } from '../api/control/approvals-service.ts';
 import { operatorHandlers } from '../api/operator-service.ts';
 import { Router } from '../api/wire/router.ts';
 import { keyUseHandlers } from '../api/workload/key-use-service.ts';
+import { Proofs } from '../identity/proof/proofs.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { reloadAll } from './config/reloading.ts';
 import type { ConnectionControl } from './listening.ts';
@@ -78,6 +79,7 @@ export function routerOf(
       }),
     ]),
     audit,
+    prove: new Proofs(() => parts.tls.brokerId).prove,
     serving: () => ({ keyUse: parts.notServing().length === 0 }),
     onEnd: ({ service, name }, reason, milliseconds) => {
       parts.requests.count(`${service}.${name}`, reason ?? 'OK');

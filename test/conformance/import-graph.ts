@@ -121,6 +121,11 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: any,
   },
+  'broker/identity/proof/': {
+    local: [...CALLER, FAILURE, ...CONTRACT],
+    packages: ['jose'],
+    builtins: ['node:crypto'],
+  },
   'broker/identity/x509/': {
     local: ['broker/identity/identity.ts', 'policy/names/', ...CONTRACT],
     packages: ['@peculiar/asn1-schema', '@peculiar/asn1-x509'],
@@ -328,6 +333,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/api/': {
     local: [
       'broker/api/',
+      'broker/identity/proof/proofs.ts',
       'broker/identity/credential/',
       'broker/bulk/',
       'broker/keyuse/',

@@ -2,7 +2,7 @@
 
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../failure/failure.ts';
-import type { Caller, Connected } from '../../identity/caller.ts';
+import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
 import { holderOf } from '../../identity/credential/holder.ts';
 import type { Method } from '../../proto/methods.ts';
 import type { IncomingRequest } from './handler.ts';
@@ -16,8 +16,8 @@ export interface Authenticating {
     ): { readonly identity: Caller['identity']; readonly boundKey: KeyObject | undefined };
   };
   /**
-   * Checks `request.proof` against the workload's `key`, and returns the caller with `isProven`. Called in the order in which
-   * requests come, before they wait for their turn. @throws Failure PROOF_*
+   * Checks `request.proof` against the workload's `key`, and returns the caller with `isProven`. Called when the request's turn
+   * has come, so for one workload in the order of arrival. @throws Failure PROOF_*
    */
   readonly prove?: (caller: Caller, key: KeyObject, request: IncomingRequest, method: Method) => Caller;
 }
@@ -50,6 +50,26 @@ export function authenticate(
   }
   if (prove === undefined) throw new Failure('PROOF_INVALID', 'this broker checks no proofs');
   return prove(caller, shown.boundKey ?? holderOf(connected).publicKey, request, method);
+}
+
+/**
+ * In whose queue a request waits for its proof to be verified. A credential counts here only over a connection that has its key:
+ * a thief must not fill its victim's queue.
+ */
+export function nameBeforeProof(
+  { credentials }: Authenticating,
+  connected: Connected,
+  { credential }: IncomingRequest,
+): string {
+  if (credential === undefined || credentials === undefined) return nameOf(connected);
+  try {
+    const { identity, boundKey } = credentials.open(credential, connected);
+    const isOwn = boundKey === undefined || boundKey.equals(holderOf(connected).publicKey);
+    return isOwn ? identity.spiffeId.id : nameOf(connected);
+  } catch (_refusal) {
+    // `authenticate` throws it again when the request's turn has come.
+    return nameOf(connected);
+  }
 }
 
 function bySvid(connected: Connected): Caller {

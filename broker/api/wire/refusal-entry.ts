@@ -4,6 +4,7 @@ import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
 import { asFailure, Failure } from '../../failure/failure.ts';
 import { type Connected, nameOf } from '../../identity/caller.ts';
 import { holderOf } from '../../identity/credential/holder.ts';
+import { NonceNeeded } from '../../identity/proof/proofs.ts';
 import type { Method } from '../../proto/methods.ts';
 
 /**
@@ -16,6 +17,7 @@ export async function recordRefusal(
   asker: Connected,
   failure: Failure,
 ): Promise<Failure> {
+  if (failure instanceof NonceNeeded) return failure;
   try {
     await audit.appendRefusal({
       kind: method.service === 'KeyUse' ? 'key-use' : 'method',

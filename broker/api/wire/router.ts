@@ -6,7 +6,7 @@ import { asFailure, brokerEnding, Failure } from '../../failure/failure.ts';
 import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
-import { type Authenticating, authenticate } from './authenticate.ts';
+import { type Authenticating, authenticate, nameBeforeProof } from './authenticate.ts';
 import type { AttestationHandlers, Handler, IncomingRequest, KeyUseHandlers } from './handler.ts';
 import { checkHealth, type Serving } from './health.ts';
 import { Unreadable } from './messages.ts';
@@ -174,8 +174,11 @@ export class Router {
       refuse(reply, new Failure('SVID_MISSING', 'the connection has no verified identity'));
       return;
     }
-    const asking = this.#whoAsks(connected, request, method);
-    const id = nameOf(asking.caller ?? connected);
+    // Verifying a proof is work like any other: it waits for its workload's turn.
+    const asking = request.proof === undefined ? this.#whoAsks(connected, request, method) : undefined;
+    const id = asking
+      ? nameOf(asking.caller ?? connected)
+      : nameBeforeProof(this.#options, connected, request);
     const size = request.payload.length;
     if (!this.#take(id, size, method)) {
       refuse(reply, new Failure('BUSY', 'too many bytes of requests are waiting: slow down and try again'));
@@ -190,7 +193,7 @@ export class Router {
         this.#options.onEnd?.(method, 'CANCELLED', performance.now() - begun);
         return false;
       }
-      this.#begin(method, asking, request, reply, begun);
+      this.#begin(id, method, asking ?? this.#whoAsks(connected, request, method), request, reply, begun);
       return true;
     });
   }
@@ -214,9 +217,15 @@ export class Router {
     this.#options.onAuthenticated?.(connection, identity.spiffeId.id, notAfter);
   }
 
-  #begin(method: Method, asking: Asking, request: IncomingRequest, reply: Reply, begun: number): void {
+  #begin(
+    id: string,
+    method: Method,
+    asking: Asking,
+    request: IncomingRequest,
+    reply: Reply,
+    begun: number,
+  ): void {
     const asker = asking.caller ?? asking.connected;
-    const id = nameOf(asker);
     const own: Begun = { calls: [], isCancelled: false };
     this.#open.set(reply, own);
     const newCall = (deadline: number): Call => {

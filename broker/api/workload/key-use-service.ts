@@ -155,7 +155,11 @@ export function keyUseHandlers(
       const done = await onceDecrypt(caller, call, request, () =>
         keyUse.encryption.decrypt(caller, call, request),
       );
-      return decryptResponse({ plaintext: done.plaintext, version: done.version, log: log(done.leafIndex) });
+      return decryptResponse({
+        ...(await plaintextFor(caller, done.plaintext)),
+        version: done.version,
+        log: log(done.leafIndex),
+      });
     },
 
     ReEncrypt: async (caller, call, payload) => {
@@ -196,7 +200,7 @@ export function keyUseHandlers(
         keyUse.encryption.generateDataKey(caller, call, request),
       );
       return dataKeyResponse({
-        plaintext: done.plaintext,
+        ...(await plaintextFor(caller, done.plaintext)),
         wrapped: done.wrapped,
         version: done.version,
         log: log(done.leafIndex),
@@ -264,6 +268,10 @@ export function keyUseHandlers(
       return receiptResponse({ receipt, entry: shown, leafHash: leafHash(entry) });
     },
   };
+}
+
+async function plaintextFor({ seal }: Caller, plaintext: Uint8Array): Promise<object> {
+  return seal === undefined ? { plaintext } : { sealedPlaintext: await seal(plaintext) };
 }
 
 function watchedKey({ name, versions }: WatchedKey): object {

@@ -77,3 +77,15 @@ describe('A4: the connections of a workload with too much open', () => {
     expect(session.told).toEqual([4]);
   });
 });
+
+it('A3: connections that have not attested hold 48 MiB at most, and each has room for an Attest', () => {
+  const strangers = HeldBytes.ofStrangers();
+  const [greedy, ...others] = Array.from({ length: 1024 }, () => strangers.ofConnection());
+  expect(greedy!.take(16 << 20)).toBe(true);
+  expect(others.some((held) => held.take(33 << 10))).toBe(false);
+  expect(others.every((held) => held.take(32 << 10))).toBe(true);
+  const workload = HeldBytes.ofAll().ofWorkload();
+  greedy!.moveTo(workload);
+  greedy!.give(1 << 20);
+  expect([strangers.bytes, workload.bytes]).toEqual([1023 * (32 << 10), 15 << 20]);
+});

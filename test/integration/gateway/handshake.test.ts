@@ -1,3 +1,5 @@
+// Longer than most: its cases share one gateway, and one way to shake hands with it.
+
 import { type AddressInfo, BoundSocket } from 'node:net';
 import 'reflect-metadata';
 import { spawn } from 'node:child_process';
@@ -288,10 +290,11 @@ describe('what comes after a good handshake', () => {
 });
 
 describe('connections', () => {
-  it('that finished their handshake and say nothing more are closed, the others are not', async () => {
+  it('that finished their handshake and say nothing more, or do not attest, are closed, the others are not', async () => {
     const server = await brokerSvid(broker.pki);
     const opened: Connection[] = [];
     const { promise: both, resolve } = Promise.withResolvers<void>();
+    const all = Promise.withResolvers<void>();
     const listener = new Listener(
       {
         role: 'workload',
@@ -305,10 +308,12 @@ describe('connections', () => {
         maxStreamInFlight: 10,
         maxRequestsPerWorkload: 1024,
         maxDeadlineMs: 1_000,
+        allowsSelfSigned: true,
       },
       {
         opened: (connection) => {
           if (opened.push(connection) === 2) resolve();
+          if (opened.length === 4) all.resolve();
         },
         closed: () => undefined,
         refused: () => undefined,
@@ -320,10 +325,15 @@ describe('connections', () => {
     const sockets = [tls({ port }), tls({ port })];
     await both;
     opened[1]!.hasSpoken = true;
+    const own = await broker.pki.issue({ subject: 'CN=job', dnsNames: ['job'], selfSigned: true });
+    sockets.push(...[1, 2].map(() => tls({ port, cert: own.certificatePem, key: own.keyPem })));
+    await all.promise;
+    for (const connection of opened.slice(2)) connection.hasSpoken = true;
+    listener.attested(opened[3]!.number, 'spiffe://example.org/job');
     listener.closeSilent(performance.now() + 14_000);
     expect(opened[0]!.socket.destroyed).toBe(false);
     listener.closeSilent(performance.now() + 16_000);
-    expect(opened.map(({ socket }) => socket.destroyed)).toEqual([true, false]);
+    expect(opened.map(({ socket }) => socket.destroyed)).toEqual([true, false, true, false]);
     listener.stopAccepting();
     for (const { number } of opened) listener.close(number);
     await Promise.all(sockets.map(closed));

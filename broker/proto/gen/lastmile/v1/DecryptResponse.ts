@@ -6,10 +6,12 @@ export interface DecryptResponse {
   'plaintext'?: (Buffer | Uint8Array | string);
   'version'?: (number);
   'log'?: (_lastmile_v1_LogPosition | null);
+  'sealedPlaintext'?: (string);
 }
 
 export interface DecryptResponse__Output {
   'plaintext': (Buffer);
   'version': (number);
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'sealedPlaintext': (string);
 }

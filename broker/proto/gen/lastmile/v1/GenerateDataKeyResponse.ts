@@ -7,6 +7,7 @@ export interface GenerateDataKeyResponse {
   'wrapped'?: (Buffer | Uint8Array | string);
   'version'?: (number);
   'log'?: (_lastmile_v1_LogPosition | null);
+  'sealedPlaintext'?: (string);
 }
 
 export interface GenerateDataKeyResponse__Output {
@@ -14,4 +15,5 @@ export interface GenerateDataKeyResponse__Output {
   'wrapped': (Buffer);
   'version': (number);
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'sealedPlaintext': (string);
 }

@@ -6,10 +6,12 @@ export interface SignStreamRequest {
   'requestId'?: (string);
   'sign'?: (_lastmile_v1_SignRequest | null);
   'timeoutMs'?: (number);
+  'proof'?: (Buffer | Uint8Array | string);
 }
 
 export interface SignStreamRequest__Output {
   'requestId': (string);
   'sign': (_lastmile_v1_SignRequest__Output | null);
   'timeoutMs': (number);
+  'proof': (Buffer);
 }

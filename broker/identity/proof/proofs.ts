@@ -1,0 +1,131 @@
+/** Verifies, in the broker, that a request is the workload's own: signed with its key, for this broker, now, and once. */
+
+import { type KeyObject, randomBytes } from 'node:crypto';
+import { Failure } from '../../failure/failure.ts';
+import type { Method } from '../../proto/methods.ts';
+import { proofDigest, SEALED_PATHS } from '../../proto/proof-format.ts';
+import type { Caller } from '../caller.ts';
+import { ProvenStream } from './proven-stream.ts';
+import { invalid, type ProofClaims, readProof } from './read-proof.ts';
+import { Remembered } from './remembered.ts';
+import { sealerFor } from './seal.ts';
+
+/** How far `iat` may be from the broker's time, either way. */
+const WINDOW_MS = 30_000;
+/** A `jti` is kept for 30 to 40 s, so one workload's quarter of these is 6,000 unary requests a second. */
+const MAX_PROOFS = 1_000_000;
+const MAX_STREAMS = 100_000;
+
+interface ProvenRequest {
+  readonly payload: Uint8Array;
+  readonly credential?: string | undefined;
+  readonly proof?: string | undefined;
+}
+
+/** The answer to a client's first proof, which is right but for the nonce that it cannot know: no refusal to put on record. */
+export class NonceNeeded extends Failure {}
+
+/** What has been seen under one nonce. Nothing of it is stored or handed over: a process that lacks it has another nonce. */
+function newMemory(): {
+  readonly nonce: string;
+  readonly jtis: Remembered<true>;
+  readonly streams: Remembered<ProvenStream>;
+} {
+  return {
+    nonce: randomBytes(16).toString('base64url'),
+    jtis: new Remembered(MAX_PROOFS),
+    streams: new Remembered(MAX_STREAMS),
+  };
+}
+
+export class Proofs {
+  readonly #brokerId: () => string;
+  readonly #now: () => number;
+  #memory = newMemory();
+
+  /** @param brokerId the broker's own SPIFFE ID, with which `htu` begins */
+  constructor(brokerId: () => string, now: () => number = Date.now) {
+    this.#brokerId = brokerId;
+    this.#now = now;
+  }
+
+  /**
+   * Returns the caller of this one request, with `isProven`. The messages of a stream must be passed in the order in which they came.
+   *
+   * @throws Failure PROOF_*; BUSY when the proof cannot be remembered
+   */
+  readonly prove = (caller: Caller, key: KeyObject, request: ProvenRequest, method: Method): Caller => {
+    const now = this.#now();
+    // The clock went back: proofs that have been forgotten would be in time again.
+    if (now < this.#memory.jtis.forgottenUntil) this.#memory = newMemory();
+    const { jtis, streams } = this.#memory;
+    jtis.forgetExpired(now);
+    streams.forgetExpired(now);
+    const { spiffeId, credential } = caller.identity;
+    if (!method.streaming) {
+      const { seal } = this.#accept(spiffeId.id, key, request, method, now);
+      return seal === undefined
+        ? { ...caller, isProven: true }
+        : { ...caller, isProven: true, seal: sealerFor(seal) };
+    }
+    // Under another credential or certificate the same proof finds no stream, and cannot open one a second time.
+    const name = proofDigest(`${credential.sha256} ${request.proof}`);
+    let stream = streams.get(name);
+    if (stream === undefined) {
+      stream = new ProvenStream(this.#accept(spiffeId.id, key, request, method, now).jti, now);
+      streams.add(spiffeId.id, name, stream, stream.endsAt);
+    }
+    stream.accept(request.payload, key, now);
+    return { ...caller, isProven: true };
+  };
+
+  /** The checks of RFC 9449, section 4.3. Uses the proof up. */
+  #accept(
+    workload: string,
+    key: KeyObject,
+    { proof = '', credential, payload }: ProvenRequest,
+    { path, streaming }: Method,
+    now: number,
+  ): ProofClaims {
+    const claims = readProof(proof, key);
+    const { htm, htu, ath, rqh, seal, iat, jti } = claims;
+    const target = this.#brokerId() + path;
+    if (htm !== 'POST' || htu !== target)
+      throw mismatch(`method or broker: \`htm\` must be POST, and \`htu\` ${target}`);
+    if (ath !== (credential && proofDigest(credential)))
+      throw mismatch(
+        'credential: `ath` must be the SHA-256 of `lastmile-credential`, and absent without one',
+      );
+    if (rqh !== (streaming ? undefined : proofDigest(payload)))
+      throw mismatch(
+        'request: `rqh` must be the SHA-256 of the message as it is sent, and absent for a stream',
+      );
+    if (seal !== undefined && !SEALED_PATHS.has(path))
+      throw invalid('has `seal`, which only Decrypt and GenerateDataKey take');
+    if (Math.abs(now - iat * 1000) > WINDOW_MS)
+      throw new Failure(
+        'PROOF_EXPIRED',
+        `\`iat\` of the proof is more than ${WINDOW_MS / 1000} s from the broker's time, ${new Date(now).toISOString()}: compare the clocks`,
+      );
+    const { nonce, jtis } = this.#memory;
+    if (claims['nonce'] !== nonce) {
+      const Refusal = claims['nonce'] === undefined ? NonceNeeded : Failure;
+      throw new Refusal(
+        'PROOF_EXPIRED',
+        "the proof lacks this broker's nonce: make another with the `nonce` in this error's metadata",
+        { metadata: { nonce } },
+      );
+    }
+    if (jtis.get(jti))
+      throw new Failure(
+        'PROOF_REPLAYED',
+        'the proof has been used: make one with a new `jti` for each attempt',
+      );
+    jtis.add(workload, jti, true, iat * 1000 + WINDOW_MS);
+    return claims;
+  }
+}
+
+function mismatch(what: string): Failure {
+  return new Failure('PROOF_MISMATCH', `the proof is for another ${what}`);
+}

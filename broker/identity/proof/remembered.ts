@@ -1,0 +1,60 @@
+/** Values that must be kept until they expire, in bounded memory: when it is full, new ones are refused and none is evicted. */
+
+import { Failure } from '../../failure/failure.ts';
+
+/** Values that expire within the same period are dropped together. */
+const PERIOD_MS = 10_000;
+
+interface Period<V> {
+  readonly values: Map<string, V>;
+  readonly perWorkload: Map<string, number>;
+}
+
+/** One workload gets a quarter of the places. The last tenth is for workloads that have less than a thousandth. */
+export class Remembered<V> {
+  readonly #places: number;
+  /** By their end, milliseconds since the epoch. */
+  readonly #periods = new Map<number, Period<V>>();
+  /** Something that expired as late as this has been dropped. */
+  forgottenUntil = 0;
+
+  constructor(places: number) {
+    this.#places = places;
+  }
+
+  get(key: string): V | undefined {
+    for (const { values } of this.#periods.values()) {
+      const value = values.get(key);
+      if (value !== undefined) return value;
+    }
+    return undefined;
+  }
+
+  /** Keeps it at least until `until`, that millisecond included. @throws Failure BUSY */
+  add(workload: string, key: string, value: V, until: number): void {
+    let own = 0;
+    let all = 0;
+    for (const { values, perWorkload } of this.#periods.values()) {
+      own += perWorkload.get(workload) ?? 0;
+      all += values.size;
+    }
+    if (own >= this.#places / 4 || all >= this.#places * (own < this.#places / 1000 ? 1 : 0.9))
+      throw new Failure(
+        'BUSY',
+        'the broker can remember no more proofs of this workload now: slow down, or sign many over one stream',
+      );
+    const end = (Math.floor(until / PERIOD_MS) + 1) * PERIOD_MS;
+    const period: Period<V> = this.#periods.get(end) ?? { values: new Map(), perWorkload: new Map() };
+    this.#periods.set(end, period);
+    period.values.set(key, value);
+    period.perWorkload.set(workload, (period.perWorkload.get(workload) ?? 0) + 1);
+  }
+
+  forgetExpired(now: number): void {
+    for (const end of this.#periods.keys()) {
+      if (end > now) continue;
+      this.#periods.delete(end);
+      this.forgottenUntil = Math.max(this.forgottenUntil, end);
+    }
+  }
+}
