@@ -122,6 +122,7 @@ describe('help', () => {
       'clock accept',
       'audit list',
       'audit show',
+      'audit evidence',
       'audit verify',
       'audit checkpoint',
       'audit verifier-key',

@@ -62,6 +62,10 @@ interface IssuedCredential {
   /** As of an X.509-SVID, where one is among its evidence. */
   readonly authority?: string | undefined;
   readonly attested: Attested;
+  /** SHA-256, hex, of the client certificate that it was issued to. */
+  readonly certificate?: string;
+  /** Why it counts no more although it has not expired; undefined: it counts. Asked anew each time. */
+  readonly revocation?: () => string | undefined;
 }
 
 /** Who is at the other end of a connection, verified by the broker itself. */

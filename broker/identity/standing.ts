@@ -3,13 +3,14 @@
  * certificates expire, trust bundles change, and a freeze holds from the next request on.
  */
 
+import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { auditFailure } from '../failure/audit-failure.ts';
 import { Failure } from '../failure/failure.ts';
 import type { Caller } from './caller.ts';
 
 export interface StandingOptions {
   readonly freezes: {
-    isFrozen(kind: 'workload' | 'trust-domain' | 'credential', name: string): boolean;
+    isFrozen(kind: 'workload' | 'trust-domain' | 'credential' | 'issuer' | 'subject', name: string): boolean;
   };
   /** Wall-clock time by the broker's own idea of it, milliseconds. */
   readonly clock: { now(): number };
@@ -45,7 +46,9 @@ export class Standing {
   /** Why nothing is done for this caller now; undefined: its identity stands. Leaves no entry. */
   objection({ identity, isDistrusted, over }: Caller): Failure | undefined {
     const { clock, freezes } = this.#options;
-    if (clock.now() >= identity.credential.notAfter) {
+    const { credential } = identity;
+    if (clock.now() >= credential.notAfter) {
+      if (credential.type === 'issued') return credentialExpired();
       return new Failure('SVID_EXPIRED', 'your X.509-SVID has expired: connect again with a fresh one');
     }
     if (isDistrusted === true || over?.isDistrusted === true) {
@@ -54,14 +57,34 @@ export class Standing {
         'no authority of the trust bundle vouches for your X.509-SVID any more: have it renewed and connect again',
       );
     }
+    const revocation = credential.type === 'issued' ? credential.revocation?.() : undefined;
+    if (revocation !== undefined) return credentialRevoked(revocation);
     if (
       freezes.isFrozen('workload', identity.spiffeId.id) ||
       freezes.isFrozen('trust-domain', identity.spiffeId.trustDomain) ||
-      freezes.isFrozen('credential', identity.credential.sha256)
+      freezes.isFrozen('credential', credential.sha256) ||
+      this.#restsOnFrozen(credential)
     ) {
       return new Failure('CREDENTIAL_FROZEN', 'this identity is frozen: ask your security team');
     }
     return undefined;
+  }
+
+  /** Its certificate, any of its evidence, an issuer of that, or whom it acts for. */
+  #restsOnFrozen(credential: Caller['identity']['credential']): boolean {
+    if (credential.type !== 'issued') return false;
+    const { freezes } = this.#options;
+    const { evidence, onBehalfOf } = credential.attested;
+    const isFrozen = ({ kind, issuer, digest }: (typeof evidence)[number]): boolean =>
+      freezes.isFrozen('credential', digest) || (kind !== 'x509-svid' && freezes.isFrozen('issuer', issuer));
+    if (freezes.isFrozen('credential', credential.certificate ?? '') || evidence.some(isFrozen)) return true;
+    return (
+      onBehalfOf !== undefined &&
+      (isFrozen(onBehalfOf.evidence) ||
+        freezes.isFrozen('subject', onBehalfOf.subject) ||
+        freezes.isFrozen('workload', onBehalfOf.subject) ||
+        freezes.isFrozen('trust-domain', parseSpiffeId(onBehalfOf.subject).trustDomain))
+    );
   }
 
   /** For what has no key: a refusal is on record before its caller hears of it. @throws Failure */
@@ -105,4 +128,12 @@ export class Standing {
     }
     return failure;
   }
+}
+
+export function credentialExpired(): Failure {
+  return new Failure('CREDENTIAL_EXPIRED', 'your credential has expired: attest again');
+}
+
+export function credentialRevoked(why: string): Failure {
+  return new Failure('CREDENTIAL_REVOKED', `your credential counts no more, because ${why}: attest again`);
 }

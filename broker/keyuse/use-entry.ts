@@ -17,6 +17,8 @@ const MAX_INPUTS_BYTES = 4096;
 export const DENIALS: ReadonlySet<Reason> = new Set<Reason>([
   'SVID_EXPIRED',
   'CREDENTIAL_FROZEN',
+  'CREDENTIAL_EXPIRED',
+  'CREDENTIAL_REVOKED',
   'POLICY_DENIED',
   'RATE_LIMITED',
   'KEY_UNUSABLE',

@@ -102,7 +102,15 @@ const ADMIN = [
   'ProposePolicy',
   'ActivatePolicy',
 ] as const;
-const AUDIT = ['Query', 'CountUses', 'GetEntry', 'GetCheckpoint', 'GetProof', 'ReadTile'] as const;
+const AUDIT = [
+  'Query',
+  'CountUses',
+  'GetEntry',
+  'GetEvidence',
+  'GetCheckpoint',
+  'GetProof',
+  'ReadTile',
+] as const;
 
 const APPROVALS = [
   'List',

@@ -8,6 +8,7 @@ import type { Place } from './restrictions.ts';
 /** What the log has and the state had not, by what it is; in the words of an operator, of one and of several. */
 const DIFFERENCES = {
   freeze: ['a freeze', 'freezes'],
+  bearer: ['the key of a bearer token', 'keys of bearer tokens'],
   drain: ['a token out of service', 'tokens out of service'],
   quarantine: ['a finding against a token', 'findings against tokens'],
   login: ['a login that is not to be tried again', 'logins that are not to be tried again'],

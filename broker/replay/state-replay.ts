@@ -14,6 +14,7 @@ import { CrlRows } from '../state/certificates/crl-rows.ts';
 import type { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import { FreezeRows } from '../state/freeze-rows.ts';
+import { BearerRows } from '../state/identity/bearer-rows.ts';
 import { KeyRows } from '../state/key-rows.ts';
 import { LogRows } from '../state/log-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
@@ -23,6 +24,7 @@ import { PinRows } from '../state/rotation/pin-rows.ts';
 import { PlanRows } from '../state/rotation/plan-rows.ts';
 import { RotationRows } from '../state/rotation/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../state/token-rows.ts';
+import { BearerReplay } from './bearer-tokens.ts';
 import { CertificateReplay } from './certificates.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
@@ -97,6 +99,7 @@ function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): re
   const tokens = new TokenRows(store);
   return [
     new FreezeReplay(new FreezeRows(store)),
+    new BearerReplay(new BearerRows(store)),
     new TokenReplay(tokens),
     new LoginReplay(tokens),
     new PinReplay(new PinRows(store)),

@@ -9,6 +9,7 @@ const BROKER = join(import.meta.dirname, '..');
 /** Where the log is read for what each of them holds. */
 const HOLDERS: Readonly<Record<HeldBy, { readonly file: string; readonly says: string }>> = {
   freezes: { file: 'replay/state-replay.ts', says: 'new FreezeReplay(' },
+  bearers: { file: 'replay/state-replay.ts', says: 'new BearerReplay(' },
   tokens: { file: 'replay/state-replay.ts', says: 'new TokenReplay(' },
   pins: { file: 'replay/state-replay.ts', says: 'new PinReplay(' },
   logins: { file: 'replay/state-replay.ts', says: 'new LoginReplay(' },

@@ -5,6 +5,7 @@
 export type HeldBy =
   /** A replayer of this folder, which puts back what the log has. */
   | 'freezes'
+  | 'bearers'
   | 'tokens'
   | 'logins'
   | 'pins'
@@ -38,6 +39,14 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     reason: held('freezes'),
     by: held('freezes'),
     since: held('freezes'),
+  },
+  bearer: {
+    digest: key,
+    number: key,
+    holder: held('bearers'),
+    pod: held('bearers'),
+    at: held('bearers'),
+    expires: held('bearers'),
   },
   login_attempt: {
     token_serial: key,

@@ -9,6 +9,7 @@ import { KeyUse } from '../api/workload/key-use.ts';
 import { ApprovalService } from '../approvals/approval-service.ts';
 import type { IsFrozen } from '../approvals/signatures/tally.ts';
 import { systemClock } from '../audit/write/clock.ts';
+import { FileStorage } from '../audit/write/file-storage.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { openConsumption } from '../consumption/open-consumption.ts';
@@ -46,6 +47,7 @@ import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
 import { followConfiguration, reloadAll } from './config/reloading.ts';
 import type { Core } from './core.ts';
+import { openAttesting } from './identity/attesting.ts';
 import { openRotating } from './keys/rotating.ts';
 import { keysOnTokens, provenKeys } from './keys-on-tokens.ts';
 import { metricsOf } from './metrics-of.ts';
@@ -250,6 +252,20 @@ export async function openCore(
   opened.defer(() => destructions.close());
   opened.adopt(setInterval(() => keys.proveAgain(), PROVE_AGAIN_MS).unref(), clearInterval);
   const { certificates, publication } = openPublishing(opened, { ...base, config, signedLog, keyUse });
+  const attesting = opened.use(
+    openAttesting({
+      ...base,
+      settings: () => configuration.current.attestation,
+      appraiser: {
+        appraise: () => Promise.reject(new Failure('EVIDENCE_UNVERIFIABLE', 'no verifier runs')),
+        isTrusted: () => false,
+      },
+      tls,
+      standing: keyUse.standing,
+      storage: new FileStorage(config.audit.directory),
+      generation: () => generation.current,
+    }),
+  );
 
   const parts: Parts = {
     ...onTokens,
@@ -268,6 +284,7 @@ export async function openCore(
     consumption,
     approvals,
     keyUse,
+    attesting,
     rotations,
     plans,
     destructions,
@@ -328,6 +345,7 @@ export async function openCore(
     router: (connections) => routerOf(parts, { report, metrics, connections }),
     listensThrough: (gateways) => report.gatewaysAre(gateways),
     consumers,
+    attesting,
     closePool: () => pool.close(),
     store,
     tokens,

@@ -9,6 +9,7 @@ import { brokerEnding } from '../failure/failure.ts';
 import { type Gateway, startGateway } from '../gateway/parent/gateway-supervisor.ts';
 import type { GatewayConfiguration, Refusal, RefusedPeer } from '../gateway/protocol.ts';
 import { refusalOfIdentity } from '../gateway/refusal.ts';
+import { strangerOf } from '../identity/credential/holder.ts';
 import { IdentityError } from '../identity/identity.ts';
 import type { TlsInForce } from '../in-force/tls-in-force.ts';
 import { TrustedConnections } from '../in-force/trusted-connections.ts';
@@ -20,6 +21,7 @@ import type { PublicationService } from './publication.ts';
 
 export interface ConnectionControl {
   reject(connection: number, reason: string): void;
+  attested(connection: number, spiffeId: string): void;
 }
 
 /** What gateways are put in front of. */
@@ -143,6 +145,7 @@ async function startGroup(
       ...config.listen[listener],
       tls: tls.material(role),
       pages: pages && { ...pages.address, name: pages.name, publicPort: pages.publicPort },
+      allowsSelfSigned: config.attestation.selfSigned,
       maxConnections: config.limits.maxConnections,
       maxConnectionsPerAddress: config.limits.maxConnectionsPerAddress,
       maxStreamsPerConnection: config.limits.maxStreamsPerConnection,
@@ -163,6 +166,9 @@ async function startGroup(
         router.opened(connection, connections.opened(connection, seen));
       } catch (error) {
         if (!(error instanceof IdentityError)) throw error;
+        // The router serves it nothing while `attestation.self_signed` is off.
+        const stranger = role === 'workload' ? strangerOf(seen) : undefined;
+        if (stranger !== undefined) return router.opened(connection, stranger);
         log('warn', 'a connection that a gateway let in is refused', {
           peer: seen.peer,
           reason: error.reason,

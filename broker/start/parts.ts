@@ -25,6 +25,7 @@ import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { RequestCounter } from '../telemetry/request-counter.ts';
 import type { SignatureVerifier } from '../verify/signature-verifier.ts';
+import type { Attesting } from './identity/attesting.ts';
 import type { KeysOnTokens, ProvenKeys } from './keys-on-tokens.ts';
 import type { PagesAndCourier } from './pages-and-courier.ts';
 import type { PublicationService } from './publication.ts';
@@ -60,6 +61,7 @@ export interface Parts extends KeysOnTokens {
   readonly consumption: OpenConsumption;
   readonly approvals: ApprovalService;
   readonly keyUse: KeyUse;
+  readonly attesting: Attesting;
   readonly rotations: Rotations;
   readonly plans: RotationPlans;
   readonly destructions: Destructions;

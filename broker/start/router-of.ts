@@ -32,6 +32,9 @@ export function routerOf(
       notBeforeOf: (spiffeId, key) => policy.current.jwtNotBefore(spiffeId, key),
       now: () => consumption.clock.now(),
     }),
+    attestation: parts.attesting.handlers,
+    credentials: parts.attesting.credentials,
+    log,
     operators: new Map([
       ...approvalsHandlers({
         approvals,
@@ -44,6 +47,8 @@ export function routerOf(
         keyUse,
         trustDomains: [config.trustDomain],
         catalog: parts.catalog,
+        issuers: () => parts.configuration.current.attestation.issuers.map(({ name }) => name),
+        evidence: parts.attesting.evidence,
         publishedAt: (name) => parts.publication.placeOf(name),
         administration: parts.administration,
         lifecycle: parts.lifecycle,
@@ -85,6 +90,7 @@ export function routerOf(
       parts.requests.count(`${service}.${name}`, reason ?? 'OK');
       metrics.took(`${service}.${name}`, milliseconds);
     },
+    onAuthenticated: (connection, spiffeId) => connections.attested(connection, spiffeId),
     onOverQuota: (connection) => connections.reject(connection, 'too many refused requests'),
     onInternalError: (method, error) =>
       log('error', 'internal error', {

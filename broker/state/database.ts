@@ -246,6 +246,14 @@ const MIGRATIONS: readonly string[] = [
   `
   ALTER TABLE token_pin ADD COLUMN written TEXT NOT NULL DEFAULT '';
   `,
+  `
+  CREATE TABLE bearer (
+    digest TEXT NOT NULL, number INTEGER NOT NULL, holder TEXT NOT NULL, pod TEXT NOT NULL, at INTEGER NOT NULL,
+    expires INTEGER NOT NULL, PRIMARY KEY (digest, number)
+  ) STRICT, WITHOUT ROWID;
+  CREATE INDEX bearer_expiry ON bearer (expires);
+  CREATE INDEX bearer_rebinds ON bearer (pod, at) WHERE number > 0;
+  `,
 ];
 
 /** `PRAGMA user_version` of a state that this version has opened. */

@@ -1,11 +1,20 @@
-/** The freezes in force: of workloads, keys, tokens, trust domains, credentials and approvers. */
+/** The freezes in force: of workloads, keys, tokens, trust domains, credentials, approvers, issuers and subjects. */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { Failure } from '../failure/failure.ts';
 import type { FreezeRow, FreezeStore } from './freeze-rows.ts';
 import type { RestrictionWrites } from './restriction-writes.ts';
 
-export const FREEZE_KINDS = ['workload', 'key', 'token', 'trust-domain', 'credential', 'approver'] as const;
+export const FREEZE_KINDS = [
+  'workload',
+  'key',
+  'token',
+  'trust-domain',
+  'credential',
+  'approver',
+  'issuer',
+  'subject',
+] as const;
 export type FreezeKind = (typeof FREEZE_KINDS)[number];
 
 /**

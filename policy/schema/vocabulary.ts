@@ -132,6 +132,7 @@ const AUDIT_METHODS = [
   'Audit.Query',
   'Audit.CountUses',
   'Audit.GetEntry',
+  'Audit.GetEvidence',
   'Audit.GetCheckpoint',
   'Audit.GetProof',
   'Audit.ReadTile',

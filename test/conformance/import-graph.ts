@@ -101,7 +101,15 @@ export const RULES: Readonly<Record<string, Rule>> = {
 
   'broker/identity/': { local: ['policy/names/', FAILURE, ...CONTRACT], packages: [], builtins: [] },
   'broker/identity/credential/': {
-    local: ['broker/identity/', 'policy/names/', FAILURE, ...CONTRACT],
+    local: [
+      'broker/identity/',
+      'broker/state/identity/',
+      'policy/names/',
+      ENTRY,
+      FILES,
+      FAILURE,
+      ...CONTRACT,
+    ],
     packages: [],
     builtins: ['node:crypto'],
   },
@@ -147,6 +155,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: any,
   },
+  'broker/audit/evidence/': { local: ['broker/audit/write/', ENTRY, FILES], packages: [], builtins: any },
   'broker/audit/': { local: ['broker/audit/', ...CONTRACT], packages: [], builtins: any },
 
   'broker/state/': {
@@ -155,6 +164,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: any,
   },
   'broker/state/rotation/': { local: ['broker/state/', ...CONTRACT], packages: [], builtins: [] },
+  'broker/state/identity/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/certificates/': { local: ['broker/state/'], packages: [], builtins: [] },
   // Holds what the state says against what the log has: it knows both, and nobody who goes by either.
   'broker/replay/': { local: [ENTRY, PIN_COMMAND, 'broker/state/', ...CONTRACT], packages: [], builtins: [] },

@@ -46,6 +46,8 @@ export function operatorServicesOf(
     lifecycle: new KeyLifecycle(fixture.catalog, fixture.keys),
     rotations: NO_ROTATIONS,
     trustDomains: ['example.org'],
+    issuers: () => ['github'],
+    evidence: { read: () => Promise.reject(new Error('not asked here')) },
     publishedAt: () => '',
     destructions: NO_DESTRUCTIONS,
     encryptionsReserved: async () => 0,

@@ -6,12 +6,14 @@ import { DEFAULT_LIMIT, type EntryFilter, type EntryPage, MAX_LIMIT } from '../.
 import { isOfVersion, useTotals } from '../../audit/ask/use-totals.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { ENTRY_KINDS } from '../../audit/entry/entry-format.ts';
+import { KEPT, type KeptEvidence } from '../../audit/evidence/kept-evidence.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { Failure } from '../../failure/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { CountUsesRequest__Output } from '../../proto/gen/lastmile/v1/CountUsesRequest.ts';
 import type { GetCheckpointRequest__Output } from '../../proto/gen/lastmile/v1/GetCheckpointRequest.ts';
 import type { GetEntryRequest__Output } from '../../proto/gen/lastmile/v1/GetEntryRequest.ts';
+import type { GetEvidenceRequest__Output } from '../../proto/gen/lastmile/v1/GetEvidenceRequest.ts';
 import type { GetProofRequest__Output } from '../../proto/gen/lastmile/v1/GetProofRequest.ts';
 import type { QueryRequest__Output } from '../../proto/gen/lastmile/v1/QueryRequest.ts';
 import type { ReadTileRequest__Output } from '../../proto/gen/lastmile/v1/ReadTileRequest.ts';
@@ -35,6 +37,7 @@ interface PublishedLog {
 
 export interface AuditServices {
   readonly reader: PublishedLog;
+  readonly evidence: Pick<KeptEvidence, 'read'>;
   readonly catalog: KeyCatalog;
   /** C2SP vkeys of the keys that sign now. */
   readonly verifierKeys: () => readonly string[];
@@ -112,6 +115,31 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     }
     const receipt = await services.reader.getReceipt(leafIndex);
     return { entry: { leafIndex, entry }, receipt: receipt ?? '' };
+  });
+  serve<GetEvidenceRequest__Output>('Audit', 'GetEvidence', async ({ digest }, permission, call) => {
+    if (!/^[0-9a-f]{64}$/.test(digest))
+      throw new Failure('REQUEST_INVALID', 'a digest is a SHA-256 in 64 lower-case hex digits');
+    await look(permission, { evidence: digest });
+    // To the log's beginning: a page that is cut short would read as no evidence.
+    const filter = {
+      ...KEPT,
+      credential: digest,
+      limit: 1,
+      isVisible: compileScope(permission.decision.scope),
+    };
+    const { entries } = await whileWanted(call, (signal) =>
+      services.reader.queryPage(filter, signal, Number.POSITIVE_INFINITY),
+    );
+    if (entries[0] === undefined)
+      throw new Failure(
+        'REQUEST_INVALID',
+        'there is no evidence of that digest in your scope: only what a workload has attested with is kept, not an X.509-SVID that was used without a credential',
+      );
+    const { leafIndex, entry } = entries[0];
+    const content = await services.evidence.read(entry).catch((cause: unknown) => {
+      throw cause instanceof AuditError ? new Failure(cause.reason, cause.message, { cause }) : cause;
+    });
+    return { kind: entry.detail?.['kind'], content, leafIndex, workload: entry.subject };
   });
   serve<GetCheckpointRequest__Output>('Audit', 'GetCheckpoint', async ({ fresh }) => {
     const checkpoint = await services.reader.getCheckpoint({ fresh });

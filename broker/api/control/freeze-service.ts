@@ -13,6 +13,8 @@ export interface FreezeServices {
   readonly policy: () => PolicySet;
   /** Whose workloads are served: a freeze of any other would freeze nothing. */
   readonly trustDomains: readonly string[];
+  /** Names of `attestation.issuers` in force. */
+  readonly issuers: () => readonly string[];
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
   readonly freezes: Freezes;
@@ -101,6 +103,18 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
     case 'approver':
       if (!services.policy().approvers.has(subject))
         throw invalid('the policy in force has no approver of that id');
+      return subject;
+    case 'issuer': {
+      const known = [...services.issuers(), ...services.trustDomains];
+      if (!known.includes(subject))
+        throw invalid(
+          `an issuer is a name of attestation.issuers, or a trust domain for its JWT-SVIDs: ${known.join(', ')}`,
+        );
+      return subject;
+    }
+    case 'subject':
+      if (servedId(services, subject).segments.length === 0)
+        throw invalid("a subject is the whole SPIFFE ID that the subject's token maps to");
       return subject;
     default:
       return kind satisfies never;

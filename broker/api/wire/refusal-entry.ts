@@ -1,26 +1,33 @@
 /** Refusals that no handler has put on record: of a request that cannot be read, or whose credential or proof does not count. */
 
-import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
+import { AuditError, type AuditLog, type EntryKind } from '../../audit/entry/entry.ts';
 import { asFailure, Failure } from '../../failure/failure.ts';
 import { type Connected, nameOf } from '../../identity/caller.ts';
 import { holderOf } from '../../identity/credential/holder.ts';
 import { NonceNeeded } from '../../identity/proof/proofs.ts';
 import type { Method } from '../../proto/methods.ts';
+import type { Log } from '../../telemetry/log.ts';
+import { Unreadable } from './messages.ts';
+
+const KINDS: Partial<Record<Method['service'], EntryKind>> = {
+  KeyUse: 'key-use',
+  Attestation: 'attestation',
+};
 
 /**
  * Resolves to what the caller is told. The subject is who is proven, never whom a refused credential names: a thief must not use up
  * its victim's quota of log bytes.
  */
 export async function recordRefusal(
-  audit: AuditLog,
+  { audit, log }: { readonly audit: AuditLog; readonly log?: Log },
   method: Method,
   asker: Connected,
   failure: Failure,
 ): Promise<Failure> {
   if (failure instanceof NonceNeeded) return failure;
   try {
-    await audit.appendRefusal({
-      kind: method.service === 'KeyUse' ? 'key-use' : 'method',
+    const first = await audit.appendRefusal({
+      kind: KINDS[method.service] ?? 'method',
       subject: nameOf(asker),
       credential: (asker.identity?.credential ?? holderOf(asker)).sha256,
       peer: asker.peer,
@@ -28,7 +35,19 @@ export async function recordRefusal(
       decision: 'deny',
       reason: failure.reason,
       performed: 'no',
+      ...(failure instanceof Unreadable ? {} : { detail: { ...failure.metadata, why: failure.message } }),
     });
+    // Repeats are only counted in the audit log, and so cannot flood the operator's either.
+    if (first !== undefined && !(failure instanceof Unreadable)) {
+      const { reason, message: why, metadata } = failure;
+      log?.('warn', `${method.name} is refused`, {
+        ...metadata,
+        reason,
+        why,
+        peer: asker.peer,
+        entry: first.leafIndex,
+      });
+    }
     return failure;
   } catch (error) {
     return failureOf(error);

@@ -6,6 +6,7 @@ import { asFailure, brokerEnding, Failure } from '../../failure/failure.ts';
 import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
+import type { Log } from '../../telemetry/log.ts';
 import { type Authenticating, authenticate, nameBeforeProof } from './authenticate.ts';
 import type { AttestationHandlers, Handler, IncomingRequest, KeyUseHandlers } from './handler.ts';
 import { checkHealth, type Serving } from './health.ts';
@@ -27,6 +28,7 @@ interface RouterOptions extends Authenticating {
   /** Admin and Audit, by gRPC path. */
   readonly operators: ReadonlyMap<string, Handler>;
   readonly audit: AuditLog;
+  readonly log?: Log;
   /** The connection is to be closed: its workload floods the log with refusals. */
   readonly onOverQuota: (connection: number) => void;
   readonly onInternalError: (method: string, error: unknown) => void;
@@ -286,7 +288,7 @@ export class Router {
           end(failure.reason, () => refuse(reply, failure));
           return;
         }
-        recordRefusal(this.#options.audit, method, asker, failure).then((told) =>
+        recordRefusal(this.#options, method, asker, failure).then((told) =>
           end(told.reason, () => refuse(reply, told)),
         );
       },

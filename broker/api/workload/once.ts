@@ -4,6 +4,7 @@ import { hash as digestNow } from 'node:crypto';
 import type { Answers } from '../../consumption/repeat/answers.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import type { Caller } from '../../identity/caller.ts';
+import { actsFor } from '../../identity/caller-facts.ts';
 import { canonicalEncoder } from '../../proto/canonical.ts';
 
 /** Says nothing of what is asked for: the id itself, and how long the caller would wait for people. */
@@ -29,8 +30,11 @@ export function onceFor(answers: Answers, secret: Uint8Array): (method: string) 
     const method = `KeyUse.${name}`;
     const prefix = Buffer.concat([secret, Buffer.from(`${method}\0`)]);
     return (caller, call, request, run) => {
-      const digest = (): Uint8Array =>
-        digestNow('sha256', Buffer.concat([prefix, encode(request)]), 'buffer');
+      // For another subject it is another request: it gets neither the first one's answer nor what was taken for it.
+      const subject = actsFor(caller.identity);
+      const start =
+        subject === undefined ? prefix : Buffer.concat([secret, Buffer.from(`${method} ${subject}\0`)]);
+      const digest = (): Uint8Array => digestNow('sha256', Buffer.concat([start, encode(request)]), 'buffer');
       return answers.once(caller, call, { id: request.requestId, method, digest }, run);
     };
   };

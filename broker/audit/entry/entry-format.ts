@@ -171,6 +171,7 @@ export const ENTRY_KINDS: ReadonlySet<string> = new Set<EntryKind>([
   'policy',
   'token',
   'approval',
+  'attestation',
   'freeze',
   'unfreeze',
   'log',

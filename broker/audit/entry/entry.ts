@@ -23,6 +23,8 @@ export type EntryKind =
   | 'token'
   /** an approval was asked for, given, refused or withdrawn; uses of one are entries of what was done */
   | 'approval'
+  /** a credential was issued or refused; the bytes of evidence were kept */
+  | 'attestation'
   | 'freeze'
   | 'unfreeze'
   /** the log about itself: opened, recovered, counts lost in a crash */

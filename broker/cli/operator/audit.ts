@@ -7,6 +7,7 @@ import { leafHash } from '../../audit/tlog/hash.ts';
 import { parseNote } from '../../audit/tlog/note.ts';
 import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import type { LoggedEntry__Output } from '../../proto/gen/lastmile/v1/LoggedEntry.ts';
+import { addAuditEvidence } from '../audit/evidence.ts';
 import { count, positiveInteger } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { moment, requireRange } from '../input/moment.ts';
@@ -62,6 +63,7 @@ export function addAudit(program: Command, context: CliContext): void {
     .description('The log. For auditors.');
   addList(audit, context);
   addShow(audit, context);
+  addAuditEvidence(audit, context);
   addAuditVerify(audit, context);
   addCheckpoint(audit, context);
   addAuditVerifierKey(audit, context);

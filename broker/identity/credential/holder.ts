@@ -23,3 +23,26 @@ export function holderOf({ certificate: der }: Connected): Holder {
   }
   return holder;
 }
+
+/**
+ * A connection whose chain is one certificate that names itself as its issuer; otherwise undefined. Its signature and dates are not
+ * checked: nothing in it is believed, and `key_signature` shows who holds the key.
+ */
+export function strangerOf({
+  chain,
+  peer,
+}: {
+  readonly chain: readonly Uint8Array[];
+  readonly peer: string;
+}): Connected | undefined {
+  const [der] = chain;
+  if (der === undefined || chain.length > 1) return undefined;
+  try {
+    const { subject, issuer, publicKey } = new X509Certificate(der);
+    holders.set(der, { der, sha256: hash('sha256', der), publicKey });
+    return subject === issuer ? { peer, certificate: der } : undefined;
+  } catch (error) {
+    if (error instanceof Error && 'code' in error) return undefined;
+    throw error;
+  }
+}

@@ -39,6 +39,8 @@ interface Trace extends Omit<ConsumerRow, 'stated'> {
 /** Told apart by identity. */
 interface Connection {
   readonly client?: string;
+  /** Of the caller of a single request: the connection that it stands for. */
+  readonly over?: Connection;
 }
 
 interface Consumer {
@@ -164,12 +166,12 @@ export class KeyConsumers {
     const now = this.#options.now();
     const consumer = this.#consumer(key, workload, now);
     if (consumer === undefined) return;
-    let look = consumer.looks.get(connection);
+    let look = consumer.looks.get(connection.over ?? connection);
     const isNews = look === undefined || look.version < version;
     if (look === undefined) {
       look = { version, at: now };
       makeRoom(consumer.looks, this.#limits.connections, now);
-      consumer.looks.set(connection, look);
+      consumer.looks.set(connection.over ?? connection, look);
     }
     look.at = now;
     look.version = Math.max(look.version, version);
@@ -191,7 +193,7 @@ export class KeyConsumers {
   /** After `looked` or `toldOf`, where that was a watch. */
   watches(workload: string, connection: Connection, key: string, hasCursor: boolean): void {
     const looks = this.#keys.get(key)?.consumers.get(workload)?.looks;
-    if (looks !== undefined) noteWatch(looks, connection, hasCursor);
+    if (looks !== undefined) noteWatch(looks, connection.over ?? connection, hasCursor);
   }
 
   /** For `takeOver` of the next broker. */

@@ -8,6 +8,8 @@ import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetChec
 import type { GetCheckpointResponse as _lastmile_v1_GetCheckpointResponse, GetCheckpointResponse__Output as _lastmile_v1_GetCheckpointResponse__Output } from './lastmile/v1/GetCheckpointResponse.ts';
 import type { GetEntryRequest as _lastmile_v1_GetEntryRequest, GetEntryRequest__Output as _lastmile_v1_GetEntryRequest__Output } from './lastmile/v1/GetEntryRequest.ts';
 import type { GetEntryResponse as _lastmile_v1_GetEntryResponse, GetEntryResponse__Output as _lastmile_v1_GetEntryResponse__Output } from './lastmile/v1/GetEntryResponse.ts';
+import type { GetEvidenceRequest as _lastmile_v1_GetEvidenceRequest, GetEvidenceRequest__Output as _lastmile_v1_GetEvidenceRequest__Output } from './lastmile/v1/GetEvidenceRequest.ts';
+import type { GetEvidenceResponse as _lastmile_v1_GetEvidenceResponse, GetEvidenceResponse__Output as _lastmile_v1_GetEvidenceResponse__Output } from './lastmile/v1/GetEvidenceResponse.ts';
 import type { GetProofRequest as _lastmile_v1_GetProofRequest, GetProofRequest__Output as _lastmile_v1_GetProofRequest__Output } from './lastmile/v1/GetProofRequest.ts';
 import type { GetProofResponse as _lastmile_v1_GetProofResponse, GetProofResponse__Output as _lastmile_v1_GetProofResponse__Output } from './lastmile/v1/GetProofResponse.ts';
 import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from './lastmile/v1/LoggedEntry.ts';
@@ -31,6 +33,8 @@ export interface ProtoGrpcType {
       GetCheckpointResponse: MessageTypeDefinition<_lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointResponse__Output>
       GetEntryRequest: MessageTypeDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryRequest__Output>
       GetEntryResponse: MessageTypeDefinition<_lastmile_v1_GetEntryResponse, _lastmile_v1_GetEntryResponse__Output>
+      GetEvidenceRequest: MessageTypeDefinition<_lastmile_v1_GetEvidenceRequest, _lastmile_v1_GetEvidenceRequest__Output>
+      GetEvidenceResponse: MessageTypeDefinition<_lastmile_v1_GetEvidenceResponse, _lastmile_v1_GetEvidenceResponse__Output>
       GetProofRequest: MessageTypeDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofRequest__Output>
       GetProofResponse: MessageTypeDefinition<_lastmile_v1_GetProofResponse, _lastmile_v1_GetProofResponse__Output>
       LoggedEntry: MessageTypeDefinition<_lastmile_v1_LoggedEntry, _lastmile_v1_LoggedEntry__Output>

@@ -51,6 +51,7 @@ export async function takeOver(
   const prepared = await standby.lock(released?.logSize);
   reached('locked', log);
   const core = opened.adopt(await openCore(config, log, { control, prepared }), (open) => open.close());
+  if (released?.credentials !== undefined) core.attesting.credentials.takeOver(released.credentials);
   await core.announce();
   gateways.answer('workload', core);
   reached('answering', log);

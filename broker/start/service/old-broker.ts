@@ -77,7 +77,7 @@ export async function handOver(
     .catch((error: unknown) =>
       log('error', 'state and log were not closed in order', { error: String(error) }),
     );
-  peer.send('released', { logSize: core.audit.size });
+  peer.send('released', { logSize: core.audit.size, credentials: core.attesting.credentials.handOver() });
   reached('released', log);
   const problem = await answerOf(peer, 'serving').then(() => undefined, messageOf);
   const looks = core.consumers.handOver();
@@ -99,6 +99,7 @@ export async function handOver(
       await within(1_000, link.stopped);
     }
     if (link.isStopped) return undefined;
+    // Its credentials are not taken back: the new broker may have revoked some. Workloads attest again.
     const again = await startServing(core.config, around, true, unpublished);
     again.core.consumers.takeOver(looks);
     return await fail(again, problem);

@@ -81,7 +81,7 @@ export async function beginServing(
   core.listensThrough(all);
   const { configuration } = core;
   configuration.follow(
-    ({ limits }) => limits,
+    ({ limits, attestation }) => ({ ...limits, allowsSelfSigned: attestation.selfSigned }),
     (limits) => Promise.all(all.map((gateway) => gateway.setLimits(limits))),
   );
   configuration.follow(({ logLevel }) => logLevel, setLogLevel);

@@ -17,6 +17,7 @@
  */
 
 import { channel } from 'node:diagnostics_channel';
+import type { HandedCredentials } from '../../identity/credential/credentials.ts';
 import type { HandedLooks } from '../../keys/consumers/looks.ts';
 import type { Log } from '../../telemetry/log.ts';
 import type { NamedDescriptor } from '../process/sockets.ts';
@@ -54,7 +55,8 @@ export interface PeerMessages {
   readonly ready: { readonly tokens: readonly TokenReport[] };
   readonly accept: object;
   readonly holding: object;
-  readonly released: { readonly logSize: number };
+  /** Without `credentials`, as from an earlier version, workloads attest again. */
+  readonly released: { readonly logSize: number; readonly credentials?: HandedCredentials };
   readonly serving: object;
   readonly unpublished: object;
   /** What clients know of keys. After `serving`: it can be long. */

@@ -108,10 +108,15 @@ describe('every method, called with a workload’s SVID', () => {
       const call = method.streaming ? rawStream : rawCall;
       outcomes[`workloads ${path}`] = summary(await call(onWorkloads, path, payload), method.streaming);
       outcomes[`control ${path}`] = summary(await call(onControl, path, payload), method.streaming);
-      const isKeyUse = method.service === 'KeyUse';
-      expected[`workloads ${path}`] = isKeyUse ? (typedSigning[method.name] ?? `${OK}`) : `${UNIMPLEMENTED}`;
-      expected[`control ${path}`] = isKeyUse ? `${UNIMPLEMENTED}` : `${PERMISSION_DENIED} POLICY_DENIED`;
+      const isForWorkloads = method.service === 'KeyUse' || method.service === 'Attestation';
+      expected[`workloads ${path}`] = isForWorkloads
+        ? (typedSigning[method.name] ?? `${OK}`)
+        : `${UNIMPLEMENTED}`;
+      expected[`control ${path}`] = isForWorkloads
+        ? `${UNIMPLEMENTED}`
+        : `${PERMISSION_DENIED} POLICY_DENIED`;
     }
+    expected['workloads /lastmile.v1.Attestation/Attest'] = '16 EVIDENCE_CHALLENGE_INVALID';
     expect(outcomes).toEqual(expected);
     // The contract only grows: fewer would mean that not all of it was walked.
     expect(Object.keys(outcomes).length).toBeGreaterThanOrEqual(2 * (15 + 15 + 5));

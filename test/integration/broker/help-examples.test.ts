@@ -21,6 +21,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'tokens change-pin': 'needs a next PIN',
   'tokens accept': 'needs another token under a known label',
   'policy propose': 'needs governance',
+  'audit evidence': 'needs a workload that has attested',
   'audit accept': 'needs a log that was cut, and no broker',
   'approvals watch': 'does not end',
   'approvals accept-state': 'needs a state that the log contradicts',

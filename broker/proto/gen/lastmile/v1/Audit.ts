@@ -8,6 +8,8 @@ import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetChec
 import type { GetCheckpointResponse as _lastmile_v1_GetCheckpointResponse, GetCheckpointResponse__Output as _lastmile_v1_GetCheckpointResponse__Output } from '../../lastmile/v1/GetCheckpointResponse.ts';
 import type { GetEntryRequest as _lastmile_v1_GetEntryRequest, GetEntryRequest__Output as _lastmile_v1_GetEntryRequest__Output } from '../../lastmile/v1/GetEntryRequest.ts';
 import type { GetEntryResponse as _lastmile_v1_GetEntryResponse, GetEntryResponse__Output as _lastmile_v1_GetEntryResponse__Output } from '../../lastmile/v1/GetEntryResponse.ts';
+import type { GetEvidenceRequest as _lastmile_v1_GetEvidenceRequest, GetEvidenceRequest__Output as _lastmile_v1_GetEvidenceRequest__Output } from '../../lastmile/v1/GetEvidenceRequest.ts';
+import type { GetEvidenceResponse as _lastmile_v1_GetEvidenceResponse, GetEvidenceResponse__Output as _lastmile_v1_GetEvidenceResponse__Output } from '../../lastmile/v1/GetEvidenceResponse.ts';
 import type { GetProofRequest as _lastmile_v1_GetProofRequest, GetProofRequest__Output as _lastmile_v1_GetProofRequest__Output } from '../../lastmile/v1/GetProofRequest.ts';
 import type { GetProofResponse as _lastmile_v1_GetProofResponse, GetProofResponse__Output as _lastmile_v1_GetProofResponse__Output } from '../../lastmile/v1/GetProofResponse.ts';
 import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as _lastmile_v1_QueryRequest__Output } from '../../lastmile/v1/QueryRequest.ts';
@@ -42,6 +44,15 @@ export interface AuditClient extends grpc.Client {
   getEntry(argument: _lastmile_v1_GetEntryRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetEntryResponse__Output>): grpc.ClientUnaryCall;
   getEntry(argument: _lastmile_v1_GetEntryRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetEntryResponse__Output>): grpc.ClientUnaryCall;
   getEntry(argument: _lastmile_v1_GetEntryRequest, callback: grpc.requestCallback<_lastmile_v1_GetEntryResponse__Output>): grpc.ClientUnaryCall;
+  
+  GetEvidence(argument: _lastmile_v1_GetEvidenceRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetEvidenceResponse__Output>): grpc.ClientUnaryCall;
+  GetEvidence(argument: _lastmile_v1_GetEvidenceRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetEvidenceResponse__Output>): grpc.ClientUnaryCall;
+  GetEvidence(argument: _lastmile_v1_GetEvidenceRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetEvidenceResponse__Output>): grpc.ClientUnaryCall;
+  GetEvidence(argument: _lastmile_v1_GetEvidenceRequest, callback: grpc.requestCallback<_lastmile_v1_GetEvidenceResponse__Output>): grpc.ClientUnaryCall;
+  getEvidence(argument: _lastmile_v1_GetEvidenceRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetEvidenceResponse__Output>): grpc.ClientUnaryCall;
+  getEvidence(argument: _lastmile_v1_GetEvidenceRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetEvidenceResponse__Output>): grpc.ClientUnaryCall;
+  getEvidence(argument: _lastmile_v1_GetEvidenceRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetEvidenceResponse__Output>): grpc.ClientUnaryCall;
+  getEvidence(argument: _lastmile_v1_GetEvidenceRequest, callback: grpc.requestCallback<_lastmile_v1_GetEvidenceResponse__Output>): grpc.ClientUnaryCall;
   
   GetProof(argument: _lastmile_v1_GetProofRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetProofResponse__Output>): grpc.ClientUnaryCall;
   GetProof(argument: _lastmile_v1_GetProofRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetProofResponse__Output>): grpc.ClientUnaryCall;
@@ -79,6 +90,8 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
   
   GetEntry: grpc.handleUnaryCall<_lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse>;
   
+  GetEvidence: grpc.handleUnaryCall<_lastmile_v1_GetEvidenceRequest__Output, _lastmile_v1_GetEvidenceResponse>;
+  
   GetProof: grpc.handleUnaryCall<_lastmile_v1_GetProofRequest__Output, _lastmile_v1_GetProofResponse>;
   
   Query: grpc.handleUnaryCall<_lastmile_v1_QueryRequest__Output, _lastmile_v1_QueryResponse>;
@@ -91,6 +104,7 @@ export interface AuditDefinition extends grpc.ServiceDefinition {
   CountUses: MethodDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse__Output>
   GetCheckpoint: MethodDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse__Output>
   GetEntry: MethodDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryResponse, _lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse__Output>
+  GetEvidence: MethodDefinition<_lastmile_v1_GetEvidenceRequest, _lastmile_v1_GetEvidenceResponse, _lastmile_v1_GetEvidenceRequest__Output, _lastmile_v1_GetEvidenceResponse__Output>
   GetProof: MethodDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofResponse, _lastmile_v1_GetProofRequest__Output, _lastmile_v1_GetProofResponse__Output>
   Query: MethodDefinition<_lastmile_v1_QueryRequest, _lastmile_v1_QueryResponse, _lastmile_v1_QueryRequest__Output, _lastmile_v1_QueryResponse__Output>
   ReadTile: MethodDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse__Output>

@@ -1,0 +1,80 @@
+/** Decodes each request of the Attestation service, has it done and encodes what came out. Nothing is decided here. */
+
+import type { OwnRule } from '../../../policy/decision.ts';
+import type { AppraisedEvidence } from '../../../policy/names/attested.ts';
+import { Failure } from '../../failure/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
+import { attestedOf, type Exchange } from '../../identity/credential/exchange.ts';
+import type { Standing } from '../../identity/standing.ts';
+import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
+import type { AttestationHandlers } from '../wire/handler.ts';
+import { message, reply } from '../wire/messages.ts';
+
+/** Room for five JWTs of 16 KiB. */
+const MAX_ATTEST_BYTES = 96 * 1024;
+
+interface AttestationServices {
+  readonly exchange: Exchange;
+  readonly standing: Pick<Standing, 'identify'>;
+  readonly rulesOf: (caller: Caller) => readonly OwnRule[];
+  readonly now: () => number;
+}
+
+export function attestationHandlers({
+  exchange,
+  standing,
+  rulesOf,
+  now,
+}: AttestationServices): AttestationHandlers {
+  const challengeRequest = message<object>('GetChallengeRequest');
+  const challengeResponse = reply('GetChallengeResponse');
+  const attestRequest = message<AttestRequest__Output>('AttestRequest');
+  const attestResponse = reply('AttestResponse');
+  const identityRequest = message<object>('GetIdentityRequest');
+  const identityResponse = reply('GetIdentityResponse');
+  return {
+    GetChallenge: (connected, payload) => {
+      challengeRequest.decode(payload);
+      return challengeResponse({ challenge: exchange.challenge(connected) });
+    },
+
+    Attest: async (connected, payload) => {
+      // Before it is decoded: megabytes of empty `evidence` would become a million objects.
+      if (payload.length > MAX_ATTEST_BYTES)
+        throw new Failure('EVIDENCE_INVALID', `the request is larger than ${MAX_ATTEST_BYTES} bytes`);
+      const { text, identity } = await exchange.attest(connected, attestRequest.decode(payload));
+      const expiresInMs = Math.max(0, Math.floor(identity.credential.notAfter - now()));
+      return {
+        identity,
+        bytes: attestResponse({ credential: text, expiresInMs, identity: identityOf(identity) }),
+      };
+    },
+
+    GetIdentity: async (caller, call, payload) => {
+      identityRequest.decode(payload);
+      await standing.identify(caller, call, 'get-identity');
+      return identityResponse({
+        identity: identityOf(caller.identity),
+        proven: caller.isProven === true,
+        rules: rulesOf(caller),
+      });
+    },
+  };
+}
+
+function identityOf(identity: Caller['identity']): object {
+  const { evidence, onBehalfOf } = attestedOf(identity);
+  return {
+    spiffeId: identity.spiffeId.id,
+    credentialSha256: identity.credential.sha256,
+    notAfterMs: identity.credential.notAfter,
+    evidence: evidence.map(evidenceOf),
+    subject: onBehalfOf?.subject,
+    subjectEvidence: onBehalfOf && evidenceOf(onBehalfOf.evidence),
+    priorActors: onBehalfOf?.priorActors,
+  };
+}
+
+function evidenceOf({ issuedAt, isBearer, ...same }: AppraisedEvidence): object {
+  return { ...same, issuedAtMs: Math.max(0, issuedAt), bearer: isBearer };
+}

@@ -1,0 +1,45 @@
+/** `lastmile audit evidence`: what an identity was proven with, by the digest that entries have. */
+
+import { hash, X509Certificate } from 'node:crypto';
+import type { Command } from 'commander';
+import { writeOutput } from '../input/files.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { json, printable, write } from '../shared/output.ts';
+
+export function addAuditEvidence(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('evidence')
+    .description(
+      'The evidence that a workload attested with: a certificate, or the header and all claims of a JWT. Its signature is not kept, so that nobody can use it again. Exit code 4 when the bytes do not have this digest.',
+    )
+    .argument('<digest>', 'SHA-256 in hex, as entries have it')
+    .option('--out <file>', 'write the very bytes that have this digest here')
+    .addHelpText('after', '\nExample:\n  lastmile audit evidence "$DIGEST"\n')
+    .action(async (digest: string, flags: ConnectionFlags & { readonly out?: string }) => {
+      const { kind, content, leafIndex, workload } = await atControl(context, flags, (client) =>
+        client.audit('GetEvidence', { digest }),
+      );
+      if (hash('sha256', content) !== digest)
+        throw new CliError(EXIT.unverified, 'the broker sent bytes that do not have this digest');
+      if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
+      const shown = decoded(kind, Buffer.from(content));
+      const text = `${kind} shown by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? `${JSON.stringify(shown, null, 2)}\n`}`;
+      await write(
+        context.stdout,
+        flags.json === true ? json({ digest, kind, workload, leafIndex, ...shown }) : printable(text, '\n'),
+      );
+    });
+  withConnection(command, context);
+}
+
+function decoded(
+  kind: string,
+  content: Buffer,
+): { certificate?: string; header?: unknown; claims?: unknown } {
+  if (kind === 'x509-svid') return { certificate: new X509Certificate(content).toString() };
+  const [header, claims] = String(content)
+    .split('.')
+    .map((part): unknown => JSON.parse(Buffer.from(part, 'base64url').toString()));
+  return { header, claims };
+}

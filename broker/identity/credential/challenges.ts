@@ -1,0 +1,62 @@
+/** The one-time values of `Attestation.GetChallenge`. */
+
+import { randomBytes } from 'node:crypto';
+import { Failure } from '../../failure/failure.ts';
+import type { Connected } from '../caller.ts';
+
+const LIFETIME_MS = 60_000;
+
+/** How many challenges one connection has open. Stands for it, so that a closed connection is not kept in memory. */
+interface Owner {
+  open: number;
+}
+
+export class Challenges {
+  /** By their hex, the oldest first. */
+  readonly #open = new Map<string, { readonly owner: Owner; readonly until: number }>();
+  readonly #owners = new WeakMap<Connected, Owner>();
+  readonly #now: () => number;
+  readonly #most: { readonly perConnection: number; readonly total: number };
+
+  /** @param now monotonic, milliseconds */
+  constructor(now: () => number = () => performance.now(), most = { perConnection: 128, total: 32_768 }) {
+    this.#now = now;
+    this.#most = most;
+  }
+
+  /** When there are too many in all the oldest goes: an honest one is used within milliseconds. @throws Failure BUSY */
+  issue(connected: Connected): Buffer {
+    const now = this.#now();
+    const owner = this.#owners.get(connected) ?? { open: 0 };
+    this.#owners.set(connected, owner);
+    for (const [name, { until }] of this.#open) {
+      if (until > now && this.#open.size < this.#most.total) break;
+      this.#forget(name);
+    }
+    if (owner.open >= this.#most.perConnection)
+      throw new Failure('BUSY', `this connection has ${owner.open} unused challenges: use one, or wait 60 s`);
+    const challenge = randomBytes(32);
+    owner.open += 1;
+    this.#open.set(challenge.toString('hex'), { owner, until: now + LIFETIME_MS });
+    return challenge;
+  }
+
+  /** Uses it up, whatever becomes of the attestation. @throws Failure EVIDENCE_CHALLENGE_INVALID */
+  take(connected: Connected, challenge: Uint8Array): void {
+    const name = challenge.length === 32 ? Buffer.from(challenge).toString('hex') : '';
+    const found = this.#open.get(name);
+    if (found !== undefined && found.owner === this.#owners.get(connected)) {
+      this.#forget(name);
+      if (found.until > this.#now()) return;
+    }
+    throw new Failure(
+      'EVIDENCE_CHALLENGE_INVALID',
+      'the challenge is unknown, used, older than 60 s or of another connection: call GetChallenge again',
+    );
+  }
+
+  #forget(name: string): void {
+    this.#open.get(name)!.owner.open -= 1;
+    this.#open.delete(name);
+  }
+}

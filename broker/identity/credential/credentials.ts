@@ -1,0 +1,193 @@
+/**
+ * Issues and reads credentials: `lmc1.CONTENT.MAC`, JSON and its HMAC-SHA-256 in base64url. The key of the MAC exists in the
+ * broker's memory only, and nothing is stored for a credential.
+ */
+
+import { createHmac, createPublicKey, hash, type KeyObject, randomBytes, timingSafeEqual } from 'node:crypto';
+import type { Attested } from '../../../policy/names/attested.ts';
+import { RecentMemo } from '../../../policy/names/recent-memo.ts';
+import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
+import { Failure } from '../../failure/failure.ts';
+import type { Connected } from '../caller.ts';
+import type { WorkloadIdentity } from '../identity.ts';
+import { credentialExpired, credentialRevoked } from '../standing.ts';
+import { holderOf } from './holder.ts';
+
+/** The next version of the broker reads these after an upgrade: when `Content` changes, so does the prefix. */
+const PREFIX = 'lmc1.';
+const MAC_LENGTH = 43;
+/** What a gateway takes as `lastmile-credential`. */
+const MAX_LENGTH = 8192;
+/** Credentials that need not be read again, about 4 kB each. */
+const CACHED = 4096;
+
+export interface Content {
+  readonly spiffeId: string;
+  readonly attested: Attested;
+  /** Milliseconds since the epoch. */
+  readonly notBefore: number;
+  readonly notAfter: number;
+  /** SHA-256, hex, of the client certificate at Attest. Without `key` it is bound to that (RFC 8705, section 3). */
+  readonly certificate: string;
+  /** SubjectPublicKeyInfo, base64: it counts over any connection, with a proof made with this key. */
+  readonly key: string | undefined;
+  /** Of the X.509-SVID among its evidence. */
+  readonly authority: string | undefined;
+  /** `Appraisal.signer` of all other evidence. */
+  readonly signers: readonly string[];
+  /** Bearer tokens that may be bound again: digest, and the number of this binding. */
+  readonly bindings: readonly (readonly [string, number])[];
+}
+
+/** For the next broker of an upgrade, as JSON. */
+export interface HandedCredentials {
+  readonly secret: string;
+  readonly latestEnd: number;
+  readonly rebound: readonly (readonly [string, Rebound])[];
+}
+
+interface Rebound {
+  readonly number: number;
+  readonly until: number;
+}
+
+interface Opened {
+  readonly identity: WorkloadIdentity;
+  readonly boundKey: KeyObject | undefined;
+  readonly certificate: string;
+}
+
+interface CredentialsOptions {
+  readonly now: () => number;
+  readonly allowsSelfSigned: () => boolean;
+  readonly isSignerTrusted: (signer: string) => boolean;
+  readonly isAuthorityTrusted: (trustDomain: string, sha256: string) => boolean;
+}
+
+export class Credentials {
+  readonly #options: CredentialsOptions;
+  readonly #cache = new RecentMemo<Opened>(CACHED);
+  #secret: Buffer = randomBytes(32);
+  /** By the digest of a bearer token, the one that moved longest ago first. */
+  #rebound = new Map<string, Rebound>();
+  /** Of all credentials that were issued. */
+  #latestEnd = 0;
+
+  constructor(options: CredentialsOptions) {
+    this.#options = options;
+  }
+
+  /** @throws Failure EVIDENCE_INVALID when it would be too long */
+  issue(content: Content): { readonly text: string; readonly identity: WorkloadIdentity } {
+    const body = `${PREFIX}${Buffer.from(JSON.stringify(content)).toString('base64url')}.`;
+    const text = body + this.#mac(body);
+    if (text.length > MAX_LENGTH)
+      throw new Failure(
+        'EVIDENCE_INVALID',
+        `the recorded claims do not fit into a credential of ${MAX_LENGTH} bytes: show less evidence, or have \`record\` shortened`,
+      );
+    this.#latestEnd = Math.max(this.#latestEnd, content.notAfter);
+    return { text, identity: this.#identityOf(content, hash('sha256', text)) };
+  }
+
+  #identityOf(content: Content, sha256: string): WorkloadIdentity {
+    const { attested, notBefore, notAfter, authority, certificate } = content;
+    const spiffeId = parseSpiffeId(content.spiffeId);
+    const revocation = () => this.#revocation(content, spiffeId.trustDomain);
+    return {
+      spiffeId,
+      credential: {
+        type: 'issued',
+        sha256,
+        notBefore,
+        notAfter,
+        authority,
+        certificate,
+        attested,
+        revocation,
+      },
+    };
+  }
+
+  /** Freezes and revocation are left to `Standing`, which is asked again before a key is used. @throws Failure CREDENTIAL_* */
+  open(text: string, connected: Connected): Opened {
+    const opened = this.#cache.get(text) ?? this.#read(text);
+    const { spiffeId, credential } = opened.identity;
+    if (opened.boundKey === undefined && opened.certificate !== holderOf(connected).sha256)
+      throw new Failure('CREDENTIAL_WRONG_HOLDER', 'the credential is bound to another client certificate', {
+        metadata: { workload: spiffeId.id, credential: credential.sha256 },
+      });
+    if (this.#options.now() >= credential.notAfter) throw credentialExpired();
+    if (connected.identity === undefined && !this.#options.allowsSelfSigned())
+      throw credentialRevoked('`attestation.self_signed` is off');
+    return opened;
+  }
+
+  /** Ends every credential that rests on an earlier binding of this bearer token. */
+  supersede({ digest, number, expires }: { digest: string; number: number; expires: number }): void {
+    if (number <= (this.#rebound.get(digest)?.number ?? 0)) return;
+    const now = this.#options.now();
+    for (const [old, { until }] of this.#rebound) {
+      if (until > now) break;
+      this.#rebound.delete(old);
+    }
+    this.#rebound.delete(digest);
+    this.#rebound.set(digest, { number, until: Math.max(this.#latestEnd, expires) });
+  }
+
+  /** Once this broker answers no more requests. */
+  handOver(): HandedCredentials {
+    return {
+      secret: this.#secret.toString('base64'),
+      latestEnd: this.#latestEnd,
+      rebound: [...this.#rebound],
+    };
+  }
+
+  /** Before this broker answers its first. */
+  takeOver({ secret, latestEnd, rebound }: HandedCredentials): void {
+    this.#secret = Buffer.from(secret, 'base64');
+    this.#latestEnd = latestEnd;
+    this.#rebound = new Map(rebound);
+  }
+
+  #revocation({ key, authority, signers, bindings }: Content, trustDomain: string): string | undefined {
+    const { isSignerTrusted, isAuthorityTrusted } = this.#options;
+    if (bindings.some(([digest, number]) => number < (this.#rebound.get(digest)?.number ?? 0)))
+      return 'its bearer token was bound to another key';
+    if (!signers.every((signer) => isSignerTrusted(signer)))
+      return 'the issuer of its evidence was changed or removed, or has withdrawn the key that signed';
+    // Without `key` the X.509-SVID is that of the connection, which is judged again whenever a bundle changes.
+    if (key !== undefined && authority !== undefined && !isAuthorityTrusted(trustDomain, authority))
+      return 'the authority of its X.509-SVID has left the trust bundle';
+    return undefined;
+  }
+
+  /** Nothing is parsed before the MAC holds. That is compared as text: a second spelling would escape a freeze of the digest. */
+  #read(text: string): Opened {
+    const body = text.slice(0, -MAC_LENGTH);
+    const mac = Buffer.from(text.slice(-MAC_LENGTH));
+    const isShaped = text.length <= MAX_LENGTH && body.startsWith(PREFIX) && mac.length === MAC_LENGTH;
+    if (!isShaped || !timingSafeEqual(mac, Buffer.from(this.#mac(body))))
+      throw new Failure(
+        'CREDENTIAL_INVALID',
+        'the credential is damaged, of another broker, or from before a restart: attest again',
+      );
+    const content = JSON.parse(Buffer.from(body.slice(PREFIX.length, -1), 'base64url').toString()) as Content;
+    const { key, certificate } = content;
+    const opened = {
+      identity: this.#identityOf(content, hash('sha256', text)),
+      boundKey:
+        key === undefined
+          ? undefined
+          : createPublicKey({ key: Buffer.from(key, 'base64'), format: 'der', type: 'spki' }),
+      certificate,
+    };
+    this.#cache.set(text, opened);
+    return opened;
+  }
+
+  #mac(body: string): string {
+    return createHmac('sha256', this.#secret).update(body).digest('base64url');
+  }
+}

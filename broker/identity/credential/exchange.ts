@@ -1,0 +1,222 @@
+/**
+ * `Attestation.Attest`: evidence in, a credential out. In this order:
+ *
+ * 1. The challenge, and the signature of the certificate's key over the whole request. A gateway can name any public chain.
+ * 2. The verifier appraises each piece; all must name one SPIFFE ID, which has no role and is not frozen.
+ * 3. Only then are bearer tokens bound, so that a refused request uses none up.
+ * 4. Evidence and entry are durable before the credential leaves.
+ */
+
+import type { Attested } from '../../../policy/names/attested.ts';
+import { evidenceOf } from '../../../policy/names/identity-facts.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import { Failure } from '../../failure/failure.ts';
+import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
+import {
+  algorithmOfKey,
+  attestSigningInput,
+  isSignedWithKey,
+  keyThumbprint,
+  WORKLOAD_KEYS,
+} from '../../proto/key-signature.ts';
+import type { Appraisal, Appraiser } from '../attest/appraiser.ts';
+import type { Caller, Connected } from '../caller.ts';
+import { callerFields } from '../caller-facts.ts';
+import type { WorkloadIdentity } from '../identity.ts';
+import type { Standing } from '../standing.ts';
+import type { Bind } from './bindings.ts';
+import { Challenges } from './challenges.ts';
+import type { Content, Credentials } from './credentials.ts';
+import { holderOf } from './holder.ts';
+import { Pace } from './pace.ts';
+
+const MAX_EVIDENCE = 4;
+
+interface ExchangeOptions {
+  readonly settings: () => { readonly credentialLifetimeMs: number; readonly selfSigned: boolean };
+  readonly appraiser: Pick<Appraiser, 'appraise'>;
+  readonly credentials: Credentials;
+  readonly bind: Bind;
+  readonly standing: Pick<Standing, 'objection'>;
+  /** By the policy in force: an operator, auditor or approver; a workload that an allow rule names. */
+  readonly hasRole: (spiffeId: string) => boolean;
+  readonly hasRule: (caller: Caller) => boolean;
+  readonly evidence: { keep(workload: string, kind: string, bytes: Uint8Array): Promise<void> };
+  readonly audit: Pick<AuditLog, 'append' | 'failure'>;
+  /** Leaf index of the software generation in force. */
+  readonly generation: () => number;
+  readonly now: () => number;
+}
+
+export class Exchange {
+  readonly #options: ExchangeOptions;
+  readonly #challenges = new Challenges();
+  readonly #pace = new Pace();
+
+  constructor(options: ExchangeOptions) {
+    this.#options = options;
+  }
+
+  /** @throws Failure, which the router puts on record */
+  challenge(connected: Connected): Buffer {
+    this.#admit(connected);
+    return this.#challenges.issue(connected);
+  }
+
+  /** @throws Failure, which the router puts on record; AuditError */
+  async attest(
+    connected: Connected,
+    request: AttestRequest__Output,
+  ): Promise<ReturnType<Credentials['issue']>> {
+    const { credentials, audit, evidence } = this.#options;
+    this.#admit(connected);
+    this.#challenges.take(connected, request.challenge);
+    const jkt = possessedKey(connected, request);
+    const { content, appraisals } = await this.#appraise(connected, request, jkt);
+    const { spiffeId } = content;
+    if (this.#options.hasRole(spiffeId))
+      throw new Failure(
+        'EVIDENCE_WRONG_HOLDER',
+        `${spiffeId} is an operator, auditor or approver: those use their X.509-SVID, and get no credential`,
+      );
+    // Made again below where a token may move. This one finds a freeze, or that it is too long, before a token is used up.
+    let issued = credentials.issue(content);
+    this.#requireStanding(connected, issued.identity);
+    this.#pace.check(spiffeId, performance.now());
+    if (audit.failure !== undefined) throw audit.failure;
+
+    const { rows, moved } = await this.#options.bind(appraisals, spiffeId, jkt);
+    const movable = rows.filter(({ pod }) => pod !== '');
+    for (const row of movable) credentials.supersede(row);
+    if (movable.length > 0)
+      issued = credentials.issue({
+        ...content,
+        bindings: movable.map(({ digest, number }) => [digest, number]),
+      });
+    const caller = { identity: issued.identity, peer: connected.peer };
+    this.#pace.count(spiffeId, this.#options.hasRule(caller), performance.now());
+
+    const entry = {
+      kind: 'attestation',
+      ...callerFields(caller),
+      decision: 'allow',
+      generation: this.#options.generation(),
+    } as const;
+    const detail = {
+      certificate: content.certificate,
+      jkt,
+      boundTo: request.bindToKey ? 'key' : 'certificate',
+      notAfter: new Date(content.notAfter).toISOString(),
+      bound: rows.map((row) => ({ ...row })),
+    };
+    await Promise.all([
+      audit.append({ ...entry, operation: 'Attestation.Attest', detail }),
+      ...moved.map((digest) => audit.append({ ...entry, operation: 'rebind', detail: { evidence: digest } })),
+      ...appraisals.map((one) => evidence.keep(spiffeId, one.evidence.kind, one.keptBytes)),
+      connected.identity && evidence.keep(spiffeId, 'x509-svid', holderOf(connected).der),
+    ]);
+    this.#requireStanding(connected, issued.identity);
+    return issued;
+  }
+
+  #admit(connected: Connected): void {
+    if (connected.identity !== undefined) this.#requireStanding(connected, connected.identity);
+    else if (!this.#options.settings().selfSigned)
+      throw new Failure('SVID_UNTRUSTED', '`attestation.self_signed` is off: connect with an X.509-SVID');
+  }
+
+  #requireStanding(connected: Connected, identity: WorkloadIdentity): void {
+    const objection = this.#options.standing.objection({ ...connected, identity });
+    if (objection !== undefined)
+      throw new Failure(objection.reason, objection.message, {
+        metadata: { workload: identity.spiffeId.id },
+      });
+  }
+
+  async #appraise(
+    connected: Connected,
+    { evidence, subjectToken, bindToKey }: AttestRequest__Output,
+    jkt: string,
+  ): Promise<{ readonly content: Content; readonly appraisals: readonly Appraisal[] }> {
+    const { appraiser, now, settings } = this.#options;
+    const { sha256, publicKey } = holderOf(connected);
+    const svid = connected.identity;
+    const holder = { jkt, certificateSha256: sha256 };
+    const own: Appraisal[] = [];
+    // One after the other: a stranger's first bad piece is the last that is looked at.
+    for (const { kind, content } of evidence)
+      own.push(await appraiser.appraise({ kind, content, role: 'workload', ...holder, now: now() }));
+    const spiffeId = (svid ?? own[0])?.spiffeId.id;
+    if (spiffeId === undefined)
+      throw new Failure(
+        'EVIDENCE_INVALID',
+        'a self-signed certificate is no evidence: send a JWT-SVID or an OIDC token',
+      );
+    const other = own.find((one) => one.spiffeId.id !== spiffeId);
+    if (other !== undefined)
+      throw new Failure(
+        'EVIDENCE_WRONG_HOLDER',
+        `all evidence must name one workload, and this names ${spiffeId} and ${other.spiffeId.id}`,
+      );
+    const subject = subjectToken
+      ? await appraiser.appraise({
+          kind: subjectToken.kind,
+          content: subjectToken.content,
+          role: 'subject',
+          actor: spiffeId,
+          ...holder,
+          now: now(),
+        })
+      : undefined;
+    const appraisals = subject === undefined ? own : [...own, subject];
+    if (new Set(appraisals.map((one) => one.evidence.digest)).size < appraisals.length)
+      throw new Failure('EVIDENCE_INVALID', 'the same evidence is shown twice');
+    const notBefore = Math.floor(now());
+    const ends = [notBefore + settings().credentialLifetimeMs, svid?.credential.notAfter, subject?.expiresAt];
+    const content: Content = {
+      spiffeId,
+      attested: {
+        evidence: [
+          ...(svid === undefined ? [] : attestedOf(svid).evidence),
+          ...own.map((one) => one.evidence),
+        ],
+        onBehalfOf: subject && {
+          subject: subject.spiffeId.id,
+          priorActors: subject.priorActors,
+          evidence: subject.evidence,
+        },
+      },
+      notBefore,
+      notAfter: Math.floor(Math.min(...ends.filter((end) => end !== undefined))),
+      certificate: sha256,
+      key: bindToKey ? publicKey.export({ format: 'der', type: 'spki' }).toString('base64') : undefined,
+      authority: svid?.credential.authority,
+      signers: appraisals.map(({ signer }) => signer),
+      bindings: [],
+    };
+    return { content, appraisals };
+  }
+}
+
+/** The thumbprint of the client certificate's key, once `key_signature` shows that the caller holds it. @throws Failure */
+function possessedKey(connected: Connected, request: AttestRequest__Output): string {
+  if (request.evidence.length > MAX_EVIDENCE)
+    throw new Failure('EVIDENCE_INVALID', `at most ${MAX_EVIDENCE} pieces of evidence are appraised`);
+  const { publicKey } = holderOf(connected);
+  const alg = algorithmOfKey(publicKey)?.alg;
+  if (alg === undefined)
+    throw new Failure('PROOF_INVALID', `the key of the client certificate must be ${WORKLOAD_KEYS}`);
+  if (!isSignedWithKey(publicKey, attestSigningInput(request), request.keySignature))
+    throw new Failure(
+      'PROOF_INVALID',
+      `key_signature is no ${alg} signature over this request with the key of the client certificate`,
+    );
+  return keyThumbprint(publicKey);
+}
+
+/** What an identity rests on: the attestation result in its credential, or its X.509-SVID as the only evidence. */
+export function attestedOf({ spiffeId, credential }: WorkloadIdentity): Attested {
+  if (credential.type === 'issued') return credential.attested;
+  const facts = evidenceOf(spiffeId.id, { evidence: ['x509-svid'], svidIssuedAt: credential.notBefore });
+  return { evidence: facts.map((one) => ({ ...one, sub: spiffeId.id, digest: credential.sha256 })) };
+}

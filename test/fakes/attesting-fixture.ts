@@ -1,0 +1,198 @@
+/** The router with attestation and key use behind it, as a gateway reaches it: over tokens, a log and a verifier in memory. */
+
+import { createPrivateKey, hash, type KeyObject, randomUUID } from 'node:crypto';
+import { operatorHandlers } from '../../broker/api/operator-service.ts';
+import { Router } from '../../broker/api/wire/router.ts';
+import { keyUseHandlers } from '../../broker/api/workload/key-use-service.ts';
+import { Failure } from '../../broker/failure/failure.ts';
+import type { Appraisal } from '../../broker/identity/attest/appraiser.ts';
+import type { Connected } from '../../broker/identity/caller.ts';
+import { strangerOf } from '../../broker/identity/credential/holder.ts';
+import { trustBundleFromPem } from '../../broker/identity/x509/trust-bundle.ts';
+import { verifyX509Svid } from '../../broker/identity/x509/x509-svid.ts';
+import { codec } from '../../broker/proto/codec.ts';
+import { attestSigningInput, keyThumbprint, signWithKey } from '../../broker/proto/key-signature.ts';
+import { METHODS } from '../../broker/proto/methods.ts';
+import { type Attesting, openAttesting } from '../../broker/start/identity/attesting.ts';
+import type { StateStore } from '../../broker/state/database.ts';
+import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
+import { FakeStorage } from './fake-storage.ts';
+import { API, KeyUseFixture } from './key-use-fixture.ts';
+import { operatorServicesOf } from './operator-services.ts';
+import { createTestPki, type IssueOptions } from './pki.ts';
+
+const pki = await createTestPki({ trustDomain: 'example.org' });
+
+export interface Party {
+  readonly connection: number;
+  readonly connected: Connected;
+  readonly key: KeyObject;
+}
+
+interface Token {
+  readonly kind: string;
+  readonly content: Buffer;
+  readonly digest: string;
+}
+
+/** `reason` is `OK` beside the fields of the response. */
+interface Answer {
+  readonly reason: string;
+  readonly credential: string;
+  readonly challenge: Buffer;
+  readonly expiresInMs: number;
+}
+
+export class AttestingFixture extends KeyUseFixture {
+  readonly settings = { credentialLifetimeMs: 600_000, selfSigned: true };
+  readonly tls = { bundles: [trustBundleFromPem('example.org', pki.rootPem)] };
+  readonly storage = new FakeStorage();
+  /** Issuers that the verifier trusts no more. */
+  readonly removed = new Set<string>();
+  /** What gateways were told of their connections. */
+  readonly told: string[] = [];
+  attesting!: Attesting;
+  #router!: Router;
+  readonly #minted = new Map<string, Appraisal>();
+  readonly #connections: Connected[] = [];
+
+  /** A broker that starts on this state; connections stay. */
+  start(store: StateStore = this.store): this {
+    const policy = () => this.policy;
+    this.attesting = openAttesting({
+      settings: () => this.settings,
+      appraiser: {
+        appraise: async ({ content }) =>
+          this.#minted.get(String(Buffer.from(content))) ??
+          Promise.reject(new Failure('EVIDENCE_UNTRUSTED', 'not minted here')),
+        isTrusted: (signer) => !this.removed.has(signer),
+      },
+      tls: this.tls,
+      policy: {
+        get current() {
+          return policy();
+        },
+      },
+      standing: this.keyUse.standing,
+      store,
+      audit: this.log,
+      storage: this.storage,
+      generation: () => 7,
+      clock: { now: () => Date.now(), doubtMs: () => 0 },
+    });
+    const none = async () => undefined;
+    this.#router = new Router({
+      keyUse: keyUseHandlers(this.keyUse, { origin: this.log.origin, getEntry: none, getReceipt: none }),
+      attestation: this.attesting.handlers,
+      credentials: this.attesting.credentials,
+      // Here a proof is the thumbprint of the key that made it.
+      prove: (caller, key, { proof }) => {
+        if (proof !== keyThumbprint(key)) throw new Failure('PROOF_INVALID', 'of another key');
+        return { ...caller, isProven: true };
+      },
+      operators: operatorHandlers(operatorServicesOf(this)),
+      audit: this.log,
+      onAuthenticated: (connection, spiffeId) => this.told.push(`${connection} is ${spiffeId}`),
+      onOverQuota: (connection) => this.told.push(`close ${connection}`),
+      onInternalError: (_method, error) => this.told.push(String(error)),
+      serving: () => ({ keyUse: true }),
+    });
+    for (const [connection, connected] of this.#connections.entries())
+      this.#router.opened(connection, connected);
+    return this;
+  }
+
+  /** With an X.509-SVID, or without a SPIFFE ID with a self-signed certificate. */
+  async connect(options: IssueOptions = {}): Promise<Party> {
+    const selfSigned = options.spiffeId === undefined;
+    const { chain, keyPem } = await pki.issue({ spiffeId: API, selfSigned, ...options });
+    const peer = '192.0.2.1:4711';
+    const connected = selfSigned
+      ? strangerOf({ chain, peer })!
+      : { identity: verifyX509Svid(chain, this.tls.bundles, Date.now()), peer, certificate: chain[0] };
+    const connection = this.#connections.push(connected) - 1;
+    this.#router.opened(connection, connected);
+    return { connection, connected, key: createPrivateKey(keyPem) };
+  }
+
+  /** A bearer token that the verifier accepts. */
+  mint(
+    spiffeId = API,
+    {
+      issuer = 'github',
+      isBearer = true,
+      ...more
+    }: Partial<Appraisal> & { issuer?: string; isBearer?: boolean } = {},
+  ): Token {
+    const keptBytes = Buffer.from(randomUUID());
+    const digest = hash('sha256', keptBytes);
+    const content = Buffer.from(`${keptBytes}.the-signature`);
+    this.#minted.set(String(content), {
+      spiffeId: parseSpiffeId(spiffeId),
+      evidence: {
+        kind: 'oidc',
+        strength: 'observed',
+        issuer,
+        sub: 'job',
+        claims: { run_id: '4711' },
+        issuedAt: Date.now(),
+        isBearer,
+        digest,
+      },
+      expiresAt: Date.now() + 300_000,
+      keptBytes,
+      priorActors: [],
+      signer: issuer,
+      ...more,
+    });
+    return { kind: 'oidc', content, digest };
+  }
+
+  /** @param altered what a gateway changes after the workload has signed */
+  async attest(
+    party: Party,
+    evidence: readonly Token[],
+    more: { subjectToken?: Token; bindToKey?: boolean; challenge?: Buffer } = {},
+    altered: object = {},
+  ): Promise<Answer> {
+    const first = await this.call(party, 'GetChallenge');
+    if (first.reason !== 'OK') return first;
+    const request = { challenge: first.challenge, evidence, bindToKey: false, ...more };
+    const keySignature = signWithKey(party.key, attestSigningInput(request));
+    return this.call(party, 'Attest', { ...request, keySignature, ...altered });
+  }
+
+  call(
+    { connection }: Party,
+    name: string,
+    request?: object,
+    shown: { credential?: string | undefined; proof?: string | undefined } = {},
+  ): Promise<Answer> {
+    const method = METHODS.find((one) => one.name === name)!.number;
+    const payload = request
+      ? codec<object, object>(`lastmile.v1.${name}Request`).encode(request)
+      : Buffer.of();
+    return new Promise((resolve) =>
+      this.#router.handle(
+        {
+          connection,
+          method,
+          deadline: performance.now() + 30_000,
+          payload,
+          credential: shown.credential,
+          proof: shown.proof,
+        },
+        {
+          ok: (bytes) =>
+            resolve({ ...codec<object, Answer>(`lastmile.v1.${name}Response`).decode(bytes), reason: 'OK' }),
+          fail: (_code, _message, bytes) => {
+            const { details } = codec<object, { details: { value: Uint8Array }[] }>(
+              'google.rpc.Status',
+            ).decode(bytes);
+            resolve(codec<object, Answer>('google.rpc.ErrorInfo').decode(details[0]!.value));
+          },
+        },
+      ),
+    );
+  }
+}
