@@ -44,7 +44,7 @@ const issuer = z.strictObject({
     ),
   jwks_max_age: duration({ min: '2s', max: '7d' })
     .prefault('1d')
-    .describe('How long the last keys count while `jwks_url` fails.'),
+    .describe('How long the last keys count while the JWK Set cannot be loaded.'),
   spiffe_id: text()
     .optional()
     .describe(

@@ -1,6 +1,9 @@
+import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
+import { parse as parseYaml } from 'yaml';
 import { AUDIENCE, FakeIssuer } from '../../test/fakes/issuers.ts';
 import { SMALLEST_CONFIG } from '../../test/fakes/smallest-config.ts';
+import { PRESETS } from '../identity/oidc/issuer.ts';
 import { changesBetween } from './changes.ts';
 import { parseConfig } from './config.ts';
 
@@ -61,4 +64,12 @@ test('issuers change live, by name', () => {
     ['attestation.issuers[github].require', '{"repository_owner_id":["65"]} -> {"repository_id":["74"]}', ''],
     ['attestation.issuers[people]', 'added', ''],
   ]);
+});
+
+test("the verifier's README has an example that loads, and each type as it is", () => {
+  const readme = readFileSync(new URL('../identity/attest/README.md', import.meta.url), 'utf8');
+  const example = parseYaml(/```yaml([^`]*)/.exec(readme)![1]!) as { attestation: object };
+  expect(parse([], example.attestation).attestation.issuers).toHaveLength(4);
+  for (const [type, { path, record }] of Object.entries(PRESETS))
+    expect(readme).toContain(`| \`${type}\` | \`${path}\` | ${record.join(', ') || 'none'} |`);
 });

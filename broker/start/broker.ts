@@ -15,6 +15,7 @@ import { processUsers } from '../config/process-users.ts';
 import { openConsumption } from '../consumption/open-consumption.ts';
 import { Failure } from '../failure/failure.ts';
 import { FilesInForce } from '../in-force/files-in-force.ts';
+import { IssuersInForce } from '../in-force/issuers-in-force.ts';
 import { TlsInForce } from '../in-force/tls-in-force.ts';
 import { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { Destructions } from '../keys/destruction/destructions.ts';
@@ -77,6 +78,8 @@ export async function openCore(
   // Tokens are opened after the log and closed after it: one of them signs its last checkpoint.
   await using workers = new AsyncDisposableStack();
   await using opened = new AsyncDisposableStack();
+  const issuers = prepared?.issuers ?? (await IssuersInForce.open({ config, tls, log }));
+  workers.defer(() => issuers.close());
   // What is made from here on, by this process and its children, is for its owner alone.
   process.umask(0o077);
   await mkdir(config.state, { recursive: true, mode: 0o700 });
@@ -273,6 +276,7 @@ export async function openCore(
     users,
     log,
     tls,
+    issuers,
     configuration,
     files: new FilesInForce({ config: () => configuration.current, tokens: tokens.all }),
     signedLog,
@@ -307,6 +311,7 @@ export async function openCore(
   const metrics = await metricsOf(parts);
   // While it can still be told what was; that nothing is served stays in the file.
   opened.defer(() => metrics.close());
+  opened.defer(issuers.recordTo(audit));
   followConfiguration(parts);
   opened.defer(() => configuration.close());
   opened.defer(() => {

@@ -11,6 +11,7 @@ import type { ProcessUsers } from '../config/process-users.ts';
 import type { OpenConsumption } from '../consumption/open-consumption.ts';
 import type { ConfigInForce } from '../in-force/config-in-force.ts';
 import type { FilesInForce } from '../in-force/files-in-force.ts';
+import type { IssuersInForce } from '../in-force/issuers-in-force.ts';
 import type { TlsInForce } from '../in-force/tls-in-force.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import type { Destructions } from '../keys/destruction/destructions.ts';
@@ -34,7 +35,7 @@ import type { SoftwareGeneration } from './software-generation.ts';
 import type { StateInStep } from './state-in-step.ts';
 
 /** What the new broker of an upgrade has opened ahead of time. `store` has the lock. */
-export interface Prepared extends Pick<Parts, 'tls' | 'catalog'> {
+export interface Prepared extends Pick<Parts, 'tls' | 'issuers' | 'catalog'> {
   readonly store: StateStore;
   readonly writes: RestrictionWrites;
   readonly verifier: SignatureVerifier;
@@ -52,6 +53,7 @@ export interface Parts extends KeysOnTokens {
   readonly users: ProcessUsers;
   readonly log: Log;
   readonly tls: TlsInForce;
+  readonly issuers: IssuersInForce;
   readonly files: FilesInForce;
   readonly signedLog: SignedLog;
   readonly state: StateInStep;

@@ -13,7 +13,7 @@ import type { KeyUseMethod } from '../proto/methods.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { tokenWarnings } from '../status/token-warnings.ts';
 import { VERSION } from '../telemetry/version.ts';
-import { courierWarnings, type PagesAndCourier } from './pages-and-courier.ts';
+import { courierWarnings } from './pages-and-courier.ts';
 import type { Parts } from './parts.ts';
 
 /** What uses no key and leaves no entry when it is served: counted instead. */
@@ -68,6 +68,7 @@ export class StatusReport {
     for (const { key, version, problem } of this.#parts.destructions.list())
       if (problem !== '') found.push(`${key}#${version} is not destroyed yet: ${problem}`);
     found.push(...courierWarnings(pagesAndCourier.courier?.status()), ...this.#parts.publication.warnings());
+    found.push(...this.#parts.issuers.warnings());
     const several = severalKeysIn(catalog);
     for (const issue of policy.tolerated)
       found.push(
@@ -152,7 +153,8 @@ export class StatusReport {
             token.worker?.restarts ?? 0,
           ),
         ),
-        ...courierProcesses(pagesAndCourier),
+        ...optionalProcess('courier', pagesAndCourier.courier?.status()),
+        ...optionalProcess('verifier', this.#parts.issuers.verifier.status),
       ],
       refusedHandshakes: Object.fromEntries(
         REFUSALS.filter((reason) => refusedHandshakes.sinceStart.has(reason)).map((reason) => [
@@ -193,10 +195,10 @@ function processStatus(
   return { role, pid: pid ?? 0, uid, state, restarts, residentBytes: residentBytes(pid) };
 }
 
-function courierProcesses({ courier }: PagesAndCourier): object[] {
-  if (courier === undefined) return [];
-  const { pid, uid, restarts, isReady } = courier.status();
-  return [processStatus('courier', pid, uid, isReady ? 'ready' : 'starting', restarts)];
+function optionalProcess(role: string, status: Parts['issuers']['verifier']['status']): object[] {
+  if (status === undefined) return [];
+  const { pid, uid, restarts, isReady } = status;
+  return [processStatus(role, pid, uid, isReady ? 'ready' : 'starting', restarts)];
 }
 
 function residentBytes(pid: number | undefined): number {

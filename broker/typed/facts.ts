@@ -1,7 +1,7 @@
 /** What conditions see of a typed request, as values that nobody can change. */
 
 import type { Facts, FactValue } from '../../policy/decision.ts';
-import type { JsonObject, JsonValue } from './strict-json.ts';
+import type { JsonObject, JsonValue } from '../identity/jwt/strict-json.ts';
 
 /** Freezes a tree of plain values that nobody else holds yet. */
 export function frozen<T extends FactValue>(value: T): T {

@@ -3,12 +3,17 @@
 import { hash } from 'node:crypto';
 import { parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { Facts } from '../../policy/decision.ts';
+import {
+  isJsonObject,
+  type JsonObject,
+  type JsonValue,
+  parseStrictJson,
+} from '../identity/jwt/strict-json.ts';
 import { ecdsaToDer, FACTS } from '../keys/algorithms.ts';
 import { readable } from '../keyuse/content-for-approvers.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../keyuse/typed-request.ts';
 import { frozen } from './facts.ts';
 import { invalid } from './invalid.ts';
-import { isJsonObject, type JsonObject, type JsonValue, parseStrictJson } from './strict-json.ts';
 
 const MAX_PAYLOAD_BYTES = 512 * 1024;
 const MAX_SUBJECTS = 256;

@@ -1,10 +1,15 @@
 /** Typed signing of JWTs. */
 
 import type { Facts, JwtNotBefore } from '../../policy/decision.ts';
+import {
+  isJsonObject,
+  type JsonObject,
+  type JsonValue,
+  parseStrictJson,
+} from '../identity/jwt/strict-json.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../keyuse/typed-request.ts';
 import { factsOf, frozen } from './facts.ts';
 import { invalid } from './invalid.ts';
-import { isJsonObject, type JsonObject, type JsonValue, parseStrictJson } from './strict-json.ts';
 
 const MAX_CLAIMS_BYTES = 16 * 1024;
 /** 366 days. What is valid for longer is a password. */

@@ -13,6 +13,7 @@ import {
   GATEWAY_CODE,
   PUBLICATION_CODE,
   type RoleCode,
+  VERIFIER_CODE,
   WORKER_CODE,
   withTarget,
 } from './role-code.ts';
@@ -56,6 +57,11 @@ export function fetcherFlags(root: string): string[] {
 /** For the publication gateway, likewise: it reads its own few modules, and no package. */
 export function publicationFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, PUBLICATION_CODE))];
+}
+
+/** For the verifier, which never has a network. `fs.read` is dropped once it has loaded. */
+export function verifierFlags(root: string): string[] {
+  return [...EVERY_ROLE, '--no-addons', ...reads(codePaths(root, VERIFIER_CODE))];
 }
 
 interface WorkerFiles {
@@ -137,6 +143,7 @@ export interface RoleUsers {
   readonly workloadApi: ChildUser | undefined;
   readonly courier: ChildUser | undefined;
   readonly publicationGateway: ChildUser | undefined;
+  readonly verifier: ChildUser | undefined;
   /** `number` from 0 to 999. `groups` are the names of extra groups that the module needs. */
   worker(number: number, groups?: readonly string[]): ChildUser | undefined;
 }
@@ -156,6 +163,7 @@ export function roleUsers(
       workloadApi: undefined,
       courier: undefined,
       publicationGateway: undefined,
+      verifier: undefined,
       worker: () => undefined,
     };
   }
@@ -166,6 +174,7 @@ export function roleUsers(
     controlGateway: { uid: base + 1, gid: base + 1, groups: [] },
     courier: { uid: base + 2, gid: base + 2, groups: [] },
     publicationGateway: { uid: base + 3, gid: base + 3, groups: [] },
+    verifier: { uid: base + 4, gid: base + 4, groups: [] },
     fetcher: { uid: base + 5, gid: base + 5, groups: [] },
     workloadApi: { uid: base + 6, gid: base + 6, groups: [] },
     worker: (number, groups = []) => {

@@ -114,6 +114,19 @@ export const DOCTOR_CODE: RoleCode = {
   packages: [...WORKER_CODE.packages, 'graphene-pk11', 'tslib'],
 };
 
+export const VERIFIER_CODE: RoleCode = {
+  own: [
+    'broker/failure/failure',
+    'broker/identity/attest/child/',
+    'broker/identity/attest/protocol',
+    'broker/identity/jwt/',
+    'broker/identity/oidc/',
+    'hsm-adapters/processes/',
+    'policy/names/',
+  ],
+  packages: ['jose'],
+};
+
 export const COURIER_CODE: RoleCode = {
   own: [
     'broker/courier/child/',

@@ -118,6 +118,25 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: ['node:crypto'],
   },
+  'broker/identity/jwt/': { local: ['policy/names/', FAILURE], packages: [], builtins: ['node:crypto'] },
+  'broker/identity/oidc/': {
+    local: ['broker/identity/jwt/', 'policy/names/', FAILURE, PROCESSES],
+    packages: [],
+    builtins: ['node:util'],
+  },
+  'broker/identity/attest/': {
+    local: [
+      'broker/identity/attest/',
+      'broker/identity/jwt/',
+      'broker/identity/oidc/',
+      'policy/names/',
+      FAILURE,
+      PROCESSES,
+      ...CONTRACT,
+    ],
+    packages: ['jose', 'zod'],
+    builtins: ['node:crypto'],
+  },
   'broker/identity/fetch/': {
     local: [
       'broker/identity/fetch/protocol.ts',
@@ -305,6 +324,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
       ...ADAPTER,
       // How a signature of X.509 says its parameters: the same for who issues certificates and for who believes them.
       'broker/identity/x509/rsassa-pss.ts',
+      // Claims are read in one way by who signs them and by who believes them.
+      'broker/identity/jwt/strict-json.ts',
       ...CONTRACT,
     ],
     packages: ['@peculiar/asn1-schema', '@peculiar/asn1-x509'],
@@ -458,6 +479,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/in-force/': {
     local: [
+      PROCESSES,
       'broker/config/',
       'broker/courier/parent/',
       'broker/courier/protocol.ts',
@@ -524,6 +546,16 @@ const RESERVED: readonly { readonly target: string; readonly importers: readonly
   // A process boundary: whoever is on the other side is reached through its pipe.
   { target: 'broker/identity/fetch/child/', importers: ['broker/identity/fetch/child/'] },
   { target: 'broker/gateway/child/', importers: ['broker/gateway/child/'] },
+  { target: 'broker/identity/attest/child/', importers: ['broker/identity/attest/child/'] },
+  // A stranger's JWT is taken apart in the verifier's process, never in the broker.
+  {
+    target: 'broker/identity/jwt/compact-jwt.ts',
+    importers: [
+      'broker/identity/attest/child/',
+      'broker/identity/jwt/registered-claims.ts',
+      'broker/identity/oidc/mapped-claims.ts',
+    ],
+  },
   { target: 'broker/courier/child/', importers: ['broker/courier/child/'] },
   { target: 'hsm-adapters/pkcs11/', importers: ['hsm-adapters/pkcs11/'] },
 ];

@@ -31,7 +31,7 @@ export interface Appraisal {
   readonly rebind?: { readonly podUid: string; readonly maxPerHour: number } | undefined;
   /** The `act` claims inside the outermost one, latest first. */
   readonly priorActors: readonly string[];
-  /** Names the issuer's settings and the key that signed, for `isTrusted`. 45 characters, the same in every process. */
+  /** Names the issuer's settings and the key that signed, for `isTrusted`. 43 characters, the same in every process. */
   readonly signer: string;
 }
 

@@ -6,6 +6,7 @@ import type { ConfigPart } from '../../config/config-part.ts';
 import type { ConfigInForce } from '../../in-force/config-in-force.ts';
 import type { CourierInForce } from '../../in-force/courier-in-force.ts';
 import type { FilesInForce } from '../../in-force/files-in-force.ts';
+import type { IssuersInForce } from '../../in-force/issuers-in-force.ts';
 import type { TlsInForce } from '../../in-force/tls-in-force.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
 import { tokenWarnings } from '../../status/token-warnings.ts';
@@ -14,6 +15,7 @@ import { type TokenSources, tokenChanges } from '../../tokens/token-changes.ts';
 interface Parts extends TokenSources {
   readonly configuration: ConfigInForce;
   readonly tls: TlsInForce;
+  readonly issuers: IssuersInForce;
   readonly files: FilesInForce;
   readonly policy: PolicyHolder;
   readonly pagesAndCourier: { readonly inForce: CourierInForce };
@@ -25,7 +27,13 @@ interface Parts extends TokenSources {
 export function followConfiguration(parts: Parts): void {
   const { configuration, tls, pagesAndCourier, signedLog, refusedHandshakes } = parts;
   // Tokens after what is cheap to refuse, and the policy last: it does not change while it is prepared.
-  configuration.join(tls, pagesAndCourier.inForce, tokenChanges(parts), administratorChanges(parts));
+  configuration.join(
+    tls,
+    parts.issuers,
+    pagesAndCourier.inForce,
+    tokenChanges(parts),
+    administratorChanges(parts),
+  );
   configuration.follow(
     ({ audit }) => audit,
     ({ checkpointIntervalMs, refusalWindowMs, refusalQuotaBytesPerHour }) => {
@@ -50,15 +58,15 @@ function administratorChanges({ configuration, policy }: Parts): ConfigPart {
 }
 
 /**
- * Reads lastmile.yaml, certificates, trust bundle and the courier's files. Each stands for itself: a mistake in lastmile.yaml
- * keeps no root in force that was taken out of the bundle.
+ * Reads lastmile.yaml, certificates, trust bundle, issuers' keys and the courier's files. Each stands for itself: a mistake in
+ * lastmile.yaml keeps no root in force that was taken out of the bundle.
  *
  * @returns ReloadConfigurationResponse of admin.proto
  * @throws as `ConfigInForce.reload` does
  */
 export async function reloadAll(parts: Parts, by: string): Promise<object> {
   const { configuration, tls, pagesAndCourier, generation, tokens, catalog, keys } = parts;
-  await Promise.all([tls.look(), pagesAndCourier.inForce.look()]);
+  await Promise.all([tls.look(), parts.issuers.look(), pagesAndCourier.inForce.look()]);
   await configuration.reload(by);
   await tls.followed();
   return {
@@ -66,6 +74,10 @@ export async function reloadAll(parts: Parts, by: string): Promise<object> {
     sha256: configuration.current.sha256,
     softwareGeneration: generation.current,
     refusedFiles: [...tls.refusals(), ...pagesAndCourier.inForce.refusals()],
-    warnings: [...tokenWarnings({ tokens: tokens.all, catalog, keys }), ...(await parts.files.warnings())],
+    warnings: [
+      ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
+      ...(await parts.files.warnings()),
+      ...parts.issuers.warnings(),
+    ],
   };
 }

@@ -11,6 +11,7 @@ import type { Sequencer } from '../../audit/sequencer.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import type { LastmileConfig } from '../../config/config.ts';
 import { processUsers } from '../../config/process-users.ts';
+import { IssuersInForce } from '../../in-force/issuers-in-force.ts';
 import { TlsInForce } from '../../in-force/tls-in-force.ts';
 import { KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
 import { isGivenUp } from '../../keys/key-state.ts';
@@ -67,6 +68,7 @@ export async function openStandby(
   await readLog(config, store, catalog);
   const policy = await compilePolicy(config, offer);
   const tls = opened.adopt(await TlsInForce.open({ config, log }), (open) => open.close());
+  const issuers = opened.adopt(await IssuersInForce.open({ config, tls, log }), (open) => open.close());
   await describeProgram();
   if (config.telemetry.metricsFile !== undefined) await loadMetricsSdk();
   const verifier = opened.adopt(new SignatureVerifier({ isIdleInline: true }), (open) => open.close());
@@ -118,7 +120,7 @@ export async function openStandby(
     lock: async (handedOverSize) => {
       store.switchTo(join(config.state, 'state.db'));
       await catalog.reload();
-      return { tls, store, catalog, policy, verifier, writes, handedOverSize, adoptTokens };
+      return { tls, issuers, store, catalog, policy, verifier, writes, handedOverSize, adoptTokens };
     },
     [Symbol.asyncDispose]: () => closing.disposeAsync(),
   };

@@ -30,6 +30,7 @@ import type { Targets } from './programs/targets.ts';
 const PROGRAMS = {
   gateway: 'broker/gateway/child/gateway.ts',
   'publication-gateway': 'broker/gateway/child/publication.ts',
+  verifier: 'broker/identity/attest/child/verifier.ts',
   courier: 'broker/courier/child/courier.ts',
   'token-worker': 'hsm-adapters/pkcs11/worker/worker.ts',
 };
@@ -70,6 +71,7 @@ async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
     install(program, `hsm-adapters/processes/${program}`, './');
   install('intruder.ts', PROGRAMS.gateway, '../../../hsm-adapters/processes/');
   install('intruder.ts', PROGRAMS['publication-gateway'], '../../../hsm-adapters/processes/');
+  install('intruder.ts', PROGRAMS.verifier, '../../../../hsm-adapters/processes/');
   install('intruder.ts', PROGRAMS.courier, '../../../hsm-adapters/processes/');
   install('intruder.ts', PROGRAMS['token-worker'], '../../processes/');
 
@@ -112,6 +114,7 @@ async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
       gateway: gatewayDrops,
       'control-gateway': gatewayDrops,
       'publication-gateway': dropsOf(PROGRAMS['publication-gateway']),
+      verifier: dropsOf(PROGRAMS.verifier),
       courier: [],
       'token-worker': dropsOf(PROGRAMS['token-worker']),
     } as Targets['drops'],
@@ -158,7 +161,7 @@ const BY_USER_ID = [
 ];
 const each = (names: readonly string[], outcome: string) =>
   Object.fromEntries(names.map((name) => [name, outcome]));
-const RESTRAINED = ['gateway', 'control-gateway', 'publication-gateway', 'token-worker'];
+const RESTRAINED = ['verifier', 'gateway', 'control-gateway', 'publication-gateway', 'token-worker'];
 
 /** What each may read before it gives anything up: its own code, and a worker its PIN. */
 const READS: readonly (readonly [role: string, readable: readonly string[]])[] = [
@@ -166,6 +169,7 @@ const READS: readonly (readonly [role: string, readable: readonly string[]])[] =
   ['gateway', ['the code of the gateway', 'the code of the publication-gateway']],
   ['control-gateway', ['the code of the gateway', 'the code of the publication-gateway']],
   ['publication-gateway', ['the code of the publication-gateway']],
+  ['verifier', ['the code of the verifier']],
   ['courier', ['the code of the courier']],
   ['token-worker', ['the code of the token-worker', 'the PIN']],
 ];
@@ -174,7 +178,7 @@ function expectReads(findings: BrokerFindings, role: string, readable: readonly 
     const [, file] = /^read (.*) at the start$/.exec(name) ?? [];
     return file === undefined ? [] : [[file, outcome] as const];
   });
-  expect(outcomes).toHaveLength(10);
+  expect(outcomes).toHaveLength(11);
   expect(Object.fromEntries(outcomes)).toEqual({
     ...Object.fromEntries(outcomes.map(([file]) => [file, 'ERR_ACCESS_DENIED'])),
     ...each(readable, 'done'),
@@ -220,7 +224,7 @@ describe.skipIf(!isRoot)('with a user of its own for each role (needs root)', ()
 
   test('every role is another user', () => {
     const uids = Object.values(findings.intruders).map(({ uid }) => uid);
-    expect(new Set([...uids, '0']).size).toBe(7);
+    expect(new Set([...uids, '0']).size).toBe(8);
   });
 
   test('no descriptor leads to a file, and no core file will be written', () => {

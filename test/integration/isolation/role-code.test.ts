@@ -11,6 +11,7 @@ import {
   gatewayFlags,
   publicationFlags,
   treeRoot,
+  verifierFlags,
   workerFlags,
 } from '../../../hsm-adapters/processes/isolation.ts';
 
@@ -92,6 +93,12 @@ describe.each([
     role: 'fetcher',
     program: 'broker/identity/fetch/child/fetcher',
     flags: () => fetcherFlags(root),
+    served: [],
+  },
+  {
+    role: 'verifier',
+    program: 'broker/identity/attest/child/verifier',
+    flags: () => verifierFlags(root),
     served: [],
   },
   {

@@ -7,7 +7,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { startCourier } from '../../../../broker/courier/parent/courier-supervisor.ts';
 import { startGateway } from '../../../../broker/gateway/parent/gateway-supervisor.ts';
 import { PublicationGateway } from '../../../../broker/gateway/parent/publication-gateway.ts';
-import { SupervisedChild } from '../../../../hsm-adapters/processes/child-process.ts';
+import { VerifierProcess } from '../../../../broker/identity/attest/parent/verifier-process.ts';
+import { SupervisedChild, systemTimers } from '../../../../hsm-adapters/processes/child-process.ts';
 import { entryUrl, isolationReport, roleUsers } from '../../../../hsm-adapters/processes/isolation.ts';
 import { createTokenAdapter } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { Targets } from './targets.ts';
@@ -50,7 +51,15 @@ const tcpPort = (tcp.address() as AddressInfo).port;
 writeFileSync(order.targetsFile, JSON.stringify({ ...targets, tcpPort, siblingPid: sibling.pid }));
 
 const intruders: Record<string, Record<string, string>> = {};
-const ROLES = ['gateway', 'control-gateway', 'publication-gateway', 'courier', 'token-worker', 'native'];
+const ROLES = [
+  'verifier',
+  'gateway',
+  'control-gateway',
+  'publication-gateway',
+  'courier',
+  'token-worker',
+  'native',
+];
 
 await new Promise<void>((finish, fail) => {
   const listen = (role: string) => (line: string) => {
@@ -120,6 +129,14 @@ await new Promise<void>((finish, fail) => {
     root: tree,
     log: (_level, message) => listen('courier')(message),
   });
+  new VerifierProcess({
+    user: users.verifier,
+    root: tree,
+    timers: systemTimers,
+    log: (_level, message) => listen('verifier')(message),
+  })
+    .trust([{ name: 'example.org', audience: '', issuer: undefined, keys: [] }])
+    .catch(fail);
   createTokenAdapter({
     config: {
       name: 'one',
@@ -187,6 +204,7 @@ const findings: BrokerFindings = {
     users.controlGateway,
     users.publicationGateway,
     users.courier,
+    users.verifier,
     users.worker(0),
   ]),
   intruders,

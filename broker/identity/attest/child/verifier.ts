@@ -1,0 +1,39 @@
+/** The program of the verifier: it parses what strangers show as evidence. It has no network, no file and no private key. */
+
+import {
+  connectToParent,
+  dropPermissions,
+  dropPrivileges,
+  readChildArguments,
+} from '../../../../hsm-adapters/processes/child-side.ts';
+import { type Answer, type Authority, type Question, VerifierFrame } from '../protocol.ts';
+import { appraiseJwt } from './appraise-jwt.ts';
+
+const { user } = readChildArguments();
+let authorities: Authority[] = [];
+
+const channel = connectToParent({
+  frame(type, id, payload) {
+    if (type === VerifierFrame.Forget) authorities = [];
+    else if (type === VerifierFrame.Trust) authorities.push(JSON.parse(payload.toString()) as Authority);
+    else if (type === VerifierFrame.Ask) void answer(id, JSON.parse(payload.toString()) as Question);
+    else throw new Error(`unexpected frame of type ${type}`);
+  },
+  closed() {
+    // connectToParent ends the process, which has nothing to save.
+  },
+});
+dropPrivileges(user);
+dropPermissions(['fs.read']);
+channel.send(VerifierFrame.Ready, 0);
+
+async function answer(id: number, question: Question): Promise<void> {
+  const found = await appraiseJwt(question, authorities).catch((error: Error): Answer => {
+    // One JWT must not end the appraisal of all others. The error's message is left out: it may quote a bearer token.
+    process.stderr.write(
+      `an appraisal failed with ${error.name} ${/^ +(at .*)/m.exec(error.stack ?? '')?.[1]}\n`,
+    );
+    return { reason: 'EVIDENCE_UNVERIFIABLE', message: 'the verifier has failed at this evidence' };
+  });
+  channel.send(VerifierFrame.Answer, id, Buffer.from(JSON.stringify(found)));
+}

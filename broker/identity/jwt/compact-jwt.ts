@@ -1,0 +1,66 @@
+/** Takes a stranger's JWT apart, as strictly as RFC 8725 and JWT-SVID.md (section 2) ask. Verifies no signature. */
+
+import { Failure } from '../../failure/failure.ts';
+import { JWS_ALGORITHMS } from './jwks.ts';
+import { isJsonObject, type JsonObject, parseStrictJson } from './strict-json.ts';
+
+export interface CompactJwt {
+  readonly text: string;
+  readonly alg: string;
+  readonly kid: string | undefined;
+  readonly claims: JsonObject;
+}
+
+const ALGORITHMS = [...JWS_ALGORITHMS.values()].flat();
+
+/** Closed lists: `crit`, `cty`, `jku`, `jwk`, `x5u` and `x5c` are refused. GitHub sends `x5t`, which is not looked at. */
+const HEADERS = {
+  'jwt-svid': {
+    members: ['alg', 'kid', 'typ'],
+    types: /^(JWT|JOSE)$/,
+    algorithms: ALGORITHMS.filter((name) => !name.startsWith('Ed')),
+  },
+  oidc: {
+    members: ['alg', 'kid', 'typ', 'x5t', 'x5t#S256'],
+    types: /^(application\/)?(jwt|jose|at\+jwt)$/i,
+    algorithms: ALGORITHMS,
+  },
+};
+
+/** A `kid` is only ever compared. Some issuers write it in base64, so `/` passes; `..` and `\` do not. */
+const KID = /^(?!.*(\.\.|\\))[ -~]{1,256}$/;
+
+export function invalid(message: string, cause?: unknown): Failure {
+  return new Failure('EVIDENCE_INVALID', message, { cause });
+}
+
+/** @throws Failure EVIDENCE_INVALID */
+export function readJwt(text: string, kind: keyof typeof HEADERS): CompactJwt {
+  const parts = text.split('.', 4);
+  const decoded = parts.map((part) => Buffer.from(part, 'base64url'));
+  // Node's decoder skips what it does not know: only encoding it again shows padding, blanks and stray bits.
+  if (parts.length !== 3 || decoded.some((bytes, i) => bytes.toString('base64url') !== parts[i]))
+    throw invalid('the evidence is not a JWS in compact form: three parts of base64url, and no white space');
+  const header = readObject(decoded[0]!, 'the header parameters');
+  const { members, types, algorithms } = HEADERS[kind];
+  const { alg, kid, typ = 'JWT' } = header;
+  if (typeof alg !== 'string' || !algorithms.includes(alg))
+    throw invalid(`\`alg\` must be one of ${algorithms.join(', ')}`);
+  if (!Object.keys(header).every((name) => members.includes(name)))
+    throw invalid(`the header may have ${members.join(', ')} and nothing else`);
+  if (typeof typ !== 'string' || !types.test(typ))
+    throw invalid('`typ` says that this JWT is for another purpose');
+  if (kid !== undefined && (typeof kid !== 'string' || !KID.test(kid)))
+    throw invalid('`kid` must be 1 to 256 printable ASCII characters, and no path');
+  return { text, alg, kid, claims: readObject(decoded[1]!, 'the claims') };
+}
+
+function readObject(bytes: Uint8Array, what: string): JsonObject {
+  try {
+    const value = parseStrictJson(bytes, { what, maxDepth: 12, integers: false });
+    if (isJsonObject(value)) return value;
+  } catch (error) {
+    throw error instanceof Failure ? invalid(error.message, error) : error;
+  }
+  throw invalid(`${what} are not a JSON object`);
+}

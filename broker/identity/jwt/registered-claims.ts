@@ -1,0 +1,81 @@
+/** Checks when a JWT counts, for which audience, and in whose hands: RFC 7519 (4.1), RFC 7800, RFC 8693 (4.1, 4.4). */
+
+import { Failure } from '../../failure/failure.ts';
+import { invalid } from './compact-jwt.ts';
+import { isJsonObject, type JsonObject, type JsonValue } from './strict-json.ts';
+
+/** How far the issuer's clock may be ahead. `exp` gets no allowance: a bearer token's binding is kept just until then. */
+const MAX_SKEW_MS = 30_000;
+const MAX_ACTORS = 4;
+
+/** All in milliseconds. `issuedAt` is 0 without `iat`. @throws Failure EVIDENCE_INVALID, EVIDENCE_EXPIRED */
+export function checkTimes(claims: JsonObject, now: number, maxLifetimeMs: number) {
+  const [expiresAt, notBefore = 0, issuedAt] = ['exp', 'nbf', 'iat'].map((name) => {
+    const seconds = claims[name];
+    if (seconds === undefined) return undefined;
+    if (typeof seconds !== 'number' || seconds < 0)
+      throw invalid(`\`${name}\` must be seconds since the epoch`);
+    return Math.floor(seconds * 1000);
+  });
+  if (expiresAt === undefined) throw invalid('the JWT has no `exp`');
+  if (now >= expiresAt) throw new Failure('EVIDENCE_EXPIRED', 'the JWT has expired');
+  if (Math.max(notBefore, issuedAt ?? 0) > now + MAX_SKEW_MS)
+    throw new Failure('EVIDENCE_EXPIRED', "`nbf` or `iat` is more than 30 s ahead of the broker's clock");
+  if (expiresAt - (issuedAt ?? now) > maxLifetimeMs)
+    throw invalid(`\`exp\` is too far: the JWT may be valid for ${maxLifetimeMs / 1000} s at most`);
+  return { expiresAt, issuedAt: issuedAt ?? 0 };
+}
+
+/**
+ * One audience only: any other that is named could show the JWT here. The issuer binds it to a key by `AUDIENCE#JKT` or `cnf`.
+ *
+ * @throws Failure EVIDENCE_WRONG_AUDIENCE, EVIDENCE_WRONG_HOLDER, EVIDENCE_INVALID
+ */
+export function checkHolder(
+  { aud, cnf }: JsonObject,
+  audience: string,
+  { jkt, certificateSha256 }: { readonly jkt: string; readonly certificateSha256: string },
+): { readonly isBearer: boolean } {
+  const only: unknown = Array.isArray(aud) && aud.length === 1 ? aud[0] : aud;
+  if (typeof only !== 'string' || only.split('#', 1)[0] !== audience)
+    throw new Failure('EVIDENCE_WRONG_AUDIENCE', `\`aud\` must be ${audience} and nothing else`);
+  if (only !== audience && only !== `${audience}#${jkt}`)
+    throw wrongHolder('`aud` names another key after `#`');
+  if (cnf === undefined) return { isBearer: only === audience };
+  const held = new Map([
+    ['jkt', jkt],
+    ['x5t#S256', Buffer.from(certificateSha256, 'hex').toString('base64url')],
+  ]);
+  const named = isJsonObject(cnf) ? Object.entries(cnf) : [];
+  if (named.length === 0 || named.some(([name]) => !held.has(name)))
+    throw invalid('`cnf` may name a key by `jkt` or `x5t#S256` only');
+  if (named.some(([name, value]) => held.get(name) !== value))
+    throw wrongHolder('`cnf` names another key or certificate');
+  return { isBearer: false };
+}
+
+/**
+ * Of a subject's token: `may_act` and the outermost `act` must have the caller's SPIFFE ID as their `sub`.
+ *
+ * @returns the prior actors, latest first
+ * @throws Failure EVIDENCE_WRONG_HOLDER, EVIDENCE_INVALID
+ */
+export function checkActors(claims: JsonObject, actor: string | undefined): readonly string[] {
+  const party = (value: JsonValue) => {
+    if (!isJsonObject(value) || typeof value['sub'] !== 'string' || value['sub'] === '')
+      throw invalid('`act` and `may_act` must be objects with a `sub`');
+    return { sub: value['sub'], act: value['act'] };
+  };
+  const actors: string[] = [];
+  for (let { act } = claims; act !== undefined; act = party(act).act) actors.push(party(act).sub);
+  if (actors.length > MAX_ACTORS) throw invalid(`\`act\` is nested deeper than ${MAX_ACTORS}`);
+  for (const name of ['may_act', 'act']) {
+    if (claims[name] !== undefined && party(claims[name]).sub !== actor)
+      throw wrongHolder(`\`${name}\` of the subject's token does not name the caller's SPIFFE ID`);
+  }
+  return actors.slice(1);
+}
+
+function wrongHolder(message: string): Failure {
+  return new Failure('EVIDENCE_WRONG_HOLDER', message);
+}

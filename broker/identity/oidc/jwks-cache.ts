@@ -1,0 +1,90 @@
+/** Holds the keys of one issuer, and loads them again: at intervals, and within a bound when a JWT names an unknown one. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { Timers } from '../../../hsm-adapters/processes/child-process.ts';
+import { type IssuerKey, readJwks } from '../jwt/jwks.ts';
+import type { JwksSource } from './issuer.ts';
+
+interface JwksCacheOptions {
+  readonly source: JwksSource;
+  /** Gets the JWK Set, within a time limit of its own. */
+  readonly load: () => Promise<Uint8Array>;
+  readonly timers: Timers;
+  /** `keys` or `problem` has changed. */
+  readonly changed: () => void;
+}
+
+/** Between two loads that JWTs cause, and after one that failed. */
+const PAUSE_MS = 10_000;
+const MAX_WAITING = 256;
+
+export class JwksCache {
+  keys: readonly IssuerKey[] = [];
+  /** Why the last load failed; empty when it did not. */
+  problem = '';
+  readonly #options: JwksCacheOptions;
+  #loading: Promise<void> | undefined;
+  #waiting = 0;
+  #missedAt = Number.NEGATIVE_INFINITY;
+  #cancelRefresh: (() => void) | undefined;
+  #cancelExpiry: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(options: JwksCacheOptions) {
+    this.#options = options;
+  }
+
+  /** Resolves when a load that began after this call has ended, well or not. */
+  async refresh(): Promise<void> {
+    await this.#loading;
+    await this.#shared();
+  }
+
+  /** A stranger's JWT names an unknown key. Waits for a load, unless there was one lately or too many wait already. */
+  async missed(): Promise<void> {
+    if (this.#waiting >= MAX_WAITING) return;
+    if (this.#loading === undefined) {
+      const now = this.#options.timers.now();
+      if (now - this.#missedAt < PAUSE_MS) return;
+      this.#missedAt = now;
+    }
+    this.#waiting++;
+    await this.#shared();
+    this.#waiting--;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#cancelRefresh?.();
+    this.#cancelExpiry?.();
+  }
+
+  #shared(): Promise<void> {
+    this.#loading ??= this.#load().finally(() => {
+      this.#loading = undefined;
+    });
+    return this.#loading;
+  }
+
+  async #load(): Promise<void> {
+    const { source, load, timers } = this.#options;
+    this.#cancelRefresh?.();
+    const found = await load()
+      .then(readJwks)
+      .catch((error: Error) => error);
+    if (this.#isClosed) return;
+    const pauseMs = found instanceof Error ? Math.min(PAUSE_MS, source.refreshMs) : source.refreshMs;
+    this.#cancelRefresh = timers.after(pauseMs, () => void this.#shared());
+    if (found instanceof Error) return this.#set(this.keys, found.message || 'it cannot be loaded');
+    this.#cancelExpiry?.();
+    // Whoever keeps the JWK Set away must not keep a withdrawn key in force for good.
+    this.#cancelExpiry = timers.after(source.maxAgeMs, () => this.#set([], this.problem));
+    this.#set(found, '');
+  }
+
+  #set(keys: readonly IssuerKey[], problem: string): void {
+    if (problem === this.problem && isDeepStrictEqual(keys, this.keys)) return;
+    [this.keys, this.problem] = [keys, problem];
+    this.#options.changed();
+  }
+}

@@ -1,0 +1,54 @@
+/** Applies an issuer's `require`, `spiffe_id` and `record` to the claims of a JWT that it has signed. */
+
+import { Failure } from '../../failure/failure.ts';
+import { invalid } from '../jwt/compact-jwt.ts';
+import { isJsonObject, type JsonObject, type JsonValue } from '../jwt/strict-json.ts';
+import { fillTemplate } from './id-template.ts';
+import { type Issuer, PRESETS } from './issuer.ts';
+
+/** @throws Failure EVIDENCE_UNTRUSTED where `require` does not hold; EVIDENCE_INVALID where a needed claim is missing */
+export function mapClaims(claims: JsonObject, issuer: Issuer) {
+  const claim = (name: string) => claimAt(claims, PRESETS[issuer.type].nested?.get(name) ?? name);
+  const needed = (name: string): string => {
+    const text = scalarText(claim(name));
+    if (text === undefined || text === '')
+      throw invalid(`the JWT needs the claim \`${name}\`, as text or a whole number`);
+    return text;
+  };
+  for (const [name, allowed] of Object.entries(issuer.require)) {
+    // Of a list, such as `groups`, one item is enough.
+    if (![claim(name)].flat().some((value) => allowed.includes(scalarText(value) ?? '')))
+      throw new Failure(
+        'EVIDENCE_UNTRUSTED',
+        `the claim \`${name}\` is not as the issuer ${issuer.name} must have it`,
+      );
+  }
+  // `kubectl create token` makes JWTs without a pod. Nobody has observed a workload for those.
+  if (issuer.type === 'kubernetes') needed('pod_uid');
+  const recorded = issuer.record.flatMap((name) => {
+    const value = claim(name) ?? null;
+    return value === null ? [] : [[name, scalarText(value) ?? JSON.stringify(value)] as const];
+  });
+  return { spiffeId: fillTemplate(issuer.spiffeId, needed), claims: Object.fromEntries(recorded) };
+}
+
+/** A name that begins with `/` is a JSON Pointer (RFC 6901) through objects. */
+function claimAt(claims: JsonObject, name: string): JsonValue | undefined {
+  const steps = name.startsWith('/')
+    ? name
+        .split('/')
+        .slice(1)
+        .map((step) => step.replaceAll('~1', '/').replaceAll('~0', '~'))
+    : [name];
+  return steps.reduce<JsonValue | undefined>(
+    (value, step) => (isJsonObject(value) && Object.hasOwn(value, step) ? value[step] : undefined),
+    claims,
+  );
+}
+
+/** Not of numbers beyond 2^53: rounding would make one id of two. */
+function scalarText(value: unknown): string | undefined {
+  return typeof value === 'string' || typeof value === 'boolean' || Number.isSafeInteger(value)
+    ? String(value)
+    : undefined;
+}

@@ -1,0 +1,100 @@
+/** `IssuersInForce` with the verifier's code in this process, JWKS URLs answered from memory, and a clock of the test's. */
+
+import { parseConfig } from '../../broker/config/config.ts';
+import { Failure } from '../../broker/failure/failure.ts';
+import { appraiseJwt } from '../../broker/identity/attest/child/appraise-jwt.ts';
+import { readAnswer } from '../../broker/identity/attest/parent/answers.ts';
+import type { Answer, Authority } from '../../broker/identity/attest/protocol.ts';
+import { readSpiffeBundle } from '../../broker/identity/bundles/spiffe-bundle.ts';
+import { IssuersInForce } from '../../broker/in-force/issuers-in-force.ts';
+import { FakeClock } from './fake-clock.ts';
+import { AUDIENCE, FakeIssuer } from './issuers.ts';
+import { SMALLEST_CONFIG } from './smallest-config.ts';
+
+export const github = new FakeIssuer('github', 'RS256');
+export const gitlab = new FakeIssuer('gitlab');
+export const kubelet = new FakeIssuer('kubernetes');
+export const people = new FakeIssuer('people');
+export const spire = new FakeIssuer('jwt-svid');
+
+type Settings = Partial<Record<FakeIssuer['name'], object>>;
+
+export function configWith(settings: Settings = {}, more: object = {}) {
+  const issuers = [github, gitlab, kubelet, people].map((one) =>
+    one.settings({ jwks_file: undefined, jwks_url: `https://${one.name}/`, ...settings[one.name] }),
+  );
+  const text = `${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]
+attestation: ${JSON.stringify({ audience: AUDIENCE, jwt_svid: true, issuers, ...more })}`;
+  return parseConfig(Buffer.from(text), { file: '/nowhere/lastmile.yaml' });
+}
+
+/** `tamper` plays a verifier that was taken over. `'process'`: the real one runs. */
+export async function openIssuers(
+  settings: Settings = {},
+  tamper: 'process' | ((answer: Answer) => object) = (answer) => answer,
+) {
+  /** By host. */
+  const served = new Map<string, string | Promise<string>>(
+    [github, gitlab, kubelet, people].map(({ name, jwks }) => [name, jwks]),
+  );
+  const fetched: string[] = [];
+  const lines: string[] = [];
+  const clock = new FakeClock();
+  let authorities: readonly Authority[] = [];
+  let follower = (): unknown => undefined;
+  const tls = {
+    bundles: [readSpiffeBundle('example.org', spire.jwks)],
+    follow(next: (change: never) => unknown) {
+      follower = next as () => unknown;
+      return () => undefined;
+    },
+    fetcher: {
+      async fetch(url: string) {
+        fetched.push(url);
+        return Buffer.from(
+          await (served.get(new URL(url).host) ?? Promise.reject(new Error('ECONNREFUSED'))),
+        );
+      },
+    },
+  };
+  const inForce = await IssuersInForce.open({
+    config: configWith(settings),
+    tls,
+    log: (_level, message) => lines.push(message),
+    timers: clock,
+    ...(tamper !== 'process' && {
+      verifier: {
+        status: undefined,
+        async trust(next) {
+          authorities = structuredClone(next);
+        },
+        ask: async (question) =>
+          readAnswer(Buffer.from(JSON.stringify(tamper(await appraiseJwt(question, authorities))))),
+      },
+    }),
+  });
+  fetched.length = 0;
+  return {
+    inForce,
+    appraiser: inForce.appraiser,
+    served,
+    fetched,
+    lines,
+    clock,
+    /** JWK Sets by trust domain. */
+    setBundles(bundles: Record<string, string>) {
+      tls.bundles = Object.entries(bundles).map(([name, jwks]) => readSpiffeBundle(name, jwks));
+      follower();
+    },
+    [Symbol.asyncDispose]: () => inForce.close(),
+  };
+}
+
+/** `accepted`, or `REASON: message`. */
+export function outcome(appraisal: Promise<unknown>): Promise<string> {
+  return appraisal.then(
+    () => 'accepted',
+    (error: unknown) =>
+      error instanceof Failure ? `${error.reason}: ${error.message}` : Promise.reject(error),
+  );
+}

@@ -1,0 +1,41 @@
+/** The verifier's real process: killed, hung, flooded, and not needed any more. */
+
+import { existsSync } from 'node:fs';
+import { afterAll, expect, test } from 'vitest';
+import { configWith, github, openIssuers, outcome, spire } from '../../fakes/issuers-fixture.ts';
+
+const { inForce, appraiser, clock } = await openIssuers({}, 'process');
+const pid = () => inForce.verifier.status!.pid!;
+afterAll(() => inForce.close());
+
+test('answers what was asked while it started', async () => {
+  for (const issuer of [github, spire])
+    expect((await issuer.showTo(appraiser)).spiffeId.id).toBe(issuer.spiffeId);
+  expect(await outcome(github.showTo(appraiser, '\u00ff..'))).toMatch('EVIDENCE_INVALID');
+});
+
+test('killed, it refuses what was under way, and the next process knows the issuers', async () => {
+  process.kill(pid(), 'SIGKILL');
+  expect(await outcome(github.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
+  expect(await outcome(github.showTo(appraiser))).toBe('accepted');
+});
+
+test('hung, it holds 1024 questions until their time limit, and is replaced', async () => {
+  process.kill(pid(), 'SIGSTOP');
+  const jwt = github.mint();
+  const asked = Array.from({ length: 1025 }, () => outcome(github.showTo(appraiser, jwt)));
+  expect(await asked.pop()).toMatch('BUSY');
+  clock.advance(15_000);
+  expect([...new Set(await Promise.all(asked))]).toEqual([expect.stringContaining('EVIDENCE_UNVERIFIABLE')]);
+  await expect.poll(() => inForce.verifier.status?.restarts, { timeout: 30_000 }).toBe(2);
+  expect(await outcome(github.showTo(appraiser))).toBe('accepted');
+});
+
+test('runs only while evidence is configured', async () => {
+  const before = pid();
+  await (await inForce.prepare(configWith({}, { issuers: [], jwt_svid: false }))).commit();
+  expect([inForce.verifier.status, existsSync(`/proc/${before}`)]).toEqual([undefined, false]);
+  expect(await outcome(github.showTo(appraiser))).toMatch('EVIDENCE_UNTRUSTED');
+  await (await inForce.prepare(configWith())).commit();
+  expect(await outcome(github.showTo(appraiser))).toBe('accepted');
+});
