@@ -10,10 +10,13 @@ import {
   type KeyUseQuestion,
   OPERATIONS,
 } from '../decision.ts';
+import type { IdentityFacts } from '../names/identity-facts.ts';
 import { parseInstant } from '../names/instant.ts';
+import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
 import { OPERATION_CONTENTS } from '../schema/vocabulary.ts';
 import { parseYamlSource } from '../source/source.ts';
 import { formatSourceIssue } from '../source/source-issue.ts';
+import { readSource } from '../source/source-schema.ts';
 
 /** A request that nobody made, as a person describes it: what is left empty is as below. */
 export interface AskedRequest {
@@ -32,6 +35,8 @@ export interface AskedRequest {
   readonly version: number;
   /** Empty: `x509-svid`. */
   readonly evidence: readonly string[];
+  /** JSON or YAML, in place of `evidence`: `describedIdentity`. */
+  readonly identity?: string;
   /** Without the port. */
   readonly peerAddress: string;
   /** JSON or YAML: what is to be built, as conditions see it. Empty: nothing. */
@@ -71,7 +76,7 @@ export function questionOf(
     version: asked.version,
     typed:
       type === undefined || asked.facts === '' ? undefined : { type, facts: factsOf(asked.facts, type, now) },
-    evidence: asked.evidence.length === 0 ? ['x509-svid'] : [...asked.evidence],
+    ...identityOf(asked, now),
     peerAddress: asked.peerAddress,
   };
   return {
@@ -81,6 +86,15 @@ export function questionOf(
     algorithm: asked.algorithm,
     circumstances,
   };
+}
+
+function identityOf({ identity = '', evidence, workload }: AskedRequest, now: number): IdentityFacts {
+  if (identity === '') return { evidence: evidence.length === 0 ? ['x509-svid'] : [...evidence] };
+  if (evidence.length > 0) throw new AskedRequestError('identity has its own evidence: give one of the two');
+  const parsed = parseYamlSource(identity, { file: 'identity', maxBytes: MAX_FACTS_BYTES });
+  const read = parsed.ok ? readSource(parsed.source, describedIdentity) : parsed;
+  if (!read.ok) throw new AskedRequestError(read.issues.map(formatSourceIssue).join('\n'));
+  return describedFacts(read.value, workload, now);
 }
 
 function instant(text: string): number {

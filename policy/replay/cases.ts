@@ -17,6 +17,7 @@ import {
 import { parseInstant } from '../names/instant.ts';
 import { isKeyName } from '../names/key-name.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
+import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
 import { OPERATION_CONTENTS } from '../schema/vocabulary.ts';
 import { parseYamlSource, type YamlPath, type YamlSource } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
@@ -67,6 +68,7 @@ const requestFields = {
     .optional()
     .describe('The key was made with `--raw-signing`: it signs bare bytes though a typed rule names it.'),
   evidence: z.array(z.string().min(1).max(64)).max(16).optional().describe('Left out: `[x509-svid]`.'),
+  identity: describedIdentity.optional().describe('In place of `evidence`: its details, a proof, a subject.'),
   peer: z.string().max(64).optional().describe('Address of the peer, without the port.'),
   request: z
     .strictObject({
@@ -259,6 +261,8 @@ function circumstancesOf(
     for (const { path: within, message } of read.problems)
       report([...path, 'request', type, ...within], message);
   }
+  if (step.identity !== undefined && step.evidence !== undefined)
+    report([...path, 'identity'], '`identity` has its own `evidence`: give one of the two');
   return Object.freeze({
     now,
     clockDoubtMs: step.doubt === undefined ? 0 : milliseconds(step.doubt),
@@ -267,6 +271,7 @@ function circumstancesOf(
     version: step.version ?? 0,
     typed: type !== undefined && read?.ok === true ? Object.freeze({ type, facts: read.facts }) : undefined,
     evidence: Object.freeze(step.evidence ?? ['x509-svid']),
+    ...(step.identity && describedFacts(step.identity, step.workload ?? '', now)),
     peerAddress: step.peer ?? '127.0.0.1',
   });
 }

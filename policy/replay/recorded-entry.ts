@@ -1,6 +1,8 @@
 /** Entries of the log as a replay reads them: which request each tells of, and what was recorded of it. */
 
 import { type Circumstances, type KeyUseQuestion, OPERATIONS, type Operation } from '../decision.ts';
+import type { IdentityFacts } from '../names/identity-facts.ts';
+import { recordedAttested } from '../schema/identity-schema.ts';
 import { decodeInputs } from './replay-inputs.ts';
 
 /** The request that an entry tells of. */
@@ -9,6 +11,8 @@ export interface RecordedRequest {
   /** RFC 3339, UTC, milliseconds. */
   readonly time: string;
   readonly question: KeyUseQuestion;
+  /** Also where the question has no circumstances. Undefined: it is recorded in a form that this version cannot read. */
+  readonly identity: Pick<IdentityFacts, 'attested' | 'isProven'> | undefined;
   /** What the policy in force said. */
   readonly effect: 'allow' | 'deny';
   /** People were asked: they had agreed where it was allowed, and had not where it was denied. */
@@ -69,13 +73,16 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
   }
   const recorded = decodeInputs(entry.inputs);
   const rebuilt = recorded === undefined ? rebuild(entry, operation, time) : undefined;
-  const circumstances = recorded?.isTruncated === false ? recorded.circumstances : rebuilt;
+  const seen = recorded?.isTruncated === false ? recorded.circumstances : rebuilt;
+  const identity = identityIn(entry);
+  const circumstances = seen && identity && { ...seen, ...identity };
   return {
     kind: 'request',
     request: {
       leaf,
       time,
       question: { spiffeId: subject, operation, key, algorithm, circumstances },
+      identity,
       effect: decision,
       isAsked:
         decision === 'deny'
@@ -89,6 +96,13 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
       isRawKey: isRecord(entry.inputs) && entry.inputs.raw === true,
     },
   };
+}
+
+function identityIn({ attested, proof }: { readonly [name: string]: unknown }): RecordedRequest['identity'] {
+  const proven = proof === true ? { isProven: true } : {};
+  if (attested === undefined) return proven;
+  const { data } = recordedAttested.safeParse(attested);
+  return data && { ...proven, attested: data };
 }
 
 function readSettings({ key, detail }: { readonly [name: string]: unknown }): RecordedEntry {

@@ -4,7 +4,7 @@
  *
  * The form is JSON without nulls and fractions, at most 3 KiB as UTF-8. `inputs` of an entry may hold more than this
  * (what limits were charged, what guards reserved): the names used here are `at`, `doubt`, `bytes`, `content`, `pinned`,
- * `evidence`, `peer` and `typed`. Key use adds `raw`: the key's catalog entry lets it sign bare bytes; and
+ * `evidence`, `issued`, `peer` and `typed`. Key use adds `raw`: the key's catalog entry lets it sign bare bytes; and
  * `expires`: when a JWT or a certificate does, in milliseconds of the Unix epoch.
  */
 
@@ -37,7 +37,17 @@ const MAX_DEPTH = 32;
 
 /** @throws TypeError for circumstances that no clock or gateway makes; the request then fails closed */
 export function encodeInputs(circumstances: Circumstances): Inputs {
-  const { now, clockDoubtMs, bytes, content, version, typed, evidence, peerAddress } = circumstances;
+  const {
+    now,
+    clockDoubtMs,
+    bytes,
+    content,
+    version,
+    typed,
+    evidence,
+    svidIssuedAt = 0,
+    peerAddress,
+  } = circumstances;
   // Whole milliseconds. The doubt is rounded up: a replay is never surer of the time than the decision was.
   const at = Math.floor(now);
   const doubt = Math.ceil(clockDoubtMs);
@@ -50,6 +60,7 @@ export function encodeInputs(circumstances: Circumstances): Inputs {
     content,
     ...(version === 0 ? {} : { pinned: version }),
     evidence: evidence.slice(0, MAX_EVIDENCE).map((kind) => kind.slice(0, MAX_WORD)),
+    ...(svidIssuedAt > 0 ? { issued: svidIssuedAt } : {}),
     peer: peerAddress.slice(0, MAX_WORD),
     ...(typed === undefined ? {} : { typed: encodeTyped(typed) }),
   };
@@ -111,7 +122,7 @@ function isList(value: object): value is readonly FactValue[] {
 /** Undefined for anything that `encodeInputs` does not make: such an entry is replayed from its other fields. */
 export function decodeInputs(inputs: unknown): RecordedCircumstances | undefined {
   if (!isRecord(inputs)) return undefined;
-  const { at, doubt = 0, bytes, content, pinned = 0, evidence, peer, typed } = inputs;
+  const { at, doubt = 0, bytes, content, pinned = 0, evidence, issued, peer, typed } = inputs;
   const kind = CONTENTS.find((candidate) => candidate === content);
   if (
     !isCount(at) ||
@@ -136,6 +147,7 @@ export function decodeInputs(inputs: unknown): RecordedCircumstances | undefined
       version: pinned,
       typed: 'typed' in recorded ? recorded.typed : undefined,
       evidence: Object.freeze([...evidence]),
+      ...(isCount(issued) ? { svidIssuedAt: issued } : {}),
       peerAddress: peer,
     }),
     isTruncated: recorded.isTruncated,

@@ -4,6 +4,7 @@
  */
 
 import type { KeyUseQuestion, Operation } from '../decision.ts';
+import { subjectIn } from '../names/identity-facts.ts';
 import { RawKeys, type RecordedRequest, readRecordedEntry } from './recorded-entry.ts';
 import { type PlayedDecision, PolicyPlayer, type ReplayedPolicy, whyDenied } from './replay-player.ts';
 
@@ -151,6 +152,9 @@ export class Simulation {
     const { question, effect } = request;
     const { policy } = this.#player;
     if (request.isKeyAbsent) return this.#counting('still denied');
+    // Without circumstances the question has no subject, and would be decided for the actor alone.
+    if (request.identity === undefined || (request.isIncomplete && subjectIn(request.identity) !== undefined))
+      return this.#withoutReplay(request);
     if (request.isIncomplete && policy.decide(question).effect === 'deny') {
       // Nothing of conditions, windows and typed rules held here. If they could make a difference, nobody knows.
       if (policy.usableOperations(question.spiffeId, question.key).includes(question.operation)) {

@@ -6,6 +6,7 @@
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { type KeyUseQuestion, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../decision.ts';
+import { subjectIn } from '../names/identity-facts.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { OPERATION_ALGORITHMS } from '../schema/vocabulary.ts';
@@ -74,6 +75,10 @@ export class SuggestionBuilder {
   #lastTime = '';
   /** Allowed, and of workloads and keys beyond those that are told apart. */
   #left = 0;
+  /** Allowed on behalf of a subject: a rule made of them would let the actor, or the subject, act alone. */
+  #delegated = 0;
+  /** Allowed with a credential or a proof, which the rule of then may have asked for. */
+  #proven = 0;
   readonly #rawKeys = new RawKeys();
 
   constructor(options: SuggestionOptions = {}) {
@@ -85,10 +90,15 @@ export class SuggestionBuilder {
     const recorded = readRecordedEntry(entry);
     this.#rawKeys.learn(recorded);
     if (recorded.kind !== 'request') return;
-    const { question, effect, isAsked, time } = recorded.request;
+    const { question, effect, isAsked, time, identity } = recorded.request;
     if (this.#workloads?.has(question.spiffeId) === false || !canBeNamed(question)) return;
     if (this.#firstTime === '') this.#firstTime = time;
     this.#lastTime = time;
+    if (identity === undefined || subjectIn(identity) !== undefined) {
+      this.#delegated += Number(effect === 'allow');
+      return;
+    }
+    if (effect === 'allow' && (identity.attested !== undefined || identity.isProven === true)) this.#proven++;
     const use = this.#use(question);
     if (use === undefined) {
       this.#left += Number(effect === 'allow');
@@ -137,6 +147,14 @@ export class SuggestionBuilder {
 
   suggest(): Suggestion {
     const notes = new Notes();
+    if (this.#delegated > 0)
+      notes.add(
+        `${this.#delegated} requests were on behalf of a subject: not in it, write a rule with \`subjects\` and one for the subjects themselves`,
+      );
+    if (this.#proven > 0)
+      notes.add(
+        `${this.#proven} requests came with a credential or a proof, and these rules ask for neither: add \`evidence\`, claims in \`when\`, and \`proof\``,
+      );
     const uses = [...this.#uses.values()];
     const rules = mergedRules(uses, notes);
     const body =
@@ -144,7 +162,7 @@ export class SuggestionBuilder {
         ? 'version: 1\nrules: []\n'
         : `version: 1\nrules:\n${rules.map(ruleYaml).join('\n')}`;
     const denied = deniedBy(body, uses);
-    const uncovered = this.#left + denied.reduce((sum, { requests }) => sum + requests, 0);
+    const uncovered = this.#left + this.#delegated + denied.reduce((sum, { requests }) => sum + requests, 0);
     const bare = new Map<string, number>();
     for (const { question, requests } of denied) {
       const { operation, key } = question;

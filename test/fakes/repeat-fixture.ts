@@ -10,6 +10,7 @@ import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 import { formatEntry, parseEntry } from '../../broker/audit/entry/entry-format.ts';
 import { type OpenConsumption, openConsumption } from '../../broker/consumption/open-consumption.ts';
 import { Call } from '../../broker/consumption/repeat/call.ts';
+import type { Caller } from '../../broker/identity/caller.ts';
 import type { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog } from '../../broker/keys/key-catalog.ts';
@@ -227,7 +228,7 @@ export class RepeatFixture {
       | 'Verify'
       | 'Mac',
     request: object,
-    { as = SETTLE, call = new Call(performance.now() + 10_000) }: { as?: string; call?: Call } = {},
+    { as = SETTLE, call = new Call(performance.now() + 10_000) }: { as?: string | Caller; call?: Call } = {},
   ): Promise<Record<string, unknown>> {
     const handlers = keyUseHandlers(
       this.keyUse,
@@ -239,7 +240,7 @@ export class RepeatFixture {
       },
     );
     const payload = codec<object, never>(`lastmile.v1.${method}Request`).encode(request);
-    const bytes = await handlers[method](callerOf(as), call, payload);
+    const bytes = await handlers[method](typeof as === 'string' ? callerOf(as) : as, call, payload);
     return codec<never, Record<string, unknown>>(`lastmile.v1.${method}Response`).decode(bytes);
   }
 

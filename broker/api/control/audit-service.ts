@@ -1,7 +1,7 @@
 /** The methods of Audit: entries for operators, and what proves them. */
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
-import { compileScope } from '../../../policy/rule/scope.ts';
+import { compileScope, spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import { DEFAULT_LIMIT, type EntryFilter, type EntryPage, MAX_LIMIT } from '../../audit/ask/query.ts';
 import { isOfVersion, useTotals } from '../../audit/ask/use-totals.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
@@ -55,12 +55,14 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
       workload: bounded(request.workload),
       key: bounded(request.key),
       ...(request.credential === '' ? {} : { credential: bounded(request.credential) }),
+      ...(request.onBehalfOf === '' ? {} : { onBehalfOf: bounded(request.onBehalfOf) }),
       limit: request.limit,
     });
     const inScope = compileScope(permission.decision.scope);
     const filter = {
       ...(request.workload === '' ? {} : { workload: request.workload }),
       ...(request.credential === '' ? {} : { credential: request.credential }),
+      ...(request.onBehalfOf === '' ? {} : { onBehalfOf: request.onBehalfOf }),
       ...(request.key === '' ? {} : { key: request.key }),
       ...(request.decision === '' ? {} : { decision: request.decision }),
       ...(request.operation === '' ? {} : { operation: request.operation }),
@@ -190,8 +192,18 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
 }
 
 /** Entries are found by equality: what can equal none would be answered by an empty list, as if nothing had happened. */
-function requireExact({ workload, credential, key, decision, kind, limit }: QueryRequest__Output): void {
+function requireExact({
+  workload,
+  credential,
+  key,
+  decision,
+  kind,
+  limit,
+  onBehalfOf,
+}: QueryRequest__Output): void {
   requireExactNames({ workload, credential, key });
+  if (onBehalfOf !== '' && spiffeIdOrUndefined(onBehalfOf) === undefined)
+    throw new Failure('REQUEST_INVALID', 'on_behalf_of is one SPIFFE ID, and no pattern');
   if (!['', 'allow', 'deny'].includes(decision))
     throw new Failure('REQUEST_INVALID', 'decision is allow or deny');
   if (kind !== '' && !ENTRY_KINDS.has(kind))

@@ -13,6 +13,8 @@ export interface IndexFilter {
   readonly workload?: string | undefined;
   /** SHA-256 of the leaf certificate, hex. */
   readonly credential?: string | undefined;
+  /** SPIFFE ID of whom the workload acted for. */
+  readonly onBehalfOf?: string | undefined;
   readonly key?: string | undefined;
   readonly decision?: string | undefined;
   readonly operation?: string | undefined;
@@ -188,6 +190,7 @@ function termsOf(filter: IndexFilter): string[] {
   const terms: string[] = [];
   if (filter.workload !== undefined) terms.push(`w:${filter.workload}`);
   if (filter.credential !== undefined) terms.push(`c:${filter.credential}`);
+  if (filter.onBehalfOf !== undefined) terms.push(`b:${filter.onBehalfOf}`);
   if (filter.key !== undefined) terms.push(`k:${filter.key}`);
   if (filter.decision !== undefined) terms.push(`d:${filter.decision}`);
   if (filter.operation !== undefined) terms.push(`o:${filter.operation}`);

@@ -107,6 +107,7 @@ async function* candidates(index: LogIndex, filter: IndexFilter, lastLeaf: numbe
 function matches(entry: Entry, filter: EntryFilter): boolean {
   return (
     (filter.workload === undefined || entry.subject === filter.workload) &&
+    (filter.onBehalfOf === undefined || entry.attested?.onBehalfOf?.subject === filter.onBehalfOf) &&
     (filter.credential === undefined || entry.credential === filter.credential) &&
     (filter.key === undefined || entry.key === filter.key) &&
     (filter.decision === undefined || entry.decision === filter.decision) &&

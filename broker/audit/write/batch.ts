@@ -22,6 +22,7 @@ export interface EntryRow {
   /** Leaf hash, base64url. */
   readonly hash: string;
   readonly credential: string | undefined;
+  readonly onBehalfOf?: string | undefined;
   readonly key: string | undefined;
   readonly kind: string;
   readonly operation: string;
@@ -127,6 +128,7 @@ export class BatchBuilder {
       seq,
       hash: leafHash,
       credential,
+      onBehalfOf: draft.attested?.onBehalfOf?.subject,
       key,
       kind,
       operation,
@@ -182,7 +184,20 @@ export class BatchBuilder {
 
 export function rowOf(entry: Entry, hash: string): EntryRow {
   const { leaf, time, subject, seq, credential, key, kind, operation, decision } = entry;
-  return { leaf, time, subject, seq, hash, credential, key, kind, operation, decision, use: useRowOf(entry) };
+  return {
+    leaf,
+    time,
+    subject,
+    seq,
+    hash,
+    credential,
+    onBehalfOf: entry.attested?.onBehalfOf?.subject,
+    key,
+    kind,
+    operation,
+    decision,
+    use: useRowOf(entry),
+  };
 }
 
 function useRowOf({

@@ -87,7 +87,7 @@ function approvalTable(all: readonly Approval__Output[]): string {
         act.notAfter,
         act.operation,
         act.key,
-        act.requester,
+        act.onBehalfOf === undefined ? act.requester : `${act.requester} for ${act.onBehalfOf.subject}`,
       ];
     }),
   );

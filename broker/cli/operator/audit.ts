@@ -26,6 +26,7 @@ import { type Entry, entryTable, listedText } from './entry-table.ts';
 interface ListFlags extends ConnectionFlags {
   readonly workload?: string;
   readonly credential?: string;
+  readonly onBehalfOf?: string;
   readonly key?: string;
   readonly keyVersion?: number;
   readonly decision?: string;
@@ -77,6 +78,7 @@ function addList(audit: Command, context: CliContext): void {
     .description('Entries, newest first.')
     .option('--workload <spiffe-id>', 'of one subject, exactly')
     .option('--credential <sha256>', 'of one certificate, by its SHA-256 in hex')
+    .option('--on-behalf-of <spiffe-id>', 'what any workload asked for on behalf of this person or service')
     .option('--key <name>', 'about one key, exactly')
     .option('--key-version <n>', 'uses of this version of it', positiveInteger)
     .addOption(new Option('--decision <name>', 'only these').choices(['allow', 'deny']))
@@ -93,6 +95,7 @@ function addList(audit: Command, context: CliContext): void {
         client.audit('Query', {
           workload: flags.workload ?? '',
           credential: flags.credential ?? '',
+          onBehalfOf: flags.onBehalfOf ?? '',
           key: flags.key ?? '',
           keyVersion: flags.keyVersion ?? 0,
           decision: flags.decision ?? '',

@@ -1,5 +1,6 @@
 /** Entries of the log as rows for people, newest first; machines have them whole, with --json. */
 
+import { recordedAttested } from '../../../policy/schema/identity-schema.ts';
 import { table } from '../shared/output.ts';
 
 export type Entry = Readonly<Record<string, unknown>>;
@@ -13,8 +14,9 @@ interface ListedEntry {
 export function entryTable(entries: readonly ListedEntry[]): string {
   const ended = new Set(entries.map(({ entry }) => detailOf(entry)['begun']));
   const rows = entries.filter(({ leafIndex, entry }) => !isBeginning(entry) || !ended.has(leafIndex));
+  const isAttested = rows.some(({ entry }) => entry['attested'] !== undefined || entry['proof'] === true);
   return table(
-    ['LEAF', 'TIME', 'OUTCOME', 'SUBJECT', 'OPERATION', 'KEY', 'WHY'],
+    ['LEAF', 'TIME', 'OUTCOME', 'SUBJECT', 'OPERATION', 'KEY', 'WHY', ...(isAttested ? ['IDENTITY'] : [])],
     rows.map(({ leafIndex, entry }) => [
       leafIndex,
       cell(entry['time']),
@@ -23,6 +25,7 @@ export function entryTable(entries: readonly ListedEntry[]): string {
       cell(entry['operation']),
       cell(entry['key']),
       whyOf(entry),
+      ...(isAttested ? [identityOf(entry)] : []),
     ]),
   );
 }
@@ -52,6 +55,15 @@ function subjectOf(entry: Entry): string {
   return entry['kind'] === 'approval' && typeof approver === 'string'
     ? `approver/${approver}`
     : cell(entry['subject']);
+}
+
+/** `oidc from github, proof, for spiffe://…`; `audit show` has the claims. */
+function identityOf(entry: Entry): string {
+  const { evidence = [], onBehalfOf } = recordedAttested.safeParse(entry['attested']).data ?? {};
+  const parts = evidence.map(({ kind, issuer }) => `${kind} from ${issuer}`);
+  if (entry['proof'] === true) parts.push('proof');
+  if (onBehalfOf !== undefined) parts.push(`for ${onBehalfOf.subject}`);
+  return cell(parts.join(', '));
 }
 
 function whyOf(entry: Entry): string {

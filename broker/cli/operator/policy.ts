@@ -34,6 +34,7 @@ interface ExplainFlags extends ConnectionFlags {
   readonly bytes?: number;
   readonly keyVersion?: number;
   readonly evidence: readonly string[];
+  readonly identity?: string;
   readonly peer?: string;
   readonly facts?: string;
   readonly policy?: string;
@@ -158,6 +159,10 @@ function addExplain(policy: Command, context: CliContext): void {
       collect,
       [],
     )
+    .option(
+      '--identity <yaml>',
+      'in place of --evidence: evidence in detail, a proof, a subject, such as {evidence: [{issuer: github, age: 20m, claims: {ref: refs/heads/main}}], proof: true}',
+    )
     .option('--peer <address>', 'where it comes from, without the port')
     .option(
       '--facts <file>',
@@ -209,6 +214,7 @@ async function requestFrom(context: CliContext, flags: ExplainFlags): Promise<As
     bytes: flags.bytes ?? 0,
     version: flags.keyVersion ?? 0,
     evidence: flags.evidence,
+    identity: flags.identity ?? '',
     peerAddress: flags.peer ?? '',
     facts:
       flags.facts === undefined
@@ -227,7 +233,10 @@ async function explainOnline(context: CliContext, flags: ExplainFlags): Promise<
     rule,
     policyHash,
     refusals,
-    considered: considered.map((c) => ({ ...c, effect: c.effect === 'deny' ? 'deny' : 'allow' })),
+    considered: considered.map(({ _forSubject, ...c }) => ({
+      ...c,
+      effect: c.effect === 'deny' ? 'deny' : 'allow',
+    })),
   };
 }
 

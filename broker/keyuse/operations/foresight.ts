@@ -41,7 +41,7 @@ export class Foresight {
     const { version } = circumstances;
     const refusals: Refused[] = [];
     const object: Objecting = (refused) => void refusals.push(refused);
-    const caller = imaginedCaller(question.spiffeId);
+    const caller = imaginedCaller(question.spiffeId, circumstances);
     const call = new Call(Number.POSITIVE_INFINITY);
     const use: Use = { caller, call, operation, key, algorithm, circumstances };
     const { considered, policyHash } = this.#policy().explain({
@@ -79,15 +79,14 @@ export class Foresight {
   }
 }
 
-/** With a credential that nothing is known of, so that none of it is frozen or over. */
-function imaginedCaller(spiffeId: string): Caller {
+/** With a credential that has no fingerprint and no end: only what was described can be frozen. */
+function imaginedCaller(spiffeId: string, { attested }: Circumstances): Caller {
   return {
     identity: {
       spiffeId: spiffeIdOrUndefined(spiffeId) ?? { id: spiffeId, trustDomain: '', segments: [] },
       credential: {
-        type: 'x509-svid',
+        ...(attested === undefined ? { type: 'x509-svid', serialNumber: '' } : { type: 'issued', attested }),
         sha256: '',
-        serialNumber: '',
         notAfter: Number.POSITIVE_INFINITY,
         notBefore: 0,
         authority: '',

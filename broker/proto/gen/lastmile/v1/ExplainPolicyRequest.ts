@@ -15,6 +15,7 @@ export interface ExplainPolicyRequest {
   'evidence'?: (string)[];
   'peerAddress'?: (string);
   'facts'?: (string);
+  'identity'?: (string);
 }
 
 export interface ExplainPolicyRequest__Output {
@@ -30,4 +31,5 @@ export interface ExplainPolicyRequest__Output {
   'evidence': (string)[];
   'peerAddress': (string);
   'facts': (string);
+  'identity': (string);
 }

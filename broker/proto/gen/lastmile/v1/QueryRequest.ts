@@ -14,6 +14,7 @@ export interface QueryRequest {
   'kind'?: (string);
   'credential'?: (string);
   'keyVersion'?: (number);
+  'onBehalfOf'?: (string);
 }
 
 export interface QueryRequest__Output {
@@ -28,4 +29,5 @@ export interface QueryRequest__Output {
   'kind': (string);
   'credential': (string);
   'keyVersion': (number);
+  'onBehalfOf': (string);
 }

@@ -6,6 +6,8 @@ export interface RuleExplanation {
   'matched'?: (boolean);
   'missing'?: (string)[];
   'effect'?: (string);
+  'forSubject'?: (boolean);
+  '_forSubject'?: "forSubject";
 }
 
 export interface RuleExplanation__Output {
@@ -13,4 +15,6 @@ export interface RuleExplanation__Output {
   'matched': (boolean);
   'missing': (string)[];
   'effect': (string);
+  'forSubject'?: (boolean);
+  '_forSubject'?: "forSubject";
 }

@@ -1,0 +1,202 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { questionOf } from '../../policy/decide/explain-question.ts';
+import { diffPolicies } from '../../policy/diff/diff.ts';
+import { loadCases, runCases } from '../../policy/replay/cases.ts';
+import { Simulation } from '../../policy/replay/replay.ts';
+import { SuggestionBuilder } from '../../policy/replay/suggest.ts';
+import { type Person, SETTLE } from '../../test/fakes/approval-fixture.ts';
+import { ANNA, actingFor, appraised, BEN, withCredential } from '../../test/fakes/attested.ts';
+import { callerOf, failureOf, policyOf } from '../../test/fakes/key-use-fixture.ts';
+import { RepeatFixture } from '../../test/fakes/repeat-fixture.ts';
+import { parseAct, renderAct } from '../approvals/act/act.ts';
+import { checkUse } from '../approvals/logged/logged-use.ts';
+import { Call } from '../consumption/repeat/call.ts';
+import type { Caller } from '../identity/caller.ts';
+
+const ALICE = 'spiffe://example.org/people/alice';
+const [AGENT, PEOPLE] = [SETTLE, 'spiffe://example.org/people/*'].map(
+  (id) => `workloads: ["${id}"], operations: [sign]`,
+);
+const policyText = (people: readonly Person[]): string => `
+version: 1
+approvers:
+${people.map(({ id, key, spiffeId }) => `  - {id: ${id}, spiffeId: "${spiffeId}", alsoRequestsAs: ["spiffe://example.org/people/${id}"], keys: [{method: jws, publicKey: '${key.publicKey}'}]}`).join('\n')}
+groups: {treasury: [alice, bob]}
+rules:
+  - {id: proven, ${AGENT}, keys: [release], proof: required, when: 'claims.github.run_id == "42"'}
+  - {id: agent, ${AGENT}, keys: [mail, funds], subjects: ["spiffe://example.org/people/*"]}
+  - {id: counted, ${AGENT}, keys: [notes], limits: [{max: 1, per: 1h, by: subject}]}
+  - {id: own-notes, ${PEOPLE}, keys: [notes]}
+  - {id: own-mail, ${PEOPLE}, keys: [mail], limits: [{max: 1, per: 1h, by: workload}]}
+  - {id: own-funds, ${PEOPLE}, keys: [funds], quorum: {approvals: 2, of: treasury, within: 15m}}
+`;
+
+let fixture: RepeatFixture;
+beforeEach(async () => {
+  fixture = await RepeatFixture.start(policyText);
+  for (const key of ['release', 'mail', 'notes', 'funds'])
+    await fixture.administration.create({
+      key,
+      purpose: '',
+      algorithms: ['ES256'],
+      tokens: [],
+      modulusBits: 0,
+      verify: '',
+    });
+});
+afterEach(async () => {
+  await fixture.close();
+  fixture.remove();
+});
+
+const job = withCredential(callerOf(SETTLE), { evidence: [appraised()] });
+const provenJob: Caller = { ...job, isProven: true };
+const agentOf = (...whom: Parameters<typeof actingFor>) => withCredential(job, actingFor(...whom));
+const sign = (as: Caller, key: string, more = {}) =>
+  fixture.call('Sign', { key, algorithm: 'ES256', message: Buffer.from('pay'), ...more }, { as });
+const approvalFor = async (as: Caller) => (await failureOf(sign(as, 'funds'))).metadata['approval']!;
+async function written() {
+  const all = [];
+  for await (const { leafIndex, entry } of fixture.log.read(0)) all.push({ leafIndex, entry: { ...entry } });
+  return all;
+}
+
+it('entries of uses and refusals hold evidence, proof, subject and prior actors', async () => {
+  await sign(provenJob, 'release');
+  await sign(agentOf(ANNA, ['planner']), 'mail');
+  expect((await written()).slice(-2)).toMatchObject([
+    { entry: { proof: true, attested: { evidence: [appraised()] } } },
+    {
+      entry: {
+        attested: actingFor(ANNA, ['planner']),
+        inputs: { rules: { actor: 'agent', subject: 'own-mail' } },
+      },
+    },
+  ]);
+  const said = expect.stringContaining('rule proven: proof is missing');
+  expect(await failureOf(sign(job, 'release'))).toMatchObject({ reason: 'POLICY_DENIED', message: said });
+  expect(fixture.log.refusals.at(-1)).toMatchObject({
+    attested: { evidence: [appraised()] },
+    inputs: { missing: [said] },
+  });
+});
+
+it('a result that needed a proof or a claim is not handed out again without it', async () => {
+  const again = (as: Caller) => sign(as, 'release', { requestId: Buffer.alloc(16, 1) });
+  const first = await again(provenJob);
+  const otherRun = withCredential(provenJob, { evidence: [appraised({ claims: { run_id: '43' } })] });
+  for (const lesser of [job, otherRun])
+    expect((await failureOf(again(lesser))).reason).toMatch(/POLICY_DENIED|REQUEST_INVALID/);
+  expect(await again(provenJob)).toEqual(first);
+});
+
+it.each(['mail', 'notes'])('what a subject has used of %s is counted again after a restart', async (key) => {
+  await sign(agentOf(ANNA), key);
+  const before = fixture;
+  fixture = await before.restartedAt(policyText);
+  await before.close();
+  expect((await failureOf(sign(agentOf(ANNA), key))).reason).toBe('RATE_LIMITED');
+  await sign(agentOf(BEN), key);
+});
+
+it('lists the keys that actor and subject may both use', async () => {
+  const usable = await fixture.keyUse.lookup.usableKeys(agentOf(ANNA), new Call(Infinity));
+  expect(usable.map(({ version }) => version.name).sort()).toEqual(['funds', 'mail', 'notes']);
+});
+
+it('approvers see and sign subject and prior actors, and their approval serves for no others', async () => {
+  const agent = agentOf(ANNA, ['planner']);
+  const id = await approvalFor(agent);
+  const { document } = (await fixture.approvals.get(id, { approver: 'alice' }))!;
+  expect(renderAct(parseAct(document))).toContain(`acting for: ${ANNA}\nvia:        planner\n`);
+  await fixture.approve(id);
+  for (const other of [agentOf(BEN, ['planner']), agentOf(ANNA)])
+    expect(await approvalFor(other)).not.toBe(id);
+  await sign(agent, 'funds');
+
+  const entries = await written();
+  const use = entries.findLast(({ entry }) => entry.kind === 'key-use')!;
+  const votes = entries.filter(({ entry }) => entry.operation === 'Approvals.Approve');
+  const problems = async (attested: unknown) =>
+    (
+      await checkUse({
+        use: { ...use, entry: { ...use.entry, attested } },
+        votes,
+        origin: fixture.log.origin,
+        opened: undefined,
+        policy: undefined,
+      })
+    ).problems;
+  expect(await problems(use.entry.attested)).toEqual([]);
+  for (const other of [undefined, actingFor(BEN, ['planner'])])
+    expect(await problems(other)).toEqual(['the act says otherwise: onBehalfOf']);
+});
+
+it.each([
+  ['is whom it is asked for', agentOf(ALICE)],
+  ['is a prior actor', agentOf(ANNA, [ALICE])],
+])('nobody approves who %s', async (words, agent) => {
+  await expect(fixture.approve(await approvalFor(agent))).rejects.toThrow(words);
+});
+
+it('simulate, suggest and diff know claims, proof and subject', async () => {
+  await sign(provenJob, 'release');
+  await sign(agentOf(ANNA), 'mail');
+  const text = policyText(fixture.people);
+  const stricter = text.replace('"42"', '"43"').replace('keys: [mail],', 'keys: [mail], proof: required,');
+  const [same, other, suggestion] = [
+    new Simulation(fixture.policy),
+    new Simulation(policyOf(stricter)),
+    new SuggestionBuilder(),
+  ];
+  for (const { entry } of await written()) for (const reader of [same, other, suggestion]) reader.add(entry);
+  expect(same.report().flips).toEqual([]);
+  expect(other.report().flips).toHaveLength(2);
+  expect(JSON.stringify(other.report())).toContain("the subject's rule own-mail: proof is missing");
+  expect(suggestion.suggest()).toMatchObject({ rules: 1, uncovered: 1, notes: { length: 2 } });
+  expect(diffPolicies(Buffer.from(text), Buffer.from(stricter))).toMatchObject({
+    diff: { access: [{ keys: 'release' }, { change: 'conditions', keys: 'mail' }] },
+  });
+});
+
+it("explain and test take a described identity, and the broker's explain knows the subject's count", async () => {
+  const explain = async (identity: string) => {
+    const asked = {
+      workload: SETTLE,
+      key: 'mail',
+      operation: 'sign',
+      algorithm: '',
+      at: '',
+      clockDoubtMs: 0,
+      content: '',
+      bytes: 0,
+      version: 0,
+      evidence: [],
+      peerAddress: '',
+      facts: '',
+      identity,
+    };
+    return (await fixture.keyUse.foresight.foresee(questionOf(asked, { nowMs: Date.now(), doubtMs: 0 })))
+      .refusals;
+  };
+  await sign(agentOf(ANNA), 'mail');
+  expect(await explain(`subject: {id: "${BEN}"}`)).toEqual([]);
+  expect(await explain(`subject: {id: "${ANNA}"}`)).toMatchObject([{ reason: 'RATE_LIMITED' }]);
+  expect(await explain('')).toMatchObject([{ text: expect.stringContaining('a subject is missing') }]);
+  await expect(explain('subject: {id: anna}')).rejects.toThrow('is not a SPIFFE ID');
+
+  const identity = { evidence: [{ issuer: 'github', claims: { run_id: '42' } }] };
+  const requests = [
+    { identity, expect: 'deny' },
+    { identity: { ...identity, proof: true }, expect: 'allow' },
+  ];
+  const loaded = loadCases(
+    Buffer.from(
+      JSON.stringify({
+        version: 1,
+        cases: [{ name: 'release', workload: SETTLE, key: 'release', operation: 'sign', requests }],
+      }),
+    ),
+  );
+  expect(loaded.ok && runCases(loaded.cases, fixture.policy)).toMatchObject({ passed: 1 });
+});

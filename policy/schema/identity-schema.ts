@@ -1,0 +1,89 @@
+/** An identity in writing: as an entry records it, and as a person describes one for `policy explain` and `policy test`. */
+
+import { z } from 'zod';
+import type { AppraisedEvidence, Attested } from '../names/attested.ts';
+import { parseDuration } from '../names/duration.ts';
+import { type IdentityFacts, SVID_STRENGTH } from '../names/identity-facts.ts';
+import { parseSpiffeId, SpiffeIdError } from '../names/spiffe-id.ts';
+import { duration } from './schema-parts.ts';
+import { EVIDENCE_KINDS, STRENGTHS } from './vocabulary.ts';
+
+const kind = z.enum(EVIDENCE_KINDS);
+const strength = z.enum(STRENGTHS);
+const claims = z.record(z.string(), z.string());
+const spiffeId = z.string().refine((text) => {
+  try {
+    return parseSpiffeId(text).segments.length > 0;
+  } catch (error) {
+    if (error instanceof SpiffeIdError) return false;
+    throw error;
+  }
+}, 'is not a SPIFFE ID with a path');
+
+const recorded = z.object({
+  kind,
+  strength,
+  claims,
+  issuer: z.string(),
+  sub: z.string(),
+  issuedAt: z.number(),
+  isBearer: z.boolean(),
+  digest: z.string(),
+});
+
+/** `attested` of an entry. */
+export const recordedAttested: z.ZodType<Attested> = z.object({
+  evidence: z.array(recorded),
+  onBehalfOf: z
+    .object({ subject: spiffeId, priorActors: z.array(z.string()), evidence: recorded })
+    .optional(),
+});
+
+const described = z.strictObject({
+  kind: kind.default('oidc'),
+  issuer: z
+    .string()
+    .max(255)
+    .optional()
+    .describe("Left out: the workload's trust domain for an SVID, otherwise none."),
+  strength: strength.optional().describe('Left out: `said` for `oidc`, otherwise `observed`.'),
+  age: duration.default('0s'),
+  bearer: z.boolean().optional().describe('Left out: every JWT was a bearer token.'),
+  claims: claims.default({}),
+});
+
+export const describedIdentity = z.strictObject({
+  evidence: z
+    .array(described)
+    .min(1)
+    .max(5)
+    .prefault([{ kind: 'x509-svid' }]),
+  proof: z.boolean().default(false),
+  subject: described.extend({ id: spiffeId }).optional(),
+});
+
+/** @param now of the request, milliseconds since the epoch */
+export function describedFacts(
+  { evidence, proof, subject }: z.output<typeof describedIdentity>,
+  workload: string,
+  now: number,
+): IdentityFacts {
+  const piece = (one: z.output<typeof described>, sub: string): AppraisedEvidence => ({
+    kind: one.kind,
+    issuer: one.issuer ?? (one.kind === 'oidc' ? '(no issuer named)' : (sub.split('/')[2] ?? '')),
+    strength: one.strength ?? (one.kind === 'oidc' ? 'said' : SVID_STRENGTH),
+    issuedAt: now - (parseDuration(one.age) ?? 0),
+    isBearer: one.bearer ?? one.kind !== 'x509-svid',
+    claims: one.claims,
+    sub,
+    digest: '',
+  });
+  return {
+    evidence: evidence.map((one) => one.kind),
+    attested: {
+      evidence: evidence.map((one) => piece(one, workload)),
+      onBehalfOf: subject && { subject: subject.id, priorActors: [], evidence: piece(subject, subject.id) },
+    },
+    isProven: proof,
+  };
+}
