@@ -19,6 +19,7 @@ import { floodRows } from './flood.ts';
 import { type ByRole, FullPath } from './full-path.ts';
 import { GrpcEcho } from './grpc-echo.ts';
 import { moduleSwapRows } from './module-swap.ts';
+import { proofRows } from './proof.ts';
 import { publishedKeysRows } from './published-keys.ts';
 import { RawPkcs11 } from './raw-pkcs11.ts';
 import { fsyncMs, realFileSystem } from './real-file-system.ts';
@@ -36,7 +37,7 @@ import { WorkerPath } from './worker-path.ts';
 const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--program FILE]
 
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`upgrade\`, \`published-keys\`, \`config-reload\` and \`rotation\`; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`published-keys\`, \`config-reload\` and \`rotation\`; may be repeated
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
   --long        go on to a million operations before memory is looked at
@@ -80,6 +81,7 @@ const TOKEN_PARTS: Readonly<Record<string, (signal: AbortSignal) => Promise<read
   'slow-token': slowTokenRows,
   'two-tokens': twoTokensRows,
   approvals: approvalRows,
+  proof: proofRows,
   'published-keys': publishedKeysRows,
   'config-reload': configReloadRows,
   rotation: rotationRows,

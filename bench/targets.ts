@@ -30,6 +30,8 @@ export const TARGETS: readonly Target[] = [
   { measure: 'flood_quiet_vs_alone', relation: 'at least', bound: 0.5 },
   { measure: 'slow_token_use', relation: 'at least', bound: 0.97 },
   { measure: 'grant_rps_vs_no_quorum', relation: 'at least', bound: 0.8 },
+  { measure: 'proof_cost_per_verify', relation: 'at most', bound: 1.8 },
+  { measure: 'proof_forged_accepted', relation: 'at most', bound: 0 },
   { measure: 'approve_to_release_ms_p50', relation: 'at most', bound: 50 },
   { measure: 'jwks_rps_vs_bare', relation: 'at least', bound: 0.9 },
   { measure: 'upgrade_gap_ms', relation: 'at most', bound: 100 },

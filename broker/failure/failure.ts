@@ -25,7 +25,9 @@ export class Failure extends Error {
 export function denied(missing?: readonly string[]): Failure {
   // `Decision.missing` is about the caller's identity, and says nothing of whether the key exists.
   const why = missing === undefined ? '' : `: ${missing.join('; ')}`;
-  return new Failure('POLICY_DENIED', `the policy does not allow this${why}`);
+  // For programs: the SDK signs its requests from then on.
+  const metadata = why.includes('proof is missing') ? { proof: 'required' } : {};
+  return new Failure('POLICY_DENIED', `the policy does not allow this${why}`, { metadata });
 }
 
 /** The same for everything that can be wrong with a ciphertext. */

@@ -3,7 +3,13 @@ import { readFileSync } from 'node:fs';
 import { appendFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Client, credentials, makeGenericClientConstructor, type ServiceError } from '@grpc/grpc-js';
+import {
+  type Client,
+  credentials,
+  Metadata,
+  makeGenericClientConstructor,
+  type ServiceError,
+} from '@grpc/grpc-js';
 import { connect, type LastmileClient, LastmileError } from '../../broker/client/client.ts';
 import { type ControlClient, connectControl } from '../../broker/client/control-client.ts';
 import type { ConnectOptions } from '../../broker/client/transport/transport.ts';
@@ -38,7 +44,7 @@ export function readProfile({ directory }: At, name: ProfileName): Profile {
   return JSON.parse(readFileSync(join(directory, 'client', `${name}.json`), 'utf8')) as Profile;
 }
 
-function options(at: At, name: ProfileName, listener: Listener): ConnectOptions {
+export function connectOptions(at: At, name: ProfileName, listener: Listener): ConnectOptions {
   const profile = readProfile(at, name);
   return {
     target: profile[listener],
@@ -57,11 +63,11 @@ export function workload(
   name: ProfileName,
   more: Partial<ConnectOptions> = {},
 ): Promise<LastmileClient> {
-  return connect({ ...options(at, name, 'target'), ...more });
+  return connect({ ...connectOptions(at, name, 'target'), ...more });
 }
 
 export function operator(at: At, name: ProfileName = 'operator'): Promise<ControlClient> {
-  return connectControl(options(at, name, 'control'));
+  return connectControl(connectOptions(at, name, 'control'));
 }
 
 /** A rule at the end of the policy file: the payments workload may do all of it with keys that match `keys`. */
@@ -156,13 +162,22 @@ export function rawCall(
   path: string,
   payload: Buffer,
   deadlineMs = 10_000,
+  headers: Readonly<Record<string, string>> = {},
 ): Promise<RawAnswer> {
   return new Promise((resolve) => {
     const deadline = Date.now() + deadlineMs;
-    client.makeUnaryRequest(path, asIs, asIs, payload, { deadline }, (error, value) => {
-      if (error !== null) resolve(describe(error));
-      else resolve({ code: 0, details: '', reason: '', metadata: {}, headers: [], ok: value });
-    });
+    client.makeUnaryRequest(
+      path,
+      asIs,
+      asIs,
+      payload,
+      Metadata.fromHttp2Headers(headers),
+      { deadline },
+      (error, value) => {
+        if (error !== null) resolve(describe(error));
+        else resolve({ code: 0, details: '', reason: '', metadata: {}, headers: [], ok: value });
+      },
+    );
   });
 }
 

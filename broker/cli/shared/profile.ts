@@ -2,7 +2,11 @@
 
 import { resolve } from 'node:path';
 import { z } from 'zod';
-import type { EvidenceSource, IdentityOptions } from '../../client/transport/identity-options.ts';
+import {
+  type EvidenceSource,
+  type IdentityOptions,
+  PROOF_MODES,
+} from '../../client/transport/identity-options.ts';
 import { CliError, EXIT } from './context.ts';
 
 function schemaIn(instance: string) {
@@ -32,6 +36,7 @@ function schemaIn(instance: string) {
       spiffeId: text,
       evidence: z.preprocess((given) => [given].flat(), z.array(source).min(1).max(4)),
       onBehalfOf: source,
+      proof: z.enum(PROOF_MODES),
     })
     .partial();
 }
@@ -45,6 +50,7 @@ export type Profile = { readonly [name in Text]?: string | undefined } & {
   readonly workloadApi?: string | true | undefined;
   readonly evidence?: readonly EvidenceSource[] | undefined;
   readonly onBehalfOf?: EvidenceSource | undefined;
+  readonly proof?: IdentityOptions['proof'];
 };
 
 /** @param instance the directory that relative paths start from */
@@ -68,7 +74,7 @@ export function needed(profile: Profile, name: Text, advice?: string): string {
 /** @throws CliError where members are missing or contradict each other */
 export function identityOf(profile: Profile): IdentityOptions {
   const { workloadApi, spiffeId, certificate, key, trustBundle, evidence, onBehalfOf } = profile;
-  const shown = { evidence, onBehalfOf };
+  const shown = { evidence, onBehalfOf, proof: profile.proof };
   if (workloadApi !== undefined) {
     if ((certificate ?? key ?? trustBundle) === undefined)
       return { ...shown, svid: { workloadApi, spiffeId } };

@@ -3,7 +3,7 @@
 import { Connection } from '../transport/connection.ts';
 import { invalidRequest } from '../transport/errors.ts';
 import { parseTarget } from '../transport/handshake.ts';
-import type { EvidenceSource, IdentityOptions } from '../transport/identity-options.ts';
+import { type EvidenceSource, type IdentityOptions, PROOF_MODES } from '../transport/identity-options.ts';
 import { trustDomainOf } from '../transport/names.ts';
 import { CLOCKS, type SvidFiles, type SvidOrigin, SvidSource } from '../transport/svid.ts';
 import { type ConnectOptions, deadlineMsOf, Transport, type TransportSeams } from '../transport/transport.ts';
@@ -18,7 +18,9 @@ export async function openTransport(
   seams: TransportSeams = {},
 ): Promise<Transport> {
   parseTarget(options.target);
-  const { evidence, onBehalfOf } = options;
+  const { evidence, onBehalfOf, proof } = options;
+  if (proof !== undefined && !PROOF_MODES.includes(proof))
+    throw invalidRequest(`proof must be one of ${PROOF_MODES.join(', ')}`);
   for (const source of ownSources(options)) check(source, 'evidence');
   if (onBehalfOf !== undefined) check(onBehalfOf, 'onBehalfOf');
   const source = await SvidSource.open(await originOf(options, seams), seams);

@@ -63,6 +63,8 @@ export interface ShownEvidence {
   readonly claims: Readonly<Record<string, unknown>>;
 }
 
+export const PROOF_MODES = ['when-required', 'always', 'never'] as const;
+
 /** Exactly one of `svid` and `selfSigned`. With `evidence` or `onBehalfOf` the client attests, and renews its credential. */
 export interface IdentityOptions {
   /** Followed when it changes, without a restart and without a failed call; see `SvidState`. */
@@ -72,6 +74,11 @@ export interface IdentityOptions {
   readonly evidence?: EvidenceSource | readonly EvidenceSource[] | undefined;
   /** The token of the subject that every call acts for. For several subjects, see `LastmileClient.onBehalfOf`. */
   readonly onBehalfOf?: EvidenceSource | undefined;
+  /**
+   * When requests are signed with the workload's key, and plaintexts come back sealed. `when-required`, the default: from the first
+   * request on that a rule with `proof: required` denies; that request is sent again. `always` spares that denial.
+   */
+  readonly proof?: (typeof PROOF_MODES)[number] | undefined;
   /** For logs and diagnosis: called with each JWT before it is sent. Must not throw. */
   readonly onEvidence?: (evidence: ShownEvidence) => void;
   /** Where environment variables are looked up; default `process.env`. */

@@ -1,14 +1,14 @@
 /** Calls a broker: deadlines, request ids, and retries over channels that follow the SVID. */
 
 import { randomBytes } from 'node:crypto';
-import { type ClientDuplexStream, Metadata } from '@grpc/grpc-js';
+import type { ClientDuplexStream } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
 import type { Connection, Route, Routes, SvidState } from './connection.ts';
 import { LastmileError } from './errors.ts';
 import type { IdentityOptions } from './identity-options.ts';
-import { call } from './lane.ts';
+import { Prover } from './prover.ts';
 import { jitteredBackoff, type Patience, type RetryPolicy, withRetries } from './retry.ts';
-import type { SvidClocks } from './svid.ts';
+import { CLOCKS, type SvidClocks } from './svid.ts';
 
 /** How to reach a broker, and as whom. */
 export interface ConnectOptions extends IdentityOptions {
@@ -100,6 +100,7 @@ export class Transport {
   readonly #options: ConnectOptions;
   readonly #seams: TransportSeams;
   #ownsConnection = true;
+  #prover: Prover;
   readonly #deadlineMs: number;
   readonly #retry: RetryPolicy;
 
@@ -108,6 +109,7 @@ export class Transport {
     this.#routes = routes;
     this.#options = options;
     this.#seams = seams;
+    this.#prover = new Prover(options, { ...CLOCKS, ...seams });
     this.#deadlineMs = deadlineMsOf(options);
     this.#retry = {
       maxAttempts: options.maxAttempts ?? Number.POSITIVE_INFINITY,
@@ -122,6 +124,7 @@ export class Transport {
     const routes = routesOf(this.#connection, this.#options, this.#seams);
     const other = new Transport(this.#options, this.#connection, routes, this.#seams);
     other.#ownsConnection = false;
+    other.#prover = this.#prover;
     return other;
   }
 
@@ -166,17 +169,19 @@ export class Transport {
     patience: Patience,
   ): Promise<Out> {
     const route = await this.#routes.take(patience);
-    const { lane } = route;
     try {
-      return await call(lane.client, method.path, request, method.response, patience, metadataOf(route));
+      return await this.#prover.call(route, method, request, patience);
     } catch (error) {
-      if (error instanceof LastmileError && error.reason === 'BROKER_UNREACHABLE') {
-        throw await this.#connection.whyNotConnected(lane, patience, error);
-      }
-      throw await this.#routes.orRenewed(error, route);
+      throw await this.#explained(error, route, patience);
     } finally {
-      lane.release();
+      route.lane.release();
     }
+  }
+
+  #explained(error: unknown, route: Route, patience: Patience): Promise<unknown> {
+    return error instanceof LastmileError && error.reason === 'BROKER_UNREACHABLE'
+      ? this.#connection.whyNotConnected(route.lane, patience, error)
+      : this.#routes.orRenewed(error, route);
   }
 
   /** Opens a bidirectional call on a connection that is up. */
@@ -188,17 +193,20 @@ export class Transport {
   ): Promise<DuplexCall<In, Out>> {
     const route = await this.#routes.take(patience);
     const { lane } = route;
+    const proving = await this.#prover.stream(route, path, patience).catch(async (error: unknown) => {
+      throw await this.#explained(error, route, patience).finally(() => lane.release());
+    });
     const { connection } = lane;
     const stream = lane.client.makeBidiStreamRequest<In, Out>(
       path,
-      request.encode,
+      (message) => proving.signed(request.encode(message)),
       response.decode,
-      metadataOf(route),
+      proving.metadata,
     );
     return {
       stream,
-      isCurrent: () => this.#routes.isCurrent(route) && !connection.isOver,
-      orRenewed: (error) => this.#routes.orRenewed(error, route),
+      isCurrent: () => this.#routes.isCurrent(route) && !connection.isOver && proving.isCurrent(),
+      orRenewed: (error) => this.#routes.orRenewed(proving.orRetry(error), route),
       release: () => lane.release(),
     };
   }
@@ -208,13 +216,6 @@ export class Transport {
     this.#routes.close();
     if (this.#ownsConnection) this.#connection.close();
   }
-}
-
-/** The metadata of one attempt, or of one stream. */
-function metadataOf({ credential }: Route): Metadata {
-  const metadata = new Metadata();
-  if (credential !== undefined) metadata.set('lastmile-credential', credential);
-  return metadata;
 }
 
 function encoded<In extends object>(codec: Codec<In, never>, request: In): Buffer {

@@ -1,0 +1,159 @@
+/** Adds credential and end-to-end proof to each attempt and stream, learns the broker's nonce, and opens sealed results. */
+
+import { Metadata } from '@grpc/grpc-js';
+import type { Codec } from '../../proto/codec.ts';
+import { algorithmOfKey, WORKLOAD_KEYS } from '../../proto/key-signature.ts';
+import { PROVEN_STREAM_MS, SEALED_PATHS } from '../../proto/proof-format.ts';
+import { type Proving, streamProof, unaryProof } from '../proof/make-proof.ts';
+import { SealKey } from '../proof/seal-key.ts';
+import type { Route } from './connection.ts';
+import { invalidRequest, LastmileError, Retryable } from './errors.ts';
+import type { IdentityOptions } from './identity-options.ts';
+import { call } from './lane.ts';
+import type { Patience } from './retry.ts';
+import type { SvidClocks } from './svid.ts';
+
+interface Callable<Out> {
+  readonly path: string;
+  readonly response: Codec<never, Out>;
+}
+
+interface StreamProving {
+  readonly metadata: Metadata;
+  /** What is sent for a message. */
+  readonly signed: (message: Buffer) => Buffer;
+  /** False: further messages need another stream. */
+  readonly isCurrent: () => boolean;
+  /** The error of one of its requests, made retryable if another stream may cure it. */
+  readonly orRetry: (error: unknown) => unknown;
+}
+
+/** Called for the nonce alone, before a stream is opened: a refusal of the stream would fail all that is in flight on it. */
+const GET_IDENTITY: Callable<object> = {
+  path: '/lastmile.v1.Attestation/GetIdentity',
+  response: { encode: () => Buffer.alloc(0), decode: () => ({}) },
+};
+
+/** One for each connection to a broker, whatever subjects it acts for. Once it proves, nothing that it is told makes it stop. */
+export class Prover {
+  readonly #brokerId: string;
+  readonly #clocks: Pick<SvidClocks, 'now' | 'wall'>;
+  /** By TCP connection: the next one may lead to another broker. */
+  readonly #nonces = new WeakMap<object, string>();
+  #mode: IdentityOptions['proof'];
+
+  constructor(
+    { brokerId, proof = 'when-required' }: IdentityOptions & { readonly brokerId: string },
+    clocks: Pick<SvidClocks, 'now' | 'wall'>,
+  ) {
+    this.#brokerId = brokerId;
+    this.#clocks = clocks;
+    this.#mode = proof;
+  }
+
+  /** One attempt. Being told to prove, or which nonce to use, is part of it. @throws LastmileError */
+  async call<Out extends object>(
+    route: Route,
+    method: Callable<Out>,
+    request: Buffer,
+    patience: Patience,
+  ): Promise<Out> {
+    const { lane } = route;
+    const send = (proof?: string): Promise<Out> =>
+      call(lane.client, method.path, request, method.response, patience, metadataOf(route, proof));
+    if (this.#mode !== 'always') {
+      try {
+        return await send();
+      } catch (error) {
+        if (!this.#startIfRequired(error)) throw error;
+      }
+    }
+    const sealKey = SEALED_PATHS.has(method.path) ? new SealKey() : undefined;
+    for (let isFirst = true; ; isFirst = false) {
+      const { connection } = lane;
+      try {
+        const response = await send(unaryProof(this.#proving(route, method.path), request, sealKey?.jwk));
+        return sealKey === undefined ? response : unsealed(response, sealKey);
+      } catch (error) {
+        if (!isExpired(error) || error.metadata['nonce'] === undefined) throw error;
+        this.#nonces.set(connection, error.metadata['nonce']);
+        if (!isFirst) throw new Retryable(error);
+      }
+    }
+  }
+
+  /** @throws LastmileError */
+  async stream(route: Route, path: string, patience: Patience): Promise<StreamProving> {
+    if (this.#mode !== 'always') {
+      return {
+        metadata: metadataOf(route),
+        signed: (message) => message,
+        isCurrent: () => this.#mode !== 'always',
+        orRetry: (error) => (this.#startIfRequired(error) ? new Retryable(error) : error),
+      };
+    }
+    if (!this.#nonces.has(route.lane.connection))
+      await this.call(route, GET_IDENTITY, Buffer.alloc(0), patience);
+    const { connection } = route.lane;
+    const { proof, signed } = streamProof(this.#proving(route, path));
+    const renewAt = this.#clocks.now() + PROVEN_STREAM_MS / 2;
+    return {
+      metadata: metadataOf(route, proof),
+      signed,
+      isCurrent: () => this.#clocks.now() < renewAt,
+      orRetry: (error) => {
+        if (!isExpired(error)) return error;
+        // If it is the clock that is wrong, asking for the nonce says so, and that is not tried again.
+        this.#nonces.delete(connection);
+        return new Retryable(error);
+      },
+    };
+  }
+
+  #startIfRequired(error: unknown): error is LastmileError {
+    if (
+      this.#mode === 'never' ||
+      !(error instanceof LastmileError) ||
+      error.metadata['proof'] !== 'required' ||
+      error.performed !== 'no'
+    )
+      return false;
+    this.#mode = 'always';
+    return true;
+  }
+
+  #proving({ lane, credential }: Route, path: string): Proving {
+    const key = lane.svid.privateKey;
+    if (algorithmOfKey(key) === undefined) throw invalidRequest(`a proof needs a key of ${WORKLOAD_KEYS}`);
+    return {
+      key,
+      credential,
+      htu: this.#brokerId + path,
+      nonce: this.#nonces.get(lane.connection),
+      now: this.#clocks.wall(),
+    };
+  }
+}
+
+function isExpired(error: unknown): error is LastmileError {
+  return error instanceof LastmileError && error.reason === 'PROOF_EXPIRED';
+}
+
+function metadataOf({ credential }: Route, proof?: string): Metadata {
+  const metadata = new Metadata();
+  if (credential !== undefined) metadata.set('lastmile-credential', credential);
+  if (proof !== undefined) metadata.set('lastmile-proof', proof);
+  return metadata;
+}
+
+function unsealed<Out extends { readonly sealedPlaintext?: string }>(response: Out, key: SealKey): Out {
+  try {
+    return Object.assign(response, { plaintext: key.open(response.sealedPlaintext ?? '') });
+  } catch (cause) {
+    throw new LastmileError(
+      'PROTOCOL_MISMATCH',
+      'the plaintext is not sealed to this request: the broker is too old for proofs, or its gateway has changed request or answer',
+      { code: 'INTERNAL', performed: 'unknown', cause },
+    );
+  }
+}
