@@ -66,7 +66,11 @@ const ALERT_ON_OURS = /_ALERT_(BAD_CERTIFICATE|UNSUPPORTED_CERTIFICATE|CERTIFICA
  *
  * @param ours what our own check says of the chain that was shown: the rule that it broke, and in more detail
  */
-export function verdictOfTls(error: NodeJS.ErrnoException, socket: TLSSocket, ours?: IdentityError): Verdict {
+export function verdictOfTls(
+  error: Partial<NodeJS.ErrnoException>,
+  socket: TLSSocket,
+  ours?: IdentityError,
+): Verdict {
   // On the server side this is OpenSSL's code, not an Error.
   const onChain = socket.authorizationError as unknown;
   if (typeof onChain === 'string') {

@@ -18,6 +18,11 @@ export interface IncomingRequest {
   readonly proof?: string | undefined;
 }
 
+/** What a request keeps in memory while it waits. */
+export function bytesOf({ payload, credential = '', proof = '' }: IncomingRequest): number {
+  return payload.length + credential.length + proof.length;
+}
+
 export type Handler = (caller: Caller, call: Call, payload: Uint8Array) => Promise<Uint8Array>;
 
 /** For every method of the KeyUse service. */

@@ -2,7 +2,7 @@
 
 import { Failure } from '../../failure/failure.ts';
 import type { Connected } from '../../identity/caller.ts';
-import type { IncomingRequest } from './handler.ts';
+import { bytesOf, type IncomingRequest } from './handler.ts';
 import { type Reply, type Router, refuse } from './router.ts';
 
 export type Routing = Pick<Router, 'opened' | 'noteClient' | 'closed' | 'handle' | 'cancel'>;
@@ -70,6 +70,6 @@ export class HeldRequests implements Routing {
   }
 }
 
-function sizeOf({ payload, credential = '', proof = '' }: IncomingRequest): number {
-  return payload.length + credential.length + proof.length + OVERHEAD_BYTES;
+function sizeOf(request: IncomingRequest): number {
+  return bytesOf(request) + OVERHEAD_BYTES;
 }

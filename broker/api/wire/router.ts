@@ -8,7 +8,13 @@ import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import type { Log } from '../../telemetry/log.ts';
 import { type Authenticating, authenticate, nameBeforeProof } from './authenticate.ts';
-import type { AttestationHandlers, Handler, IncomingRequest, KeyUseHandlers } from './handler.ts';
+import {
+  type AttestationHandlers,
+  bytesOf,
+  type Handler,
+  type IncomingRequest,
+  type KeyUseHandlers,
+} from './handler.ts';
 import { checkHealth, type Serving } from './health.ts';
 import { Unreadable } from './messages.ts';
 import { failureOf, recordRefusal } from './refusal-entry.ts';
@@ -181,7 +187,7 @@ export class Router {
     const id = asking
       ? nameOf(asking.caller ?? connected)
       : nameBeforeProof(this.#options, connected, request);
-    const size = request.payload.length;
+    const size = bytesOf(request);
     if (!this.#take(id, size, method)) {
       refuse(reply, new Failure('BUSY', 'too many bytes of requests are waiting: slow down and try again'));
       return;
@@ -239,7 +245,7 @@ export class Router {
     // Not before the work is over: what was cancelled may still be waiting with all its bytes.
     const over = (): void => {
       this.#forget(reply);
-      this.#give(id, request.payload.length, method);
+      this.#give(id, bytesOf(request), method);
       // Refusals of a stream's messages are answers, too. Strangers share one quota: a flood must not shut out who comes to attest.
       if (asker.identity !== undefined && this.#options.audit.isOverQuota(id))
         this.#options.onOverQuota(request.connection);

@@ -260,7 +260,7 @@ export class Listener {
       key === UNKNOWN ||
       this.#byAddresses.has(key)
     ) {
-      this.#refuse('fault' in verdict ? verdictOfIdentity(verdict.fault) : { reason: 'other' }, socket);
+      this.#refuse('fault' in verdict ? verdictOfIdentity(verdict.fault) : verdictOfTls({}, socket), socket);
       return;
     }
     const address = normal(socket.remoteAddress ?? '');

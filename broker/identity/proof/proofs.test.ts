@@ -158,7 +158,10 @@ describe('the proof of a call', () => {
   it('counts once, at every moment of its window and with either form of its signature', () => {
     const proof = unaryProof(proving('Sign', { now: now + 30_000 }), BODY);
     expect(outcome(proof)).toBe(true);
-    expect(outcome(malleated(proof))).toBe('PROOF_REPLAYED');
+    expect(send(malleated(proof))).toMatchObject({
+      reason: 'PROOF_REPLAYED',
+      metadata: { workload: 'spiffe://example.org/a' },
+    });
     for (let i = 0; i < 60; i++) {
       now += 1000;
       expect(outcome(proof)).toBe('PROOF_REPLAYED');

@@ -55,6 +55,17 @@ export class Proofs {
    * @throws Failure PROOF_*; BUSY when the proof cannot be remembered
    */
   readonly prove = (caller: Caller, key: KeyObject, request: ProvenRequest, method: Method): Caller => {
+    try {
+      return this.#prove(caller, key, request, method);
+    } catch (error) {
+      if (!(error instanceof Failure) || error instanceof NonceNeeded) throw error;
+      // For the entry, whose subject is the connection's: a self-signed one names nobody.
+      const metadata = { ...error.metadata, workload: caller.identity.spiffeId.id };
+      throw new Failure(error.reason, error.message, { metadata, cause: error.cause });
+    }
+  };
+
+  #prove(caller: Caller, key: KeyObject, request: ProvenRequest, method: Method): Caller {
     const now = this.#now();
     // The clock went back: proofs that have been forgotten would be in time again.
     if (now < this.#memory.jtis.forgottenUntil) this.#memory = newMemory();
@@ -77,7 +88,7 @@ export class Proofs {
     }
     stream.accept(request.payload, key, now);
     return { ...caller, isProven: true };
-  };
+  }
 
   /** The checks of RFC 9449, section 4.3. Uses the proof up. */
   #accept(

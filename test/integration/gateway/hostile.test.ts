@@ -103,6 +103,18 @@ describe('a gateway that was taken over is ended', () => {
       /method it may not pass on/,
     ],
     [
+      'when a credential is longer than its frame',
+      'workload',
+      `frame(4, 1, peer); frame(28, 1, Buffer.concat([request(1, ${method('Sign').number}), Buffer.from([0, 9, 0, 0])]));`,
+      /metadata is malformed/,
+    ],
+    [
+      'when it is the operators’ and passes on a credential',
+      'control',
+      `frame(4, 1, peer); frame(28, 1, Buffer.concat([request(1, ${method('Freeze').number}), Buffer.from([0, 1, 99, 0, 0])]));`,
+      /credential or proof on the control listener/,
+    ],
+    [
       'when it is the operators’ and asks for key use',
       'control',
       `frame(4, 1, peer); frame(7, 1, request(1, ${method('Sign').number}));`,
