@@ -7,6 +7,7 @@ import { expect, test } from 'vitest';
 import { FakeLog } from '../../test/fakes/fake-log.ts';
 import { FakeIssuer } from '../../test/fakes/issuers.ts';
 import { configWith, github, gitlab, openIssuers, outcome, spire } from '../../test/fakes/issuers-fixture.ts';
+import { JwksCache } from '../identity/oidc/jwks-cache.ts';
 
 const next = new FakeIssuer('gitlab');
 const jwks = (...keys: object[]) => JSON.stringify({ keys });
@@ -148,4 +149,20 @@ test('a JWKS that is away refuses the reload that brings it, but no start and no
   await expect(inForce.prepare(configWith({ github: { jwks_url: 'https://typo/' } }))).rejects.toThrow(
     'issuers[github]: ECONNREFUSED',
   );
+});
+
+test('keys that an upgrade hands over keep their age', async () => {
+  const { inForce, served, clock } = await openIssuers();
+  served.clear();
+  clock.jump(86_399_999);
+  const [source, held] = Object.entries(inForce.held)[0]!;
+  const load = () => Promise.reject(new Error('away'));
+  const cache = new JwksCache(
+    { source: JSON.parse(source), load, timers: clock, changed: () => undefined },
+    held,
+  );
+  await cache.refresh();
+  expect(cache.keys).toHaveLength(1);
+  clock.advance(1);
+  expect(cache.keys).toEqual([]);
 });

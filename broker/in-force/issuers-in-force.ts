@@ -15,7 +15,7 @@ import { VerifierProcess } from '../identity/attest/parent/verifier-process.ts';
 import type { Fetch } from '../identity/fetch/protocol.ts';
 import { MAX_JWKS_BYTES } from '../identity/jwt/jwks.ts';
 import type { JwksSource } from '../identity/oidc/issuer.ts';
-import { JwksCache } from '../identity/oidc/jwks-cache.ts';
+import { type HeldKeys, JwksCache } from '../identity/oidc/jwks-cache.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { TlsInForce } from './tls-in-force.ts';
 
@@ -53,10 +53,10 @@ export class IssuersInForce implements ConfigPart {
   }
 
   /** Resolves when each JWK Set was tried once. One that cannot be had is a warning: all other workloads are served. */
-  static async open(options: IssuersOptions): Promise<IssuersInForce> {
+  static async open(options: IssuersOptions, held: IssuersInForce['held'] = {}): Promise<IssuersInForce> {
     const opened = new IssuersInForce(options);
     options.tls.follow(() => opened.#changed());
-    await opened.#take(options.config.attestation, await opened.#cachesFor(options.config));
+    await opened.#take(options.config.attestation, await opened.#cachesFor(options.config, held));
     return opened;
   }
 
@@ -67,6 +67,11 @@ export class IssuersInForce implements ConfigPart {
     return () => {
       this.#audit = undefined;
     };
+  }
+
+  /** For `open` in the new broker of an upgrade, which may find a JWK Set away. */
+  get held(): Readonly<Record<string, HeldKeys>> {
+    return Object.fromEntries([...this.#caches].map(([id, cache]) => [id, cache.held]));
   }
 
   /** Loads every JWK Set now. */
@@ -108,15 +113,21 @@ export class IssuersInForce implements ConfigPart {
     return this.#take({ ...this.#attestation, jwtSvid: false, issuers: [] }, new Map());
   }
 
-  async #cachesFor({ attestation }: LastmileConfig): Promise<ReadonlyMap<string, JwksCache>> {
+  async #cachesFor(
+    { attestation }: LastmileConfig,
+    held: IssuersInForce['held'] = {},
+  ): Promise<ReadonlyMap<string, JwksCache>> {
     const { timers = systemTimers } = this.#options;
     const open = async (source: JwksSource) => {
-      const cache = new JwksCache({
-        source,
-        timers,
-        load: () => this.#load(source),
-        changed: () => void this.#changed(),
-      });
+      const cache = new JwksCache(
+        {
+          source,
+          timers,
+          load: () => this.#load(source),
+          changed: () => void this.#changed(),
+        },
+        held[JSON.stringify(source)],
+      );
       await cache.refresh();
       return cache;
     };

@@ -259,10 +259,7 @@ export async function openCore(
     openAttesting({
       ...base,
       settings: () => configuration.current.attestation,
-      appraiser: {
-        appraise: () => Promise.reject(new Failure('EVIDENCE_UNVERIFIABLE', 'no verifier runs')),
-        isTrusted: () => false,
-      },
+      appraiser: issuers.appraiser,
       tls,
       standing: keyUse.standing,
       storage: new FileStorage(config.audit.directory),
@@ -326,6 +323,7 @@ export async function openCore(
       return configuration.current;
     },
     tls,
+    issuers,
     administration,
     catalog,
     keys,

@@ -13,7 +13,7 @@ import type { Parts } from './parts.ts';
 import type { Writer } from './upgrade/relay.ts';
 
 /** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
-export interface Core extends Listenable, Pick<Parts, 'tokens' | 'consumers' | 'attesting'> {
+export interface Core extends Listenable, Pick<Parts, 'tokens' | 'consumers' | 'issuers' | 'attesting'> {
   /** `config` is its `current`. */
   readonly configuration: ConfigInForce;
   readonly administration: KeyAdministration;

@@ -5,6 +5,12 @@ import type { Timers } from '../../../hsm-adapters/processes/child-process.ts';
 import { type IssuerKey, readJwks } from '../jwt/jwks.ts';
 import type { JwksSource } from './issuer.ts';
 
+/** What the old broker of an upgrade has loaded, and how long ago. */
+export interface HeldKeys {
+  readonly keys: readonly IssuerKey[];
+  readonly ageMs: number;
+}
+
 interface JwksCacheOptions {
   readonly source: JwksSource;
   /** Gets the JWK Set, within a time limit of its own. */
@@ -25,13 +31,22 @@ export class JwksCache {
   readonly #options: JwksCacheOptions;
   #loading: Promise<void> | undefined;
   #waiting = 0;
+  #loadedAt = 0;
   #missedAt = Number.NEGATIVE_INFINITY;
   #cancelRefresh: (() => void) | undefined;
   #cancelExpiry: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(options: JwksCacheOptions) {
+  /** Loads nothing before `refresh`. */
+  constructor(options: JwksCacheOptions, held?: HeldKeys) {
     this.#options = options;
+    if (held === undefined) return;
+    this.keys = held.keys;
+    this.#expireFrom(held.ageMs);
+  }
+
+  get held(): HeldKeys {
+    return { keys: this.keys, ageMs: this.#options.timers.now() - this.#loadedAt };
   }
 
   /** Resolves when a load that began after this call has ended, well or not. */
@@ -76,10 +91,18 @@ export class JwksCache {
     const pauseMs = found instanceof Error ? Math.min(PAUSE_MS, source.refreshMs) : source.refreshMs;
     this.#cancelRefresh = timers.after(pauseMs, () => void this.#shared());
     if (found instanceof Error) return this.#set(this.keys, found.message || 'it cannot be loaded');
-    this.#cancelExpiry?.();
-    // Whoever keeps the JWK Set away must not keep a withdrawn key in force for good.
-    this.#cancelExpiry = timers.after(source.maxAgeMs, () => this.#set([], this.problem));
+    this.#expireFrom(0);
     this.#set(found, '');
+  }
+
+  /** Whoever keeps the JWK Set away must not keep a withdrawn key in force for good. */
+  #expireFrom(ageMs: number): void {
+    const { source, timers } = this.#options;
+    this.#loadedAt = timers.now() - ageMs;
+    this.#cancelExpiry?.();
+    this.#cancelExpiry = timers.after(Math.max(0, source.maxAgeMs - ageMs), () =>
+      this.#set([], this.problem),
+    );
   }
 
   #set(keys: readonly IssuerKey[], problem: string): void {

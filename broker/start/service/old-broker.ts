@@ -61,6 +61,7 @@ export async function handOver(
       logDirectory: core.config.audit.directory,
       policyHash: core.policy.current.hash,
       administrators: core.config.administrators,
+      issuerKeys: core.issuers.held,
     });
     reached('offered', log);
     await untilHolding(peer, core, checkPins);

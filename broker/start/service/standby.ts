@@ -68,7 +68,9 @@ export async function openStandby(
   await readLog(config, store, catalog);
   const policy = await compilePolicy(config, offer);
   const tls = opened.adopt(await TlsInForce.open({ config, log }), (open) => open.close());
-  const issuers = opened.adopt(await IssuersInForce.open({ config, tls, log }), (open) => open.close());
+  const issuers = opened.adopt(await IssuersInForce.open({ config, tls, log }, offer.issuerKeys), (open) =>
+    open.close(),
+  );
   await describeProgram();
   if (config.telemetry.metricsFile !== undefined) await loadMetricsSdk();
   const verifier = opened.adopt(new SignatureVerifier({ isIdleInline: true }), (open) => open.close());

@@ -18,6 +18,7 @@
 
 import { channel } from 'node:diagnostics_channel';
 import type { HandedCredentials } from '../../identity/credential/credentials.ts';
+import type { IssuersInForce } from '../../in-force/issuers-in-force.ts';
 import type { HandedLooks } from '../../keys/consumers/looks.ts';
 import type { Log } from '../../telemetry/log.ts';
 import type { NamedDescriptor } from '../process/sockets.ts';
@@ -39,6 +40,8 @@ export interface Offer extends Upgrade {
   readonly policyHash: string;
   /** Those in force, which need not be those of lastmile.yaml. */
   readonly administrators: readonly string[];
+  /** Absent from an earlier version. */
+  readonly issuerKeys?: IssuersInForce['held'];
 }
 
 export interface TokenReport {
