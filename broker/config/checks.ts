@@ -12,6 +12,7 @@ import { checkAttestation } from './attestation.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { checkCourier } from './pages-and-courier.ts';
 import type { ConfigDocument } from './schema.ts';
+import { checkTrustDomains } from './trust-domains.ts';
 import { isLoopback } from './values.ts';
 
 /** Adds everything found; nothing for a file that can be used. */
@@ -19,6 +20,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   for (const [i, administrator] of document.administrators.entries()) {
     findings.add(['administrators', i], administratorFinding(administrator, document.trust_domain));
   }
+  checkTrustDomains(document, findings);
   checkListeners(document, findings);
   checkIsolation(document, findings);
   if (resolve('/', document.state) === resolve('/', document.audit.directory)) {

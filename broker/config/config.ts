@@ -17,6 +17,7 @@ import { type HttpsListenerConfig, toDestination, toHttpsListener } from './page
 import { lookAtPlaces } from './place-checks.ts';
 import { type Place, placesOf } from './places.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
+import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
 import type { ListenAddress } from './values.ts';
 
 /** lastmile.yaml, read and checked. All paths are absolute. */
@@ -29,10 +30,16 @@ export interface LastmileConfig {
   readonly sha256: string;
   readonly profile: 'development' | 'production';
   readonly trustDomain: string;
-  readonly trustBundle: string;
+  readonly trustBundle: string | undefined;
+  /** All that are served, `trustDomain` first. */
+  readonly trustDomains: readonly TrustDomainConfig[];
+  readonly workloadApi:
+    | { readonly socket: string | undefined; readonly spiffeId: string | undefined }
+    | undefined;
   readonly broker: {
-    readonly certificate: string;
-    readonly key: string;
+    /** Undefined, with `key`: they come from the Workload API. */
+    readonly certificate: string | undefined;
+    readonly key: string | undefined;
     readonly dnsName: string | undefined;
   };
   readonly listen: {
@@ -185,8 +192,17 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     sha256,
     profile: document.profile,
     trustDomain: document.trust_domain,
-    trustBundle: at(document.trust_bundle),
-    broker: { certificate: at(broker.certificate), key: at(broker.key), dnsName: broker.dns_name },
+    trustBundle: document.trust_bundle && at(document.trust_bundle),
+    trustDomains: toTrustDomains(document, at),
+    workloadApi: document.workload_api && {
+      socket: document.workload_api.socket,
+      spiffeId: document.workload_api.spiffe_id,
+    },
+    broker: {
+      certificate: broker.certificate && at(broker.certificate),
+      key: broker.key && at(broker.key),
+      dnsName: broker.dns_name,
+    },
     listen: {
       ...listen,
       pages: listen.pages && toHttpsListener(listen.pages, at),

@@ -117,9 +117,11 @@ export function findDevelopmentMarker(path: string): FileFinding {
 
 /** Roots whose name says that they are for development, in case the marker was left behind. */
 export function findDevelopmentRoot(path: string): FileFinding {
-  const certificates = readFileSync(path, 'latin1').match(
-    /-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g,
-  );
+  const text = readFileSync(path, 'latin1');
+  // Whether a SPIFFE bundle is well-formed is for its reader to say.
+  const certificates = text.trimStart().startsWith('{')
+    ? [...text.matchAll(/"x5c"\s*:\s*\[\s*"([^"]*)"/g)].map(([, der = '']) => Buffer.from(der, 'base64'))
+    : text.match(/-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g);
   if (certificates === null) return `${path} holds no PEM certificate`;
   for (const pem of certificates) {
     let subject: string;

@@ -5,6 +5,11 @@ import { configSchema } from './schema.ts';
 /** Texts that lead to no file. A text that is new in the schema stands here or is marked with what it leads to. */
 const NO_PATHS = [
   'trust_domain',
+  'trust_domains[].name',
+  'trust_domains[].endpoint.url',
+  'trust_domains[].endpoint.spiffe_id',
+  'workload_api.socket',
+  'workload_api.spiffe_id',
   'broker.dns_name',
   'listen.workloads',
   'listen.control',
@@ -53,6 +58,8 @@ describe('F4, A12: every text of lastmile.yaml', () => {
       Object.fromEntries(texts.flatMap(({ path, kind }) => (kind === undefined ? [] : [[path, kind]]))),
     ).toEqual({
       trust_bundle: 'trust-bundle',
+      'trust_domains[].bundle_file': 'trust-bundle',
+      'trust_domains[].endpoint.ca': 'trust-bundle',
       'broker.certificate': 'certificate',
       'broker.key': 'private-key',
       'listen.pages.certificate': 'certificate',

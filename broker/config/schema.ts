@@ -12,6 +12,7 @@ import { commandName } from '../advice/command.ts';
 import { NOTICE_TYPES } from '../courier/notice.ts';
 import { attestationSchema } from './attestation-schema.ts';
 import { leadsTo, type PlaceKind } from './places.ts';
+import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
 import { duration, listenAddress, size } from './values.ts';
 
 const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096));
@@ -210,23 +211,27 @@ export const configSchema = z.strictObject({
     .describe(
       `\`development\` listens on loopback only. \`production\` refuses what ${commandName('init')} makes for development, and every file that others can change, also by a directory on the way to it.`,
     ),
-  trust_domain: z
-    .string()
-    .regex(/^[a-z0-9._-]{1,255}$/, 'must be 1 to 255 of a-z, 0-9, dot, dash and underscore')
-    .describe('The SPIFFE trust domain that is served.'),
-  trust_bundle: path('trust-bundle').describe(
-    'PEM file with the root certificates of the trust domain. Watched, and taken up whole when it changes; connections that rest on a root that is gone are ended.',
-  ),
+  trust_domain: trustDomainName().describe('The SPIFFE trust domain of the broker and its operators.'),
+  trust_bundle: path('trust-bundle')
+    .optional()
+    .describe(
+      'File with its authorities: PEM roots, or a SPIFFE bundle (JWKS), which can hold the keys of JWT-SVIDs too. Watched, and taken up whole when it changes; connections that rest on a root that is gone are ended. This or `workload_api`.',
+    ),
+  trust_domains: trustDomainsSchema,
+  workload_api: workloadApiSchema,
   broker: z
     .strictObject({
-      certificate: path('certificate').describe(
-        'PEM file: the certificate of the broker, its X.509-SVID, and intermediates. Watched, and taken up when it and the key belong together.',
-      ),
-      key: path('private-key').describe('PEM file with its private key, of mode 0400 or 0600.'),
+      certificate: path('certificate')
+        .describe(
+          'PEM file: the certificate of the broker, its X.509-SVID, and intermediates. Watched, and taken up when it and the key belong together. This or `workload_api`.',
+        )
+        .optional(),
+      key: path('private-key').optional().describe('PEM file with its private key, of mode 0400 or 0600.'),
       dns_name: dnsName(
         'The DNS name that only this certificate has; stock gRPC clients check it.',
       ).optional(),
     })
+    .prefault({})
     .describe('What the broker shows to its clients.'),
   listen: z
     .strictObject({

@@ -94,6 +94,8 @@ export interface TlsMaterial {
   readonly key: string;
   /** PEM certificates of the trust domain's roots. */
   readonly trustBundle: readonly string[];
+  /** The other trust domains that this listener serves. PEM, one root each. */
+  readonly federated?: readonly { readonly trustDomain: string; readonly roots: readonly string[] }[];
   /** For the pages, where there are any: a certificate that browsers trust. PEM. */
   readonly pages?: { readonly certificate: string; readonly key: string } | undefined;
 }
@@ -180,6 +182,7 @@ export const REFUSALS = [
   'not-yet-valid',
   'not-an-x509-svid',
   ...BROKEN_RULES,
+  'ambiguous-issuer',
   'foreign-trust-domain',
   'broker-not-believed',
   'handshake-timeout',

@@ -48,6 +48,26 @@ const OF_OPENSSL: Readonly<Record<string, Refusal>> = {
   UNHANDLED_CRITICAL_EXTENSION: 'not-an-x509-svid',
 };
 
+/** Of a chain that our own check accepts, these mean that OpenSSL took one certificate for another of the same name. */
+const NAMESAKE = /SELF_SIGNED|CERT_SIGNATURE_FAILURE/;
+
+/** Of OpenSSL's verdict on a chain; `other` where it found no fault. `ours` as for `verdictOfTls`. */
+export function verdictOfOpenSsl(socket: TLSSocket, ours?: IdentityError | 'accepted'): Verdict {
+  // On the server side this is OpenSSL's code, not an Error.
+  const code = socket.authorizationError as unknown;
+  if (typeof code !== 'string') return { reason: 'other' };
+  if (ours === 'accepted' && NAMESAKE.test(code))
+    return {
+      reason: 'ambiguous-issuer',
+      why: 'two certificates of the chain have the same subject: give them different names, or key identifiers',
+    };
+  const fault = ours === 'accepted' ? undefined : ours;
+  return {
+    reason: fault?.rule ?? OF_OPENSSL[code] ?? 'untrusted',
+    why: fault?.message ?? `OpenSSL: ${code}`,
+  };
+}
+
 const OF_CODE: Readonly<Record<string, Refusal>> = {
   ERR_TLS_HANDSHAKE_TIMEOUT: 'handshake-timeout',
   ERR_SSL_WRONG_VERSION_NUMBER: 'not-tls',
@@ -67,16 +87,11 @@ const ALERT_ON_OURS = /_ALERT_(BAD_CERTIFICATE|UNSUPPORTED_CERTIFICATE|CERTIFICA
  * @param ours what our own check says of the chain that was shown: the rule that it broke, and in more detail
  */
 export function verdictOfTls(
-  error: Partial<NodeJS.ErrnoException>,
+  error: NodeJS.ErrnoException,
   socket: TLSSocket,
-  ours?: IdentityError,
+  ours?: IdentityError | 'accepted',
 ): Verdict {
-  // On the server side this is OpenSSL's code, not an Error.
-  const onChain = socket.authorizationError as unknown;
-  if (typeof onChain === 'string') {
-    const reason = ours?.rule ?? OF_OPENSSL[onChain] ?? 'untrusted';
-    return { reason, why: ours?.message ?? `OpenSSL: ${onChain}` };
-  }
+  if (typeof socket.authorizationError === 'string') return verdictOfOpenSsl(socket, ours);
   const code = error.code ?? '';
   if (code === 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE') {
     return {

@@ -17,7 +17,7 @@ export interface Ending extends Lifetime {
 }
 
 export function endingCertificate(
-  { key, path }: Place,
+  { key, path }: Pick<Place, 'key' | 'path'>,
   { notBefore, notAfter }: Lifetime,
   consequence: string,
 ): Ending {
@@ -31,7 +31,7 @@ export function endingCertificate(
  * @param connections how many rest on the authority whose DER has this SHA-256, hex
  */
 export function endingRoots(
-  { key, path }: Place,
+  { key, path }: Pick<Place, 'key' | 'path'>,
   { roots }: TrustBundle,
   connections: (authority: string) => number,
 ): readonly Ending[] {
@@ -40,10 +40,11 @@ export function endingRoots(
     const count = connections(createHash('sha256').update(root.raw).digest('hex'));
     const isLast = endOf(root) === latest;
     if (!isLast && count === 0) return [];
+    // Node has no `subject` for a certificate whose name is empty.
     return {
       key,
       path,
-      what: `the root ${root.subject.replaceAll('\n', ', ')}`,
+      what: `the root ${(root.subject ?? '').replaceAll('\n', ', ').slice(0, 200)}`,
       consequence: `${count === 1 ? '1 open connection rests' : `${count} open connections rest`} on it${isLast ? ', and no other root of the bundle lasts longer' : ''}`,
       notBefore: root.validFromDate.getTime(),
       notAfter: endOf(root),

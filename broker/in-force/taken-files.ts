@@ -2,11 +2,19 @@
 
 import { type Judging, objectionTo } from '../config/place-checks.ts';
 import type { Place } from '../config/places.ts';
-import type { FileContent } from '../files/file-content.ts';
+import { type FileContent, readContent } from '../files/file-content.ts';
 
 /** Files that are not to be used: what is wrong with them, for the operator. */
 export class NotTaken extends Error {
   override readonly name = 'NotTaken';
+}
+
+export const MAX_FILE_BYTES: number = 1 << 20;
+
+/** By path, as `TakenFiles` takes them. */
+export async function readFiles(places: readonly Place[]): Promise<ReadonlyMap<string, FileContent>> {
+  const contents = await Promise.all(places.map(({ path }) => readContent(path, MAX_FILE_BYTES)));
+  return new Map(contents.map((content) => [content.path, content]));
 }
 
 /** Files that stand for one thing, such as a certificate and its key: they come into force together or not at all. */
@@ -27,7 +35,7 @@ export type Outcome = 'kept' | 'taken' | 'refused' | 'put-back';
 
 /** What certain files say, as it was when they were last good. Files that cannot be used change nothing but `refusal`. */
 export class TakenFiles<T> {
-  #options: TakenFilesOptions<T>;
+  readonly #options: TakenFilesOptions<T>;
   #inForce: { readonly value: T; readonly sha256: readonly string[] };
   #refusal = '';
   #lastRefused = '';
@@ -77,20 +85,6 @@ export class TakenFiles<T> {
     this.#refusal = '';
     this.#lastRefused = '';
     return 'taken';
-  }
-
-  /**
-   * Reads the same thing from other paths.
-   *
-   * @returns what puts it into force
-   * @throws NotTaken
-   */
-  moveTo(places: readonly [Place, ...Place[]], files: ReadonlyMap<string, FileContent>): () => void {
-    const options = { ...this.#options, places };
-    const moved = new TakenFiles<T>({ ...options, read: (texts) => options.read(texts, this.value) }, files);
-    return () => {
-      [this.#options, this.#inForce, this.#refusal, this.#lastRefused] = [options, moved.#inForce, '', ''];
-    };
   }
 
   #digests(files: ReadonlyMap<string, FileContent>): readonly string[] {

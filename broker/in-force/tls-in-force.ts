@@ -1,24 +1,25 @@
-/** The certificates, keys and trust bundle that the listeners go by, followed as their files change. */
+/** The certificates, keys and trust bundles that the listeners go by, followed as their sources change. */
 
+import { hash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import type { LastmileConfig } from '../config/config.ts';
 import type { Prepared } from '../config/config-part.ts';
 import type { Place } from '../config/places.ts';
 import { configuredUsers } from '../config/process-users.ts';
-import { type FileContent, readContent } from '../files/file-content.ts';
+import type { FileContent } from '../files/file-content.ts';
 import { WatchedFiles } from '../files/watched-files.ts';
 import type { GatewayConfiguration, TlsMaterial } from '../gateway/protocol.ts';
-import { type JwtAuthority, readBundleFile, type SpiffeBundle } from '../identity/bundles/spiffe-bundle.ts';
+import type { JwtAuthority, SpiffeBundle } from '../identity/bundles/spiffe-bundle.ts';
+import { authoritiesOf } from '../identity/bundles/succession.ts';
 import { Fetcher } from '../identity/fetch/parent/fetcher.ts';
-import { IdentityError } from '../identity/identity.ts';
 import { lifeStage } from '../identity/x509/lifetime.ts';
-import {
-  readServerCertificate,
-  type ServerCertificate,
-  ServerCertificateError,
-} from '../identity/x509/server-certificate.ts';
+import type { ServerCertificate } from '../identity/x509/server-certificate.ts';
 import type { Log } from '../telemetry/log.ts';
 import { type Ending, EndingsTold, endingCertificate, endingRoots, endingWarning } from './endings.ts';
-import { NotTaken, type Outcome, TakenFiles } from './taken-files.ts';
+import { moment } from './successors.ts';
+import { MAX_FILE_BYTES, NotTaken, type Outcome, type TakenFiles } from './taken-files.ts';
+import { openTlsSources, type TlsSources } from './tls-sources.ts';
+import type { TrustContext, TrustSources } from './trust-sources.ts';
 
 /** The broker cannot start with these files. */
 export class TlsError extends Error {
@@ -26,7 +27,9 @@ export class TlsError extends Error {
 }
 
 interface TlsInForceOptions {
-  readonly config: Pick<LastmileConfig, 'places' | 'profile' | 'isolation' | 'trustDomain'>;
+  readonly config: LastmileConfig;
+  /** Files alone are read: no endpoint and no agent is asked. */
+  readonly isOffline?: boolean;
   readonly log: Log;
   /** Milliseconds since the epoch. The machine's own clock: it is what clients go by. */
   readonly now?: () => number;
@@ -49,11 +52,9 @@ interface TlsFile {
 /** Called in the turn in which something new came into force. What it returns settles when new connections get it. */
 type TlsFollower = (change: TlsChange) => unknown;
 
-const MAX_BYTES = 1 << 20;
-
 /**
  * What the listeners show and whom they believe: certificate and key of the broker, those of the pages and of what is
- * published, and the trust bundle. Watched, and taken up whole or not at all: a file that cannot be used is refused and
+ * published, and the trust bundles. Watched, and taken up whole or not at all: a file that cannot be used is refused and
  * told of, and what was in force stays.
  *
  * A bad certificate keeps no root in force that was taken away: each stands for itself.
@@ -63,65 +64,32 @@ export class TlsInForce {
   readonly fetcher: Fetcher;
   readonly #log: Log;
   readonly #now: () => number;
-  readonly #broker: TakenFiles<ServerCertificate>;
-  readonly #pages: TakenFiles<ServerCertificate> | undefined;
-  readonly #publication: TakenFiles<ServerCertificate> | undefined;
-  readonly #bundle: TakenFiles<SpiffeBundle>;
-  #watched: WatchedFiles;
+  readonly #context: TrustContext;
+  /** Both are set by `open`. */
+  #sources!: TlsSources;
+  #watched!: WatchedFiles;
+  #isOpen = false;
+  /** What followers were told of last. */
+  #inForce: ReturnType<TrustSources['current']> = [];
+  #bundles: readonly SpiffeBundle[] = [];
+  #problemsTold: readonly string[] = [];
   #followed: Promise<unknown> = Promise.resolve();
   readonly #followers = new Set<TlsFollower>();
   readonly #counters = new Set<(authority: string) => number>();
   readonly #told: EndingsTold;
 
-  private constructor(options: TlsInForceOptions, files: ReadonlyMap<string, FileContent>) {
-    const { config, log, now = Date.now } = options;
+  private constructor({ config, log, now = Date.now }: TlsInForceOptions) {
     this.#log = log;
-    this.fetcher = new Fetcher(configuredUsers(config.isolation).fetcher, log);
     this.#now = now;
     this.#told = new EndingsTold(log);
-    const place = (key: string): Place => {
-      const found = config.places.find((candidate) => candidate.key === key);
-      if (found === undefined) throw new Error(`lastmile.yaml has no ${key}`);
-      return found;
-    };
-    this.#broker = new TakenFiles(
-      {
-        places: [place('broker.certificate'), place('broker.key')],
-        judging: config,
-        read: ([certificate = '', key = ''], before) => successor(certificate, key, before, now()),
-      },
-      files,
-    );
-    const https = (listener: string): TakenFiles<ServerCertificate> | undefined =>
-      config.places.some(({ key }) => key === `${listener}.certificate`)
-        ? new TakenFiles(
-            {
-              places: [place(`${listener}.certificate`), place(`${listener}.key`)],
-              judging: config,
-              // Its clients go by its DNS name: it need not be an X.509-SVID.
-              read: ([certificate = '', key = ''], before) =>
-                successor(certificate, key, before && { ...before, uri: undefined }, now()),
-            },
-            files,
-          )
-        : undefined;
-    this.#pages = https(PAGES);
-    this.#publication = https(PUBLICATION);
-    this.#bundle = new TakenFiles(
-      {
-        places: [place('trust_bundle')],
-        judging: config,
-        read: ([pem = ''], before) => readBundle(config.trustDomain, pem, before !== undefined, now()),
-      },
-      files,
-    );
-    this.#watched = this.#watcher();
+    this.fetcher = new Fetcher(configuredUsers(config.isolation).fetcher, log);
+    this.#context = { fetch: this.fetcher.fetch, now, log, changed: () => this.#settle([]) };
   }
 
   #watcher(): WatchedFiles {
     return new WatchedFiles({
       paths: this.#all().flatMap(({ places }) => places.map(({ path }) => path)),
-      maxBytes: MAX_BYTES,
+      maxBytes: MAX_FILE_BYTES,
       // Every time: what was refused for the time, or for a file's mode, becomes good without a change of content.
       looked: (contents) => {
         this.#offer(contents);
@@ -133,26 +101,33 @@ export class TlsInForce {
 
   /** @throws TlsError when there is nothing to start with. What has ended or is not valid yet is taken, and told of. */
   static async open(options: TlsInForceOptions): Promise<TlsInForce> {
-    const paths = options.config.places.filter(({ key }) => KEYS.includes(key)).map(({ path }) => path);
-    const contents = await Promise.all(paths.map((path) => readContent(path, MAX_BYTES)));
+    const opened = new TlsInForce(options);
     try {
-      const opened = new TlsInForce(options, new Map(contents.map((content) => [content.path, content])));
-      opened.#told.tell(opened.endings(), opened.#now());
-      return opened;
+      opened.#sources = await openTlsSources(options.config, opened.#context, options);
     } catch (error) {
-      if (!(error instanceof NotTaken)) throw error;
-      throw new TlsError(error.message, { cause: error });
+      await opened.fetcher.close();
+      throw error instanceof NotTaken ? new TlsError(error.message, { cause: error }) : error;
     }
+    opened.#watched = opened.#watcher();
+    opened.#isOpen = true;
+    opened.#settle([]);
+    opened.#told.tell(opened.endings(), opened.#now());
+    return opened;
   }
 
   /** Of the broker's own trust domain. */
   get bundle(): SpiffeBundle {
-    return this.#bundle.value;
+    return this.#bundles[0]!;
   }
 
   /** Of every trust domain that is served. When one changes, followers are told `isBundleNew`. */
   get bundles(): readonly SpiffeBundle[] {
-    return [this.bundle];
+    return this.#bundles;
+  }
+
+  /** Operators, auditors and approvers are of the broker's own trust domain: no other reaches their listener. */
+  bundlesFor(role: GatewayConfiguration['role']): readonly SpiffeBundle[] {
+    return role === 'workload' ? this.#bundles : [this.bundle];
   }
 
   /** The keys that sign the JWT-SVIDs of a trust domain; none when it is not served. */
@@ -160,36 +135,66 @@ export class TlsInForce {
     return this.bundles.find((bundle) => bundle.trustDomain === trustDomain)?.jwtAuthorities ?? [];
   }
 
-  /** SHA-256, hex, of the trust bundle's file as it was taken. */
+  /** SHA-256, hex: of the only bundle, as `trustDomains` has it, or else of one line `NAME DIGEST` for each. */
   get bundleSha256(): string {
-    return this.#bundle.sha256[0] ?? '';
+    const lines = this.#inForce.map(({ bundle, sha256 }) => `${bundle.trustDomain} ${sha256}\n`);
+    return lines.length === 1 ? this.#inForce[0]!.sha256 : hash('sha256', lines.sort().join(''));
+  }
+
+  /** TrustDomainStatus of admin.proto. */
+  trustDomains(): readonly object[] {
+    return this.#inForce.map(({ bundle, source, sha256 }) => ({
+      name: bundle.trustDomain,
+      source: source.path,
+      x509Authorities: bundle.roots.length,
+      jwtAuthorities: bundle.jwtAuthorities.length,
+      sequence: String(bundle.sequence ?? ''),
+      sha256,
+    }));
+  }
+
+  /** The child processes that have been started, by name. */
+  processes() {
+    const all = { fetcher: this.fetcher.process, 'workload API client': this.#sources.trust.agent?.process };
+    return Object.entries(all).flatMap(([name, child]) =>
+      child && child.state !== 'stopped' ? [{ name, child }] : [],
+    );
   }
 
   /** For gateways of this role. A key goes to the process that shows its certificate, and to no other. */
   material(role: GatewayConfiguration['role'] | 'publication'): TlsMaterial {
     if (role === 'publication') {
-      if (this.#publication === undefined) throw new Error('lastmile.yaml has no listen.publication');
-      const { certificate, key } = this.#publication.value;
+      if (this.#sources.publication === undefined) throw new Error('lastmile.yaml has no listen.publication');
+      const { certificate, key } = this.#sources.publication.value;
       return { certificate, key, trustBundle: [] };
     }
-    const { certificate, key } = this.#broker.value;
-    const pages = role === 'control' ? this.#pages?.value : undefined;
+    const { certificate, key } = this.#own;
+    const pages = role === 'control' ? this.#sources.pages?.value : undefined;
     return {
       certificate,
       key,
       trustBundle: this.bundle.roots.map(String),
+      federated: this.bundlesFor(role)
+        .slice(1)
+        .map(({ trustDomain, roots }) => ({ trustDomain, roots: roots.map(String) })),
       ...(pages === undefined ? {} : { pages: { certificate: pages.certificate, key: pages.key } }),
     };
   }
 
   /** The SPIFFE ID in the broker's own certificate; empty if it has none. */
   get brokerId(): string {
-    return this.#broker.value.uri ?? '';
+    return this.#own.uri ?? '';
+  }
+
+  get #own(): ServerCertificate {
+    const own = this.#sources.broker ?? this.#sources.svid;
+    if (own === undefined) throw new Error('the Workload API has not been asked');
+    return own.value;
   }
 
   /** The broker's own certificate has ended: nobody who checks it connects any more. */
   get hasEnded(): boolean {
-    return lifeStage(this.#broker.value, this.#now()) === 'ended';
+    return lifeStage(this.#own, this.#now()) === 'ended';
   }
 
   /** @returns what ends it */
@@ -203,8 +208,16 @@ export class TlsInForce {
     this.#counters.add(counter);
   }
 
-  startWatching(): Promise<void> {
-    return this.#watched.start();
+  async startWatching(): Promise<void> {
+    await this.#watched.start();
+    await this.#sources.trust
+      .prune()
+      .catch((error) => this.#log('warn', 'old bundles cannot be removed', { error: String(error) }));
+  }
+
+  /** Asks every bundle endpoint now. */
+  fetchBundles(): Promise<unknown> {
+    return Promise.all(this.#sources.trust.domains.map(({ endpoint }) => endpoint?.refresh()));
   }
 
   /** Reads the files now. */
@@ -217,32 +230,36 @@ export class TlsInForce {
     return this.#followed;
   }
 
-  /** Files at other paths have to pass the same checks as a replaced file. @throws NotTaken */
-  async prepare(next: Pick<LastmileConfig, 'places'>): Promise<Prepared | undefined> {
-    const moves: (() => void)[] = [];
-    for (const taken of this.#all()) {
-      const places = taken.places.map(({ key }) => next.places.find((place) => place.key === key)!);
-      if (places.every(({ path }, i) => path === taken.places[i]!.path)) continue;
-      const files = await Promise.all(places.map(({ path }) => readContent(path, MAX_BYTES)));
-      moves.push(
-        taken.moveTo(places as [Place, ...Place[]], new Map(files.map((file) => [file.path, file]))),
-      );
-    }
-    if (moves.length === 0) return undefined;
+  /** Other sources have to pass the same checks as a replaced file. @throws NotTaken */
+  async prepare(config: LastmileConfig): Promise<Prepared | undefined> {
+    const before = this.#sources;
+    const keysOf = ({ trustDomains, workloadApi, broker, listen }: LastmileConfig) => [
+      trustDomains,
+      workloadApi,
+      broker,
+      listen,
+    ];
+    if (isDeepStrictEqual(keysOf(config), keysOf(before.config))) return undefined;
+    const next = await openTlsSources(config, this.#context, { before });
     return {
+      undo: () => next.trust.close(before.trust),
       commit: () => {
-        const before = this.bundleSha256;
-        for (const move of moves) move();
+        this.#sources = next;
+        const closed = before.trust.close(next.trust);
         this.#watched.close();
         this.#watched = this.#watcher();
-        return Promise.all([this.#tell({ isBundleNew: this.bundleSha256 !== before }), this.startWatching()]);
+        this.#settle([], true);
+        return Promise.all([closed, this.#followed, this.startWatching()]);
       },
     };
   }
 
+  /** Child processes end soon after. Safe to call again. */
   close(): void {
+    this.#isOpen = false;
     this.#watched.close();
     this.#followers.clear();
+    void this.#sources.trust.close();
     void this.fetcher.close();
   }
 
@@ -258,56 +275,101 @@ export class TlsInForce {
     );
   }
 
+  /** What endpoints and the Workload API fail to deliver. What they gave before stays in force. */
+  problems(): readonly string[] {
+    const { trust, svid } = this.#sources;
+    return [...trust.problems(), ...(svid?.refusal ? [svid.refusal] : [])];
+  }
+
   warnings(): readonly string[] {
     const now = this.#now();
-    return [...this.refusals(), ...this.endings().flatMap((ending) => endingWarning(ending, now) ?? [])];
+    const empty = this.#inForce.filter(
+      ({ bundle, isFile }) => (isFile || !this.#sources.isOffline) && authoritiesOf(bundle).length === 0,
+    );
+    return [
+      ...this.refusals(),
+      ...this.problems().map((problem) => `${problem} (what it gave before stays in force)`),
+      ...empty.map(
+        ({ bundle, source }) =>
+          `${source.key}: no authority of ${bundle.trustDomain} is known: all its SVIDs are refused`,
+      ),
+      ...this.endings().flatMap((ending) => endingWarning(ending, now) ?? []),
+    ];
   }
 
   /** Everything whose end somebody would notice. */
   endings(): readonly Ending[] {
+    const { broker, svid, pages, publication, trust } = this.#sources;
     const shown = [
-      [this.#broker, 'clients refuse the broker then, operators too'] as const,
-      ...(this.#pages === undefined ? [] : [[this.#pages, 'browsers refuse the pages then'] as const]),
-      ...(this.#publication === undefined
-        ? []
-        : [[this.#publication, 'verifiers get no public keys then'] as const]),
-    ];
+      [broker ?? svid, 'clients refuse the broker then, operators too'],
+      [pages, 'browsers refuse the pages then'],
+      [publication, 'verifiers get no public keys then'],
+    ] as const;
     const count = (authority: string): number =>
       [...this.#counters].reduce((sum, counter) => sum + counter(authority), 0);
     return [
-      ...shown.flatMap(([{ value, places }, consequence]) =>
-        endingCertificate(places[0], value, consequence),
+      ...shown.flatMap(([one, consequence]) =>
+        one
+          ? endingCertificate('places' in one ? one.places[0] : trust.agentPlace, one.value, consequence)
+          : [],
       ),
-      ...endingRoots(this.#bundle.places[0], this.bundle, count),
+      ...this.#inForce.flatMap(({ source, bundle }) => endingRoots(source, bundle, count)),
     ];
   }
 
-  #all(): readonly Pick<TakenFiles<unknown>, 'places' | 'sha256' | 'refusal' | 'moveTo'>[] {
-    return [this.#broker, this.#pages, this.#publication, this.#bundle].filter(
-      (taken) => taken !== undefined,
-    );
+  #all(): readonly Pick<TakenFiles<unknown>, 'places' | 'sha256' | 'refusal'>[] {
+    const { broker, pages, publication, trust } = this.#sources;
+    const ofDomains = trust.domains.flatMap(({ file, ca }) => [file, ca]);
+    return [broker, pages, publication, ...ofDomains].filter((taken) => taken !== undefined);
   }
 
   #offer(contents: readonly FileContent[]): void {
+    const { broker, pages, publication, trust } = this.#sources;
     const files = new Map(contents.map((content) => [content.path, content]));
     const lines: (() => void)[] = [];
-    const bundle = this.#take(this.#bundle, files, lines, ({ roots }) => ({
-      roots: roots.length,
-    }));
-    const ends = ({ notAfter }: ServerCertificate) => ({ ends: moment(notAfter) });
-    this.#take(this.#broker, files, lines, ends);
-    for (const taken of [this.#pages, this.#publication])
-      if (taken !== undefined) this.#take(taken, files, lines, ends);
-    if (lines.length === 0) return;
-    // Whoever reads such a line may connect by the new file at once.
-    void this.#tell({ isBundleNew: bundle === 'taken' }).then(() => {
-      for (const line of lines) line();
-    });
+    for (const domain of trust.domains) {
+      const [file, ca] = [domain.file, domain.ca].map(
+        (taken) => taken && this.#take(taken, files, lines, ({ roots }) => ({ roots: roots.length })),
+      );
+      if (file === 'taken') domain.startOver();
+      if (file === 'taken' || ca === 'taken') void domain.endpoint?.refresh();
+    }
+    for (const taken of [broker, pages, publication])
+      if (taken !== undefined)
+        this.#take(taken, files, lines, ({ notAfter }) => ({ ends: moment(notAfter) }));
+    this.#settle(lines);
   }
 
-  #tell(change: TlsChange): Promise<unknown> {
-    this.#followed = Promise.all([...this.#followers].map((follower) => follower(change)));
-    return this.#followed;
+  /** Puts what the sources say now into force, and tells followers in the same turn. `lines` are logged when they have followed. */
+  #settle(lines: (() => void)[], areSourcesNew = false): void {
+    if (!this.#isOpen) return;
+    const { trust, svid } = this.#sources;
+    const [before, sha256Before] = [this.#inForce, this.bundleSha256];
+    this.#inForce = trust.current();
+    const isBundleNew = this.bundleSha256 !== sha256Before;
+    if (isBundleNew) this.#bundles = this.#inForce.map(({ bundle }) => bundle);
+    for (const { bundle, source, sha256, isFile } of this.#inForce) {
+      const { trustDomain } = bundle;
+      if (isFile || before.some((old) => old.sha256 === sha256 && old.bundle.trustDomain === trustDomain))
+        continue;
+      const fields = { key: source.key, trustDomain, sha256, authorities: authoritiesOf(bundle).join(' ') };
+      lines.push(() => this.#log('info', 'a bundle came into force', fields));
+    }
+    if (svid?.look(this.#now()) === true)
+      lines.push(() =>
+        this.#log('info', 'an X.509-SVID came into force', { ends: moment(svid.value.notAfter) }),
+      );
+    const problems = this.problems();
+    for (const why of problems)
+      if (!this.#problemsTold.includes(why))
+        this.#log('warn', 'a source of bundles or of the X.509-SVID fails', { why });
+    this.#problemsTold = problems;
+    if (lines.length === 0 && !areSourcesNew) return;
+    this.#followed = Promise.all([...this.#followers].map((follower) => follower({ isBundleNew })));
+    // Whoever reads such a line may connect by what is new at once.
+    void this.#followed.then(() => {
+      for (const line of lines) line();
+    });
   }
 
   #take<T>(
@@ -331,57 +393,4 @@ export class TlsInForce {
       });
     return outcome;
   }
-}
-
-const PAGES = 'listen.pages';
-const PUBLICATION = 'listen.publication';
-const KEYS: readonly string[] = [
-  'broker.certificate',
-  'broker.key',
-  `${PAGES}.certificate`,
-  `${PAGES}.key`,
-  `${PUBLICATION}.certificate`,
-  `${PUBLICATION}.key`,
-  'trust_bundle',
-];
-
-/** @throws NotTaken for what is wrong, and for what would serve worse than what is in force */
-function successor(
-  certificate: string,
-  key: string,
-  before: ServerCertificate | undefined,
-  now: number,
-): ServerCertificate {
-  const next = asNotTaken(() => readServerCertificate(certificate, key));
-  if (before === undefined) return next;
-  const stage = lifeStage(next, now);
-  if (stage === 'ended') throw new NotTaken(`the certificate has ended at ${moment(next.notAfter)}`);
-  if (stage === 'not-yet')
-    throw new NotTaken(`the certificate is not valid before ${moment(next.notBefore)}: compare the clocks`);
-  if (before.uri !== undefined && next.uri !== before.uri)
-    throw new NotTaken(
-      `the certificate is for ${next.uri ?? 'no SPIFFE ID'}, and clients know the broker as ${before.uri}: restart the broker if that is meant`,
-    );
-  return next;
-}
-
-function readBundle(trustDomain: string, text: string, isAnother: boolean, now: number): SpiffeBundle {
-  const bundle = asNotTaken(() => readBundleFile(trustDomain, text));
-  if (isAnother && bundle.roots.every((root) => !(now <= root.validToDate.getTime())))
-    throw new NotTaken('every root of it has ended');
-  return bundle;
-}
-
-function asNotTaken<T>(read: () => T): T {
-  try {
-    return read();
-  } catch (error) {
-    const isKnown = error instanceof ServerCertificateError || error instanceof IdentityError;
-    if (!isKnown) throw error;
-    throw new NotTaken(error.message, { cause: error });
-  }
-}
-
-function moment(time: number): string {
-  return Number.isNaN(time) ? 'a time that cannot be read' : new Date(time).toISOString();
 }

@@ -44,7 +44,7 @@ interface PolicyHolderOptions {
   /** What is in force, remembered beside the log. */
   readonly store: PolicyStore;
   /** Keys that there are and workloads that were seen: rules about none of them are warned of. */
-  readonly names?: (() => Pick<KnownNames, 'knownKeys' | 'knownWorkloads'>) | undefined;
+  readonly names?: (() => Pick<KnownNames, 'trustDomains' | 'knownKeys' | 'knownWorkloads'>) | undefined;
   /** Keys that are another on each of their tokens. */
   readonly severalKeys?: (() => readonly SeveralKeys[]) | undefined;
   /** Asked when governance wants people to agree. Undefined: nobody can be asked, and nothing governed changes. */

@@ -78,6 +78,7 @@ export async function openCore(
   // Tokens are opened after the log and closed after it: one of them signs its last checkpoint.
   await using workers = new AsyncDisposableStack();
   await using opened = new AsyncDisposableStack();
+  opened.defer(() => tls.close());
   const issuers = prepared?.issuers ?? (await IssuersInForce.open({ config, tls, log }));
   workers.defer(() => issuers.close());
   // What is made from here on, by this process and its children, is for its owner alone.
@@ -115,7 +116,11 @@ export async function openCore(
     audit,
     store: asPort(new PolicyRows(store)),
     severalKeys: () => severalKeysIn(catalog),
-    names: () => ({ knownKeys: catalog.names(), knownWorkloads: audit.reader.workloads() }),
+    names: () => ({
+      trustDomains: tls.bundles.map(({ trustDomain }) => trustDomain),
+      knownKeys: catalog.names(),
+      knownWorkloads: audit.reader.workloads(),
+    }),
     approvals: () => approvals,
     log,
   });

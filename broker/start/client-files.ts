@@ -66,15 +66,26 @@ async function reachOf(
   config: LastmileConfig,
   { workloads, control }: Readonly<Record<'workloads' | 'control', string>>,
 ): Promise<Reach> {
-  const { raw } = new X509Certificate(await readFile(config.broker.certificate));
-  const uris = parseCertificate(raw).alternativeNames.map((name) => name.uniformResourceIdentifier);
+  const { trustBundle, broker } = config;
+  // Clients read PEM files. Where the broker has none, theirs stays the CA that has issued their SVIDs.
+  const isPem =
+    trustBundle !== undefined && !(await readFile(trustBundle, 'utf8')).trimStart().startsWith('{');
   return {
     target: workloads,
     control,
-    brokerId: uris.find((uri) => uri !== undefined) ?? '',
-    ...(config.broker.dnsName === undefined ? {} : { brokerDnsName: config.broker.dnsName }),
-    trustBundle: withinInstance(config.directory, config.trustBundle),
+    brokerId: await brokerIdOf(config),
+    ...(broker.dnsName === undefined ? {} : { brokerDnsName: broker.dnsName }),
+    trustBundle: isPem ? withinInstance(config.directory, trustBundle) : 'pki/ca.crt',
   };
+}
+
+async function brokerIdOf({ broker, workloadApi, trustDomain }: LastmileConfig): Promise<string> {
+  if (broker.certificate === undefined)
+    return workloadApi?.spiffeId ?? `spiffe://${trustDomain}/lastmile/broker`;
+  const { raw } = new X509Certificate(await readFile(broker.certificate));
+  return (
+    parseCertificate(raw).alternativeNames.flatMap((name) => name.uniformResourceIdentifier ?? [])[0] ?? ''
+  );
 }
 
 /** Relative to the instance where it is in there, so that an instance can be moved. */

@@ -11,7 +11,7 @@ import type { GatewayConfiguration, Refusal, RefusedPeer } from '../gateway/prot
 import { refusalOfIdentity } from '../gateway/refusal.ts';
 import { strangerOf } from '../identity/credential/holder.ts';
 import { IdentityError } from '../identity/identity.ts';
-import type { TlsInForce } from '../in-force/tls-in-force.ts';
+import type { TlsChange, TlsInForce } from '../in-force/tls-in-force.ts';
 import { TrustedConnections } from '../in-force/trusted-connections.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { PagesAndCourier, PagesWiring } from './pages-and-courier.ts';
@@ -136,8 +136,9 @@ async function startGroup(
   const answering = Promise.withResolvers<{ core: Listenable; desk: PagesWiring | undefined }>();
   const refused = (reason: Refusal, count: number): void =>
     void answering.promise.then(({ core }) => core.refused(reason, count));
-  const connections = new TrustedConnections(() => tls.bundle);
+  const connections = new TrustedConnections(() => tls.bundlesFor(role));
   tls.countConnectionsBy((authority) => connections.restingOn(authority));
+  const atStart = tls.followed();
   const gateway: Gateway = await startGateway({
     configuration: {
       role,
@@ -190,7 +191,7 @@ async function startGroup(
     onPage: pages && ((call) => answering.promise.then(({ desk }) => desk!.onPage(call))),
     onPagesGone: () => void answering.promise.then(({ desk }) => desk?.onPagesGone()),
   });
-  const unfollow = tls.follow(({ isBundleNew }) => {
+  const renew = ({ isBundleNew }: TlsChange) => {
     // In the broker first: from here on nothing of theirs is served, whatever the gateway does.
     const distrusted = isBundleNew ? connections.judgeAgain() : [];
     const shown = gateway.renewCertificates(tls.material(role));
@@ -198,7 +199,10 @@ async function startGroup(
     if (distrusted.length > 0)
       log('warn', 'connections whose authority was taken away are ended', { count: distrusted.length });
     return shown;
-  });
+  };
+  const unfollow = tls.follow(renew);
+  // A bundle endpoint or the Workload API has spoken while the gateways started.
+  if (tls.followed() !== atStart) await renew({ isBundleNew: true });
   return {
     gateway,
     answer: (core) => {

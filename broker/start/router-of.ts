@@ -45,7 +45,7 @@ export function routerOf(
       ...operatorHandlers({
         policy: () => policy.current,
         keyUse,
-        trustDomains: [config.trustDomain],
+        trustDomains: () => parts.configuration.current.trustDomains.map(({ name }) => name),
         catalog: parts.catalog,
         issuers: () => parts.configuration.current.attestation.issuers.map(({ name }) => name),
         evidence: parts.attesting.evidence,

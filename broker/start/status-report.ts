@@ -155,6 +155,9 @@ export class StatusReport {
         ),
         ...optionalProcess('courier', pagesAndCourier.courier?.status()),
         ...optionalProcess('verifier', this.#parts.issuers.verifier.status),
+        ...this.#parts.tls
+          .processes()
+          .map(({ name, child }) => processStatus(name, child.pid, child.uid, child.state, child.restarts)),
       ],
       refusedHandshakes: Object.fromEntries(
         REFUSALS.filter((reason) => refusedHandshakes.sinceStart.has(reason)).map((reason) => [
@@ -167,6 +170,7 @@ export class StatusReport {
           ([, count]) => count > 0,
         ),
       ),
+      trustDomains: this.#parts.tls.trustDomains(),
       softwareGeneration: generation.current,
       publication: this.#parts.publication.status(),
     };

@@ -15,6 +15,7 @@ import {
   type RoleCode,
   VERIFIER_CODE,
   WORKER_CODE,
+  WORKLOAD_API_CODE,
   withTarget,
 } from './role-code.ts';
 
@@ -54,7 +55,12 @@ export function fetcherFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, FETCHER_CODE))];
 }
 
-/** For the publication gateway, likewise: it reads its own few modules, and no package. */
+/** For the client of the Workload API, likewise. */
+export function workloadApiFlags(root: string): string[] {
+  return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, WORKLOAD_API_CODE))];
+}
+
+/** For the publication gateway, as for the other gateways: it reads its own few modules, and no package. */
 export function publicationFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, PUBLICATION_CODE))];
 }

@@ -88,6 +88,23 @@ export const FETCHER_CODE: RoleCode = {
   ],
 };
 
+export const WORKLOAD_API_CODE: RoleCode = {
+  own: [
+    'broker/client/workload-api/',
+    'broker/identity/workload-api/child/',
+    'broker/identity/workload-api/protocol',
+    'broker/proto/third-party/spiffe/',
+    'hsm-adapters/processes/',
+  ],
+  // gRPC without the parsers of certificates, and what reads a .proto file.
+  packages: [
+    ...GATEWAY_CODE.packages.filter((name) => !FETCHER_CODE.packages.includes(name)),
+    '@protobufjs/codegen',
+    '@protobufjs/fetch',
+    '@protobufjs/path',
+  ],
+};
+
 export const WORKER_CODE: RoleCode = {
   own: [
     'hsm-adapters/adapter',

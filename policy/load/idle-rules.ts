@@ -13,6 +13,8 @@ import type { LoadedRule } from './load-rule.ts';
 export interface KnownNames {
   /** The trust domain that is served, to warn of rules about others. */
   readonly trustDomain?: string | undefined;
+  /** In its place, where several are served. */
+  readonly trustDomains?: readonly string[] | undefined;
   /** Names of all keys there are, to warn of rules about none of them. */
   readonly knownKeys?: readonly string[] | undefined;
   /** SPIFFE IDs of all workloads that are known, to warn of rules about none of them. */
@@ -115,15 +117,18 @@ function warnOfRawSigning(rules: readonly LoadedRule[], typed: readonly LoadedRu
 
 function warnOfNames(
   rule: LoadedRule,
-  { trustDomain, report }: Look,
+  { trustDomain, trustDomains = trustDomain === undefined ? [] : [trustDomain], report }: Look,
   keys: readonly (readonly string[])[] | undefined,
   workloads: readonly (readonly string[])[] | undefined,
 ): void {
   const path = ['rules', rule.index];
-  if (trustDomain !== undefined && rule.workloads.every((pattern) => pattern.segments[0] !== trustDomain)) {
+  if (
+    trustDomains.length > 0 &&
+    rule.workloads.every((pattern) => !trustDomains.includes(pattern.segments[0]!))
+  ) {
     report.warn(
       [...path, 'workloads'],
-      `the rule \`${rule.id}\` never matches: only workloads of ${quoteSource(trustDomain)} are served`,
+      `the rule \`${rule.id}\` never matches: only workloads of ${trustDomains.map((name) => quoteSource(name)).join(', ')} are served`,
     );
   } else if (workloads !== undefined && !matchAny(rule.workloads, workloads)) {
     report.warn([...path, 'workloads'], `the rule \`${rule.id}\` matches no workload that is known`);

@@ -114,9 +114,25 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: ['node:crypto'],
   },
   'broker/identity/bundles/': {
-    local: ['broker/identity/identity.ts', 'broker/identity/x509/'],
+    local: [
+      'broker/identity/identity.ts',
+      'broker/identity/x509/',
+      'broker/identity/fetch/protocol.ts',
+      FILES,
+    ],
     packages: [],
-    builtins: ['node:crypto'],
+    builtins: ['node:crypto', 'node:fs', 'node:fs/promises', 'node:path'],
+  },
+  'broker/identity/workload-api/parent/': {
+    local: ['broker/identity/', PROCESSES, ...CONTRACT],
+    packages: [],
+    builtins: [],
+  },
+  // The broker asks its agent with the client that workloads use.
+  'broker/identity/workload-api/child/': {
+    local: ['broker/identity/workload-api/protocol.ts', 'broker/client/workload-api/', PROCESSES],
+    packages: [],
+    builtins: [],
   },
   'broker/identity/jwt/': { local: ['policy/names/', FAILURE], packages: [], builtins: ['node:crypto'] },
   'broker/identity/oidc/': {
@@ -490,6 +506,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/gateway/protocol.ts',
       'broker/identity/',
       FILES,
+      'policy/names/spiffe-id.ts',
       'policy/source/',
       ...ADAPTER,
       ...CONTRACT,
@@ -545,6 +562,7 @@ const RESERVED: readonly { readonly target: string; readonly importers: readonly
   { target: 'broker/start/', importers: ['broker/start/', 'broker/main.ts'] },
   // A process boundary: whoever is on the other side is reached through its pipe.
   { target: 'broker/identity/fetch/child/', importers: ['broker/identity/fetch/child/'] },
+  { target: 'broker/identity/workload-api/child/', importers: ['broker/identity/workload-api/child/'] },
   { target: 'broker/gateway/child/', importers: ['broker/gateway/child/'] },
   { target: 'broker/identity/attest/child/', importers: ['broker/identity/attest/child/'] },
   // A stranger's JWT is taken apart in the verifier's process, never in the broker.

@@ -45,7 +45,7 @@ export function operatorServicesOf(
     policy: () => fixture.policy,
     lifecycle: new KeyLifecycle(fixture.catalog, fixture.keys),
     rotations: NO_ROTATIONS,
-    trustDomains: ['example.org'],
+    trustDomains: () => ['example.org'],
     issuers: () => ['github'],
     evidence: { read: () => Promise.reject(new Error('not asked here')) },
     publishedAt: () => '',

@@ -12,7 +12,7 @@ import { bounded, type OperatorMethods, requireReason } from './operator-methods
 export interface FreezeServices {
   readonly policy: () => PolicySet;
   /** Whose workloads are served: a freeze of any other would freeze nothing. */
-  readonly trustDomains: readonly string[];
+  readonly trustDomains: () => readonly string[];
   /** Names of `attestation.issuers` in force. */
   readonly issuers: () => readonly string[];
   readonly catalog: KeyCatalog;
@@ -105,7 +105,7 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
         throw invalid('the policy in force has no approver of that id');
       return subject;
     case 'issuer': {
-      const known = [...services.issuers(), ...services.trustDomains];
+      const known = [...services.issuers(), ...services.trustDomains()];
       if (!known.includes(subject))
         throw invalid(
           `an issuer is a name of attestation.issuers, or a trust domain for its JWT-SVIDs: ${known.join(', ')}`,
@@ -131,10 +131,10 @@ function servedId(services: FreezeServices, text: string): ReturnType<typeof par
       cause,
     });
   }
-  if (!services.trustDomains.includes(id.trustDomain)) {
+  if (!services.trustDomains().includes(id.trustDomain)) {
     throw new Failure(
       'REQUEST_INVALID',
-      `nobody of that trust domain is served: this broker serves ${services.trustDomains.join(', ')}`,
+      `nobody of that trust domain is served: this broker serves ${services.trustDomains().join(', ')}`,
     );
   }
   return id;

@@ -233,6 +233,7 @@ describe('status', () => {
     checkpointSize: 10,
     processes: [{ role: 'broker', pid: 1, uid: 0, state: 'running', restarts: 0, residentBytes: 69206016 }],
     tokens: [{ name: 'a', state: 'blocked' }],
+    trustDomains: [],
     refusedHandshakes: { SVID_EXPIRED: 3 },
     reads: { Verify: 12, ListKeys: 1 },
   };

@@ -15,7 +15,7 @@ export function addStatus(program: Command, context: CliContext): void {
     .command('status')
     .summary('how the broker is')
     .description(
-      'State, warnings, policy, log, processes, tokens and freezes. Exit code 1 when it is not serving. For operators.',
+      'State, warnings, policy, log, processes, trust domains, tokens and freezes. Exit code 1 when it is not serving. For operators.',
     )
     .addHelpText('after', '\nExample:\n  lastmile status\n')
     .action(async (flags: ConnectionFlags) => {
@@ -61,6 +61,16 @@ function statusText(status: GetStatusResponse__Output): string {
         p.state,
         p.restarts,
         `${Math.round(p.residentBytes / MIB)} MiB`,
+      ]),
+    ),
+    table(
+      ['TRUST DOMAIN', 'X.509 ROOTS', 'JWT KEYS', 'SEQUENCE', 'BUNDLE FROM'],
+      status.trustDomains.map((d) => [
+        d.name,
+        d.x509Authorities,
+        d.jwtAuthorities,
+        d.sequence || '-',
+        d.source,
       ]),
     ),
     publicationText(status.publication),

@@ -15,7 +15,7 @@ import { Queue } from './queue.ts';
 import { postWebhook, readSecrets, type Secret } from './webhook.ts';
 
 /**
- * The courier: the only process of Lastmile that calls out. It knows its destinations and their secrets, and notices;
+ * The courier: the only process of Lastmile that sends notices. It knows its destinations and their secrets, and notices;
  * no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken.
  *
  * Its working directory is its queue: it becomes a user that owns that directory and may not pass through those above.

@@ -10,11 +10,19 @@ import {
   type Server as TlsServer,
 } from 'node:tls';
 import { peerAddress } from '../../../policy/names/peer-address.ts';
-import { IdentityError } from '../../identity/identity.ts';
-import { type TrustBundle, trustBundleFromPem } from '../../identity/x509/trust-bundle.ts';
-import { MAX_CHAIN, verifyX509Svid } from '../../identity/x509/x509-svid.ts';
+import { IdentityError, type WorkloadIdentity } from '../../identity/identity.ts';
+import { ClientTrust } from '../../identity/x509/client-trust.ts';
+import { chainOf } from '../../identity/x509/peer-chain.ts';
+import { verifyX509Svid } from '../../identity/x509/x509-svid.ts';
 import type { GatewayConfiguration, Refusal, RefusedPeer, TlsMaterial } from '../protocol.ts';
-import { NOT_ATTESTED, refusedPeer, type Verdict, verdictOfIdentity, verdictOfTls } from '../refusal.ts';
+import {
+  NOT_ATTESTED,
+  refusedPeer,
+  type Verdict,
+  verdictOfIdentity,
+  verdictOfOpenSsl,
+  verdictOfTls,
+} from '../refusal.ts';
 import { keyOf, type SocketAddresses, Strangers, UNKNOWN } from './strangers.ts';
 import { HeldBytes, Workload } from './workload.ts';
 
@@ -38,7 +46,7 @@ export interface Connection {
   readonly number: number;
   /** `address:port`, for people. */
   readonly peer: string;
-  /** DER, leaf first, without the root. */
+  /** DER, leaf first. */
   readonly chain: readonly Buffer[];
   readonly socket: TLSSocket;
   readonly openedAt: number;
@@ -86,18 +94,18 @@ export class Listener {
   readonly #unattested = new Set<Connection>();
   readonly #greetings = new WeakMap<TLSSocket, Greeting>();
   #lastNumber = 0;
-  #bundle: TrustBundle;
+  #trust: ClientTrust;
 
   constructor(configuration: GatewayConfiguration, handlers: ListenerHandlers) {
     this.#configuration = configuration;
     this.#handlers = handlers;
     this.#strangers = new Strangers(placesOfStrangers(configuration));
     const greetings = this.#greetings;
-    this.#bundle = trustBundleFromPem(configuration.trustDomain, configuration.tls.trustBundle);
+    this.#trust = new ClientTrust(configuration.trustDomain, configuration.tls);
     this.#tls = createTlsServer({
-      ...secureContext(configuration.tls),
+      ...secureContext(configuration.tls, this.#trust),
       requestCert: true,
-      rejectUnauthorized: !this.#allowsSelfSigned,
+      rejectUnauthorized: this.#mayOpenSslRefuse,
       // Node calls it on the socket, which nobody else is shown before its handshake is over.
       ALPNCallback(this: unknown, { protocols }) {
         if (this instanceof TLSSocket) greetings.set(this, greeting(this));
@@ -118,8 +126,8 @@ export class Listener {
       }
       const leaf = this.#greetings.get(socket)?.leaf;
       const shown = leaf && this.#judge(chainOf(leaf));
-      const fault = shown && 'fault' in shown ? shown.fault : undefined;
-      this.#refuse(verdictOfTls(error, socket, fault), socket);
+      const ours = shown && ('fault' in shown ? shown.fault : 'accepted');
+      this.#refuse(verdictOfTls(error, socket, ours), socket);
     });
     this.#tcp = createServer({ noDelay: true }, (socket) => this.#accepted(socket));
   }
@@ -153,25 +161,32 @@ export class Listener {
 
   /** Certificates for new connections. Open ones whose chain the new bundle does not accept are ended. */
   renew(tls: TlsMaterial): void {
-    const bundle = trustBundleFromPem(this.#configuration.trustDomain, tls.trustBundle);
+    const trust = new ClientTrust(this.#configuration.trustDomain, tls);
     this.#tls.setSecureContext({
-      ...secureContext(tls),
+      ...secureContext(tls, trust),
       minVersion: 'TLSv1.3',
       secureOptions: constants.SSL_OP_NO_TICKET,
     });
-    this.#bundle = bundle;
-    for (const connection of this.#byNumber.values()) {
-      if (!connection.isSelfSigned && 'fault' in this.#judge(connection.chain)) connection.socket.destroy();
+    const shrunk = trust.shrunkSince(this.#trust).map((trustDomain) => `spiffe://${trustDomain}/`);
+    this.#trust = trust;
+    this.resize();
+    for (const { isSelfSigned, workload, chain, socket } of this.#byNumber.values()) {
+      if (isSelfSigned || !shrunk.some((prefix) => workload.spiffeId.startsWith(prefix))) continue;
+      if ('fault' in this.#judge(chain)) socket.destroy();
     }
   }
 
   /** The limits in its configuration have changed. */
   resize(): void {
     this.#strangers.most = placesOfStrangers(this.#configuration);
-    // Node reads it for each connection; `#secured` refuses whatever OpenSSL did not accept, either way.
-    Object.assign(this.#tls, { rejectUnauthorized: !this.#allowsSelfSigned });
+    // Node reads it for each connection; `#secured` decides either way.
+    Object.assign(this.#tls, { rejectUnauthorized: this.#mayOpenSslRefuse });
     if (this.#allowsSelfSigned) return;
     for (const { isSelfSigned, socket } of this.#byNumber.values()) if (isSelfSigned) socket.destroy();
+  }
+
+  get #mayOpenSslRefuse(): boolean {
+    return !this.#allowsSelfSigned && this.#trust.isAllInOpenSsl;
   }
 
   get #allowsSelfSigned(): boolean {
@@ -248,24 +263,28 @@ export class Listener {
     const chain = chainOf(this.#greetings.get(socket)?.leaf ?? socket.getPeerX509Certificate());
     const verdict = this.#judge(chain);
     const key = keyOf(socket);
+    const isTrusted = !('fault' in verdict) && (socket.authorized || !this.#trust.needsOpenSsl(verdict));
     // OpenSSL's last word on the chain: a self-signed certificate outside its validity has another.
     const isSelfSigned =
+      'fault' in verdict &&
       this.#allowsSelfSigned &&
       chain.length === 1 &&
       String(socket.authorizationError) === 'DEPTH_ZERO_SELF_SIGNED_CERT';
-    const isTrusted = socket.authorized && !('fault' in verdict);
     if (
       !(isTrusted || isSelfSigned) ||
       socket.alpnProtocol !== 'h2' ||
       key === UNKNOWN ||
       this.#byAddresses.has(key)
     ) {
-      this.#refuse('fault' in verdict ? verdictOfIdentity(verdict.fault) : verdictOfTls({}, socket), socket);
+      this.#refuse(
+        'fault' in verdict ? verdictOfIdentity(verdict.fault) : verdictOfOpenSsl(socket, 'accepted'),
+        socket,
+      );
       return;
     }
     const address = normal(socket.remoteAddress ?? '');
     const workload = isTrusted
-      ? this.#letIn(socket, verdict.spiffeId)
+      ? this.#letIn(socket, verdict.spiffeId.id)
       : Workload.ofStranger(this.#heldByStrangers, this.#configuration);
     if (workload === undefined) return;
     const connection: Connection = {
@@ -315,9 +334,9 @@ export class Listener {
     return workload;
   }
 
-  #judge(chain: readonly Buffer[]): { readonly spiffeId: string } | { readonly fault: IdentityError } {
+  #judge(chain: readonly Buffer[]): WorkloadIdentity | { readonly fault: IdentityError } {
     try {
-      return { spiffeId: verifyX509Svid(chain, this.#bundle, Date.now()).spiffeId.id };
+      return verifyX509Svid(chain, this.#trust.bundles, Date.now());
     } catch (error) {
       if (error instanceof IdentityError) return { fault: error };
       return { fault: new IdentityError('SVID_INVALID', 'the chain cannot be verified', { cause: error }) };
@@ -358,23 +377,13 @@ function normal(address: string): string {
   return peerAddress(address) ?? address;
 }
 
-/** What the client sent, and at most one certificate more: the verifier's own root, which it does not need. */
-function chainOf(leaf: X509Certificate | undefined): Buffer[] {
-  const chain: Buffer[] = [];
-  for (let at = leaf; at !== undefined && chain.length <= MAX_CHAIN; at = at.issuerCertificate) {
-    if (chain.length > 0 && at.subject === at.issuer) break;
-    chain.push(at.raw);
-  }
-  return chain;
-}
-
 /**
  * The bundle becomes what this process believes by default, which is what the server then verifies with. Given as `ca`,
  * its names would be sent to every client, and stock clients keep back a certificate whose issuer is not among them: they
  * would be told that they have none, during every change of roots.
  */
-function secureContext(tls: TlsMaterial): { key: string; cert: string } {
-  setDefaultCACertificates(tls.trustBundle);
+function secureContext(tls: TlsMaterial, trust: ClientTrust): { key: string; cert: string } {
+  setDefaultCACertificates(trust.forOpenSsl.roots.map(String));
   return { key: tls.key, cert: tls.certificate };
 }
 

@@ -1,9 +1,11 @@
+import { hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { bundleJson, jwtKey, x509Key } from '../../../test/fakes/bundles.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { IdentityError } from '../identity.ts';
+import { hasAuthority } from '../x509/trust-bundle.ts';
 import { verifyX509Svid } from '../x509/x509-svid.ts';
 import { readBundleFile, readSpiffeBundle } from './spiffe-bundle.ts';
 
@@ -58,6 +60,8 @@ describe('a bundle', () => {
     const bundles = [read(bundleJson([x509])), readBundleFile('partner.org', theirs.rootPem)];
     const verify = async (spiffeId: string) =>
       verifyX509Svid((await theirs.issue({ spiffeId })).chain, bundles, Date.now()).spiffeId.id;
+    const root = hash('sha256', bundles[1]!.roots[0]!.raw);
+    expect(bundles.map(({ trustDomain }) => hasAuthority(bundles, trustDomain, root))).toEqual([false, true]);
     expect(await verify('spiffe://partner.org/a')).toBe('spiffe://partner.org/a');
     await expect(verify('spiffe://example.org/a')).rejects.toMatchObject({ reason: 'SVID_UNTRUSTED' });
     await expect(verify('spiffe://third.org/a')).rejects.toMatchObject({

@@ -22,6 +22,24 @@ const MAX_JWT_AUTHORITIES = 64;
 /** Room for RSA with 8192 bits and a long `kid`. */
 const MAX_JWK_LENGTH = 2048;
 
+/** Vouches for nobody. */
+export function emptyBundle(trustDomain: string): SpiffeBundle {
+  return { trustDomain, roots: [], jwtAuthorities: [] };
+}
+
+/**
+ * The authorities of all trust domains reach a child process in one frame, which no partner may fill.
+ *
+ * @param isOwnFile `trust_bundle`, which has more room
+ * @throws IdentityError
+ */
+export function checkSize(bundle: SpiffeBundle, isOwnFile = false): SpiffeBundle {
+  const kib = isOwnFile ? 192 : 56;
+  if (bundle.roots.join('').length + JSON.stringify(bundle.jwtAuthorities).length <= kib * 1024)
+    return bundle;
+  throw refused(`has more than ${kib} KiB of authorities`);
+}
+
 /**
  * Either form, told apart by the first character. A key with several certificates breaks X509-SVID.md, section 6.1, and is
  * refused here: whoever wrote the file would believe that all of them are trusted.
@@ -32,7 +50,7 @@ export function readBundleFile(trustDomain: string, text: string): SpiffeBundle 
   if (!text.trimStart().startsWith('{'))
     return { ...trustBundleFromPem(trustDomain, text), jwtAuthorities: [] };
   const bundle = readSpiffeBundle(trustDomain, text);
-  const keys = parse(text)['keys'] as Members[];
+  const keys = (parse(text)['keys'] ?? []) as Members[];
   if (keys.some(({ use, x5c }) => use === 'x509-svid' && Array.isArray(x5c) && x5c.length > 1))
     throw refused('has several certificates in one `x5c`: give each a JWK of its own');
   return bundle;
@@ -46,7 +64,8 @@ export function readBundleFile(trustDomain: string, text: string): SpiffeBundle 
  */
 export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?: 'jwt-svid'): SpiffeBundle {
   const document = parse(text);
-  const { keys } = document;
+  // Go writes an empty list as null.
+  const keys = document['keys'] === null ? [] : document['keys'];
   if (!Array.isArray(keys) || !keys.every(isObject)) throw refused('has no list of JWKs in `keys`');
   const usedFor = (wanted: string) =>
     keys.filter(({ kty, use = defaultUse }) => use === wanted && KEY_TYPES.includes(kty));

@@ -281,6 +281,18 @@ describe('a chain is refused', () => {
     }
   });
 
+  it('when a signing SVID has a path, or key usage that is not critical', async () => {
+    const under = async (value: string, keyUsageCritical = true) => {
+      const extraExtensions = [new SubjectAlternativeNameExtension([{ type: 'url', value }])];
+      const authority = await pki.intermediate({ extraExtensions, keyUsageCritical });
+      const { chain } = await authority.issue({ spiffeId: WORKLOAD });
+      return verifyX509Svid(chain, bundle, Date.now()).spiffeId.id;
+    };
+    expect(await under('spiffe://example.org')).toBe(WORKLOAD);
+    await expect(under('spiffe://example.org/ca')).rejects.toThrow('with a path');
+    await expect(under('spiffe://example.org', false)).rejects.toThrow('not critical');
+  });
+
   it('when it is longer than an authority allows, and only then', async () => {
     const last = await pki.intermediate({ pathLength: 0 });
     expect(await refusal({}, last)).toBe('accepted');

@@ -85,8 +85,8 @@ function noPath(leaf: ParsedCertificate, above: readonly Uint8Array[], bundle: T
       });
 }
 
-/** OpenSSL writes a line for each part of a name. */
-function nameOf(issuer: string): string {
+/** OpenSSL writes a line for each part of a name, and Node has none at all for an empty one. */
+function nameOf(issuer = ''): string {
   return JSON.stringify(issuer.replaceAll('\n', ', ').slice(0, 200));
 }
 
@@ -199,6 +199,7 @@ function checkAuthorities(path: readonly ParsedCertificate[]): void {
     if (authority.keyUsage === undefined ? !isRoot : !authority.keyUsage.bits.has('keyCertSign')) {
       throw mayNotSign();
     }
+    if (!isRoot) checkSigningSvid(authority);
     const usages = authority.extendedKeyUsage;
     if (usages !== undefined && !usages.includes(CLIENT_AUTH) && !usages.includes(ANY_EXTENDED_KEY_USAGE)) {
       throw untrusted('an authority of the chain may not vouch for clients', { rule: 'extended-key-usage' });
@@ -210,6 +211,16 @@ function checkAuthorities(path: readonly ParsedCertificate[]): void {
     // Self-issued authorities count too: stricter than RFC 5280, section 6.1.4 (l), and simpler to be sure of.
     below += 1;
   }
+}
+
+/** An intermediate need not be an SVID. One that has a SPIFFE ID is held to X509-SVID.md, sections 2, 3.2 and 4.3. */
+function checkSigningSvid({ alternativeNames, keyUsage }: ParsedCertificate): void {
+  const uris = alternativeNames.flatMap((name) => name.uniformResourceIdentifier ?? []);
+  if (!uris.some((uri) => uri.startsWith('spiffe:'))) return;
+  if (uris.length > 1 || parse(uris[0]!).segments.length > 0)
+    throw untrusted('an authority of the chain has a SPIFFE ID with a path, or several URI names');
+  if (keyUsage?.critical !== true)
+    throw untrusted('key usage of an authority of the chain is not critical', { rule: 'key-usage' });
 }
 
 type Details = ConstructorParameters<typeof IdentityError>[2];

@@ -148,6 +148,7 @@ import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, T
 import type { TokenChange as _lastmile_v1_TokenChange, TokenChange__Output as _lastmile_v1_TokenChange__Output } from './lastmile/v1/TokenChange.ts';
 import type { TokenOutage as _lastmile_v1_TokenOutage, TokenOutage__Output as _lastmile_v1_TokenOutage__Output } from './lastmile/v1/TokenOutage.ts';
 import type { TokenStatus as _lastmile_v1_TokenStatus, TokenStatus__Output as _lastmile_v1_TokenStatus__Output } from './lastmile/v1/TokenStatus.ts';
+import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainStatus__Output as _lastmile_v1_TrustDomainStatus__Output } from './lastmile/v1/TrustDomainStatus.ts';
 import type { UnblockTokenRequest as _lastmile_v1_UnblockTokenRequest, UnblockTokenRequest__Output as _lastmile_v1_UnblockTokenRequest__Output } from './lastmile/v1/UnblockTokenRequest.ts';
 import type { UnblockTokenResponse as _lastmile_v1_UnblockTokenResponse, UnblockTokenResponse__Output as _lastmile_v1_UnblockTokenResponse__Output } from './lastmile/v1/UnblockTokenResponse.ts';
 import type { UndrainTokenRequest as _lastmile_v1_UndrainTokenRequest, UndrainTokenRequest__Output as _lastmile_v1_UndrainTokenRequest__Output } from './lastmile/v1/UndrainTokenRequest.ts';
@@ -312,6 +313,7 @@ export interface ProtoGrpcType {
       TokenChange: MessageTypeDefinition<_lastmile_v1_TokenChange, _lastmile_v1_TokenChange__Output>
       TokenOutage: MessageTypeDefinition<_lastmile_v1_TokenOutage, _lastmile_v1_TokenOutage__Output>
       TokenStatus: MessageTypeDefinition<_lastmile_v1_TokenStatus, _lastmile_v1_TokenStatus__Output>
+      TrustDomainStatus: MessageTypeDefinition<_lastmile_v1_TrustDomainStatus, _lastmile_v1_TrustDomainStatus__Output>
       UnblockTokenRequest: MessageTypeDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenRequest__Output>
       UnblockTokenResponse: MessageTypeDefinition<_lastmile_v1_UnblockTokenResponse, _lastmile_v1_UnblockTokenResponse__Output>
       UndrainTokenRequest: MessageTypeDefinition<_lastmile_v1_UndrainTokenRequest, _lastmile_v1_UndrainTokenRequest__Output>

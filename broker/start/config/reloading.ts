@@ -67,7 +67,7 @@ function administratorChanges({ configuration, policy }: Parts): ConfigPart {
 export async function reloadAll(parts: Parts, by: string): Promise<object> {
   const { configuration, tls, pagesAndCourier, generation, tokens, catalog, keys } = parts;
   await Promise.all([tls.look(), parts.issuers.look(), pagesAndCourier.inForce.look()]);
-  await configuration.reload(by);
+  await Promise.all([configuration.reload(by), tls.fetchBundles()]);
   await tls.followed();
   return {
     ...configuration.last,
@@ -75,6 +75,7 @@ export async function reloadAll(parts: Parts, by: string): Promise<object> {
     softwareGeneration: generation.current,
     refusedFiles: [...tls.refusals(), ...pagesAndCourier.inForce.refusals()],
     warnings: [
+      ...tls.problems(),
       ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
       ...(await parts.files.warnings()),
       ...parts.issuers.warnings(),

@@ -13,6 +13,7 @@ import {
   treeRoot,
   verifierFlags,
   workerFlags,
+  workloadApiFlags,
 } from '../../../hsm-adapters/processes/isolation.ts';
 
 /**
@@ -100,6 +101,12 @@ describe.each([
     program: 'broker/identity/attest/child/verifier',
     flags: () => verifierFlags(root),
     served: [],
+  },
+  {
+    role: 'workload API client',
+    program: 'broker/identity/workload-api/child/client',
+    flags: () => workloadApiFlags(root),
+    served: ['broker/proto/third-party/spiffe'],
   },
   {
     role: 'publication gateway',

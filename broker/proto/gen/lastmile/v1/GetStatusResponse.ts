@@ -5,6 +5,7 @@ import type { TokenStatus as _lastmile_v1_TokenStatus, TokenStatus__Output as _l
 import type { FreezeRecord as _lastmile_v1_FreezeRecord, FreezeRecord__Output as _lastmile_v1_FreezeRecord__Output } from '../../lastmile/v1/FreezeRecord.ts';
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from '../../lastmile/v1/ClockStatus.ts';
 import type { PublicationStatus as _lastmile_v1_PublicationStatus, PublicationStatus__Output as _lastmile_v1_PublicationStatus__Output } from '../../lastmile/v1/PublicationStatus.ts';
+import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainStatus__Output as _lastmile_v1_TrustDomainStatus__Output } from '../../lastmile/v1/TrustDomainStatus.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface GetStatusResponse {
@@ -27,6 +28,7 @@ export interface GetStatusResponse {
   'clock'?: (_lastmile_v1_ClockStatus | null);
   'notServing'?: (string)[];
   'publication'?: (_lastmile_v1_PublicationStatus | null);
+  'trustDomains'?: (_lastmile_v1_TrustDomainStatus)[];
 }
 
 export interface GetStatusResponse__Output {
@@ -49,4 +51,5 @@ export interface GetStatusResponse__Output {
   'clock': (_lastmile_v1_ClockStatus__Output | null);
   'notServing': (string)[];
   'publication': (_lastmile_v1_PublicationStatus__Output | null);
+  'trustDomains': (_lastmile_v1_TrustDomainStatus__Output)[];
 }

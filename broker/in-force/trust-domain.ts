@@ -1,0 +1,98 @@
+/** One trust domain with the file and the endpoint that its bundle comes from. */
+
+import { hash } from 'node:crypto';
+import { join } from 'node:path';
+import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
+import type { Judging } from '../config/place-checks.ts';
+import type { TrustDomainConfig } from '../config/trust-domains.ts';
+import type { FileContent } from '../files/file-content.ts';
+import { BundleEndpoint } from '../identity/bundles/bundle-endpoint.ts';
+import {
+  checkSize,
+  emptyBundle,
+  readBundleFile,
+  type SpiffeBundle,
+} from '../identity/bundles/spiffe-bundle.ts';
+import { checkSequence } from '../identity/bundles/succession.ts';
+import type { Fetch } from '../identity/fetch/protocol.ts';
+import { asNotTaken } from './successors.ts';
+import { NotTaken, TakenFiles } from './taken-files.ts';
+
+interface Context {
+  readonly judging: Judging;
+  /** Where fetched bundles are kept. */
+  readonly directory: string;
+  readonly fetch: Fetch;
+  readonly now: () => number;
+  readonly changed: () => void;
+}
+
+export class TrustDomain {
+  readonly config: TrustDomainConfig;
+  readonly file: TakenFiles<SpiffeBundle> | undefined;
+  readonly ca: TakenFiles<SpiffeBundle> | undefined;
+  endpoint: BundleEndpoint | undefined;
+  /** The current bundle of any trust domain: an `https_spiffe` server may be of another. Set by `TrustSources`. */
+  bundleOf: (trustDomain: string) => SpiffeBundle = emptyBundle;
+  readonly #context: Context;
+
+  /** @param replaced the bundle in force under the configuration before @throws NotTaken */
+  constructor(
+    config: TrustDomainConfig,
+    context: Context,
+    files: ReadonlyMap<string, FileContent>,
+    replaced: SpiffeBundle | undefined,
+  ) {
+    this.config = config;
+    this.#context = context;
+    const taken = (place: TrustDomainConfig['file'], first?: SpiffeBundle) =>
+      place &&
+      new TakenFiles<SpiffeBundle>(
+        {
+          places: [{ ...place, kind: 'trust-bundle', yaml: [] }],
+          judging: context.judging,
+          read: ([text = ''], before = first) => asNotTaken(() => this.#read(text, before)),
+        },
+        files,
+      );
+    this.file = taken(config.file, config.endpoint === undefined ? replaced : undefined);
+    this.ca = taken(config.endpoint?.ca);
+    this.startOver();
+  }
+
+  /** Undefined: it comes from the Workload API. */
+  get bundle(): SpiffeBundle | undefined {
+    return this.endpoint?.bundle ?? this.file?.value;
+  }
+
+  /** Forgets what was fetched, and goes on from the file: an operator's way out when an endpoint has gone wrong. */
+  startOver(): void {
+    const { name, endpoint } = this.config;
+    if (endpoint === undefined) return;
+    const { url, spiffeId } = endpoint;
+    const server = () =>
+      spiffeId === undefined ? this.ca?.value : this.bundleOf(parseSpiffeId(spiffeId).trustDomain);
+    const source = hash('sha256', JSON.stringify([name, url, spiffeId, this.file?.sha256]));
+    this.endpoint?.close();
+    this.endpoint = new BundleEndpoint({
+      ...this.#context,
+      url,
+      spiffeId,
+      ca: () => server()?.roots.join(''),
+      first: this.file?.value ?? emptyBundle(name),
+      file: join(this.#context.directory, `${source}.json`),
+    });
+  }
+
+  #read(text: string, before: SpiffeBundle | undefined): SpiffeBundle {
+    const { name, file } = this.config;
+    const bundle = checkSize(readBundleFile(name, text), file?.key === 'trust_bundle');
+    if (before === undefined) return bundle;
+    const ends = bundle.roots.map((root) => root.validToDate.getTime());
+    if (ends.length > 0 && !ends.some((end) => this.#context.now() <= end))
+      throw new NotTaken('every root of it has ended');
+    // A file without a number, such as PEM, is the operator's own word.
+    if (bundle.sequence !== undefined) checkSequence(before, bundle);
+    return bundle;
+  }
+}

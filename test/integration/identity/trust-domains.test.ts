@@ -1,0 +1,243 @@
+/** One broker goes from files to bundle endpoints to the Workload API while it serves. Each test goes on from the one before. */
+
+import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { connect as connectTls } from 'node:tls';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { connect } from '../../../broker/client/client.ts';
+import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { bundleEndpoint, bundleJson, jwtKey, x509Key } from '../../fakes/bundles.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import {
+  entries,
+  operator,
+  PAYMENTS,
+  readProfile,
+  status,
+  untilStatus,
+} from '../../fakes/instance-clients.ts';
+import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
+import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { createTestPki, type IssuedSvid, type IssueOptions, type TestAuthority } from '../../fakes/pki.ts';
+import { writeSvidFiles } from '../../fakes/svid-files.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
+
+const PARTNER = 'spiffe://partner.org/billing';
+const SERVER = 'spiffe://partner.org/spire/server';
+// All four have one name, and what they issue has no authority key identifier.
+const namesake = (trustDomain: string) => createTestPki({ trustDomain, subject: 'CN=SPIFFE' });
+const [ours, oursNext] = [await namesake('example.org'), await namesake('example.org')];
+const [theirs, theirsNext] = [await namesake('partner.org'), await namesake('partner.org')];
+const endpoint = await bundleEndpoint(await theirs.issue({ spiffeId: SERVER }));
+const agent = await FakeWorkloadApi.start();
+
+let instance: RunningInstance;
+let admin: ControlClient;
+const read = (name: string) => readFileSync(join(instance.directory, name), 'utf8');
+const brokerId = () => readProfile(instance, 'payments').brokerId;
+const type = (...words: string[]) => typeIn(instance.directory, [...words, '--instance', instance.directory]);
+const warns = (text: string) =>
+  untilStatus(admin, ({ warnings }) => warnings.some((one) => one.includes(text)));
+
+async function configure(keys: object) {
+  await editYaml(instance, (yaml) => {
+    for (const [key, value] of Object.entries(keys))
+      value === undefined ? yaml.delete(key) : yaml.set(key, value);
+  });
+  return await reload(admin);
+}
+
+/** Undefined: the gateway has ended the connection instead of speaking HTTP/2. */
+async function enter(
+  authority: TestAuthority,
+  spiffeId: string,
+  { port = instance.workloadsPort, ...options }: IssueOptions & { port?: number } = {},
+) {
+  const { certificatePem: cert, keyPem: key } = await authority.issue({ spiffeId, ...options });
+  const socket = connectTls({
+    host: '127.0.0.1',
+    port,
+    cert,
+    key,
+    ALPNProtocols: ['h2'],
+    rejectUnauthorized: false,
+  });
+  const closed = new Promise<undefined>((resolve) => socket.on('close', () => resolve(undefined)));
+  socket.on('error', () => socket.destroy()).unref();
+  return await Promise.race([
+    closed,
+    once(socket, 'data').then(
+      () => ({ socket, closed }),
+      () => closed,
+    ),
+  ]);
+}
+
+async function sign(authority: TestAuthority, spiffeId: string): Promise<void> {
+  const directory = mkdtempSync(join(instance.directory, 'svid-'));
+  const svid = writeSvidFiles(directory, pemOf(await authority.issue({ spiffeId })), read('pki/ca.crt'));
+  await using client = await connect({
+    target: `127.0.0.1:${instance.workloadsPort}`,
+    brokerId: brokerId(),
+    maxAttempts: 1,
+    svid,
+  });
+  await client.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a message') });
+}
+
+const pemOf = ({ certificatePem, keyPem }: IssuedSvid) => ({ certificate: certificatePem, key: keyPem });
+const svidFiles = (name: string, spiffeId: string) => ({
+  spiffeId,
+  certificate: read(`pki/${name}.crt`),
+  key: read(`pki/${name}.key`),
+});
+
+beforeAll(async () => {
+  vi.stubEnv('SPIFFE_ENDPOINT_SOCKET', agent.address);
+  const rule = `  - { id: partner, workloads: ["${PARTNER}"], keys: [payments/jwt], operations: [sign] }\n`;
+  instance = await startInstance({ prepare: (directory) => endPolicyWith(directory, rule) });
+  vi.unstubAllEnvs();
+  admin = await operator(instance);
+});
+afterAll(async () => {
+  admin?.close();
+  await instance?.stop();
+  agent.stop();
+  endpoint[Symbol.dispose]();
+});
+
+test('two roots of one name both vouch, and a chain with one name twice is refused by name', async () => {
+  await putFile(instance, 'own.pem', read('pki/ca.crt') + ours.rootPem + oursNext.rootPem);
+  await configure({ trust_bundle: 'own.pem' });
+  for (const authority of [ours, oursNext]) await sign(authority, PAYMENTS);
+  expect(await enter(theirs, PAYMENTS)).toBeUndefined();
+  await putFile(instance, 'own.pem', read('pki/ca.crt') + ours.rootPem);
+  await reload(admin);
+  expect(await enter(ours, PAYMENTS, { subject: 'CN=SPIFFE' })).toBeUndefined();
+  await instance.says(/ambiguous-issuer.*have the same subject/);
+});
+
+test('a second trust domain is served, on the workloads’ listener, and neither vouches for the other', async () => {
+  expect(await enter(theirs, PARTNER)).toBeUndefined();
+  await putFile(instance, 'partner.json', bundleJson([x509Key(theirs), jwtKey('one')], 1));
+  await configure({ trust_domains: [{ name: 'partner.org', bundle_file: 'partner.json' }] });
+  await sign(ours, PAYMENTS);
+  // OpenSSL tries our root of that name and fails, which must leave these connections whole.
+  await Promise.all(Array.from({ length: 6 }, () => sign(theirs, PARTNER)));
+  expect((await entries(admin, { kind: 'key-use' }))[0]).toMatchObject({ subject: PARTNER });
+  expect(await enter(theirs, PAYMENTS)).toBeUndefined();
+  expect(await enter(ours, PARTNER)).toBeUndefined();
+  expect(await enter(theirs, PARTNER, { port: instance.controlPort })).toBeUndefined();
+  expect(await enter(theirs, 'spiffe://third.org/a')).toBeUndefined();
+  await instance.says(/foreign-trust-domain.*example.org or partner.org/);
+  expect((await type('status')).out).toMatch(/^partner.org +1 +1 +1 +\S+partner.json$/m);
+});
+
+test('a bundle without keys vouches for nobody, and the file before it cannot come back', async () => {
+  const open = await enter(theirs, PARTNER);
+  await putFile(instance, 'partner.json', bundleJson([], 2));
+  await instance.says(/connections whose authority was taken away are ended/);
+  await open!.closed;
+  await warns('no authority of partner.org');
+  await putFile(instance, 'partner.json', bundleJson([x509Key(theirs)], 1));
+  await expect(reload(admin)).rejects.toThrow('goes back');
+  expect(await enter(theirs, PARTNER)).toBeUndefined();
+});
+
+test('an https_spiffe endpoint rotates its root, and is verified with the latest bundle', async () => {
+  const source = { url: endpoint.url, profile: 'https_spiffe', spiffe_id: SERVER };
+  const domain = { name: 'partner.org', bundle_file: 'partner.json', endpoint: source };
+  await expect(configure({ trust_domains: [domain] })).rejects.toThrow('endpoint: trust bundle is not JSON');
+  endpoint.answer = bundleJson([theirs, theirsNext].map(x509Key), 3);
+  await reload(admin);
+  const [old, next] = [await enter(theirs, PARTNER), await enter(theirsNext, PARTNER)];
+  endpoint.answer = bundleJson([x509Key(theirsNext)], 4);
+  await reload(admin);
+  await old!.closed;
+  expect((await reload(admin)).warnings).toContainEqual(
+    expect.stringContaining('does not lead to an authority'),
+  );
+  endpoint.show(await theirsNext.issue({ spiffeId: SERVER }));
+  expect((await reload(admin)).warnings).toEqual([]);
+  expect(next!.socket.destroyed).toBe(false);
+  next!.socket.destroy();
+});
+
+test('the Workload API takes the place of the files, and what it gives is followed', async () => {
+  const roots = read('pki/ca.crt');
+  agent.set({ x509Bundles: { 'unlisted.org': theirs.rootPem } });
+  await expect(configure({ trust_bundle: undefined, workload_api: {} })).rejects.toThrow(
+    'no root of example.org',
+  );
+  agent.set({
+    svids: [svidFiles('broker', brokerId())],
+    x509Bundles: { 'example.org': roots + ours.rootPem, 'unlisted.org': theirs.rootPem },
+    jwtBundles: { 'example.org': bundleJson([jwtKey('one')]) },
+  });
+  const open = await enter(ours, PAYMENTS);
+  await configure({ trust_bundle: undefined, broker: undefined, workload_api: {} });
+  expect((await status(admin)).trustDomains[0]).toMatchObject({ source: agent.address, jwtAuthorities: 1 });
+  expect(await enter(theirs, 'spiffe://unlisted.org/a')).toBeUndefined();
+  expect(open!.socket.destroyed).toBe(false);
+  const renewed = await oursNext.issue({ spiffeId: brokerId() });
+  agent.set({
+    svids: [{ spiffeId: brokerId(), ...pemOf(renewed) }],
+    x509Bundles: { 'example.org': roots + oursNext.rootPem },
+  });
+  await instance.says(/an X.509-SVID came into force/);
+  await open!.closed;
+  const { socket } = (await enter(oursNext, PAYMENTS))!;
+  expect(socket.getPeerX509Certificate()?.raw).toEqual(new X509Certificate(renewed.certificatePem).raw);
+  socket.destroy();
+  agent.set({ svids: [svidFiles('broker', brokerId())] });
+});
+
+test('a Workload API that goes back, has no SVID or another’s, or ends, changes nothing and is warned of', async () => {
+  const roots = read('pki/ca.crt') + oursNext.rootPem;
+  agent.set({ x509Bundles: { 'example.org': roots + ours.rootPem } });
+  await warns('example.org: trust bundle goes back');
+  expect(await enter(ours, PAYMENTS)).toBeUndefined();
+  agent.send('FetchX509SVID', {});
+  await warns('it holds no X.509-SVID');
+  agent.set({ svids: [svidFiles('payments', PAYMENTS)] });
+  await warns('clients know the broker as');
+  agent.crash();
+  await warns('does not answer');
+  await sign(oursNext, PAYMENTS);
+  agent.set({ svids: [svidFiles('broker', brokerId())], x509Bundles: { 'example.org': roots } });
+  await agent.listen();
+  await untilStatus(admin, ({ warnings }) => !warnings.join().includes('workload_api'));
+});
+
+test('an upgrade goes on from the fetched bundle while its endpoint is away', async () => {
+  endpoint.answer = (response) => response.writeHead(503).end();
+  expect(await type('upgrade', '--reason', 'a test')).toMatchObject({ code: 0 });
+  await sign(theirsNext, PARTNER);
+  expect(await enter(theirs, PARTNER)).toBeUndefined();
+  const { out } = await type('status');
+  expect(out).toMatch(/HTTP status 503.*^fetcher .*^workload API client /ms);
+});
+
+test('a trust domain that is removed loses its connections and its kept bundle', async () => {
+  const open = await enter(theirsNext, PARTNER);
+  const kept = () => readdirSync(join(instance.directory, 'state', 'bundles'));
+  expect(kept()).toHaveLength(1);
+  await configure({ trust_domains: undefined });
+  await open!.closed;
+  expect([await enter(theirsNext, PARTNER), kept()]).toEqual([undefined, []]);
+});
+
+test('the broker’s own trust domain can lose every root, and get them back', async () => {
+  await configure({ trust_bundle: 'own.pem' });
+  const [open, roots] = [await enter(ours, PAYMENTS), read('own.pem')];
+  await putFile(instance, 'own.pem', bundleJson([]));
+  await open!.closed;
+  expect(await enter(ours, PAYMENTS)).toBeUndefined();
+  await putFile(instance, 'own.pem', roots);
+  await vi.waitFor(() => sign(ours, PAYMENTS), 20_000);
+  const { processes } = await vi.waitFor(() => status(admin), 20_000);
+  expect(processes.filter(({ restarts }) => restarts > 0)).toEqual([]);
+});
