@@ -55,7 +55,16 @@ export type Profile = { readonly [name in Text]?: string | undefined } & {
 
 /** @param instance the directory that relative paths start from */
 export function checkedProfile(json: unknown, file: string, instance: string): Profile {
-  const parsed = schemaIn(instance).safeParse(json);
+  const schema = schemaIn(instance);
+  // Other members are left alone, but `on_behalf_of` must not quietly have a command act as the workload itself.
+  for (const name of Object.keys(json ?? {})) {
+    const meant = Object.keys(schema.shape).find(
+      (known) => known.toLowerCase() === name.replace(/[-_]/g, '').toLowerCase(),
+    );
+    if (meant !== undefined && meant !== name)
+      throw new CliError(EXIT.usage, `${file}: ${name}: write \`${meant}\``);
+  }
+  const parsed = schema.safeParse(json);
   if (parsed.success) return { ...parsed.data, file };
   const issue = parsed.error.issues[0]!;
   throw new CliError(EXIT.usage, `${file}: ${issue.path.join('.')}: ${issue.message}`);
