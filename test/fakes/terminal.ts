@@ -13,7 +13,12 @@ export interface Ended {
   readonly err: string;
 }
 
-async function run(cwd: string, argv: readonly string[], stdin = ''): Promise<Ended> {
+async function run(
+  cwd: string,
+  argv: readonly string[],
+  stdin: string,
+  env: CliContext['env'],
+): Promise<Ended> {
   const said = { out: '', err: '' };
   const into = (stream: 'out' | 'err'): Writable =>
     new Writable({
@@ -27,7 +32,7 @@ async function run(cwd: string, argv: readonly string[], stdin = ''): Promise<En
     stdout: into('out'),
     stderr: into('err'),
     stdin: Readable.from([Buffer.from(stdin)]),
-    env: { PATH: process.env['PATH'] },
+    env: { PATH: process.env['PATH'], ...env },
     cwd,
     profileFindings: async (bytes, file) => profileFindingsOf(bytes, file, Date.now()),
     serve: none,
@@ -43,7 +48,12 @@ async function run(cwd: string, argv: readonly string[], stdin = ''): Promise<En
 }
 
 /** Other tests may keep this machine busy; whoever asks no broker has no time to say. */
-export async function typeIn(cwd: string, argv: readonly string[], stdin = ''): Promise<Ended> {
-  const ended = await run(cwd, [...argv, '--timeout', '60'], stdin);
-  return ended.code === 2 && ended.err.includes('--timeout') ? await run(cwd, argv, stdin) : ended;
+export async function typeIn(
+  cwd: string,
+  argv: readonly string[],
+  stdin = '',
+  env: CliContext['env'] = {},
+): Promise<Ended> {
+  const ended = await run(cwd, [...argv, '--timeout', '60'], stdin, env);
+  return ended.code === 2 && ended.err.includes('--timeout') ? await run(cwd, argv, stdin, env) : ended;
 }

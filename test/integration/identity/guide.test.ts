@@ -1,0 +1,206 @@
+/** deploy/attested-workloads.md from top to bottom against a real broker. SPIRE, GitHub, GitLab and the cluster are fakes. */
+
+import { execFile } from 'node:child_process';
+import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { parse } from 'yaml';
+import { connect } from '../../../broker/client/client.ts';
+import type { WorkloadSvid } from '../../../broker/client/workload-api/messages.ts';
+import { words } from '../../conformance/lastmile-program.ts';
+import { startGitHubRunner } from '../../fakes/github-runner.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { AUDIENCE, FakeIssuer } from '../../fakes/issuers.ts';
+import { createTestPki } from '../../fakes/pki.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
+import { writeProfiles } from '../approvals/treasury.ts';
+
+const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+const guide = readFileSync(join(ROOT, 'deploy/attested-workloads.md'), 'utf8');
+const blocks = [...guide.matchAll(/^```\w+\n(.*?)\n```/gms)].map(([, block]) => block!);
+const exec = promisify(execFile);
+const github = new FakeIssuer('github');
+const gitlab = new FakeIssuer('gitlab');
+const cluster = new FakeIssuer('kubernetes');
+const people = new FakeIssuer('people');
+const jwtSvids = new FakeIssuer('jwt-svid');
+const spire = await createTestPki({ trustDomain: 'example.org' });
+const svids: WorkloadSvid[] = [];
+let instance: RunningInstance;
+let agent: FakeWorkloadApi;
+let cwd: string;
+
+beforeAll(async () => {
+  agent = await FakeWorkloadApi.start({
+    x509Bundles: { 'example.org': spire.rootPem },
+    jwtBundles: { 'example.org': jwtSvids.jwks },
+    jwtSvid: (aud) => jwtSvids.mint({ aud }),
+  });
+  instance = await startInstance();
+  await writeProfiles(instance);
+  cwd = dirname(instance.directory);
+  symlinkSync(instance.directory, join(cwd, '.lastmile'));
+  for (const name of ['README.md', 'node_modules']) symlinkSync(join(ROOT, name), join(cwd, name));
+  for (const { name, jwks } of [github, gitlab, people])
+    writeFileSync(join(instance.directory, `${name}.jwks`), jwks);
+});
+
+afterAll(async () => {
+  await instance?.stop();
+  agent?.stop();
+});
+
+/** The guide's next block, with the addresses of this test in it. */
+const nextBlock = (): string =>
+  blocks
+    .shift()!
+    .replace(':7443', `:${instance.workloadsPort}`)
+    .replace(':7444', `:${instance.controlPort}`)
+    .replaceAll('unix:///tmp/spire-agent/public/api.sock', agent.address)
+    .replace('/var/run/lastmile', cwd)
+    .replace(/type: (github|gitlab)/, '$&\n      jwks_file: $1.jwks')
+    .replace(/jwks_url: .*/, 'jwks_file: people.jwks')
+    .replace(
+      'spire-server bundle show',
+      `echo '${spire.rootPem.replaceAll('\n', '\\n')}' | xargs -0 printf %b`,
+    )
+    .replace('kubectl get --raw /openid/v1/jwks', `echo '${cluster.jwks}'`);
+
+const type = (line: string, env = {}) => typeIn(cwd, words(line).slice(1), '', env);
+const reasonOf = async (line: string, env = {}) => /^error: (\w+)/.exec((await type(line, env)).err)?.[1];
+
+/** Runs each command, by default those of the next block. Returns what `lastmile` printed. */
+async function follow(
+  commands: readonly string[] = nextBlock().match(/^.*<<'EOF'\n[\s\S]*?^EOF$|^.+$/gm)!,
+  env = {},
+): Promise<string> {
+  let printed = '';
+  for (const line of commands) {
+    const [, spiffeId, dns] =
+      /^spire-server entry create .* -spiffeID (\S+)(?: -dns (\S+))?$/.exec(line) ?? [];
+    if (spiffeId !== undefined) {
+      const { certificatePem, keyPem } = await spire.issue({ spiffeId, dnsNames: dns ? [dns] : [] });
+      svids.push({ spiffeId, certificate: certificatePem, key: keyPem });
+      agent.set({ svids });
+    } else if (line === 'lastmile serve') {
+      instance = await instance.serveAgain();
+    } else if (line.startsWith('lastmile ')) {
+      const { code, out, err } = await type(line, env);
+      expect(code, `${line}\n${out}${err}\n${instance.output()}`).toBe(0);
+      printed += out;
+    } else await exec('bash', ['-ec', line], { cwd });
+  }
+  return printed;
+}
+
+const SIGN = 'lastmile sign releases/app README.md';
+
+it('files', async () => {
+  expect(await follow()).toMatch(/x509-svid of example.org.*payments-signs/s);
+});
+
+it('SPIRE: the same command signs, and the old files are worth nothing', async () => {
+  await follow();
+  await follow();
+  await instance.end();
+  await editYaml(instance, (yaml) => {
+    yaml.setIn(['listen', 'workloads'], `127.0.0.1:${instance.workloadsPort}`);
+    yaml.setIn(['listen', 'control'], `127.0.0.1:${instance.controlPort}`);
+  });
+  await follow();
+  await follow();
+  expect(await reasonOf('lastmile identity show --as billing --trust-bundle ci/bundle.pem')).toBe(
+    'SVID_UNTRUSTED',
+  );
+});
+
+it("GitHub Actions: main signs; another branch or another owner's job does not", async () => {
+  let claims = {};
+  using runner = await startGitHubRunner((aud) => github.mint({ aud, ...claims }));
+  await instance.end();
+  await follow();
+  await follow();
+  await follow();
+  const { jobs } = parse(nextBlock()) as { jobs: { sign: { steps: { run?: string }[] } } };
+  expect(
+    await follow(
+      jobs.sign.steps.flatMap(({ run }) => run ?? []),
+      runner.env,
+    ),
+  ).toMatch(/issued for this key.*releases-from-github .* -\n/s);
+  claims = { ref: 'refs/heads/feature' };
+  expect(await reasonOf(`${SIGN} --instance ci`, runner.env)).toBe('POLICY_DENIED');
+  claims = { repository_owner_id: '666' };
+  expect(await reasonOf(`${SIGN} --instance ci`, runner.env)).toBe('EVIDENCE_UNTRUSTED');
+});
+
+it('GitLab CI: the commands of a job share a bearer token, which is useless without their key', async () => {
+  await follow();
+  const { sign } = parse(nextBlock()) as {
+    sign: { id_tokens: Record<string, { aud: string }>; script: string[] };
+  };
+  const env = Object.fromEntries(
+    Object.entries(sign.id_tokens).map(([name, claims]) => [name, gitlab.mint(claims)]),
+  );
+  expect(await follow(sign.script, env)).toContain('began as a bearer token');
+  rmSync(join(cwd, 'ci/job.key'));
+  expect(await reasonOf(`${SIGN} --instance ci --as gitlab`, env)).toBe('EVIDENCE_REPLAYED');
+});
+
+it('Kubernetes: the program signs and ends, also after a restart of its container', async () => {
+  await follow();
+  const [, path = '', aud] = /path: (\w+), audience: ([^,]+)/.exec(nextBlock()) ?? [];
+  writeFileSync(join(cwd, path), cluster.mint({ aud: [aud] }));
+  writeFileSync(join(cwd, 'sign.mjs'), nextBlock());
+  for (let start = 0; start < 2; start++)
+    expect((await exec(process.execPath, ['sign.mjs'], { cwd })).stdout).toContain(
+      'signed as spiffe://example.org/cluster/ns/payments/sa/api',
+    );
+});
+
+it('on behalf of alice, and neither for itself nor for bob', async () => {
+  writeFileSync(join(cwd, '.lastmile/alice.jwt'), people.mint());
+  expect(await follow()).toContain(`on behalf of: ${people.spiffeId}`);
+  writeFileSync(join(cwd, '.lastmile/alice.jwt'), people.mint({ sub: 'bob' }));
+  for (const name of ['payments', 'for-alice'])
+    expect(await reasonOf(`${SIGN} --as ${name}`)).toBe('POLICY_DENIED');
+});
+
+it('the log names them, a frozen issuer signs no more, and no block is left', async () => {
+  expect(await follow()).toContain('github/65/74');
+  using runner = await startGitHubRunner((aud) => github.mint({ aud }));
+  expect(await reasonOf(`${SIGN} --instance ci --as github`, runner.env)).toBe('CREDENTIAL_FROZEN');
+  expect(blocks).toEqual([]);
+});
+
+it('with a JWT-SVID, no call or stream fails over renewals and a restart of the broker', async () => {
+  await editYaml(instance, (yaml) => {
+    yaml.setIn(['attestation', 'jwt_svid'], true);
+    yaml.setIn(['attestation', 'credential_lifetime'], '1s');
+  });
+  await follow(['lastmile config reload']);
+  await using client = await connect({
+    target: `127.0.0.1:${instance.workloadsPort}`,
+    brokerId: 'spiffe://example.org/lastmile/broker',
+    selfSigned: { trustBundleFile: join(cwd, 'ci/bundle.pem') },
+    evidence: { from: 'workload-api', address: agent.address, audience: AUDIENCE },
+    deadlineMs: 60_000,
+  });
+  await using stream = client.signStream();
+  const input = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('hello') };
+  const seen = new Set<string>();
+  const signUntil = async (credentials: number): Promise<void> => {
+    while (seen.size < credentials) {
+      const [identity] = await Promise.all([client.identity(), client.sign(input), stream.sign(input)]);
+      expect(identity.evidence).toMatchObject([{ kind: 'jwt-svid', bearer: false }]);
+      seen.add(identity.credentialSha256);
+    }
+  };
+  await signUntil(4);
+  await instance.end();
+  await Promise.all([signUntil(5), follow(['lastmile serve'])]);
+}, 120_000);
