@@ -26,7 +26,7 @@ const missing = (text: string): LastmileError =>
 
 /**
  * Waits up to `waitMs` for the first SVID: an agent needs a moment to learn of a workload that has just started. Later, while
- * the agent is away or has none, the last one stays in use until it expires.
+ * the agent is away or has none, the last one stays in use until it expires. Without the broker's bundle, no call is made.
  *
  * @param wanted `trustDomain` is the broker's: no other bundle may vouch for the broker
  */
@@ -38,6 +38,7 @@ export async function agentOrigin(
   let { spiffeId } = wanted;
   let latest: Pems | undefined;
   let refusal: LastmileError | undefined = missing(`the Workload API sent nothing within ${waitMs} ms`);
+  let distrust: LastmileError | undefined;
   const first = deferred<void>();
   api.watchX509Svids({
     onUpdate: ({ svids, bundles }) => {
@@ -45,10 +46,10 @@ export async function agentOrigin(
       spiffeId ??= svids[0].spiffeId;
       const svid = svids.find((one) => one.spiffeId === spiffeId);
       const bundle = bundles.get(wanted.trustDomain);
+      distrust = undefined;
       if (!bundle) {
-        refusal = missing(
-          `the Workload API has no bundle of the broker's trust domain ${wanted.trustDomain}`,
-        );
+        const text = `the Workload API has no bundle of the broker's trust domain ${wanted.trustDomain}`;
+        distrust = new LastmileError('BROKER_UNTRUSTED', text, { code: 'UNAUTHENTICATED', performed: 'no' });
       } else if (svid === undefined) {
         refusal = missing(
           `the Workload API has no X.509-SVID of ${spiffeId}, only of ${svids.map((one) => one.spiffeId).join(', ')}`,
@@ -79,7 +80,10 @@ export async function agentOrigin(
       keyFile: 'Workload API: x509_svid_key',
       trustBundleFile: 'Workload API: bundle',
     },
-    read: () => (latest === undefined ? Promise.reject(refusal) : Promise.resolve({ ...latest, refusal })),
+    read: () =>
+      latest === undefined || distrust !== undefined
+        ? Promise.reject(distrust ?? refusal)
+        : Promise.resolve({ ...latest, refusal }),
     close: () => api.close(),
   };
 }

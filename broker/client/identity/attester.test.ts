@@ -119,6 +119,20 @@ describe('the credential', () => {
     expect(outcomes).toMatchObject([{ reason: { reason: 'CANCELLED', performed: 'no' } }, { value: '0' }]);
   });
 
+  test('that does not come in time is named in the error', async () => {
+    const client = await open({});
+    await shown(client);
+    await using late = client.onBehalfOf({
+      from: 'callback',
+      get: () => Promise.withResolvers<string>().promise,
+    });
+    await expect(shown(late, { deadlineMs: 20 })).rejects.toMatchObject({
+      reason: 'DEADLINE_EXCEEDED',
+      performed: 'no',
+      message: expect.stringContaining('attesting'),
+    });
+  });
+
   test('of a stream is renewed, and replaced when the broker ends the stream for it', async () => {
     await using stream = (await open()).signStream();
     const sign = async () =>
@@ -189,6 +203,8 @@ describe('on behalf of somebody', () => {
       () => shown(client),
     );
     expect(broker.issued[1]?.jkt).toBe(broker.issued[0]?.jkt);
+    broker.refused.set('1', 'PROOF_INVALID');
+    await expect(shown(client)).rejects.toMatchObject({ reason: 'PROOF_INVALID' });
     await renewSvid();
     expect(await shown(client)).toBe('2');
     expect(broker.issued[2]?.jkt).not.toBe(broker.issued[0]?.jkt);

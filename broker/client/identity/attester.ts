@@ -26,8 +26,10 @@ const ATTEST_LIMIT_MS = 15_000;
 const REFUSED_FOR_MS = 1000;
 const OUTAGE_FOR_MS = 50;
 const LONGEST_LIFETIME_MS = 86_400_000;
-/** A new credential may cure these. A freeze is not among them: attesting again would go around it. */
+/** A new credential may cure these. A freeze is not among them: the caller is told of it. */
 const STALE = /^CREDENTIAL_(MISSING|INVALID|EXPIRED|REVOKED|WRONG_HOLDER)$/;
+/** A newer X.509-SVID may cure these. */
+const OF_SVID = /^(SVID_|CREDENTIAL_FROZEN)/;
 
 const haveOneCertificate = (a: Lane, b: Lane): boolean =>
   a === b || a.svid.chain[0]?.fingerprint256 === b.svid.chain[0]?.fingerprint256;
@@ -83,13 +85,17 @@ export class Attester implements Routes {
   }
 
   async orRenewed(error: unknown, route: Route): Promise<unknown> {
-    const isStale = error instanceof LastmileError && STALE.test(error.reason);
-    const next = isStale ? new Retryable(error) : await this.#connection.orRenewed(error, route);
-    // Calls that were refused together must not each discard the credential that the first of them has got since.
-    if (next !== error && next instanceof Retryable && this.#held?.credential === route.credential) {
-      if (isStale && this.#held !== undefined) this.#held.usableUntil = Number.NEGATIVE_INFINITY;
-      else this.#hold(undefined);
+    if (!(error instanceof LastmileError)) return error;
+    if (STALE.test(error.reason)) {
+      const held = this.#held;
+      // Calls that were refused together must not each discard the credential that the first of them has got since.
+      if (held !== undefined && held.credential === route.credential)
+        held.usableUntil = Number.NEGATIVE_INFINITY;
+      return new Retryable(error);
     }
+    if (!OF_SVID.test(error.reason)) return error;
+    const next = await this.#connection.orRenewed(error, route);
+    if (next instanceof Retryable && this.#held?.lane === route.lane) this.#hold(undefined);
     return next;
   }
 
@@ -118,11 +124,20 @@ export class Attester implements Routes {
 
   async #newRoute(lane: Lane, patience: Patience): Promise<Route> {
     if (this.#failure?.lane === lane && this.#clocks.now() < this.#failure.until) throw this.#failure.error;
-    await within(this.#attest(lane), patience, 'no');
+    await within(this.#attest(lane), patience, 'no').catch(
+      ({ reason, message, code, cause }: LastmileError) => {
+        const before =
+          this.#failure === undefined ? '' : `; the attempt before: ${this.#failure.error.message}`;
+        throw new LastmileError(reason, `${message}, while fetching evidence and attesting${before}`, {
+          code,
+          performed: 'no',
+          cause,
+        });
+      },
+    );
     const route = this.#route(this.#connection.newestLane() ?? lane);
     if (route !== undefined) return route;
-    if (this.#failure !== undefined)
-      throw await this.#connection.orRenewed(this.#failure.error, this.#failure);
+    if (this.#failure !== undefined) throw await this.orRenewed(this.#failure.error, this.#failure);
     const text = 'the new credential, or its certificate, ended before it could be used';
     throw new Retryable(
       new LastmileError('CREDENTIAL_EXPIRED', text, { code: 'UNAUTHENTICATED', performed: 'no' }),

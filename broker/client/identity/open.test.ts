@@ -8,7 +8,7 @@ import { startGitHubRunner } from '../../../test/fakes/github-runner.ts';
 import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
 import { BROKER, PAYMENTS, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
 import { FakeWorkloadApi } from '../../../test/fakes/workload-api.ts';
-import { type ConnectOptions, connect } from '../client.ts';
+import { type ConnectOptions, connect, LastmileClient } from '../client.ts';
 import { fetchJwt } from './evidence.ts';
 
 const issuer = await SvidIssuer.create();
@@ -178,6 +178,28 @@ describe('an X.509-SVID from the Workload API', () => {
     await expect(random(await fixture.open({ svid: { workloadApi: agent.address } }))).rejects.toMatchObject({
       reason: 'BROKER_UNTRUSTED',
     });
+  });
+
+  test("stops calls and streams while the agent has taken the broker's trust domain away", async () => {
+    let now = 0;
+    const own = { 'partner.example': issuer.certificate };
+    const both = { ...own, 'example.org': issuer.certificate };
+    agent.set({ svids: [await svidOf('spiffe://partner.example/api')], x509Bundles: both });
+    const transport = await fixture.open(
+      { svid: { workloadApi: agent.address } },
+      { now: () => (now += 1000) },
+    );
+    await using stream = new LastmileClient(transport).signStream();
+    const outcomes = () =>
+      Promise.allSettled([
+        random(transport),
+        stream.sign({ key: 'k', algorithm: 'ES256', message: Buffer.of(1) }),
+      ]);
+    await outcomes();
+    agent.set({ x509Bundles: own });
+    await soon(outcomes).toMatchObject(new Array(2).fill({ reason: { reason: 'BROKER_UNTRUSTED' } }));
+    agent.set({ x509Bundles: both });
+    await soon(outcomes).toMatchObject(new Array(2).fill({ status: 'fulfilled' }));
   });
 
   test('that does not come is SVID_MISSING, and leaves no stream open', async () => {

@@ -82,16 +82,21 @@ export class Connection implements Routes {
     };
   }
 
+  /** The source has withdrawn the bundle of the broker's trust domain. */
+  get #isDistrusted(): boolean {
+    return this.#source.refusal?.reason === 'BROKER_UNTRUSTED';
+  }
+
   isCurrent({ lane }: Route): boolean {
     return this.newestLane() === lane;
   }
 
-  /** The lane that new calls go over, connected or not; undefined once closed. */
+  /** The lane that new calls go over, connected or not; undefined where `take` would refuse. */
   newestLane(): Lane | undefined {
     const svid = this.#source.current();
     if (!(svid instanceof Promise)) this.#lanes.adopt(svid);
     else void svid.then((next) => this.#lanes.adopt(next));
-    return this.#lanes.isClosed ? undefined : this.#lanes.current;
+    return this.#lanes.isClosed || this.#isDistrusted ? undefined : this.#lanes.current;
   }
 
   /** Calls in flight come to their end; new ones are refused. */
@@ -107,6 +112,7 @@ export class Connection implements Routes {
     if (!this.#lanes.isClosed && !this.#lanes.current.isReady)
       this.#lanes.adopt(await this.#source.refresh());
     if (this.#lanes.isClosed) throw clientClosed();
+    if (this.#isDistrusted) throw this.#source.refusal;
     const lane = this.#lanes.current;
     lane.take();
     if (lane.isReady) return { lane };

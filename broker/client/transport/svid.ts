@@ -48,7 +48,7 @@ export interface SvidOrigin {
   readonly place?: string;
   /** and its three parts. */
   readonly names: SvidFiles;
-  /** @throws LastmileError */
+  /** @throws LastmileError; the previous reading stays in use, unless the reason is BROKER_UNTRUSTED */
   read(): Promise<Pems>;
   close?(): void;
 }

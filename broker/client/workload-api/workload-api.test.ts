@@ -1,7 +1,10 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
+import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
 import { FakeWorkloadApi, x509SvidMessage } from '../../../test/fakes/workload-api.ts';
+import { readX509Context, workloadMessage } from './messages.ts';
 import { WorkloadApi, WorkloadApiError } from './workload-api.ts';
 
 const ID = 'spiffe://example.org/api';
@@ -85,6 +88,29 @@ describe('the Workload API client', () => {
     await next('malformed');
     agent.set({ svids: [second] });
     expect(await next('update')).toMatchObject(having(second));
+  });
+
+  test('makes of a damaged answer an Error, or an SVID that has its key and its SPIFFE ID', async () => {
+    const whole = workloadMessage('X509SVIDResponse')
+      .encode({ svids: [good] })
+      .finish();
+    const damage = fc.array(fc.tuple(fc.nat(whole.length - 1), fc.nat(255)), { minLength: 1, maxLength: 3 });
+    await fc.assert(
+      fc.asyncProperty(damage, async (changes) => {
+        const bytes = Buffer.from(whole);
+        for (const [at, value] of changes) bytes[at] = value;
+        const read = await Promise.resolve(bytes)
+          .then(readX509Context)
+          .catch((error: Error) => error);
+        if (read instanceof Error) return;
+        const [{ spiffeId, certificate, key }] = read.svids;
+        expect([spiffeId, new X509Certificate(certificate).checkPrivateKey(createPrivateKey(key))]).toEqual([
+          ID,
+          true,
+        ]);
+      }),
+      { numRuns: 300 },
+    );
   });
 
   test('fetches a JWT-SVID for one audience, and gives up when told', async () => {
