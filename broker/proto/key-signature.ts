@@ -1,6 +1,7 @@
 /** Signatures with a workload's own key, as the SDK makes them and the broker checks them: `key_signature` of Attest. */
 
-import { constants, hash, type KeyObject, type SigningOptions, sign, verify } from 'node:crypto';
+import { constants, type KeyObject, type SigningOptions, sign, verify } from 'node:crypto';
+import { hash } from './hash.ts';
 
 /** How a key signs, as in JWS (RFC 7518, section 3; RFC 9864). */
 interface KeyAlgorithm {

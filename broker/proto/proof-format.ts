@@ -1,6 +1,6 @@
 /** What the SDK and the broker must agree on about end-to-end proofs: see broker/identity/proof/README.md. */
 
-import { hash } from 'node:crypto';
+import { hash } from './hash.ts';
 
 export const PROOF_TYPE = 'dpop+jwt';
 
