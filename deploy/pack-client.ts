@@ -22,9 +22,13 @@ const destination = resolve(process.argv[2] ?? ROOT);
 const stage = mkdtempSync(join(tmpdir(), 'lastmile-client-'));
 try {
   const compiler = join(ROOT, 'node_modules/typescript/bin/tsc');
-  execFileSync(process.execPath, [compiler, '-p', join(ROOT, 'tsconfig.client.json'), '--outDir', stage], {
-    stdio: ['ignore', 2, 2],
-  });
+  const project = ['-p', join(ROOT, 'tsconfig.client.json'), '--outDir', stage];
+  // Editors show the comments of the types. In the JavaScript they would only make the package larger.
+  for (const options of [
+    ['--emitDeclarationOnly'],
+    ['--declaration', 'false', '--removeComments', '--noCheck'],
+  ])
+    execFileSync(process.execPath, [compiler, ...project, ...options], { stdio: ['ignore', 2, 2] });
   keepOnly(reachable([ENTRY.code, ENTRY.types]));
   for (const folder of ['lastmile', 'third-party']) {
     cpSync(join(ROOT, 'broker/proto', folder), join(stage, 'proto', folder), { recursive: true });
