@@ -1,10 +1,15 @@
 /** `lastmile attest` and `lastmile identity show`: who the broker takes the caller for, and why. */
 
 import type { Command } from 'commander';
-import type { AppraisedEvidence, Identity, ShownEvidence } from '../../client/client.ts';
+import type { AppraisedEvidence, ConnectOptions, Identity, ShownEvidence } from '../../client/client.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, table, write } from '../shared/output.ts';
+
+/** Other commands add a proof when a rule asks for one, so it must not be listed as lacking here. */
+function proving({ proof }: ConnectOptions): Partial<ConnectOptions> {
+  return { proof: proof === 'never' ? proof : 'always' };
+}
 
 export function addAttest(program: Command, context: CliContext): void {
   const command = program
@@ -25,8 +30,9 @@ export function addAttest(program: Command, context: CliContext): void {
           context,
           flags,
           (client) => client.identity(),
-          ({ evidence = [] }) => ({
-            evidence,
+          (options) => ({
+            ...proving(options),
+            evidence: options.evidence ?? [],
             onEvidence: (jwt) => isExplained && sent.set(`${jwt.of} ${jwt.source}`, jwt),
           }),
         );
@@ -59,7 +65,7 @@ export function addIdentity(program: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile identity show --as payments\n')
     .action(async (flags: ConnectionFlags) => {
-      const identity = await asWorkload(context, flags, (client) => client.identity());
+      const identity = await asWorkload(context, flags, (client) => client.identity(), proving);
       await write(
         context.stdout,
         flags.json === true ? json(identity) : identityTexts(identity, true).join('\n'),

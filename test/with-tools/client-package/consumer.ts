@@ -12,6 +12,9 @@ const client = await connect({
     keyFile: `${instance}/pki/payments.key`,
     trustBundleFile: `${instance}/pki/ca.crt`,
   },
+  // So that attestation, proofs and sealing run under each Node, too.
+  evidence: [],
+  proof: 'always',
 });
 try {
   const message = new TextEncoder().encode('from a project of its own');
