@@ -1,5 +1,6 @@
 /** Certificates: without its row a revoked one is on no CRL, and an issued one escapes a revocation of all that a workload got. */
 
+import { digestsOf } from '../audit/entry/digests.ts';
 import type { Entry } from '../audit/entry/entry-format.ts';
 import type {
   CertificateRows,
@@ -29,7 +30,7 @@ export class CertificateReplay implements Replayer {
   }
 
   look(entry: Entry): void {
-    const { operation, detail, key = '', version = 0, subject: workload, credential = '' } = entry;
+    const { operation, detail, key = '', version = 0, subject: workload } = entry;
     if (detail === undefined) return;
     const { certificate, revocation, path, number } = detail;
     if (operation === 'sign-certificate' && certificate !== undefined) {
@@ -39,7 +40,7 @@ export class CertificateReplay implements Replayer {
         key,
         version,
         workload,
-        credential,
+        credential: digestsOf(entry).join(' '),
         issuedAt,
       });
       if (this.#issued.length >= BATCH) this.#flush();

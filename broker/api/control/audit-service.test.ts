@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
 import {
@@ -8,6 +9,7 @@ import {
   policyOf,
 } from '../../../test/fakes/key-use-fixture.ts';
 import { ALICE, OPERATORS_POLICY, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
+import { KeptEvidence } from '../../audit/evidence/kept-evidence.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import { codec } from '../../proto/codec.ts';
 import { type OperatorServices, operatorHandlers } from '../operator-service.ts';
@@ -118,5 +120,46 @@ it('uses of a version are counted and listed within the scope of the role, on re
     scoped: true,
   });
   expect(await ask('Query', { keyVersion: 1 })).toMatchObject({ entries: { length: 1 } });
+  await logged.close();
+});
+
+it('evidence, and what was done with it, is found by its digest within the scope of the role, on record', async () => {
+  const logged = new AuditLogFixture();
+  const log = await logged.open();
+  const evidence = new KeptEvidence(logged.storage, log);
+  const [subject, content] = ['spiffe://other.example/job', Buffer.from('e30.e30')];
+  const digest = hash('sha256', content);
+  await evidence.keep(subject, 'oidc', content);
+  // In a whole bundle of its own, which only the index leads to.
+  const use = { kind: 'key-use', subject, operation: 'sign', decision: 'allow', credential: 'c' } as const;
+  const attested = { evidence: [{ digest }] };
+  await Promise.all(
+    Array.from({ length: 800 }, (_, i) => log.append(i === 300 ? { ...use, attested } : use)),
+  );
+  await log.publish();
+  expect(await log.reader.query({ credential: digest })).toMatchObject([
+    { entry: { attested } },
+    { entry: { operation: 'evidence' } },
+  ]);
+  const handler = operatorHandlers({ ...services, reader: log.reader, evidence }).get(
+    '/lastmile.v1.Audit/GetEvidence',
+  )!;
+  const ask = (request: object) =>
+    handler(
+      callerOf(ALICE),
+      callFor(),
+      codec<object, object>('lastmile.v1.GetEvidenceRequest').encode(request),
+    );
+  expect(
+    codec<object, object>('lastmile.v1.GetEvidenceResponse').decode(await ask({ digest })),
+  ).toMatchObject({ kind: 'oidc', content, workload: subject });
+  expect(fixture.log.of('method')).toMatchObject([
+    { operation: 'Audit.GetEvidence', detail: { evidence: digest } },
+  ]);
+  await expect(ask({ digest: '../checkpoint' })).rejects.toThrow('64 lower-case hex digits');
+  fixture.policy = policyOf(
+    OPERATORS_POLICY.replace('[Admin.*, Audit.*]', '[Audit.*], scope: { trustDomains: [example.org] }'),
+  );
+  await expect(ask({ digest })).rejects.toThrow('no evidence of that digest in your scope');
   await logged.close();
 });

@@ -11,7 +11,7 @@ import { UseSums } from './use-sums.ts';
 /** What to look for; all of it must hold. */
 export interface IndexFilter {
   readonly workload?: string | undefined;
-  /** SHA-256 of the leaf certificate, hex. */
+  /** SHA-256, hex, of the certificate or credential, or of evidence that the credential rests on. */
   readonly credential?: string | undefined;
   /** SPIFFE ID of whom the workload acted for. */
   readonly onBehalfOf?: string | undefined;
@@ -124,6 +124,7 @@ export class LogIndex {
       if (row.time < bundle.firstTime) bundle.firstTime = row.time;
       if (row.time > bundle.lastTime) bundle.lastTime = row.time;
       for (const term of termsOf({ workload: row.subject, ...row })) bundle.terms.add(term);
+      if (row.digests !== undefined) for (const digest of row.digests) bundle.terms.add(`c:${digest}`);
     }
     this.#db.exec('BEGIN');
     try {

@@ -1,5 +1,6 @@
 /** Finds durable entries by a filter, newest first, and reads them in their order from a leaf index on. */
 
+import { digestsOf } from '../entry/digests.ts';
 import { type Entry, parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
@@ -108,7 +109,7 @@ function matches(entry: Entry, filter: EntryFilter): boolean {
   return (
     (filter.workload === undefined || entry.subject === filter.workload) &&
     (filter.onBehalfOf === undefined || entry.attested?.onBehalfOf?.subject === filter.onBehalfOf) &&
-    (filter.credential === undefined || entry.credential === filter.credential) &&
+    (filter.credential === undefined || digestsOf(entry).includes(filter.credential)) &&
     (filter.key === undefined || entry.key === filter.key) &&
     (filter.decision === undefined || entry.decision === filter.decision) &&
     (filter.operation === undefined || entry.operation === filter.operation) &&

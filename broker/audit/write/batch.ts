@@ -1,6 +1,7 @@
 /** Gives entries their place in the log and collects them into batches that become durable together. */
 
 import { hash, randomFillSync } from 'node:crypto';
+import { digestsOf } from '../entry/digests.ts';
 import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.ts';
 import { BOUNDS, boundString, type Entry, formatEntry } from '../entry/entry-format.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
@@ -27,6 +28,8 @@ export interface EntryRow {
   readonly kind: string;
   readonly operation: string;
   readonly decision: string;
+  /** Of an entry with `attested`: see `digestsOf`. */
+  readonly digests?: readonly string[] | undefined;
   /** Undefined: no token was asked to use a key. */
   readonly use: UseRow | undefined;
 }
@@ -133,6 +136,7 @@ export class BatchBuilder {
       kind,
       operation,
       decision,
+      digests: draft.attested && digestsOf(draft),
       use,
     });
     this.#waiters.push({ leafIndex: leaf, resolve, reject });
@@ -196,6 +200,7 @@ export function rowOf(entry: Entry, hash: string): EntryRow {
     kind,
     operation,
     decision,
+    digests: entry.attested && digestsOf(entry),
     use: useRowOf(entry),
   };
 }

@@ -51,7 +51,7 @@ export function addCertificates(program: Command, context: CliContext): void {
 function selecting(command: Command): Command {
   return command
     .option('--workload <spiffe-id>', 'issued to this workload')
-    .option('--credential <sha256>', 'asked for with this SVID')
+    .option('--credential <sha256>', 'asked for with this SVID, credential or evidence')
     .option('--issuer <key[@version]>', 'signed with this key, or this version of it')
     .option('--since <time>', 'issued since: RFC 3339, or how long ago, such as 2h', moment);
 }

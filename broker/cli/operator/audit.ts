@@ -77,8 +77,11 @@ function addList(audit: Command, context: CliContext): void {
     .command('list')
     .description('Entries, newest first.')
     .option('--workload <spiffe-id>', 'of one subject, exactly')
-    .option('--credential <sha256>', 'of one certificate, by its SHA-256 in hex')
     .option('--on-behalf-of <spiffe-id>', 'what any workload asked for on behalf of this person or service')
+    .option(
+      '--credential <sha256>',
+      'of one certificate, credential or piece of evidence, by its SHA-256 in hex',
+    )
     .option('--key <name>', 'about one key, exactly')
     .option('--key-version <n>', 'uses of this version of it', positiveInteger)
     .addOption(new Option('--decision <name>', 'only these').choices(['allow', 'deny']))

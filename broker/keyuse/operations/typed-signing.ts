@@ -5,6 +5,7 @@
 
 import { hash as digestNow } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
+import { digestsOf } from '../../audit/entry/digests.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import type { RequestUse } from '../../consumption/repeat/request-use.ts';
@@ -12,7 +13,7 @@ import type { StoredResult } from '../../consumption/repeat/stored-request.ts';
 import { toFailure } from '../../failure/adapter-failure.ts';
 import { denied, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { actsFor } from '../../identity/caller-facts.ts';
+import { actsFor, callerFields } from '../../identity/caller-facts.ts';
 import type { Standing } from '../../identity/standing.ts';
 import { FACTS } from '../../keys/algorithms.ts';
 import { publishKey } from '../../keys/key-catalog.ts';
@@ -116,8 +117,8 @@ export class TypedSigning {
       const result = finish(signature);
       const detail = certificate && { certificate };
       if (certificate !== undefined) {
-        const { spiffeId, credential } = caller.identity;
-        const holder = { workload: spiffeId.id, credential: credential.sha256 };
+        const asker = callerFields(caller);
+        const holder = { workload: asker.subject, credential: digestsOf(asker).join(' ') };
         try {
           await this.#onIssued({ ...certificate, ...holder, key: version.name, version: version.version });
           await again?.keep({ bytes: result, input, output, detail });

@@ -21,8 +21,9 @@ export type CertificateSummary = {
 export type IssuedCertificate = CertificateSummary & {
   readonly key: string;
   readonly version: number;
-  /** SPIFFE ID, and SHA-256 of the SVID in hex. Empty: it is known from a file alone. */
+  /** SPIFFE ID. Empty: it is known from a file alone. */
   readonly workload: string;
+  /** SHA-256, hex. Given with those of its evidence behind it, after spaces: a filter finds each, and the first is read back. */
   readonly credential: string;
   readonly issuedAt: number;
 };
@@ -68,7 +69,7 @@ const CONDITIONS: Readonly<Record<keyof CertificateFilter, string>> = {
   liveAt: 'not_after >= ?',
   serial: 'serial = ?',
   workload: 'workload = ?',
-  credential: 'credential = ?',
+  credential: "instr(' ' || certificate.credential || ' ', ' ' || ? || ' ')",
   key: 'key = ?',
   version: 'version = ?',
   since: 'issued_at >= ?',
@@ -78,7 +79,7 @@ const CONDITIONS: Readonly<Record<keyof CertificateFilter, string>> = {
 const ISSUED =
   'serial, authority_key_id, issuer_name, profile, name, not_before, not_after, key, version, workload, credential, issued_at';
 const SELECT = `SELECT change, serial, authority_key_id AS authorityKeyId, issuer_name AS issuerName, profile, name,
-  not_before AS notBefore, not_after AS notAfter, key, version, workload, credential, issued_at AS issuedAt,
+  not_before AS notBefore, not_after AS notAfter, key, version, workload, substr(credential, 1, 64) AS credential, issued_at AS issuedAt,
   revoked_at AS revokedAt, reason_code AS reasonCode FROM certificate`;
 
 export class CertificateRows {

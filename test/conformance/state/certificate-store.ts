@@ -53,6 +53,15 @@ export function describeCertificateStore(name: string, make: () => CertificateSt
       ]);
     });
 
+    it('finds one by its credential and by the evidence that this rests on', async () => {
+      const digests = ['a', 'b', 'c'].map((digit) => digit.repeat(64));
+      await store.add([issued('04', { credential: digests.join(' ') })]);
+      for (const credential of digests)
+        expect(await store.select({ liveAt: 0, credential }, 9)).toMatchObject([
+          { serial: '04', credential: digests[0] },
+        ]);
+    });
+
     it('revokes each once, under its own issuer, and neither adding nor pruning undoes that', async () => {
       expect((await Promise.all([revoke(['01', '03']), revoke(['01'])])).sort()).toEqual([0, 1]);
       expect([await revoke(['01'], 60), await store.add([issued('01')])]).toEqual([0, 0]);
