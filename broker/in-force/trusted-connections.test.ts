@@ -55,8 +55,10 @@ describe('F4: connections when the trust bundle changes', () => {
     const connections = new TrustedConnections(() => bundle);
     const { chain } = await intermediate.issue({ spiffeId: ID });
     const caller = connections.opened(1, { chain, peer: '' });
+    const { authority = '' } = caller.identity.credential;
     bundle = trustBundleFromPem('example.org', intermediate.certificatePem);
     expect(connections.judgeAgain()).toEqual([]);
+    expect(connections.restingOn(authority)).toBe(0);
     expect(caller.isDistrusted).toBeUndefined();
   });
 });

@@ -52,7 +52,8 @@ export class TrustedConnections {
       const { spiffeId, credential } = caller.identity;
       if (hasAuthority(bundle, spiffeId.trustDomain, credential.authority ?? '')) continue;
       try {
-        verifyX509Svid(chain, bundle, now);
+        // Another authority may vouch for it now: credentials are issued to rest on that one.
+        Object.assign(caller, { identity: verifyX509Svid(chain, bundle, now) });
       } catch (error) {
         if (!(error instanceof IdentityError)) throw error;
         caller.isDistrusted = true;

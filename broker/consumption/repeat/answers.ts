@@ -34,6 +34,8 @@ const ANSWER_LIMITS: AnswerLimits = {
 
 /** What an answer takes beside its bytes: its slot, its use, its place in two maps. */
 const SLOT_BYTES = 640;
+/** What a decoded credential takes, which answers keep alive. Counted with the first of them. */
+const CREDENTIAL_BYTES = 4096;
 
 /** How a caller names its request: `id` empty when it does not. */
 interface AskedOnce {
@@ -78,6 +80,7 @@ export class Answers {
   /** All slots, the oldest first. */
   readonly #all = new Set<Slot>();
   readonly #bytesOf = new WeakMap<Map<string, Slot>, number>();
+  readonly #counted = new WeakSet<Caller['identity']>();
   #bytes = 0;
   #sweep: NodeJS.Timeout | undefined;
 
@@ -114,7 +117,11 @@ export class Answers {
     for (;;) {
       const slot = this.#workloads.get(subject)?.get(name);
       if (slot === undefined)
-        return this.#run(this.#open(name, { subject, id: Uint8Array.from(id), digest }, call), call, run);
+        return this.#run(
+          this.#open(name, { subject, id: Uint8Array.from(id), digest }, call, caller),
+          call,
+          run,
+        );
       if (!sameBytes(slot.use.name.digest, digest))
         throw await this.#options.refuse(caller, call, asked.method, anotherRequest());
       if (slot.running !== undefined) {
@@ -155,7 +162,7 @@ export class Answers {
     }
   }
 
-  #open(name: string, of: RequestUse['name'], call: Call): Slot {
+  #open(name: string, of: RequestUse['name'], call: Call, { identity }: Caller): Slot {
     let workload = this.#workloads.get(of.subject);
     if (workload === undefined) {
       workload = new Map();
@@ -173,6 +180,10 @@ export class Answers {
     workload.set(name, slot);
     this.#all.add(slot);
     this.#count(slot, SLOT_BYTES);
+    if (identity.credential.type === 'issued' && !this.#counted.has(identity)) {
+      this.#counted.add(identity);
+      this.#count(slot, CREDENTIAL_BYTES);
+    }
     this.#makeRoom(workload);
     this.#sweep ??= setInterval(() => this.#forgetExpired(), SWEEP_MS).unref();
     return slot;

@@ -120,6 +120,13 @@ export class Credentials {
     if (this.#options.now() >= credential.notAfter) throw credentialExpired();
     if (connected.identity === undefined && !this.#options.allowsSelfSigned())
       throw credentialRevoked('`attestation.self_signed` is off');
+    // An X.509-SVID that is named like its issuer passes for self-signed once its chain no longer holds.
+    if (
+      connected.identity === undefined &&
+      opened.boundKey === undefined &&
+      credential.authority !== undefined
+    )
+      throw credentialRevoked('its X.509-SVID is no longer accepted');
     return opened;
   }
 

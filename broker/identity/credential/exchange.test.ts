@@ -213,6 +213,10 @@ describe('a credential', () => {
     expect([await sign(svid, ofCertificate), await sign(job, ofKey)]).toEqual(['OK', 'OK']);
     broker.tls.bundles = [];
     svid.connected.isDistrusted = true;
+    const asStranger = { peer: '', certificate: svid.connected.certificate };
+    expect(() => broker.attesting.credentials.open(ofCertificate.credential, asStranger)).toThrow(
+      'no longer accepted',
+    );
     expect([await sign(svid, ofCertificate), await sign(job, ofKey)]).toEqual([
       'SVID_UNTRUSTED',
       'CREDENTIAL_REVOKED',
