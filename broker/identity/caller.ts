@@ -32,7 +32,7 @@ interface Stranger extends Connection {
 export type Connected = Caller | Stranger;
 
 /** The subject of entries about strangers. All share it, and so one quota of log bytes and one place in every queue. */
-const UNAUTHENTICATED = 'unauthenticated';
+export const UNAUTHENTICATED = 'unauthenticated';
 
 /** Under which name it is queued, counted and recorded. */
 export function nameOf({ identity }: Connected): string {

@@ -12,6 +12,7 @@ import { issuerKeyWarnings, issuerWarnings } from '../policy-in-force/issuer-ter
 import type { KeyUseMethod } from '../proto/methods.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { tokenWarnings } from '../status/token-warnings.ts';
+import { wrongHolderWarnings } from '../status/wrong-holders.ts';
 import { VERSION } from '../telemetry/version.ts';
 import { courierWarnings } from './pages-and-courier.ts';
 import type { Parts } from './parts.ts';
@@ -59,6 +60,7 @@ export class StatusReport {
     if (unknown !== '') found.push(`whether the keys are in hardware is not known: ${unknown}`);
     found.push(...logKeyWarnings(config.audit.key, { catalog, keys }));
     found.push(...consumption.warnings(), ...this.#parts.state.warnings());
+    found.push(...wrongHolderWarnings(this.#parts.requests));
     const { stopped } = approvals;
     if (stopped !== undefined)
       found.push(

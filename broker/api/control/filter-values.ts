@@ -4,6 +4,7 @@ import { parseInstant } from '../../../policy/names/instant.ts';
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../failure/failure.ts';
+import { UNAUTHENTICATED } from '../../identity/caller.ts';
 
 /** Empty: any. @throws Failure REQUEST_INVALID */
 export function requireExactNames({
@@ -11,7 +12,7 @@ export function requireExactNames({
   credential,
   key,
 }: Record<'workload' | 'credential' | 'key', string>): void {
-  if (workload !== '' && workload !== 'lastmile' && !/^approver\/./.test(workload)) {
+  if (!['', 'lastmile', UNAUTHENTICATED].includes(workload) && !/^approver\/./.test(workload)) {
     try {
       parseSpiffeId(workload);
     } catch (cause) {

@@ -1,0 +1,21 @@
+/** Tells operators of bearer tokens and credentials that were shown by somebody else than their holder. */
+
+import { lastmile } from '../advice/command.ts';
+import type { RequestCounter } from '../telemetry/request-counter.ts';
+
+const SIGNS = {
+  EVIDENCE_REPLAYED: 'a bearer token was shown with a second key',
+  CREDENTIAL_WRONG_HOLDER: 'a credential was shown with another certificate',
+};
+
+/** From the counts of requests, which are whole also where a flood has left the log only a sum. */
+export function wrongHolderWarnings(requests: RequestCounter): readonly string[] {
+  return Object.entries(SIGNS).flatMap(([reason, what]) => {
+    const times = [...requests.all()].reduce(
+      (sum, { outcome, count }) => sum + (outcome === reason ? count : 0),
+      0,
+    );
+    if (times === 0) return [];
+    return `${what} and refused (${reason}, ${times} since the start): it was stolen, or its workload changed keys; see ${lastmile`audit list --decision deny`}`;
+  });
+}

@@ -1,0 +1,153 @@
+/** Credentials in a whole instance, by stock gRPC: the SDK would hide a lost credential by attesting again. */
+
+import { createPrivateKey, hash } from 'node:crypto';
+import { copyFile, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { codec } from '../../../broker/proto/codec.ts';
+import { attestSigningInput, signWithKey } from '../../../broker/proto/key-signature.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { fingerprint, rawCall, rawClient } from '../../fakes/instance-clients.ts';
+import { editYaml, putFile } from '../../fakes/instance-config.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
+import { createTestPki } from '../../fakes/pki.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const gitlab = new FakeIssuer('gitlab');
+const jwt = gitlab.mint({ environment: 'api', exp: Math.floor(Date.now() / 1000) + 3000 });
+const digest = hash('sha256', jwt.slice(0, jwt.lastIndexOf('.')));
+let instance: RunningInstance;
+let credential: string;
+
+beforeAll(async () => {
+  const pki = await createTestPki({ trustDomain: 'example.org' });
+  instance = await startInstance({
+    prepare: async (directory) => {
+      const issuers = [gitlab.settings({ spiffe_id: 'spiffe://example.org/ns/payments/sa/{environment}' })];
+      const attestation = { ...attestationOf(directory, [gitlab]), issuers };
+      await editYaml({ directory }, (yaml) => yaml.set('attestation', yaml.createNode(attestation)));
+      await copyFile(join(directory, 'state/state.db'), join(directory, 'yesterday.db'));
+      for (const name of ['job', 'thief']) {
+        const { certificatePem, keyPem } = await pki.issue({
+          selfSigned: true,
+          uris: [],
+          dnsNames: [name],
+          subject: `CN=${name}`,
+        });
+        await putFile({ directory }, `pki/${name}.crt`, certificatePem);
+        await putFile({ directory }, `pki/${name}.key`, keyPem);
+      }
+    },
+  });
+});
+
+afterAll(() => instance?.stop());
+
+/** A connection with `pki/NAME.crt`. `reason` is empty where a call is served. */
+function connection(svid: string) {
+  const client = rawClient(instance, 'payments', 'target', { svid });
+  return {
+    call: async (service: string, name: string, request: object, headers = {}) => {
+      const payload = codec<object, object>(`lastmile.v1.${name}Request`).encode(request);
+      const { ok, reason, details } = await rawCall(
+        client,
+        `/lastmile.v1.${service}/${name}`,
+        payload,
+        30_000,
+        headers,
+      );
+      const { decode } = codec<object, { challenge: Buffer; credential: string }>(
+        `lastmile.v1.${name}Response`,
+      );
+      return { ...decode(ok ?? Buffer.of()), reason: reason || details };
+    },
+    [Symbol.dispose]: () => client.close(),
+  };
+}
+
+async function attest(name: string, evidence = [{ kind: 'oidc', content: Buffer.from(jwt) }]) {
+  using own = connection(name);
+  const first = await own.call('Attestation', 'GetChallenge', {});
+  if (first.reason !== '') return first;
+  const request = { challenge: first.challenge, evidence, bindToKey: false };
+  const key = createPrivateKey(await readFile(join(instance.directory, `pki/${name}.key`)));
+  const keySignature = signWithKey(key, attestSigningInput(request));
+  return await own.call('Attestation', 'Attest', { ...request, keySignature });
+}
+
+async function sign(name: string): Promise<string> {
+  using own = connection(name);
+  const request = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a release') };
+  return (await own.call('KeyUse', 'Sign', request, { 'lastmile-credential': credential })).reason;
+}
+
+async function lastmile(line: string): Promise<string> {
+  const { code, out, err } = await typeIn(instance.directory, [
+    ...line.split(' '),
+    '--instance',
+    instance.directory,
+  ]);
+  expect(code, `${line}: ${err}`).toBe(0);
+  return out;
+}
+
+it('a job signs; a thief of its token and its credential does not, and operators see that', async () => {
+  const got = await attest('job');
+  credential = got.credential;
+  expect([got.reason, await sign('job')]).toEqual(['', '']);
+  expect([(await attest('thief')).reason, await sign('thief')]).toEqual([
+    'EVIDENCE_REPLAYED',
+    'CREDENTIAL_WRONG_HOLDER',
+  ]);
+  await instance.says(new RegExp(`${digest}.*EVIDENCE_REPLAYED`));
+  expect(await lastmile('status')).toMatch(/EVIDENCE_REPLAYED, 1 since.*CREDENTIAL_WRONG_HOLDER, 1 since/s);
+  expect(await lastmile('audit list --workload unauthenticated')).toContain('EVIDENCE_REPLAYED');
+});
+
+it('auditors find uses and evidence by its digest, and entries have only the recorded claims', async () => {
+  const entries = await lastmile(`audit list --credential ${digest} --json`);
+  expect(entries).toContain('payments/jwt');
+  expect(entries).not.toContain('tanuki@example.org');
+  expect(await lastmile(`audit evidence ${digest} --out kept`)).toContain(
+    '"user_email": "tanuki@example.org"',
+  );
+  expect(hash('sha256', await readFile(join(instance.directory, 'kept')))).toBe(digest);
+  expect((await attest('payments', [])).reason).toBe('');
+  expect(await lastmile(`audit evidence ${fingerprint(instance, 'payments')}`)).toContain(
+    'BEGIN CERTIFICATE',
+  );
+});
+
+it('a freeze of the issuer stops the credential', async () => {
+  await lastmile('freeze issuer gitlab --reason INC-1');
+  expect(await sign('job')).toBe('CREDENTIAL_FROZEN');
+  await lastmile('unfreeze issuer gitlab --reason over');
+});
+
+it('the credential outlives an upgrade', async () => {
+  await lastmile('upgrade --reason test');
+  expect(await sign('job')).toBe('');
+});
+
+it("the token stays bound over a restart with yesterday's state", async () => {
+  await instance.end();
+  await rm(join(instance.directory, 'state/state.db-wal'), { force: true });
+  await copyFile(join(instance.directory, 'yesterday.db'), join(instance.directory, 'state/state.db'));
+  instance = await instance.serveAgain();
+  expect([await sign('job'), (await attest('thief')).reason, (await attest('job')).reason]).toEqual([
+    'CREDENTIAL_INVALID',
+    'EVIDENCE_REPLAYED',
+    '',
+  ]);
+  expect(await lastmile('status')).toContain('the key of a bearer token');
+  await lastmile('audit verify');
+});
+
+it('`self_signed` is turned off and on while the broker serves', async () => {
+  for (const isOn of [false, true]) {
+    await editYaml(instance, (yaml) => yaml.setIn(['attestation', 'self_signed'], isOn));
+    await lastmile('config reload');
+    // Off: the handshake fails, so that no reason of the broker's comes back.
+    expect((await attest('job')).reason).toMatch(isOn ? /^$/ : /[a-z]/);
+  }
+});
