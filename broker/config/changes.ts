@@ -59,7 +59,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'listen.publication.certificate': LIVE,
   'listen.publication.key': LIVE,
   administrators: LIVE,
-  'attestation.self_signed': 'the listener of a gateway takes it at its start',
+  'attestation.self_signed': LIVE,
   'attestation.audience': LIVE,
   'attestation.credential_lifetime': LIVE,
   'attestation.jwt_svid': LIVE,
