@@ -45,6 +45,8 @@ interface PolicyHolderOptions {
   readonly store: PolicyStore;
   /** Keys that there are and workloads that were seen: rules about none of them are warned of. */
   readonly names?: (() => Pick<KnownNames, 'trustDomains' | 'knownKeys' | 'knownWorkloads'>) | undefined;
+  /** A policy that asks for other evidence does not come into force. One that is in force stays, and those rules do not hold. */
+  readonly evidenceSources?: KnownNames['evidenceSources'];
   /** Keys that are another on each of their tokens. */
   readonly severalKeys?: (() => readonly SeveralKeys[]) | undefined;
   /** Asked when governance wants people to agree. Undefined: nobody can be asked, and nothing governed changes. */
@@ -144,7 +146,11 @@ export class PolicyHolder {
     if (last?.hash !== policy.hash) {
       const before = last?.hash ?? '';
       // What was in force before may stay; what is new is taken up now, and may be late for that.
-      const { issues } = loadPolicy(bytes, { ...names, now: Date.now() });
+      const { issues } = loadPolicy(bytes, {
+        ...names,
+        evidenceSources: options.evidenceSources,
+        now: Date.now(),
+      });
       const profiles = await profileFindings(bytes, file, loaded, undefined);
       const all = [...issues, ...profiles.issues];
       if (all.length > 0) throw new PolicyError(all);
@@ -157,6 +163,16 @@ export class PolicyHolder {
   /** Called whenever another policy is in force. */
   follow(follower: () => void): void {
     this.#followers.push(follower);
+  }
+
+  /** A policy file that was refused is read again: it may have been saved a moment before the issuer that it names. */
+  setEvidenceSources(evidenceSources: KnownNames['evidenceSources']): void {
+    this.#options = { ...this.#options, evidenceSources };
+    void this.#inTurn(async () => {
+      if (this.#refusal === '') return;
+      this.#seenHash = this.#policy.hash;
+      this.#reloadSoon(0);
+    });
   }
 
   get current(): PolicySet {
@@ -238,8 +254,8 @@ export class PolicyHolder {
 
   /** What is wrong in a policy that nobody takes up, and probably not meant, by the names that are known here. */
   async check(bytes: Uint8Array, file: string): Promise<PolicyCheck> {
-    const { administrators, trustDomain, names } = this.#options;
-    const options = { file, administrators, trustDomain, now: Date.now(), ...names?.() };
+    const { administrators, trustDomain, evidenceSources, names } = this.#options;
+    const options = { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() };
     const several = this.#options.severalKeys?.();
     const { loaded } = await readPolicy({ bytes, options, before: undefined, several });
     return describeCheck(loaded, options);
@@ -499,12 +515,12 @@ export class PolicyHolder {
   }
 
   async #read(bytes: Uint8Array, before: string): Promise<PolicyReading> {
-    const { file, administrators, trustDomain, names } = this.#options;
+    const { file, administrators, trustDomain, evidenceSources, names } = this.#options;
     if (bytes.length > MAX_POLICY_BYTES)
       return { loaded: tooLarge(file), isCompared: false, differences: [] };
     return readPolicy({
       bytes,
-      options: { file, administrators, trustDomain, now: Date.now(), ...names?.() },
+      options: { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() },
       before: await this.#options.history.read(before),
       several: this.#options.severalKeys?.(),
     });

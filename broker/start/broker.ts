@@ -46,6 +46,7 @@ import { RequestCounter } from '../telemetry/request-counter.ts';
 import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
+import { evidenceSources } from './config/evidence-sources.ts';
 import { followConfiguration, reloadAll } from './config/reloading.ts';
 import type { Core } from './core.ts';
 import { openAttesting } from './identity/attesting.ts';
@@ -115,6 +116,7 @@ export async function openCore(
     trustDomain: config.trustDomain,
     audit,
     store: asPort(new PolicyRows(store)),
+    evidenceSources: evidenceSources(config),
     severalKeys: () => severalKeysIn(catalog),
     names: () => ({
       trustDomains: tls.bundles.map(({ trustDomain }) => trustDomain),

@@ -11,6 +11,7 @@ import type { TlsInForce } from '../../in-force/tls-in-force.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
 import { tokenWarnings } from '../../status/token-warnings.ts';
 import { type TokenSources, tokenChanges } from '../../tokens/token-changes.ts';
+import { evidenceSources } from './evidence-sources.ts';
 
 interface Parts extends TokenSources {
   readonly configuration: ConfigInForce;
@@ -34,6 +35,7 @@ export function followConfiguration(parts: Parts): void {
     tokenChanges(parts),
     administratorChanges(parts),
   );
+  configuration.follow(evidenceSources, (sources) => parts.policy.setEvidenceSources(sources));
   configuration.follow(
     ({ audit }) => audit,
     ({ checkpointIntervalMs, refusalWindowMs, refusalQuotaBytesPerHour }) => {
