@@ -7,6 +7,7 @@ import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { auditFailure } from '../failure/audit-failure.ts';
 import { Failure } from '../failure/failure.ts';
 import type { Caller } from './caller.ts';
+import { callerFields } from './caller-facts.ts';
 
 export interface StandingOptions {
   readonly freezes: {
@@ -105,18 +106,11 @@ export class Standing {
   }
 
   /** A refusal of something that is no use of a key. On record; then what the caller is told. */
-  async refuse(
-    { identity, peer }: Caller,
-    call: Timed,
-    operation: string,
-    failure: Failure,
-  ): Promise<Failure> {
+  async refuse(caller: Caller, call: Timed, operation: string, failure: Failure): Promise<Failure> {
     try {
       await this.#options.audit.appendRefusal({
         kind: 'key-use',
-        subject: identity.spiffeId.id,
-        credential: identity.credential.sha256,
-        peer,
+        ...callerFields(caller),
         operation,
         decision: 'deny',
         reason: failure.reason,

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { ANNA, actingFor, appraised, BEN } from '../../test/fakes/attested.ts';
 import { OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
 import type { Circumstances, KeyUseQuestion } from '../decision.ts';
+import { checkPolicy } from '../load/check.ts';
 import type { AppraisedEvidence } from '../names/attested.ts';
 import { type EvidenceSource, SVID_STRENGTH } from '../names/identity-facts.ts';
 import { explainRequest, explainText } from '../replay/explained.ts';
@@ -85,6 +86,13 @@ describe('what a rule asks of an identity', () => {
     expect(policy.decide({ ...ask(), circumstances: undefined }).effect).toBe('deny');
     expect(policy.authorityOf('a', W, 'k')).not.toBe(
       policyOf(own('evidence: {has: [x509-svid]}')).authorityOf('a', W, 'k'),
+    );
+  });
+
+  it('a missing proof is said, however much other rules lack', () => {
+    const others = ['0', '1', '2'].map((n) => `{id: "${n}", ${OK}, evidence: {has: [oidc]}}`);
+    expect(policyOf(...others, own('proof: required')).decide(ask()).missing?.[0]).toContain(
+      'proof is missing',
     );
   });
 
@@ -173,6 +181,14 @@ describe('on behalf of a subject', () => {
     expect(explainText(explainRequest(policy, ask(forAnna)))).toBe(
       "deny: the subject's own rules do not allow it\npolicy h\n  allow a  matches\n  allow a  for the subject, does not match: workload does not match\n",
     );
+  });
+
+  it("a subject's own rule is not taken for idle because no such workload has connected", () => {
+    const text = rules(own(`subjects: ["${ANNA}"]`), people());
+    expect(checkPolicy(policyBytes(text), { knownWorkloads: [W] })).toMatchObject({
+      issues: [],
+      warnings: [],
+    });
   });
 
   const played = (lines: string[], ...questions: KeyUseQuestion[]) => {

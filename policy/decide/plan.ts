@@ -1,6 +1,7 @@
 /** The rules that concern one identity, key, operation and algorithm, and what they decide of one request. */
 
 import type { Allowance, Decision, Guard, Observation } from '../decision.ts';
+import { NO_PROOF } from '../rule/identity-terms.ts';
 import { type DecidingRule, isDenied } from './deciding-rule.ts';
 import type { RequestView } from './rule-at-moment.ts';
 
@@ -64,6 +65,8 @@ export function decideNow(
       ({ id, dynamic }) =>
         dynamic?.identityGaps(view.question, view.circumstances).map((gap) => `rule ${id}: ${gap}`) ?? [],
     );
+    // Clients learn from it that they must send proofs: it is never what is cut off.
+    missing.sort((a, b) => Number(b.endsWith(NO_PROOF)) - Number(a.endsWith(NO_PROOF)));
     return missing.length === 0 ? defaultDeny : { ...defaultDeny, missing: missing.slice(0, MAX_MISSING) };
   }
   return {

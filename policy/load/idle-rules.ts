@@ -47,8 +47,15 @@ export function warnOfIdleRules(rules: readonly LoadedRule[], look: Look): void 
   if (approved.length * rules.length <= MAX_COVER_CHECKS) warnOfWaysAround(rules, approved, look.report);
   const keys = look.knownKeys?.map((name) => name.split('/'));
   const workloads = look.knownWorkloads?.map((id) => id.slice('spiffe://'.length).split('/'));
+  const subjects = rules
+    .flatMap(({ dynamic }) => dynamic?.identity?.subjects ?? [])
+    .slice(0, MAX_COVER_CHECKS / rules.length);
   for (const rule of rules) {
-    warnOfNames(rule, look, keys, workloads);
+    // Subjects never connect, and so are not among the known workloads.
+    const isOfSubjects = subjects.some((subject) =>
+      rule.workloads.some((one) => patternsOverlap(subject, one)),
+    );
+    warnOfNames(rule, look, keys, isOfSubjects ? undefined : workloads);
     warnOfAlgorithms(rule, look.report);
     if (rule.dynamic !== undefined) {
       warnOfTimes(rule, look);

@@ -6,6 +6,8 @@ import { type EvidenceFacts, evidenceOf, subjectIn } from '../names/identity-fac
 import { STRENGTHS } from '../schema/vocabulary.ts';
 import { matchesPattern, type Pattern } from './pattern.ts';
 
+export const NO_PROOF = "proof is missing: the request is not signed with the workload's key";
+
 /** What one piece of evidence must be. Undefined: anything. */
 interface EvidenceTerms {
   readonly issuers: readonly string[] | undefined;
@@ -54,8 +56,7 @@ export function identityGaps(
       gaps.push(...(nearest ?? ['issuer, strength and age of the evidence are not known']));
     }
   }
-  if (needsProof && facts.isProven !== true)
-    gaps.push("proof is missing: the request is not signed with the workload's key");
+  if (needsProof && facts.isProven !== true) gaps.push(NO_PROOF);
   if (subjects !== undefined) {
     const subject = asker.actor === undefined ? subjectIn(facts) : undefined;
     const segments = subject?.split('/').slice(2);

@@ -3,6 +3,7 @@
 import { AuditError, type AuditLog, type EntryKind } from '../../audit/entry/entry.ts';
 import { asFailure, Failure } from '../../failure/failure.ts';
 import { type Connected, nameOf } from '../../identity/caller.ts';
+import { callerFields } from '../../identity/caller-facts.ts';
 import { holderOf } from '../../identity/credential/holder.ts';
 import { NonceNeeded } from '../../identity/proof/proofs.ts';
 import type { Method } from '../../proto/methods.ts';
@@ -28,9 +29,9 @@ export async function recordRefusal(
   try {
     const first = await audit.appendRefusal({
       kind: KINDS[method.service] ?? 'method',
-      subject: nameOf(asker),
-      credential: (asker.identity?.credential ?? holderOf(asker)).sha256,
-      peer: asker.peer,
+      ...(asker.identity === undefined
+        ? { subject: nameOf(asker), credential: holderOf(asker).sha256, peer: asker.peer }
+        : callerFields(asker)),
       operation: `${method.service}.${method.name}`,
       decision: 'deny',
       reason: failure.reason,

@@ -126,6 +126,28 @@ describe('formatEntry', () => {
     expect(parseEntry(Buffer.from(formatEntry(full, place)))).toEqual({ ...full, ...place, v: 1 });
   });
 
+  it('writes `attested` and `proof` in canonical order, and never cuts the first', () => {
+    const written = (subject: string) =>
+      formatEntry(
+        {
+          kind: 'key-use',
+          subject: 's',
+          operation: 'sign',
+          decision: 'allow',
+          attempts: [],
+          credential: 'c',
+          reason: 'r',
+          proof: true,
+          attested: { onBehalfOf: { subject }, evidence: [] },
+        },
+        place,
+      );
+    expect(canonicalize(JSON.parse(written('anna')))).toBe(written('anna'));
+    expect(() => written('x'.repeat(BOUNDS.attested))).toThrow('does not fit');
+    // What the next test spends on escapes in `subject`, which a SPIFFE ID has none of.
+    expect(BOUNDS.attested).toBeLessThanOrEqual(BOUNDS.subject * 5);
+  });
+
   it('stays below 65,535 bytes when everything is as large as a caller can make it', () => {
     const huge = '\u0001'.repeat(100_000);
     const digested = { kind: 'message', bytes: Number.MAX_SAFE_INTEGER, sha256: huge } as const;
