@@ -11,10 +11,9 @@ import type { LastmileClient } from '../../../broker/client/client.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { entries, operator, readProfile, status, workload } from '../../fakes/instance-clients.ts';
 import { goClient } from '../go-program.ts';
-import { built, counterpart, GCC, GO, goInstall, HERE, PROTOC, put, run } from '../support.ts';
-import { IDENTITIES, SpiffeHelper, Spire } from './spire.ts';
+import { counterpart, GCC, GO, PROTOC, put, run } from '../support.ts';
+import { buildSpire, IDENTITIES, SpiffeHelper, Spire } from './spire.ts';
 
-const MODULE = join(HERE, 'spire');
 const MESSAGE = Buffer.from('a message');
 
 counterpart('F4: SVIDs of a real SPIRE, of a minute', [GO, GCC, PROTOC], () => {
@@ -26,16 +25,8 @@ counterpart('F4: SVIDs of a real SPIRE, of a minute', [GO, GCC, PROTOC], () => {
   let scratch: string;
   beforeAll(async () => {
     go = await goClient();
-    const programs = await built(
-      'spire',
-      ['go.mod', 'go.sum'].map((name) => join(MODULE, name)),
-      async (place) => {
-        const names = ['spire-server', 'spire-agent'].map((name) => `github.com/spiffe/spire/cmd/${name}`);
-        await goInstall(MODULE, place, ...names);
-      },
-    );
     scratch = await mkdtemp(join(tmpdir(), 'lastmile-svid-'));
-    spire = await Spire.start(programs);
+    spire = await Spire.start(await buildSpire());
     instance = await startInstance({
       prepare: async (directory) => {
         svids = join(directory, 'spire');

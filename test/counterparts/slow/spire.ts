@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { cp, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
+import { chmod, cp, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -7,7 +7,7 @@ import { uriNames } from '../../../broker/client/transport/names.ts';
 import { replaceFile } from '../../../broker/files/replace-file.ts';
 import { freePort } from '../../fakes/free-port.ts';
 import { Daemon } from '../../with-tools/modules/daemon.ts';
-import { HERE, must, put, run } from '../support.ts';
+import { built, goInstall, HERE, must, put, run } from '../support.ts';
 
 /** Names of files, and the SPIFFE IDs that SPIRE gives out for them. */
 export const IDENTITIES: Readonly<Record<string, string>> = {
@@ -18,6 +18,18 @@ export const IDENTITIES: Readonly<Record<string, string>> = {
 };
 
 const CONFIGURATION = join(HERE, 'spire');
+
+/** The directory of spire-server and spire-agent, which are built once. */
+export function buildSpire(): Promise<string> {
+  return built(
+    'spire',
+    ['go.mod', 'go.sum'].map((name) => join(CONFIGURATION, name)),
+    async (place) => {
+      const names = ['spire-server', 'spire-agent'].map((name) => `github.com/spiffe/spire/cmd/${name}`);
+      await goInstall(CONFIGURATION, place, ...names);
+    },
+  );
+}
 
 /** A SPIRE server and agent on the loopback. Every process of this user gets all of `IDENTITIES`. */
 export class Spire {
@@ -84,6 +96,27 @@ export class Spire {
     this.#daemons.push(daemon);
   }
 
+  /** Gives processes of another user one of the identities, and resolves to the address of the Workload API. */
+  async admit(uid: number | undefined, spiffeId: string): Promise<string> {
+    if (uid !== undefined) {
+      await chmod(this.#directory, 0o711);
+      const parent = /SPIFFE ID\s*: (\S+)/.exec(await this.server('agent', 'list'))?.[1] ?? '';
+      await this.server(
+        'entry',
+        'create',
+        '-parentID',
+        parent,
+        '-spiffeID',
+        spiffeId,
+        '-selector',
+        `unix:uid:${uid}`,
+        '-dns',
+        'lastmile.internal',
+      );
+    }
+    return `unix://${join(this.#directory, 'agent.sock')}`;
+  }
+
   /** One command of spire-server's. */
   server(...args: readonly string[]): Promise<string> {
     const socket = ['-socketPath', join(this.#directory, 'server.sock')];
@@ -94,9 +127,9 @@ export class Spire {
   }
 
   /** The id of an authority: `Active X.509 authority`, `Prepared X.509 authority`, `Old X.509 authority`. */
-  async authority(which: 'Active' | 'Prepared' | 'Old'): Promise<string> {
-    const shown = await this.server('localauthority', 'x509', 'show');
-    const id = new RegExp(`${which} X\\.509 authority:\\s+Authority ID: (\\S+)`).exec(shown)?.[1];
+  async authority(which: 'Active' | 'Prepared' | 'Old', kind: 'x509' | 'jwt' = 'x509'): Promise<string> {
+    const shown = await this.server('localauthority', kind, 'show');
+    const id = new RegExp(`${which} \\S+ authority:\\s+Authority ID: (\\S+)`).exec(shown)?.[1];
     if (id === undefined) throw new Error(`there is no ${which} authority in:\n${shown}`);
     return id;
   }

@@ -1,0 +1,11 @@
+import { expect, it } from 'vitest';
+import { ROOT, run } from '../counterparts/support.ts';
+
+it('`npm run demo:identity -- --without-spire`: every kind signs, and nothing forged or stolen does', async () => {
+  const { code, stdout, stderr } = await run(process.execPath, [
+    `${ROOT}test/identity/main.ts`,
+    '--without-spire',
+  ]);
+  expect(code, stdout + stderr).toBe(0);
+  expect(stdout.match(/ [1-9]\d* {2}ok /g)).toHaveLength(10);
+}, 240_000);
