@@ -22,13 +22,16 @@ const channel = connectToParent({
       subscribe(JSON.parse(payload.toString('utf8')) as Subscription);
     } catch (error) {
       if (!(error instanceof WorkloadApiError)) throw error;
-      for (const stream of ['x509', 'jwt'] as const) send({ stream, problem: error.message });
+      send({ stream: 'x509', problem: error.message });
     }
   },
   closed: () => undefined,
 });
 
+const ready = Promise.withResolvers<void>();
+
 function send(update: Update): void {
+  if (update.bundles !== undefined) ready.resolve();
   channel.send(WorkloadApiFrame.Update, 0, Buffer.from(JSON.stringify(update)));
 }
 
@@ -41,7 +44,8 @@ function subscribe({ address, trustDomains, svid: wanted }: Subscription): void 
     onError: ({ fault, message }: WorkloadApiError) =>
       send({ stream, problem: stream === 'jwt' && fault === 'unsupported' ? '' : message }),
   });
-  api.watchJwtBundles(watcher('jwt'));
+  // Only of an agent that is ready: the broker starts with this stream's first answer, even if that is a refusal.
+  void ready.promise.then(() => api.watchJwtBundles(watcher('jwt')));
   if (wanted === undefined) api.watchX509Bundles(watcher('x509'));
   else
     api.watchX509Svids({

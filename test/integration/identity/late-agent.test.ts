@@ -1,0 +1,24 @@
+import { expect, onTestFinished, test } from 'vitest';
+import { Agent } from '../../../broker/identity/workload-api/parent/agent.ts';
+import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import { bundleJson, jwtKey } from '../../fakes/bundles.ts';
+import { createTestPki } from '../../fakes/pki.ts';
+import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
+
+test('an agent that has no identity for the broker yet is waited for, until both bundles are there', async () => {
+  const { rootPem } = await createTestPki({ trustDomain: 'one' });
+  const fake = await FakeWorkloadApi.start();
+  const refused = Promise.withResolvers<void>();
+  const agent = new Agent(
+    { address: fake.address, trustDomains: ['one'], svid: undefined },
+    { user: roleUsers().workloadApi, log: () => undefined, before: undefined, changed: refused.resolve },
+  );
+  onTestFinished(() => agent.process.stop().then(() => fake.stop()));
+  expect(await agent.start(1)).toBe(false);
+  await refused.promise;
+  expect(agent.answers.problems).toEqual([expect.stringContaining('has no identity')]);
+  fake.set({ x509Bundles: { one: rootPem }, jwtBundles: { one: bundleJson([jwtKey('a')]) } });
+  expect(await agent.start(30_000)).toBe(true);
+  const { roots, jwtAuthorities } = agent.answers.bundle('one')!;
+  expect([roots.length, jwtAuthorities.length, agent.answers.problems]).toEqual([1, 1, []]);
+});
