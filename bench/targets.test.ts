@@ -30,6 +30,8 @@ const APART = [
   'flood_quiet_vs_alone',
   'slow_token_use',
   'grant_rps_vs_no_quorum',
+  'proof_cost_per_verify',
+  'proof_forged_accepted',
   'approve_to_release_ms_p50',
   'jwks_rps_vs_bare',
   'upgrade_gap_ms',
