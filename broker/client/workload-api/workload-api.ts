@@ -152,7 +152,9 @@ export class WorkloadApi {
       return new WorkloadApiError('denied', `${this.#name} has no identity for this process: ${details}`);
     if (code === status.UNIMPLEMENTED || code === status.INVALID_ARGUMENT)
       return new WorkloadApiError('unsupported', `${this.#name} refuses the request: ${details}`);
-    return new WorkloadApiError('away', `${this.#name} does not answer: ${details}`);
+    // grpc-js wraps the error of the socket in words of its own.
+    const why = /connect E[A-Z]+/.exec(details)?.[0] ?? details;
+    return new WorkloadApiError('away', `${this.#name} does not answer: ${why}`);
   }
 }
 
