@@ -121,7 +121,6 @@ it('SPIRE: the same command signs, and the old files are worth nothing', async (
 it("GitHub Actions: main signs; another branch or another owner's job does not", async () => {
   let claims = {};
   using runner = await startGitHubRunner((aud) => github.mint({ aud, ...claims }));
-  await instance.end();
   await follow();
   await follow();
   await follow();
