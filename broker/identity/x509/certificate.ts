@@ -118,7 +118,8 @@ export function parseCertificate(der: Uint8Array, x509 = openssl(der)): ParsedCe
 
 const KNOWN: ReadonlySet<string> = new Set(Object.values(OID));
 
-function openssl(der: Uint8Array): X509Certificate {
+/** OpenSSL's reading alone, which takes a twentieth of the time of `parseCertificate`. @throws IdentityError */
+export function openssl(der: Uint8Array): X509Certificate {
   if (der.byteLength > MAX_CERTIFICATE_BYTES)
     throw invalid(`certificate is larger than ${MAX_CERTIFICATE_BYTES} bytes`);
   try {

@@ -3,7 +3,7 @@
 import { createHash, type X509Certificate } from 'node:crypto';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { IdentityError, type WorkloadIdentity } from '../identity.ts';
-import { type ParsedCertificate, parseCertificate } from './certificate.ts';
+import { openssl, type ParsedCertificate, parseCertificate } from './certificate.ts';
 import { checkNameConstraints } from './name-constraints.ts';
 import { bundleFor, type TrustBundle, type TrustBundles } from './trust-bundle.ts';
 
@@ -31,7 +31,11 @@ export function verifyX509Svid(
   if (chain.length === 0) throw new IdentityError('SVID_MISSING', 'no X.509-SVID was presented');
   if (chain.length > MAX_CHAIN)
     throw new IdentityError('SVID_INVALID', `chain is longer than ${MAX_CHAIN}`, { rule: 'path-length' });
-  const leaf = parseCertificate(chain[0]!);
+  const x509 = openssl(chain[0]!);
+  // The self-signed certificate of a workload that comes to attest is not worth the second parser.
+  if (x509.subjectAltName === undefined && x509.subject === x509.issuer && !x509.ca)
+    throw invalid('a leaf must have one URI name, this one has 0');
+  const leaf = parseCertificate(chain[0]!, x509);
   const spiffeId = checkLeaf(leaf);
   const bundle = bundleFor(bundles, spiffeId.trustDomain);
   if (bundle === undefined) {
@@ -45,7 +49,7 @@ export function verifyX509Svid(
   // Authorities may share a name and a key and differ in dates or constraints: any one that holds is enough.
   for (const { below, root } of pathsOf(leaf, chain.slice(1), bundle)) {
     try {
-      const path = [...below, parseCertificate(root.raw, root)];
+      const path = [...below, parsedRoot(root)];
       checkAuthorities(path);
       const validity = checkValidity(path, now);
       return identity(leaf, spiffeId, path.at(-1) ?? leaf, validity);
@@ -55,6 +59,15 @@ export function verifyX509Svid(
     }
   }
   throw refusal ?? noPath(leaf, chain.slice(1), bundle);
+}
+
+const parsedRoots = new WeakMap<X509Certificate, ParsedCertificate>();
+
+/** Parsed once for as long as its bundle is in force. Its dates and constraints are checked for every chain. */
+function parsedRoot(root: X509Certificate): ParsedCertificate {
+  const parsed = parsedRoots.get(root) ?? parseCertificate(root.raw, root);
+  parsedRoots.set(root, parsed);
+  return parsed;
 }
 
 /** Why no path was found: a certificate is not there, they are in another order, or an authority has another key. */
