@@ -18,6 +18,9 @@ import { fairnessRows } from './fairness.ts';
 import { floodRows } from './flood.ts';
 import { type ByRole, FullPath } from './full-path.ts';
 import { GrpcEcho } from './grpc-echo.ts';
+import { exchangeRows } from './identity/exchange.ts';
+import { handshakeRows } from './identity/handshake.ts';
+import { identitiesRows } from './identity/identities.ts';
 import { moduleSwapRows } from './module-swap.ts';
 import { proofRows } from './proof.ts';
 import { publishedKeysRows } from './published-keys.ts';
@@ -37,7 +40,7 @@ import { WorkerPath } from './worker-path.ts';
 const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--program FILE]
 
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`published-keys\`, \`config-reload\` and \`rotation\`; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\` and \`rotation\`; may be repeated
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
   --long        go on to a million operations before memory is looked at
@@ -86,6 +89,9 @@ const TOKEN_PARTS: Readonly<Record<string, (signal: AbortSignal) => Promise<read
   'config-reload': configReloadRows,
   rotation: rotationRows,
   upgrade: upgradeRows,
+  handshake: handshakeRows,
+  exchange: exchangeRows,
+  identities: identitiesRows,
 };
 
 /** What is started only when something needs it. */

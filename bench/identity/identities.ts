@@ -1,0 +1,53 @@
+/** Memory while 50,000 SPIFFE IDs each get a credential of one hour and show it once. */
+
+import { FakeIssuer } from '../../test/fakes/issuers.ts';
+import { brokerProcesses, residentMib } from '../linux-processes.ts';
+import type { Row } from '../targets.ts';
+import {
+  Connection,
+  GET_IDENTITY,
+  LANES,
+  newHolder,
+  perSecond,
+  several,
+  startAccepting,
+} from './attesting.ts';
+
+const IDENTITIES = 50_000;
+const STEP = 5_000;
+
+export async function identitiesRows(signal: AbortSignal): Promise<readonly Row[]> {
+  await using stack = new AsyncDisposableStack();
+  const github = new FakeIssuer('github');
+  const instance = stack.adopt(await startAccepting(github), async (running) => void (await running.stop()));
+  const { key, secureContext } = await newHolder(instance);
+  const show = (connection: Connection, credential: string) =>
+    connection.call(GET_IDENTITY, undefined, { 'lastmile-credential': credential });
+  const exp = Math.floor(Date.now() / 1000) + 3600;
+  const mib: number[] = [];
+  let first: string | undefined;
+  for (let done = 0; done < IDENTITIES; done += STEP) {
+    signal.throwIfAborted();
+    using open = new DisposableStack();
+    const lanes = await several(LANES, () => open.use(new Connection(instance.workloadsPort, secureContext)));
+    await perSecond(STEP, async (number, lane) => {
+      const credential = await lanes[lane]!.exchange(
+        key,
+        github.mint({ repository_id: `${done + number}`, exp }),
+      );
+      first ??= credential;
+      await show(lanes[lane]!, credential);
+    });
+    // Memory is not bounded by forgetting whose credential still counts.
+    await show(lanes[0]!, first!);
+    mib.push(brokerProcesses(instance.pid).reduce((sum, { pid }) => sum + residentMib(pid), 0));
+  }
+  return [
+    { measure: 'identities_50k_rss_total_mib', value: Math.max(...mib), unit: 'MiB' },
+    {
+      measure: 'identities_rss_50k_vs_25k',
+      value: Math.max(...mib) / Math.max(...mib.slice(0, mib.length / 2)),
+      unit: 'ratio',
+    },
+  ];
+}
