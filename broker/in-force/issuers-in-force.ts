@@ -142,11 +142,19 @@ export class IssuersInForce implements ConfigPart {
   async #load({ file = '', url, caFile }: JwksSource): Promise<Buffer> {
     if (url === undefined) return await this.#read('jwks', file);
     const ca = caFile && (await this.#read('roots', caFile)).toString();
-    return await this.#options.tls.fetcher.fetch(url, {
-      ca,
-      maxBytes: MAX_JWKS_BYTES,
-      timeoutMs: FETCH_LIMIT_MS,
-    });
+    return await this.#options.tls.fetcher
+      .fetch(url, {
+        ca,
+        maxBytes: MAX_JWKS_BYTES,
+        timeoutMs: FETCH_LIMIT_MS,
+      })
+      .catch((cause: Error) => {
+        // Node advises an option of its own, which nobody can give the fetcher.
+        throw new Error(
+          cause.message.replace(/; if the root CA is installed.*/, '; name its root in `jwks_ca`'),
+          { cause },
+        );
+      });
   }
 
   async #read(kind: 'jwks' | 'roots', path: string): Promise<Buffer> {
