@@ -8,10 +8,11 @@ import { changesBetween } from './changes.ts';
 import { parseConfig } from './config.ts';
 
 const [github, people] = [new FakeIssuer('github'), new FakeIssuer('people')];
-const parse = (issuers: readonly object[], more: object = { audience: AUDIENCE }) =>
+const parse = (issuers: readonly object[], more: object = { audience: AUDIENCE }, after = '') =>
   parseConfig(
     Buffer.from(`${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]
-attestation: ${JSON.stringify({ issuers, ...more })}`),
+attestation: ${JSON.stringify({ issuers, ...more })}
+${after}`),
     { file: '/etc/lastmile.yaml' },
   );
 const url = (address?: string) => ({ jwks_file: undefined, jwks_url: address });
@@ -72,4 +73,9 @@ test("the verifier's README has an example that loads, and each type as it is", 
   expect(parse([], example.attestation).attestation.issuers).toHaveLength(4);
   for (const [type, { path, record }] of Object.entries(PRESETS))
     expect(readme).toContain(`| \`${type}\` | \`${path}\` | ${record.join(', ') || 'none'} |`);
+});
+
+test('no issuer has the name of a trust domain, which rules and freezes could not tell from it', () => {
+  const more = `trust_domains: [{ name: github, bundle_file: other.pem }]`;
+  expect(() => parse([github.settings()], undefined, more)).toThrow('is the name of a trust domain');
 });

@@ -62,7 +62,11 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
       findings.add(['attestation', 'issuers', i, ...key], message);
     const { name, type, jwks } = issuer;
     const { owners } = PRESETS[type];
-    if (name === document.trust_domain || document.trust_domains.some((domain) => domain.name === name))
+    if (
+      name === document.trust_domain ||
+      document.trust_domains.some((other) => other.name === name) ||
+      document.trust_domains.some((domain) => domain.name === name)
+    )
       add('is the name of a trust domain, which issues SVIDs', 'name');
     if (issuer.issuer === '') add('needs `issuer`, the `iss` of its JWTs');
     if ((jwks.file === undefined) === (jwks.url === undefined))
