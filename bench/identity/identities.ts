@@ -25,6 +25,7 @@ export async function identitiesRows(signal: AbortSignal): Promise<readonly Row[
     connection.call(GET_IDENTITY, undefined, { 'lastmile-credential': credential });
   const exp = Math.floor(Date.now() / 1000) + 3600;
   const mib: number[] = [];
+  const ofBroker: number[] = [];
   let first: string | undefined;
   for (let done = 0; done < IDENTITIES; done += STEP) {
     signal.throwIfAborted();
@@ -40,13 +41,14 @@ export async function identitiesRows(signal: AbortSignal): Promise<readonly Row[
     });
     // Memory is not bounded by forgetting whose credential still counts.
     await show(lanes[0]!, first!);
+    ofBroker.push(residentMib(instance.pid));
     mib.push(brokerProcesses(instance.pid).reduce((sum, { pid }) => sum + residentMib(pid), 0));
   }
   return [
     { measure: 'identities_50k_rss_total_mib', value: Math.max(...mib), unit: 'MiB' },
     {
       measure: 'identities_rss_50k_vs_25k',
-      value: Math.max(...mib) / Math.max(...mib.slice(0, mib.length / 2)),
+      value: Math.max(...ofBroker) / Math.max(...ofBroker.slice(0, ofBroker.length / 2)),
       unit: 'ratio',
     },
   ];
