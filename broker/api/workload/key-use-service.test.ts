@@ -1,6 +1,7 @@
 import { createPublicKey, verify } from 'node:crypto';
 import { calculateJwkThumbprint } from 'jose';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { ANNA, actingFor, BEN, withCredential } from '../../../test/fakes/attested.ts';
 import {
   API,
   callerOf,
@@ -282,6 +283,25 @@ describe('GetReceipt', () => {
       expect(failure).toMatchObject({ reason: 'POLICY_DENIED', message: 'the policy does not allow this' });
     }
     expect(fixture.log.refusals.map(({ operation }) => operation)).toEqual(['get-receipt', 'get-receipt']);
+  });
+
+  it('of a use on behalf of a subject is only for who acts for that subject', async () => {
+    const all = [undefined, actingFor(ANNA), actingFor(BEN)];
+    for (const attested of all) {
+      const { leafIndex } = await fixture.log.append({
+        kind: 'key-use',
+        subject: API,
+        attested,
+        operation: 'sign',
+        decision: 'allow',
+        performed: 'yes',
+      });
+      for (const shown of all) {
+        const asked = receiptOf(leafIndex, shown && withCredential(callerOf(), shown));
+        if (shown === attested) expect((await asked)['receipt']).toBe('a receipt');
+        else expect((await failureOf(asked)).reason).toBe('POLICY_DENIED');
+      }
+    }
   });
 
   it('shows its entry to nobody whose SVID has expired', async () => {

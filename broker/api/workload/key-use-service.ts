@@ -1,9 +1,11 @@
 /** Decodes each request of the KeyUse service, has it done and encodes what came out. Nothing is decided here. */
 
+import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { leafHash } from '../../audit/tlog/hash.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import { asFailure, denied, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
+import { actsFor } from '../../identity/caller-facts.ts';
 import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
 import type { Content } from '../../keyuse/request-form.ts';
 import type { DecryptRequest__Output } from '../../proto/gen/lastmile/v1/DecryptRequest.ts';
@@ -253,7 +255,7 @@ export function keyUseHandlers(
       const { leafIndex } = receiptRequest.decode(payload);
       await keyUse.standing.identify(caller, call, 'get-receipt');
       const entry = await receipts.getEntry(leafIndex);
-      const shown = entry === undefined ? undefined : ownUse(entry, caller.identity.spiffeId.id);
+      const shown = entry === undefined ? undefined : ownUse(entry, caller);
       // Somebody else's entry and none at all look the same; and a refusal's says more than its caller was told.
       if (entry === undefined || shown === undefined) {
         throw await keyUse.standing.refuse(caller, call, 'get-receipt', denied());
@@ -305,17 +307,16 @@ function isDer(format: number): boolean {
 }
 
 /**
- * What the subject of an entry may see of it: all of it, or nothing but its leaf hash (empty) when it names return
- * values of a token. Undefined: it is not the entry of a use by this subject.
+ * What a caller may see of an entry: all of it, or nothing but its leaf hash (empty) when it names return
+ * values of a token. Undefined: it is not the entry of a use by this workload, for the subject that it acts for now.
  */
-function ownUse(entry: Uint8Array, spiffeId: string): Uint8Array | undefined {
-  const { subject, kind, decision, performed, attempts } = JSON.parse(
+function ownUse(entry: Uint8Array, { identity }: Caller): Uint8Array | undefined {
+  const { subject, attested, kind, decision, performed, attempts } = JSON.parse(
     Buffer.from(entry).toString('utf8'),
-  ) as {
-    readonly [field: string]: unknown;
-  };
-  if (subject !== spiffeId || kind !== 'key-use' || decision !== 'allow' || performed !== 'yes')
+  ) as EntryDraft;
+  if (subject !== identity.spiffeId.id || attested?.onBehalfOf?.subject !== actsFor(identity))
     return undefined;
+  if (kind !== 'key-use' || decision !== 'allow' || performed !== 'yes') return undefined;
   const hasReturnValue =
     Array.isArray(attempts) && attempts.some((attempt: object) => Object.hasOwn(attempt, 'ckr'));
   return hasReturnValue ? new Uint8Array() : entry;
