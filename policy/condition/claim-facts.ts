@@ -9,9 +9,9 @@ export type Claims = ReadonlyMap<string, ReadonlyMap<string, string>>;
 /** @throws FactsError when two pieces of one issuer differ: a caller must not put together what no one token says */
 export function claimsOf(evidence: Attested['evidence']): Claims {
   const byIssuer = new Map<string, ReadonlyMap<string, string>>();
-  for (const { issuer, claims } of evidence) {
+  for (const { kind, issuer, claims } of evidence) {
     const own = new Map(Object.entries(claims));
-    if (own.size === 0) continue;
+    if (own.size === 0 && kind !== 'oidc') continue;
     const other = byIssuer.get(issuer) ?? own;
     if (other.size !== own.size || [...own].some(([name, value]) => other.get(name) !== value))
       throw new FactsError(`two pieces of evidence from ${issuer} have different claims`);

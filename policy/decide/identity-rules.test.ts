@@ -115,6 +115,22 @@ describe('what a rule asks of an identity', () => {
       expect(policy.decide(ask(bad)).effect).toBe('deny');
   });
 
+  it.each<[string, Partial<AppraisedEvidence>]>([
+    ['bearer: false', { isBearer: true }],
+    ['max_age: 1m', { issuedAt: 1 }],
+    ['strength: observed', { strength: 'said' }],
+    ['has: [oidc], bearer: false', { isBearer: true }],
+  ])('{%s} is not met by one piece while the claims are read from another', (terms, flaw) => {
+    const policy = policyOf(own(`evidence: {${terms}}, when: 'claims.github.ref == "refs/heads/main"'`));
+    const good = { isBearer: false };
+    const svid = { ...good, kind: 'x509-svid', issuer: 'example.org', claims: {} } as const;
+    expect(policy.decide(ask(showing(svid, good))).effect).toBe('allow');
+    for (const cover of [svid, { ...good, issuer: 'gitlab' }, { ...good, claims: {} }])
+      expect(policy.decide(ask(showing(cover, { ...good, ...flaw }))).effect).toBe('deny');
+    const readingNone = policyOf(own(`evidence: {${terms}}, when: 'size(subject.claims) == 0'`));
+    expect(readingNone.decide(ask(showing({ ...good, issuer: 'gitlab' }, flaw))).effect).toBe('allow');
+  });
+
   const evidenceSources: EvidenceSource[] = [
     { kind: 'x509-svid', issuer: 'example.org', strength: SVID_STRENGTH, claims: [], isForSubjects: false },
     { kind: 'oidc', issuer: 'github', strength: 'said', claims: ['ref'], isForSubjects: false },

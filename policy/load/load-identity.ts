@@ -9,9 +9,12 @@ import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 
+/** The variable `claims`, not the field of `subject` or `request.jwt`. A match inside a string only makes a rule stricter. */
+const READS_CLAIMS = /(?<!\w\.)\bclaims\b/;
+
 /** Undefined: the rule asks for nothing beyond `evidence.has`. Without `sources`, the configuration is not known. */
 export function loadIdentityTerms(
-  { evidence, proof }: RuleDocument,
+  { evidence, proof, when = '', guards = [] }: RuleDocument,
   subjects: readonly Pattern[] | undefined,
   path: YamlPath,
   { report, sources }: { readonly report: Report; readonly sources: readonly EvidenceSource[] | undefined },
@@ -27,6 +30,7 @@ export function loadIdentityTerms(
   if (subjects !== undefined && sources?.some(({ isForSubjects }) => isForSubjects) === false)
     report.refuseName([...path, 'subjects'], 'no issuer in lastmile.yaml has `vouches_for: subjects`');
   if (!asksMore && proof === undefined && subjects === undefined) return undefined;
+  const expressions = [when, ...guards.map(({ monotonic, unique }) => monotonic ?? unique ?? '')];
   return {
     evidence: asksMore
       ? {
@@ -34,6 +38,8 @@ export function loadIdentityTerms(
           strength: asked.strength,
           maxAgeMs,
           refusesBearer: asked.bearer === false,
+          isOfEveryIssuer:
+            has?.includes('oidc') !== false && expressions.some((text) => READS_CLAIMS.test(text)),
         }
       : undefined,
     needsProof: proof !== undefined,

@@ -14,6 +14,8 @@ interface EvidenceTerms {
   readonly strength: EvidenceFacts['strength'] | undefined;
   readonly maxAgeMs: number | undefined;
   readonly refusesBearer: boolean;
+  /** The rule reads claims: every OIDC issuer that is shown must meet these terms, or a stolen JWT could supply the claims. */
+  readonly isOfEveryIssuer: boolean;
 }
 
 export interface IdentityTerms {
@@ -49,6 +51,10 @@ export function identityGaps(
         : kinds
             .filter((kind) => !absent.includes(kind))
             .map((kind) => all.filter((one) => one.kind === kind));
+    if (evidence.isOfEveryIssuer) {
+      const jwts = all.filter(({ kind }) => kind === 'oidc');
+      groups.push(...Map.groupBy(jwts, ({ issuer }) => issuer).values());
+    }
     for (const group of groups) {
       const [nearest] = group
         .map((one) => shortcomings(one, evidence, facts))
@@ -64,7 +70,7 @@ export function identityGaps(
     else if (!subjects.some((pattern) => matchesPattern(pattern, segments)))
       gaps.push('subject does not match');
   }
-  return gaps;
+  return [...new Set(gaps)];
 }
 
 function shortcomings(
