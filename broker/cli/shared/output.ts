@@ -1,7 +1,7 @@
 /** Tables, fields and JSON on standard output, safe to show on a terminal. */
 
 import type { Writable } from 'node:stream';
-import { visible } from '../../../policy/names/visible.ts';
+import { HIDDEN, visible } from '../../../policy/names/visible.ts';
 
 /** Names, reasons and labels come from others, and a terminal obeys what it is shown: but for those in `except`, it sees nothing of the kind. */
 export const printable: (text: string, except?: string) => string = visible;
@@ -38,8 +38,16 @@ export function fields(pairs: readonly (readonly [string, FieldValue])[]): strin
     .join('');
 }
 
+/** `JSON.stringify` leaves C1 controls and bidirectional overrides as they are: here they are escaped too. */
 export function json(value: unknown): string {
-  return `${JSON.stringify(value, (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), 2)}\n`;
+  const text = `${JSON.stringify(value, (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), 2)}\n`;
+  return text.replace(HIDDEN, (hidden) =>
+    hidden === '\n' ? hidden : hidden.split('').map(escaped).join(''),
+  );
+}
+
+function escaped(codeUnit: string): string {
+  return `\\u${codeUnit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }
 
 function isBytes(item: unknown): item is Uint8Array {
