@@ -261,9 +261,9 @@ export interface PolicySet extends ApprovalPolicy {
   takesRawSigning(key: string): boolean;
   /**
    * Whether a JWT has `nbf` when nobody says: `now` where allow rules about both names say so in `jwt.notBefore` and none
-   * says `none`.
+   * says `none`. The rules of `subject`, for whom the caller acts, count too.
    */
-  jwtNotBefore(spiffeId: string, key: string): JwtNotBefore;
+  jwtNotBefore(spiffeId: string, key: string, subject?: string): JwtNotBefore;
   /** Share of a busy token, 1 to 1000; 100 for whoever is not named. */
   weight(spiffeId: string): number;
   /**

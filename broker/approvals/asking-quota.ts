@@ -19,7 +19,7 @@ export interface AskingLimits {
   readonly maxPauseMs: number;
 }
 
-type Asker = Pick<Act, 'requester' | 'rule'>;
+type Asker = Pick<Act, 'requester' | 'onBehalfOf' | 'rule'>;
 
 const HOUR_MS = 3_600_000;
 /** When somebody may have voted on something meanwhile. */
@@ -82,8 +82,8 @@ export class AskingQuota {
 
   /** @param how `rejected: not our account`, or `withdrawn`: who asks again is told, and nobody else */
   countEnding(one: Asker, at: number, how: string): void {
-    note(this.#endings, askerOf(one), at, MAX_REMEMBERED);
-    this.#how.set(askerOf(one), how);
+    note(this.#endings, pausedOf(one), at, MAX_REMEMBERED);
+    this.#how.set(pausedOf(one), how);
   }
 
   /** Forgets what is too old to matter. */
@@ -106,10 +106,10 @@ export class AskingQuota {
     const isShared = Math.min(perRule, total) > perRequesterAndRule;
     if (ofRule >= perRule || this.#total >= total || (isShared && isHalf && own > 0))
       throw rateLimited('too many requests wait for approval', ROOM_MS);
-    const pauseMs = this.#pause(name, now);
+    const pauseMs = this.#pause(pausedOf(one), now);
     if (pauseMs > 0)
       throw rateLimited(
-        `there is a pause before you can ask again: your last request was ${this.#how.get(name)}`,
+        `there is a pause before you can ask again: your last request was ${this.#how.get(pausedOf(one))}`,
         pauseMs,
       );
     const recent = within(this.#askings.get(name), now);
@@ -133,6 +133,11 @@ export function howEnded(state: string, reason: string): string {
 
 function askerOf({ requester, rule }: Asker): string {
   return JSON.stringify([requester, rule]);
+}
+
+/** A rejection and its reason concern one subject. The counts stay the requester's, for however many subjects it acts. */
+function pausedOf({ requester, onBehalfOf, rule }: Asker): string {
+  return JSON.stringify([requester, onBehalfOf?.subject, rule]);
 }
 
 function add(counts: Map<string, number>, name: string, by: 1 | -1): void {

@@ -1,3 +1,4 @@
+import { decodeJwt } from 'jose';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { questionOf } from '../../policy/decide/explain-question.ts';
 import { diffPolicies } from '../../policy/diff/diff.ts';
@@ -10,6 +11,7 @@ import { callerOf, failureOf, policyOf } from '../../test/fakes/key-use-fixture.
 import { RepeatFixture } from '../../test/fakes/repeat-fixture.ts';
 import { parseAct, renderAct } from '../approvals/act/act.ts';
 import { checkUse } from '../approvals/logged/logged-use.ts';
+import { noticeOf } from '../approvals/views/approval-view.ts';
 import { Call } from '../consumption/repeat/call.ts';
 import type { Caller } from '../identity/caller.ts';
 
@@ -130,6 +132,28 @@ it('approvers see and sign subject and prior actors, and their approval serves f
   expect(await problems(use.entry.attested)).toEqual([]);
   for (const other of [undefined, actingFor(BEN, ['planner'])])
     expect(await problems(other)).toEqual(['the act says otherwise: onBehalfOf']);
+});
+
+it('a rejection for one subject neither pauses another nor tells them why', async () => {
+  const id = await approvalFor(agentOf(ANNA));
+  await fixture.approvals.reject(id, 'Anna is being investigated', fixture.people[0]!.voter);
+  expect((await failureOf(sign(agentOf(BEN), 'funds'))).message).not.toContain('investigated');
+  expect(await approvalFor(agentOf(BEN))).toBeDefined();
+  expect((await failureOf(sign(agentOf(ANNA, ['planner']), 'funds'))).reason).toBe('RATE_LIMITED');
+});
+
+it('a notice of an approval names the subject', async () => {
+  const approval = await approvalFor(agentOf(ANNA));
+  const view = (await fixture.approvals.get(approval, { approver: 'alice' }))!;
+  expect(noticeOf({ approval, kind: 'opened', at: 0 }, view)).toMatchObject({ onBehalfOf: ANNA });
+});
+
+it("a JWT gets the `nbf` that the subject's rule asks for", async () => {
+  const text = policyText(fixture.people).replaceAll('[sign]', '[sign-jwt]');
+  fixture.policy = policyOf(text.replace('keys: [mail],', 'keys: [mail], jwt: {notBefore: now},'));
+  const request = { key: 'mail', algorithm: 'ES256', claims: Buffer.from('{}'), lifetimeSeconds: 60 };
+  const { jwt } = await fixture.call('SignJwt', request, { as: agentOf(ANNA) });
+  expect(decodeJwt(String(jwt))).toHaveProperty('nbf');
 });
 
 it.each([

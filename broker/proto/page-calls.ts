@@ -77,6 +77,7 @@ export interface ApprovalSummary {
   readonly id: string;
   readonly operation: string;
   readonly key: string;
+  /** A SPIFFE ID; `<actor> for <subject>` where it acts for somebody. */
   readonly requester: string;
   readonly rule: string;
   /** RFC 3339. */

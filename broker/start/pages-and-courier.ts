@@ -137,6 +137,7 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
       approval: notice.approval,
       origin: notice.origin,
       requester: notice.requester,
+      ...(notice.onBehalfOf === undefined ? {} : { onBehalfOf: notice.onBehalfOf }),
       operation: notice.operation,
       key: notice.key,
       rule: notice.rule,

@@ -29,7 +29,7 @@ export function routerOf(
   return new Router({
     keyUse: keyUseHandlers(keyUse, audit.reader, {
       profileOf: (id) => policy.current.certificateProfile(id),
-      notBeforeOf: (spiffeId, key) => policy.current.jwtNotBefore(spiffeId, key),
+      notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
       now: () => consumption.clock.now(),
     }),
     attestation: parts.attesting.handlers,

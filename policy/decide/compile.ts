@@ -234,11 +234,13 @@ class CompiledPolicy implements PolicySet {
     return takes;
   }
 
-  jwtNotBefore(spiffeId: string, key: string): JwtNotBefore {
-    const asked = this.#pair(spiffeId, key)?.rules.flatMap(({ effect, operations, dynamic }) =>
+  jwtNotBefore(spiffeId: string, key: string, subject?: string): JwtNotBefore {
+    const ids = subject === undefined ? [spiffeId] : [spiffeId, subject];
+    const rules = ids.flatMap((id) => this.#pair(id, key)?.rules ?? []);
+    const asked = rules.flatMap(({ effect, operations, dynamic }) =>
       effect === 'allow' && operations.includes('sign-jwt') ? (dynamic?.jwtNotBefore ?? []) : [],
     );
-    return asked?.includes('now') === true && !asked.includes('none') ? 'now' : 'none';
+    return asked.includes('now') && !asked.includes('none') ? 'now' : 'none';
   }
 
   weight(spiffeId: string): number {

@@ -234,7 +234,7 @@ export class RepeatFixture {
       this.keyUse,
       { origin: this.log.origin, getReceipt: async () => undefined, getEntry: async () => undefined },
       {
-        notBeforeOf: (id, key) => this.policy.jwtNotBefore(id, key),
+        notBeforeOf: (...asked) => this.policy.jwtNotBefore(...asked),
         profileOf: (id) => this.policy.certificateProfile(id),
         now: () => Date.now(),
       },

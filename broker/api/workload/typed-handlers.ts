@@ -4,6 +4,7 @@ import type { JwtNotBefore } from '../../../policy/decision.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import { denied, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
+import { actsFor } from '../../identity/caller-facts.ts';
 import type { TypedRequest } from '../../keyuse/typed-request.ts';
 import type { SignCertificateRequest__Output } from '../../proto/gen/lastmile/v1/SignCertificateRequest.ts';
 import type { SignDsseRequest__Output } from '../../proto/gen/lastmile/v1/SignDsseRequest.ts';
@@ -21,7 +22,7 @@ export interface TypedSources {
   /** The profile of the policy in force, by its id. */
   readonly profileOf: (id: string) => CertificateProfile | undefined;
   /** What rules say of `nbf` to who does not say. */
-  readonly notBeforeOf: (spiffeId: string, key: string) => JwtNotBefore;
+  readonly notBeforeOf: (spiffeId: string, key: string, subject?: string) => JwtNotBefore;
   /** Milliseconds of the Unix epoch. */
   readonly now: () => number;
 }
@@ -56,7 +57,11 @@ export function typedHandlers(
       call.isEmergency = request.emergency;
       const done = await onceJwt(caller, call, request, async () => {
         const typed = await made(caller, call, 'sign-jwt', request, () =>
-          jwtRequest(request, momentOf(call), sources.notBeforeOf(caller.identity.spiffeId.id, request.key)),
+          jwtRequest(
+            request,
+            momentOf(call),
+            sources.notBeforeOf(caller.identity.spiffeId.id, request.key, actsFor(caller.identity)),
+          ),
         );
         return keyUse.typedSigning.sign(caller, call, typed);
       });

@@ -41,6 +41,11 @@ export interface Act {
 /** Who asks, and for whom. */
 export type Requesting = Pick<Act, 'requester' | 'onBehalfOf'>;
 
+/** For lists, which have one place for both. */
+export function whoAsks({ requester, onBehalfOf }: Requesting): string {
+  return onBehalfOf === undefined ? requester : `${requester} for ${onBehalfOf.subject}`;
+}
+
 export type ActContent =
   /** Typed signing, a new key, a policy: everything that is signed or done, for people. At most 16 KiB as JSON. */
   | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }

@@ -95,6 +95,8 @@ export interface Notice {
   readonly approval: string;
   readonly origin: string;
   readonly requester: string;
+  /** SPIFFE ID of whom the requester acts for. */
+  readonly onBehalfOf?: string | undefined;
   readonly operation: string;
   readonly key: string;
   readonly rule: string;
@@ -116,6 +118,7 @@ export function noticeOf(row: ApprovalNoticeRow, view: ApprovalView): Notice {
     approval: row.approval,
     origin: act.origin,
     requester: act.requester,
+    ...(act.onBehalfOf && { onBehalfOf: act.onBehalfOf.subject }),
     operation: act.operation,
     key: act.key,
     rule: act.rule,

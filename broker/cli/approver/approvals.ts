@@ -12,6 +12,7 @@ import {
   contentProof,
   parseAct,
   renderAct,
+  whoAsks,
 } from '../../approvals/act/act.ts';
 import type { Approval__Output } from '../../proto/gen/lastmile/v1/Approval.ts';
 import { positiveInteger, seconds } from '../input/arguments.ts';
@@ -87,7 +88,7 @@ function approvalTable(all: readonly Approval__Output[]): string {
         act.notAfter,
         act.operation,
         act.key,
-        act.onBehalfOf === undefined ? act.requester : `${act.requester} for ${act.onBehalfOf.subject}`,
+        whoAsks(act),
       ];
     }),
   );
@@ -277,8 +278,10 @@ function addWatch(approvals: Command, context: CliContext): void {
 }
 
 function line(approval: Approval__Output): string {
-  const { operation, key, requester } = actIn(approval);
-  const what = [operation, key, requester].filter((part) => part !== '').map((part) => printable(part));
+  const act = actIn(approval);
+  const what = [act.operation, act.key, whoAsks(act)]
+    .filter((part) => part !== '')
+    .map((part) => printable(part));
   return `${approval.id} ${approval.state} ${approval.approvals}/${approval.approvalsNeeded} ${what.join(' ')}\n`;
 }
 

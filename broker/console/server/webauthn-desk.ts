@@ -2,7 +2,7 @@
 
 import { visible } from '../../../policy/names/visible.ts';
 import type { ApprovalPolicy } from '../../../policy/quorum.ts';
-import { renderAct } from '../../approvals/act/act.ts';
+import { renderAct, whoAsks } from '../../approvals/act/act.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import { approverObjection, type IsFrozen } from '../../approvals/signatures/tally.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
@@ -22,7 +22,7 @@ export function approvalDesk({ service, policy, isFrozen }: ApprovalDeskOptions)
     id: view.id,
     operation: view.act.operation,
     key: view.act.key,
-    requester: view.act.requester,
+    requester: whoAsks(view.act),
     rule: view.act.rule,
     notAfter: view.act.notAfter,
     approvals: view.approvals,
