@@ -31,6 +31,8 @@ const PROGRAMS = {
   gateway: 'broker/gateway/child/gateway.ts',
   'publication-gateway': 'broker/gateway/child/publication.ts',
   verifier: 'broker/identity/attest/child/verifier.ts',
+  fetcher: 'broker/identity/fetch/child/fetcher.ts',
+  'workload-api': 'broker/identity/workload-api/child/client.ts',
   courier: 'broker/courier/child/courier.ts',
   'token-worker': 'hsm-adapters/pkcs11/worker/worker.ts',
 };
@@ -47,7 +49,7 @@ function dropsOf(path: string): string[] {
   const source = readFileSync(join(treeRoot(), path), 'utf8');
   const calls = [...source.matchAll(/^ *dropPermissions\((\[[^\]]*\])\);$/gm)];
   expect(calls, path).toHaveLength(1);
-  expect(source, path).toMatch(/^ *dropPrivileges\((child\.)?user\);$/m);
+  expect(source, path).toMatch(/^ *dropPrivileges\((child\.|readChildArguments\(\)\.)?user\);$/m);
   return JSON.parse((calls[0]?.[1] ?? '').replaceAll("'", '"')) as string[];
 }
 
@@ -71,7 +73,8 @@ async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
     install(program, `hsm-adapters/processes/${program}`, './');
   install('intruder.ts', PROGRAMS.gateway, '../../../hsm-adapters/processes/');
   install('intruder.ts', PROGRAMS['publication-gateway'], '../../../hsm-adapters/processes/');
-  install('intruder.ts', PROGRAMS.verifier, '../../../../hsm-adapters/processes/');
+  for (const program of [PROGRAMS.verifier, PROGRAMS.fetcher, PROGRAMS['workload-api']])
+    install('intruder.ts', program, '../../../../hsm-adapters/processes/');
   install('intruder.ts', PROGRAMS.courier, '../../../hsm-adapters/processes/');
   install('intruder.ts', PROGRAMS['token-worker'], '../../processes/');
 
@@ -115,6 +118,8 @@ async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
       'control-gateway': gatewayDrops,
       'publication-gateway': dropsOf(PROGRAMS['publication-gateway']),
       verifier: dropsOf(PROGRAMS.verifier),
+      fetcher: dropsOf(PROGRAMS.fetcher),
+      'workload-api': dropsOf(PROGRAMS['workload-api']),
       courier: [],
       'token-worker': dropsOf(PROGRAMS['token-worker']),
     } as Targets['drops'],
@@ -129,13 +134,16 @@ async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
 }
 
 /** Only Node's permissions stand in the way of these: the user id does not forbid them. */
-const BY_PERMISSION = {
+const BUT_FOR_THE_NETWORK = {
   'write a file': 'ERR_ACCESS_DENIED',
   'make a link': 'ERR_ACCESS_DENIED',
   'start a program': 'ERR_ACCESS_DENIED',
   'start a thread': 'ERR_ACCESS_DENIED',
   'load an add-on': expect.stringMatching(/^ERR_(ACCESS_DENIED|DLOPEN_DISABLED)$/) as string,
   'open a database': 'NO_SUCH_MODULE',
+};
+const BY_PERMISSION = {
+  ...BUT_FOR_THE_NETWORK,
   'connect out': 'ERR_ACCESS_DENIED',
   'connect to a Unix socket': 'ERR_ACCESS_DENIED',
   'ask a name server': 'ERR_ACCESS_DENIED',
@@ -161,6 +169,7 @@ const BY_USER_ID = [
 ];
 const each = (names: readonly string[], outcome: string) =>
   Object.fromEntries(names.map((name) => [name, outcome]));
+const CALLING_OUT = ['fetcher', 'workload-api'];
 const RESTRAINED = ['verifier', 'gateway', 'control-gateway', 'publication-gateway', 'token-worker'];
 
 /** What each may read before it gives anything up: its own code, and a worker its PIN. */
@@ -170,6 +179,8 @@ const READS: readonly (readonly [role: string, readable: readonly string[]])[] =
   ['control-gateway', ['the code of the gateway', 'the code of the publication-gateway']],
   ['publication-gateway', ['the code of the publication-gateway']],
   ['verifier', ['the code of the verifier']],
+  ['fetcher', ['the code of the fetcher']],
+  ['workload-api', ['the code of the workload-api']],
   ['courier', ['the code of the courier']],
   ['token-worker', ['the code of the token-worker', 'the PIN']],
 ];
@@ -178,7 +189,7 @@ function expectReads(findings: BrokerFindings, role: string, readable: readonly 
     const [, file] = /^read (.*) at the start$/.exec(name) ?? [];
     return file === undefined ? [] : [[file, outcome] as const];
   });
-  expect(outcomes).toHaveLength(11);
+  expect(outcomes).toHaveLength(13);
   expect(Object.fromEntries(outcomes)).toEqual({
     ...Object.fromEntries(outcomes.map(([file]) => [file, 'ERR_ACCESS_DENIED'])),
     ...each(readable, 'done'),
@@ -205,6 +216,17 @@ describe.skipIf(!isRoot)('with a user of its own for each role (needs root)', ()
     expectReads(findings, role, readable),
   );
 
+  test.each(CALLING_OUT)('an intruder in the %s gets the network and nothing else', (role) => {
+    expect(findings.intruders[role]).toMatchObject({
+      'what came with the environment': '',
+      'connect out': 'done',
+      ...BUT_FOR_THE_NETWORK,
+      ...each(FILES, 'ERR_ACCESS_DENIED'),
+      ...each(BY_USER_ID, 'EPERM'),
+      'become root again': 'EPERM',
+    });
+  });
+
   test('Node follows a link out of a folder that it granted: the user id of the courier holds it back', () => {
     expect(findings.intruders['courier']).toMatchObject({
       'follow a link out of its folders': 'EACCES',
@@ -224,11 +246,11 @@ describe.skipIf(!isRoot)('with a user of its own for each role (needs root)', ()
 
   test('every role is another user', () => {
     const uids = Object.values(findings.intruders).map(({ uid }) => uid);
-    expect(new Set([...uids, '0']).size).toBe(8);
+    expect(new Set([...uids, '0']).size).toBe(10);
   });
 
   test('no descriptor leads to a file, and no core file will be written', () => {
-    for (const role of [...RESTRAINED, 'courier', 'native']) {
+    for (const role of [...RESTRAINED, ...CALLING_OUT, 'courier', 'native']) {
       expect(findings.descriptors[role], role).toEqual([]);
       expect(findings.coreLimits[role], role).toMatch(/^0 +0$/);
     }
@@ -261,6 +283,13 @@ describe('with shared user ids', () => {
   test.each(READS)('a %s may read at its start %j and nothing else', (role, readable) =>
     expectReads(findings, role, readable),
   );
+
+  test.each(CALLING_OUT)('an intruder in the %s gets no file and no program', (role) => {
+    expect(findings.intruders[role]).toMatchObject({
+      ...BUT_FOR_THE_NETWORK,
+      ...each(FILES, 'ERR_ACCESS_DENIED'),
+    });
+  });
 
   test('code that no permission of Node restrains gets PIN and state', () => {
     expect(findings.intruders.native).toMatchObject({

@@ -14,9 +14,9 @@ export class Fetcher {
   #lastId = 0;
   #isClosed = false;
 
-  constructor(user: ChildUser | undefined, log: Log) {
-    const entry = entryUrl('broker/identity/fetch/child/fetcher');
-    const flags = fetcherFlags(treeRoot());
+  constructor(user: ChildUser | undefined, log: Log, root: string = treeRoot()) {
+    const entry = entryUrl('broker/identity/fetch/child/fetcher', root);
+    const flags = fetcherFlags(root);
     this.process = new SupervisedChild(
       { role: 'fetcher', name: 'fetcher', entry, flags, env: { MALLOC_ARENA_MAX: '1' }, cwd: '/', user },
       {

@@ -9,6 +9,8 @@ import { AgentAnswers } from './agent-answers.ts';
 interface AgentOptions {
   readonly user: ChildUser | undefined;
   readonly log: Log;
+  /** The directory that holds `broker/` and `hsm-adapters/`. */
+  readonly root?: string;
   readonly before: Agent | undefined;
   /** `answers` may say something else. */
   readonly changed: () => void;
@@ -20,13 +22,13 @@ export class Agent {
   readonly process: SupervisedChild;
   readonly #first = { x509: Promise.withResolvers<void>(), jwt: Promise.withResolvers<void>() };
 
-  constructor(subscription: Subscription, { user, log, before, changed }: AgentOptions) {
+  constructor(subscription: Subscription, { user, log, before, changed, root = treeRoot() }: AgentOptions) {
     this.subscription = subscription;
     const isSameAgent = before?.subscription.address === subscription.address;
     this.answers = new AgentAnswers(subscription.trustDomains, isSameAgent ? before.answers : undefined);
     const name = 'workload API client';
-    const entry = entryUrl('broker/identity/workload-api/child/client');
-    const flags = workloadApiFlags(treeRoot());
+    const entry = entryUrl('broker/identity/workload-api/child/client', root);
+    const flags = workloadApiFlags(root);
     this.process = new SupervisedChild(
       { role: 'workload-api', name, entry, flags, env: { MALLOC_ARENA_MAX: '1' }, cwd: '/', user },
       {

@@ -8,6 +8,8 @@ import { startCourier } from '../../../../broker/courier/parent/courier-supervis
 import { startGateway } from '../../../../broker/gateway/parent/gateway-supervisor.ts';
 import { PublicationGateway } from '../../../../broker/gateway/parent/publication-gateway.ts';
 import { VerifierProcess } from '../../../../broker/identity/attest/parent/verifier-process.ts';
+import { Fetcher } from '../../../../broker/identity/fetch/parent/fetcher.ts';
+import { Agent } from '../../../../broker/identity/workload-api/parent/agent.ts';
 import { SupervisedChild, systemTimers } from '../../../../hsm-adapters/processes/child-process.ts';
 import { entryUrl, isolationReport, roleUsers } from '../../../../hsm-adapters/processes/isolation.ts';
 import { createTokenAdapter } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
@@ -53,6 +55,8 @@ writeFileSync(order.targetsFile, JSON.stringify({ ...targets, tcpPort, siblingPi
 const intruders: Record<string, Record<string, string>> = {};
 const ROLES = [
   'verifier',
+  'fetcher',
+  'workload-api',
   'gateway',
   'control-gateway',
   'publication-gateway',
@@ -137,6 +141,17 @@ await new Promise<void>((finish, fail) => {
   })
     .trust([{ name: 'example.org', audience: '', issuer: undefined, keys: [] }])
     .catch(fail);
+  new Fetcher(users.fetcher, (_level, message) => listen('fetcher')(message), tree).process.start();
+  new Agent(
+    { address: '', trustDomains: [], svid: undefined },
+    {
+      user: users.workloadApi,
+      root: tree,
+      before: undefined,
+      changed: () => undefined,
+      log: (_level, message) => listen('workload-api')(message),
+    },
+  ).process.start();
   createTokenAdapter({
     config: {
       name: 'one',
@@ -205,6 +220,8 @@ const findings: BrokerFindings = {
     users.publicationGateway,
     users.courier,
     users.verifier,
+    users.fetcher,
+    users.workloadApi,
     users.worker(0),
   ]),
   intruders,
