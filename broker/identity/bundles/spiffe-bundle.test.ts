@@ -72,6 +72,7 @@ describe('a bundle', () => {
   test.each([
     ['cut off', bundleJson([x509]).slice(0, -2), 'not JSON'],
     ['nested without end', `{"keys":${'['.repeat(200_000)}${']'.repeat(200_000)}}`, 'trust bundle'],
+    ['stuffed with values', `{"keys":[],"x":[${'1,'.repeat(500_000)}1]}`, 'more than 4096 JSON values'],
     ['without `keys`', '{}', 'no list of JWKs'],
     ['that is a bundle map', '{"trust_domains":{"example.org":{"keys":[]}}}', 'no list of JWKs'],
     ['with a sequence number that is no integer', bundleJson([], 1.5), 'spiffe_sequence'],

@@ -21,6 +21,8 @@ const KEY_TYPES: readonly unknown[] = ['EC', 'RSA', 'OKP'];
 const MAX_JWT_AUTHORITIES = 64;
 /** Room for RSA with 8192 bits and a long `kid`. */
 const MAX_JWK_LENGTH = 2048;
+/** A partner's bundle is read on the broker's event loop, where a megabyte of tiny values would take most of a second. */
+const MAX_VALUES = 4096;
 
 /** Vouches for nobody. */
 export function emptyBundle(trustDomain: string): SpiffeBundle {
@@ -85,6 +87,8 @@ export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?:
 
 /** Whole numbers become `bigint`: a sequence number has 64 bits. */
 function parse(text: string): Members {
+  if (text.split(/[,[{]/, MAX_VALUES + 1).length > MAX_VALUES)
+    throw refused(`has more than ${MAX_VALUES} JSON values`);
   let document: unknown;
   try {
     document = JSON.parse(text, (_name, value: unknown, { source = '' }: { source?: string } = {}) =>

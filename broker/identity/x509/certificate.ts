@@ -13,6 +13,7 @@ import {
 } from '@peculiar/asn1-x509';
 import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
 import { IdentityError } from '../identity.ts';
+import { isCheapToParse } from './parsing-cost.ts';
 import { PssParametersError, RSASSA_PSS, readPssParameters } from './rsassa-pss.ts';
 
 /** What X.509-SVID verification needs to know of one certificate: parsed, not yet believed. */
@@ -66,6 +67,8 @@ const CURVES: ReadonlySet<string> = new Set(['prime256v1', 'secp384r1', 'secp521
  */
 export function parseCertificate(der: Uint8Array, x509 = openssl(der)): ParsedCertificate {
   if (!x509.raw.equals(der)) throw invalid('certificate is not plain DER');
+  if (!isCheapToParse(der))
+    throw invalid('certificate has too many names or other parts, or too long a number');
   let certificate: Certificate;
   try {
     certificate = AsnConvert.parse(der, Certificate);

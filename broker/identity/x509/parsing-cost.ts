@@ -1,0 +1,38 @@
+/** Bounds the work of parsing a certificate, which is done before anything is known of who has sent it. */
+
+/** An ordinary certificate takes about 100; one with an RSA key of 8192 bits, up to 250. */
+const MAX_STEPS = 512;
+const BYTES_PER_STEP = 16;
+const [BIT_STRING, OCTET_STRING, CONSTRUCTED] = [0x03, 0x04, 0x20];
+/** INTEGER, OBJECT IDENTIFIER, RELATIVE-OID and `registeredID`, which are converted piece by piece. */
+const NUMBERS = [0x02, 0x06, 0x0d, 0x88];
+
+/**
+ * Counts a step for each ASN.1 element, and for each 16 bytes of a number. It looks into strings, which hold keys and
+ * extensions, and takes any BER (X.690, section 8.1), as the parser does. It says nothing of whether the bytes are valid.
+ */
+export function isCheapToParse(der: Uint8Array): boolean {
+  let steps = 0;
+  const parts = [der];
+  for (const bytes of parts) {
+    for (let at = 0; at + 1 < bytes.length; ) {
+      let tag = bytes[at++]!;
+      if ((tag & 0x1f) === 0x1f) {
+        while ((bytes[at] ?? 0) >= 0x80) at++;
+        tag = (tag & 0xe0) | ((bytes[at++] ?? 0) & 0x1f);
+      }
+      const first = bytes[at++] ?? 0;
+      const digits = bytes.subarray(at, first < 0x80 ? at : at + first - 0x80);
+      const length = first < 0x80 ? first : digits.reduce((sum, digit) => sum * 256 + digit, 0);
+      at += digits.length;
+      // The elements of a constructed one simply come next, whatever length it claims.
+      const content = bytes.subarray(at, tag & CONSTRUCTED ? at : at + length);
+      at += content.length;
+      if (tag === BIT_STRING || tag === OCTET_STRING)
+        parts.push(content.subarray(tag === BIT_STRING ? 1 : 0));
+      steps += 1 + (NUMBERS.includes(tag) ? content.length / BYTES_PER_STEP : 0);
+      if (steps > MAX_STEPS) return false;
+    }
+  }
+  return true;
+}
