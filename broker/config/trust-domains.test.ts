@@ -48,6 +48,12 @@ test.each<[object, string]>([
   [bySvid('spiffe://third.org/s'), 'add that to `trust_domains`'],
 ])('%j is refused: %s', (keys, why) => expect(() => read(keys)).toThrow(why));
 
+test('no partner’s server supplies the bundle that administrators are verified with', () => {
+  const own = at({ profile: 'https_spiffe', spiffe_id: 'spiffe://partner.org/s' }, 'example.org');
+  const trust_domains = [...own.trust_domains, { name: 'partner.org', bundle_file: 'p' }];
+  expect(() => read({ trust_bundle: undefined, trust_domains })).toThrow('the server must be of example.org');
+});
+
 test('production finds a development root in a SPIFFE bundle too', async () => {
   using directory = mkdtempDisposableSync(join(tmpdir(), 'lastmile-bundle-'));
   const file = join(directory.path, 'bundle.json');

@@ -147,6 +147,8 @@ export function checkTrustDomains(document: Document, findings: Findings): void 
       if (server !== undefined) add('`https_web` takes no `spiffe_id`', 'endpoint');
     } else if (server === undefined || endpoint.ca !== undefined)
       add('`https_spiffe` needs `spiffe_id` and takes no `ca`', 'endpoint');
+    else if (name === own && server !== own)
+      add(`the server must be of ${own}: ${server} could otherwise make itself an administrator`, 'endpoint');
     else if (server === name && bundle_file === undefined)
       add(`the server is of ${name} itself: the first fetch needs \`bundle_file\``, 'endpoint');
     else if (server !== own && !names.includes(server))
