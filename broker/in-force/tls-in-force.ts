@@ -15,6 +15,7 @@ import { Fetcher } from '../identity/fetch/parent/fetcher.ts';
 import { lifeStage } from '../identity/x509/lifetime.ts';
 import type { ServerCertificate } from '../identity/x509/server-certificate.ts';
 import type { Log } from '../telemetry/log.ts';
+import { BundleRecord } from './bundle-record.ts';
 import { type Ending, EndingsTold, endingCertificate, endingRoots, endingWarning } from './endings.ts';
 import { moment } from './successors.ts';
 import { MAX_FILE_BYTES, NotTaken, type Outcome, type TakenFiles } from './taken-files.ts';
@@ -55,13 +56,12 @@ type TlsFollower = (change: TlsChange) => unknown;
 /**
  * What the listeners show and whom they believe: certificate and key of the broker, those of the pages and of what is
  * published, and the trust bundles. Watched, and taken up whole or not at all: a file that cannot be used is refused and
- * told of, and what was in force stays.
- *
- * A bad certificate keeps no root in force that was taken away: each stands for itself.
+ * told of, and what was in force stays. A bad certificate keeps no root in force that was taken away: each stands for itself.
  */
 export class TlsInForce {
   /** For bundle endpoints, and for the JWKS of issuers. */
   readonly fetcher: Fetcher;
+  readonly record: BundleRecord;
   readonly #log: Log;
   readonly #now: () => number;
   readonly #context: TrustContext;
@@ -83,6 +83,7 @@ export class TlsInForce {
     this.#now = now;
     this.#told = new EndingsTold(log);
     this.fetcher = new Fetcher(configuredUsers(config.isolation).fetcher, log);
+    this.record = new BundleRecord(() => this.#sources.trust, log);
     this.#context = { fetch: this.fetcher.fetch, now, log, changed: () => this.#settle([]) };
   }
 
@@ -343,6 +344,7 @@ export class TlsInForce {
   /** Puts what the sources say now into force, and tells followers in the same turn. `lines` are logged when they have followed. */
   #settle(lines: (() => void)[], areSourcesNew = false): void {
     if (!this.#isOpen) return;
+    this.record.write();
     const { trust, svid } = this.#sources;
     const [before, sha256Before] = [this.#inForce, this.bundleSha256];
     this.#inForce = trust.current();

@@ -13,7 +13,7 @@ import {
   readBundleFile,
   type SpiffeBundle,
 } from '../identity/bundles/spiffe-bundle.ts';
-import { checkSequence } from '../identity/bundles/succession.ts';
+import { checkSequence, summaryOf } from '../identity/bundles/succession.ts';
 import type { Fetch } from '../identity/fetch/protocol.ts';
 import { asNotTaken } from './successors.ts';
 import { NotTaken, TakenFiles } from './taken-files.ts';
@@ -92,7 +92,7 @@ export class TrustDomain {
     if (ends.length > 0 && !ends.some((end) => this.#context.now() <= end))
       throw new NotTaken('every root of it has ended');
     // A file without a number, such as PEM, is the operator's own word.
-    if (bundle.sequence !== undefined) checkSequence(before, bundle);
+    if (bundle.sequence !== undefined) checkSequence(summaryOf(before), bundle);
     return bundle;
   }
 }

@@ -100,13 +100,7 @@ export class TrustSources {
         );
       });
     }
-    // Again while some succeed: the server of one may be verified with the bundle of another.
-    let waiting = added.filter(({ endpoint }) => endpoint !== undefined);
-    for (let count = 0; count !== waiting.length; ) {
-      count = waiting.length;
-      await Promise.all(waiting.map(({ endpoint }) => endpoint?.refresh()));
-      waiting = waiting.filter(({ endpoint }) => endpoint?.problem !== '');
-    }
+    const waiting = await fetchAll(added);
     if (before !== undefined && waiting.length > 0)
       throw new NotTaken(waiting.flatMap(endpointProblem).join('; '));
   }
@@ -161,6 +155,17 @@ export class TrustSources {
     }
     if (this.agent !== heir?.agent) await this.agent?.process.stop();
   }
+}
+
+/** Again while some succeed: the server of one may be verified with the bundle of another. @returns those that have failed */
+export async function fetchAll(domains: readonly TrustDomain[]): Promise<readonly TrustDomain[]> {
+  let waiting = domains.filter(({ endpoint }) => endpoint !== undefined);
+  for (let count = 0; count !== waiting.length; ) {
+    count = waiting.length;
+    await Promise.all(waiting.map(({ endpoint }) => endpoint?.refresh()));
+    waiting = waiting.filter(({ endpoint }) => endpoint?.problem !== '');
+  }
+  return waiting;
 }
 
 function endpointProblem({ config, endpoint }: TrustDomain): string[] {

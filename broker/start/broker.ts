@@ -188,6 +188,7 @@ export async function openCore(
   const { unfounded } = await approvals.start(audit.reader);
   if (unfounded > 0) state.differences.add('approval', 'against which the log speaks', undefined, unfounded);
   await state.settle(encryptions);
+  await tls.record.open(audit);
   const { configuration, generation } = followGenerations({ config, audit, policy, tls, tokens, log });
   const consumers = opened.adopt(
     await KeyConsumers.open({

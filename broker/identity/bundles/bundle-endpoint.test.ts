@@ -14,11 +14,11 @@ let answer: string;
 let fetches: number;
 let endpoint: BundleEndpoint;
 
-const open = () =>
+const open = (ca = (): string | undefined => undefined) =>
   new BundleEndpoint({
     url: 'https://partner.org',
     spiffeId: undefined,
-    ca: () => undefined,
+    ca,
     first: emptyBundle('partner.org'),
     file: join(directory, 'bundles', 'partner.json'),
     fetch: async () => {
@@ -57,6 +57,14 @@ test.each([
   expect(await serving(text)).toEqual([a]);
   expect(endpoint.problem).toContain(why);
   expect([await serving(bundleJson([b], 6)), endpoint.problem]).toEqual([[b], '']);
+});
+
+test('an answer does not count when the roots of its server have changed while it was under way', async () => {
+  let roots = 'stolen';
+  endpoint = open(() => roots);
+  const served = serving(bundleJson([a], 9));
+  [roots, answer] = ['good', bundleJson([b], 2)];
+  expect(await served).toEqual([b]);
 });
 
 test('a key is taken away under the old number too, and when the bundle cannot be written', async () => {

@@ -6,7 +6,7 @@ import { dirname } from 'node:path';
 import { replaceFile } from '../../files/replace-file.ts';
 import type { Fetch } from '../fetch/protocol.ts';
 import { checkSize, readSpiffeBundle, type SpiffeBundle } from './spiffe-bundle.ts';
-import { checkSequence } from './succession.ts';
+import { authoritiesOf, type BundleSummary, checkSequence, narrowed, summaryOf } from './succession.ts';
 
 interface EndpointOptions {
   readonly url: string;
@@ -31,7 +31,11 @@ export class BundleEndpoint {
   bundle: SpiffeBundle;
   /** Why the last fetch failed; empty when it did not. `bundle` stays then. */
   problem = '';
+  /** Of the latest bundle that is known: fetched by this process, or else found in the log. */
+  latest: BundleSummary | undefined;
   readonly #options: EndpointOptions;
+  /** What was in force before the first fetch. */
+  #recalled: SpiffeBundle;
   #kept = '';
   #failures = 0;
   #running: Promise<void> | undefined;
@@ -41,6 +45,7 @@ export class BundleEndpoint {
   constructor(options: EndpointOptions) {
     this.#options = options;
     this.bundle = options.first;
+    this.#recalled = options.first;
   }
 
   get file(): string {
@@ -52,6 +57,21 @@ export class BundleEndpoint {
     if (!existsSync(this.file)) return;
     this.#kept = await readFile(this.file, 'utf8');
     this.bundle = readSpiffeBundle(this.bundle.trustDomain, this.#kept);
+    this.#recalled = this.bundle;
+  }
+
+  /** Whether it has begun with less than the log knows: with an authority that has gone since, or a lower sequence number. */
+  isBehind({ sequence = -1n, authorities }: BundleSummary): boolean {
+    return (
+      (this.#recalled.sequence ?? -1n) < sequence ||
+      authoritiesOf(this.#recalled).some((one) => !authorities.includes(one))
+    );
+  }
+
+  /** Drops the authorities that fetches have added and those that the log lacks. The next bundle has to follow the log's. */
+  goBackTo(recorded: BundleSummary = summaryOf(this.#recalled)): void {
+    this.bundle = narrowed(narrowed(this.#recalled, summaryOf(this.bundle)), recorded);
+    this.latest = recorded;
   }
 
   /** Fetches now, unless a fetch is under way, and from then on at intervals. Does not reject. */
@@ -71,12 +91,16 @@ export class BundleEndpoint {
 
   async #fetch(): Promise<void> {
     const { url, spiffeId, ca, fetch, changed } = this.#options;
-    const text = (await fetch(url, { ...LIMITS, spiffeId, ca: ca() })).toString('utf8');
+    const roots = ca();
+    const text = (await fetch(url, { ...LIMITS, spiffeId, ca: roots })).toString('utf8');
     if (this.#isClosed) return;
+    // The root that has vouched for the server may have been taken away meanwhile.
+    if (ca() !== roots) return await this.#fetch();
     const next = checkSize(readSpiffeBundle(this.bundle.trustDomain, text));
-    checkSequence(this.bundle, next);
+    checkSequence(this.latest ?? summaryOf(this.bundle), next);
     // Before it is written: a full disk must not keep a root in force.
     this.bundle = next;
+    this.latest = summaryOf(next);
     changed();
     if (text === this.#kept) return;
     await mkdir(dirname(this.file), { recursive: true, mode: 0o700 });

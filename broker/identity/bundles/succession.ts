@@ -14,19 +14,40 @@ export function authoritiesOf({ roots, jwtAuthorities }: SpiffeBundle): readonly
   return [...roots, ...jwtAuthorities].map(digestOf).sort();
 }
 
+/** What the log holds of a bundle, and all that its successor is compared with. */
+export interface BundleSummary {
+  readonly sequence: bigint | undefined;
+  /** As `authoritiesOf` gives them. */
+  readonly authorities: readonly string[];
+}
+
+export function summaryOf(bundle: SpiffeBundle): BundleSummary {
+  return { sequence: bundle.sequence, authorities: authoritiesOf(bundle) };
+}
+
+/** Without the authorities that the summary lacks. */
+export function narrowed(bundle: SpiffeBundle, { authorities }: BundleSummary): SpiffeBundle {
+  const isKept = (one: X509Certificate | JwtAuthority) => authorities.includes(digestOf(one));
+  return {
+    ...bundle,
+    roots: bundle.roots.filter(isKept),
+    jwtAuthorities: bundle.jwtAuthorities.filter(isKept),
+  };
+}
+
 /**
  * `spiffe_sequence` grows with every change (SPIFFE_Trust_Domain_and_Bundle.md, section 4.1.1). Under the same number
  * authorities may still go: a forgotten number must not keep a root in force.
  *
  * @throws IdentityError
  */
-export function checkSequence(before: SpiffeBundle | undefined, next: SpiffeBundle): void {
-  if (before?.sequence === undefined) return;
+export function checkSequence(before: BundleSummary, next: SpiffeBundle): void {
+  if (before.sequence === undefined) return;
   if (next.sequence === undefined || next.sequence < before.sequence)
     throw goesBack(
       `its spiffe_sequence is ${next.sequence ?? 'missing'}, and ${before.sequence} is in force`,
     );
-  const known = authoritiesOf(before);
+  const known = before.authorities;
   if (next.sequence === before.sequence && authoritiesOf(next).some((one) => !known.includes(one)))
     throw goesBack(`it has new authorities under the old spiffe_sequence ${next.sequence}`);
 }

@@ -2,7 +2,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, readFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
@@ -219,6 +219,14 @@ test('an upgrade goes on from the fetched bundle while its endpoint is away', as
   expect(await enter(theirs, PARTNER)).toBeUndefined();
   const { out } = await type('status');
   expect(out).toMatch(/HTTP status 503.*^fetcher .*^workload API client /ms);
+});
+
+test('an older copy of the kept bundle does not bring back a root that the log has seen go', async () => {
+  const kept = join(instance.directory, 'state', 'bundles');
+  writeFileSync(join(kept, readdirSync(kept)[0]!), bundleJson([theirs, theirsNext].map(x509Key), 3));
+  expect(await type('upgrade', '--reason', 'a test')).toMatchObject({ code: 0 });
+  await sign(theirsNext, PARTNER);
+  expect(await enter(theirs, PARTNER)).toBeUndefined();
 });
 
 test('a trust domain that is removed loses its connections and its kept bundle', async () => {
