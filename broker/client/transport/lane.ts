@@ -2,6 +2,7 @@
 
 import { Client, connectivityState, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
+import { untilClosed } from '../workload-api/until-closed.ts';
 import { deferred } from './deferred.ts';
 import { fromServiceError } from './errors.ts';
 import { brokerIdentityCheck, serverName, type Target } from './handshake.ts';
@@ -23,9 +24,11 @@ export class Lane {
     this.svid = svid;
     this.client = new Client(
       target.host.includes(':') ? `[${target.host}]:${target.port}` : `${target.host}:${target.port}`,
-      credentials.createFromSecureContext(svid.secureContext, {
-        checkServerIdentity: brokerIdentityCheck(brokerId),
-      }),
+      untilClosed(
+        credentials.createFromSecureContext(svid.secureContext, {
+          checkServerIdentity: brokerIdentityCheck(brokerId),
+        }),
+      ),
       {
         'grpc.ssl_target_name_override': serverName(target, brokerId),
         // What operators see among a key's consumers. A test holds it to the version in package.json.

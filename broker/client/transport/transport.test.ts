@@ -95,7 +95,7 @@ describe('a handshake that the broker refuses', () => {
     const { handshakes } = fixture.broker;
     // Nothing tells that something will not happen. gRPC dialled eight times in these seconds.
     await pause(2_500);
-    expect(fixture.broker.handshakes - handshakes).toBeLessThanOrEqual(1);
+    expect(fixture.broker.handshakes - handshakes).toBe(0);
   });
 
   it('says SVID_UNTRUSTED of a certificate that no CA of the bundle issued', async () => {

@@ -11,6 +11,7 @@ import {
   workloadMessage,
   type X509Context,
 } from './messages.ts';
+import { untilClosed } from './until-closed.ts';
 
 /**
  * `address`: not a Workload API address. `away`: no agent answers, or it ended the stream. `denied`: it has no identity for
@@ -111,7 +112,7 @@ export class WorkloadApi {
     signal: AbortSignal,
   ): Promise<WorkloadApiError> {
     if (signal.aborted) return this.#ended({ code: status.CANCELLED, details: 'given up' });
-    const client = new Client(this.#target, credentials.createInsecure(), {
+    const client = new Client(this.#target, untilClosed(credentials.createInsecure()), {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
     });
