@@ -172,6 +172,8 @@ export interface Decision {
   readonly observed?: readonly Observation[] | undefined;
   /** Of a denial by default: what the caller's identity lacks, or what is too old, in words that the caller may hear. */
   readonly missing?: readonly string[] | undefined;
+  /** Of such a denial: an allow rule has `proof: required`, and the request has no proof. */
+  readonly lacksProof?: boolean | undefined;
 }
 
 /** An identity at a moment: all that `evidence`, `proof` and `subjects` of a rule look at. */

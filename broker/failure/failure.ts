@@ -21,12 +21,18 @@ export class Failure extends Error {
   }
 }
 
+/** What the caller's identity lacks, as a `Decision` says it. */
+interface Lacking {
+  readonly missing?: readonly string[] | undefined;
+  readonly lacksProof?: boolean | undefined;
+}
+
 /** The same for what no rule allows and for a key that is not there: neither is told from the other. */
-export function denied(missing?: readonly string[]): Failure {
+export function denied({ missing, lacksProof }: Lacking = {}): Failure {
   // `Decision.missing` is about the caller's identity, and says nothing of whether the key exists.
   const why = missing === undefined ? '' : `: ${missing.join('; ')}`;
   // For programs: the SDK signs its requests from then on.
-  const metadata = why.includes('proof is missing') ? { proof: 'required' } : {};
+  const metadata = lacksProof === true ? { proof: 'required' } : {};
   return new Failure('POLICY_DENIED', `the policy does not allow this${why}`, { metadata });
 }
 

@@ -175,7 +175,7 @@ export class Steps {
     if (decision.effect === 'deny') {
       const missing = decision.missing?.map((words) => words.slice(0, MAX_MISSING_LENGTH));
       const unsaid = deniedWords(decision.rule, decision.missing);
-      object(new Refused(use, denied(missing), decision, missing && { missing }, unsaid));
+      object(new Refused(use, denied({ ...decision, missing }), decision, missing && { missing }, unsaid));
     }
     return decision;
   }
@@ -609,6 +609,9 @@ export class Steps {
    * holds for the first caller holds for it too: it is not known here which of them was paid for.
    */
   #lesserIdentity(first: Use, again: Use): Failure | undefined {
+    // Whatever the rules ask for: the gateway has seen the request, and could repeat it without its proof.
+    if (first.caller.seal !== undefined && again.caller.seal === undefined)
+      return denied({ missing: ['a result that was sealed is repeated only sealed'], lacksProof: true });
     const [before, now] = [first, again].map((use) => this.#ask(use, use.circumstances)) as [
       Decision,
       Decision,
@@ -616,7 +619,7 @@ export class Steps {
     const holding = ({ effect, rule, alternatives }: Decision): string[] =>
       effect === 'deny' ? [] : (alternatives?.map((one) => JSON.stringify(one.rules ?? one.rule)) ?? [rule]);
     const held = holding(now);
-    return holding(before).every((rule) => held.includes(rule)) ? undefined : denied(now.missing);
+    return holding(before).every((rule) => held.includes(rule)) ? undefined : denied(now);
   }
 
   /**

@@ -61,13 +61,15 @@ export function decideNow(
   }
   const [first] = alternatives;
   if (first === undefined) {
-    const missing = allows.flatMap(
+    const gaps = allows.flatMap(
       ({ id, dynamic }) =>
-        dynamic?.identityGaps(view.question, view.circumstances).map((gap) => `rule ${id}: ${gap}`) ?? [],
+        dynamic?.identityGaps(view.question, view.circumstances).map((gap) => ({ id, gap })) ?? [],
     );
-    // Clients learn from it that they must send proofs: it is never what is cut off.
-    missing.sort((a, b) => Number(b.endsWith(NO_PROOF)) - Number(a.endsWith(NO_PROOF)));
-    return missing.length === 0 ? defaultDeny : { ...defaultDeny, missing: missing.slice(0, MAX_MISSING) };
+    if (gaps.length === 0) return defaultDeny;
+    // A missing proof is never what is cut off.
+    gaps.sort((a, b) => Number(b.gap === NO_PROOF) - Number(a.gap === NO_PROOF));
+    const missing = gaps.slice(0, MAX_MISSING).map(({ id, gap }) => `rule ${id}: ${gap}`);
+    return { ...defaultDeny, missing, lacksProof: gaps[0]?.gap === NO_PROOF };
   }
   return {
     effect: 'allow',
