@@ -54,16 +54,16 @@ interface X509SvidCredential {
 /** What `Attestation.Attest` has issued, and a request has shown. */
 interface IssuedCredential {
   readonly type: 'issued';
-  /** SHA-256 of the credential's text, hex. */
+  /** SHA-256, hex, over its key, SPIFFE ID and subject: the same for every renewal, so that none escapes a freeze or a search. */
   readonly sha256: string;
+  /** Other digests whose freeze stops it: of its text, of its client certificate, and `sha256` as it is without a subject. */
+  readonly aliases?: readonly string[];
   /** Milliseconds since the epoch. */
   readonly notAfter: number;
   readonly notBefore: number;
   /** As of an X.509-SVID, where one is among its evidence. */
   readonly authority?: string | undefined;
   readonly attested: Attested;
-  /** SHA-256, hex, of the client certificate that it was issued to. */
-  readonly certificate?: string;
   /** Why it counts no more although it has not expired; undefined: it counts. Asked anew each time. */
   readonly revocation?: () => string | undefined;
 }

@@ -78,7 +78,11 @@ export class Standing {
     const { evidence, onBehalfOf } = credential.attested;
     const isFrozen = ({ kind, issuer, digest }: (typeof evidence)[number]): boolean =>
       freezes.isFrozen('credential', digest) || (kind !== 'x509-svid' && freezes.isFrozen('issuer', issuer));
-    if (freezes.isFrozen('credential', credential.certificate ?? '') || evidence.some(isFrozen)) return true;
+    if (
+      credential.aliases?.some((digest) => freezes.isFrozen('credential', digest)) ||
+      evidence.some(isFrozen)
+    )
+      return true;
     return (
       onBehalfOf !== undefined &&
       (isFrozen(onBehalfOf.evidence) ||

@@ -4,15 +4,17 @@ import { createPrivateKey, hash, type KeyObject, randomUUID } from 'node:crypto'
 import { operatorHandlers } from '../../broker/api/operator-service.ts';
 import { Router } from '../../broker/api/wire/router.ts';
 import { keyUseHandlers } from '../../broker/api/workload/key-use-service.ts';
+import { unaryProof } from '../../broker/client/proof/make-proof.ts';
 import { Failure } from '../../broker/failure/failure.ts';
 import type { Appraisal } from '../../broker/identity/attest/appraiser.ts';
 import type { Connected } from '../../broker/identity/caller.ts';
 import { strangerOf } from '../../broker/identity/credential/holder.ts';
+import { Proofs } from '../../broker/identity/proof/proofs.ts';
 import { trustBundleFromPem } from '../../broker/identity/x509/trust-bundle.ts';
 import { verifyX509Svid } from '../../broker/identity/x509/x509-svid.ts';
 import { codec } from '../../broker/proto/codec.ts';
-import { attestSigningInput, keyThumbprint, signWithKey } from '../../broker/proto/key-signature.ts';
-import { METHODS } from '../../broker/proto/methods.ts';
+import { attestSigningInput, signWithKey } from '../../broker/proto/key-signature.ts';
+import { METHODS, type Method } from '../../broker/proto/methods.ts';
 import { type Attesting, openAttesting } from '../../broker/start/identity/attesting.ts';
 import type { StateStore } from '../../broker/state/database.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
@@ -21,6 +23,7 @@ import { API, KeyUseFixture } from './key-use-fixture.ts';
 import { operatorServicesOf } from './operator-services.ts';
 import { createTestPki, type IssueOptions } from './pki.ts';
 
+const BROKER = 'spiffe://example.org/lastmile/broker';
 const pki = await createTestPki({ trustDomain: 'example.org' });
 
 export interface Party {
@@ -41,6 +44,9 @@ interface Answer {
   readonly credential: string;
   readonly challenge: Buffer;
   readonly expiresInMs: number;
+  readonly identity: { readonly credentialSha256: string };
+  readonly sealedPlaintext: string;
+  readonly metadata?: Readonly<Record<string, string>>;
 }
 
 export class AttestingFixture extends KeyUseFixture {
@@ -80,16 +86,15 @@ export class AttestingFixture extends KeyUseFixture {
       generation: () => 7,
       clock: { now: () => Date.now(), doubtMs: () => 0 },
     });
-    const none = async () => undefined;
     this.#router = new Router({
-      keyUse: keyUseHandlers(this.keyUse, { origin: this.log.origin, getEntry: none, getReceipt: none }),
+      keyUse: keyUseHandlers(this.keyUse, {
+        origin: this.log.origin,
+        getEntry: async () => Buffer.from(JSON.stringify(this.log.uses.at(-1))),
+        getReceipt: async () => 'of the last use',
+      }),
       attestation: this.attesting.handlers,
       credentials: this.attesting.credentials,
-      // Here a proof is the thumbprint of the key that made it.
-      prove: (caller, key, { proof }) => {
-        if (proof !== keyThumbprint(key)) throw new Failure('PROOF_INVALID', 'of another key');
-        return { ...caller, isProven: true };
-      },
+      prove: new Proofs(() => BROKER).prove,
       operators: operatorHandlers(operatorServicesOf(this)),
       audit: this.log,
       onAuthenticated: (connection, spiffeId) => this.told.push(`${connection} is ${spiffeId}`),
@@ -121,10 +126,10 @@ export class AttestingFixture extends KeyUseFixture {
     {
       issuer = 'github',
       isBearer = true,
+      keptBytes = Buffer.from(randomUUID()),
       ...more
     }: Partial<Appraisal> & { issuer?: string; isBearer?: boolean } = {},
   ): Token {
-    const keptBytes = Buffer.from(randomUUID());
     const digest = hash('sha256', keptBytes);
     const content = Buffer.from(`${keptBytes}.the-signature`);
     this.#minted.set(String(content), {
@@ -162,16 +167,34 @@ export class AttestingFixture extends KeyUseFixture {
     return this.call(party, 'Attest', { ...request, keySignature, ...altered });
   }
 
-  call(
-    { connection }: Party,
+  /** @param shown with `provenWith`, a private key, the request has a proof; `seal` is that claim of it */
+  async call(
+    party: Party,
     name: string,
     request?: object,
-    shown: { credential?: string | undefined; proof?: string | undefined } = {},
+    shown: { credential?: string | undefined; provenWith?: KeyObject; seal?: object } = {},
   ): Promise<Answer> {
-    const method = METHODS.find((one) => one.name === name)!.number;
+    const { credential, provenWith: key, seal } = shown;
+    const method = METHODS.find((one) => one.name === name)!;
     const payload = request
       ? codec<object, object>(`lastmile.v1.${name}Request`).encode(request)
       : Buffer.of();
+    const send = (nonce?: string) => {
+      const proving = { htu: BROKER + method.path, credential, nonce, now: Date.now() };
+      const proof = key && unaryProof({ ...proving, key }, payload, seal);
+      return this.#send(party, method, payload, { credential, proof });
+    };
+    const first = await send();
+    const nonce = first.metadata?.['nonce'];
+    return nonce === undefined ? first : send(nonce);
+  }
+
+  #send(
+    { connection }: Party,
+    { name, number: method }: Method,
+    payload: Buffer,
+    shown: { credential: string | undefined; proof: string | undefined },
+  ): Promise<Answer> {
     return new Promise((resolve) =>
       this.#router.handle(
         {

@@ -4,6 +4,7 @@ import type { AuditLog } from '../../audit/entry/entry.ts';
 import { Call } from '../../consumption/repeat/call.ts';
 import { asFailure, brokerEnding, Failure } from '../../failure/failure.ts';
 import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
+import { Leases } from '../../identity/credential/leases.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import type { Log } from '../../telemetry/log.ts';
@@ -29,13 +30,13 @@ export interface Reply {
 interface RouterOptions extends Authenticating {
   readonly keyUse: KeyUseHandlers;
   readonly attestation?: AttestationHandlers;
-  /** A self-signed connection has got or shown its first credential, or one that ends later (milliseconds since the epoch). */
-  readonly onAuthenticated?: (connection: number, spiffeId: string, notAfter: number) => void;
+  /** A self-signed connection has got or shown its first credential. */
+  readonly onAuthenticated?: (connection: number, spiffeId: string) => void;
   /** Admin and Audit, by gRPC path. */
   readonly operators: ReadonlyMap<string, Handler>;
   readonly audit: AuditLog;
   readonly log?: Log;
-  /** The connection is to be closed: its workload floods the log with refusals. */
+  /** The connection is to be closed: its workload floods the log with refusals, or it goes on calling after its last credential. */
   readonly onOverQuota: (connection: number) => void;
   readonly onInternalError: (method: string, error: unknown) => void;
   readonly serving: () => Serving;
@@ -87,7 +88,7 @@ interface Begun {
 export class Router {
   readonly #options: RouterOptions;
   readonly #callers = new Map<number, Connected>();
-  readonly #authenticatedUntil = new WeakMap<Connected, number>();
+  readonly #leases = new Leases();
   /** Undefined: it waits for its turn. */
   readonly #open = new Map<Reply, Begun | undefined>();
   readonly #workloads = new Map<string, Open>();
@@ -218,11 +219,8 @@ export class Router {
   }
 
   #authenticated({ connection }: IncomingRequest, connected: Connected, identity: Caller['identity']): void {
-    const { notAfter } = identity.credential;
-    if (connected.identity !== undefined || notAfter <= (this.#authenticatedUntil.get(connected) ?? 0))
-      return;
-    this.#authenticatedUntil.set(connected, notAfter);
-    this.#options.onAuthenticated?.(connection, identity.spiffeId.id, notAfter);
+    if (connected.identity === undefined && this.#leases.extend(connected, identity.credential.notAfter))
+      this.#options.onAuthenticated?.(connection, identity.spiffeId.id);
   }
 
   #begin(
@@ -247,7 +245,7 @@ export class Router {
       this.#forget(reply);
       this.#give(id, bytesOf(request), method);
       // Refusals of a stream's messages are answers, too. Strangers share one quota: a flood must not shut out who comes to attest.
-      if (asker.identity !== undefined && this.#options.audit.isOverQuota(id))
+      if (asker.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(asker, Date.now()))
         this.#options.onOverQuota(request.connection);
     };
     const end = (reason: Reason | undefined, answer: () => void): void => {

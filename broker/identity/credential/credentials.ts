@@ -29,6 +29,8 @@ export interface Content {
   readonly notAfter: number;
   /** SHA-256, hex, of the client certificate at Attest. Without `key` it is bound to that (RFC 8705, section 3). */
   readonly certificate: string;
+  /** The thumbprint (RFC 7638) of that certificate's key. */
+  readonly jkt: string;
   /** SubjectPublicKeyInfo, base64: it counts over any connection, with a proof made with this key. */
   readonly key: string | undefined;
   /** Of the X.509-SVID among its evidence. */
@@ -87,22 +89,23 @@ export class Credentials {
         `the recorded claims do not fit into a credential of ${MAX_LENGTH} bytes: show less evidence, or have \`record\` shortened`,
       );
     this.#latestEnd = Math.max(this.#latestEnd, content.notAfter);
-    return { text, identity: this.#identityOf(content, hash('sha256', text)) };
+    return { text, identity: this.#identityOf(content, text) };
   }
 
-  #identityOf(content: Content, sha256: string): WorkloadIdentity {
-    const { attested, notBefore, notAfter, authority, certificate } = content;
+  #identityOf(content: Content, text: string): WorkloadIdentity {
+    const { attested, notBefore, notAfter, authority, certificate, jkt } = content;
     const spiffeId = parseSpiffeId(content.spiffeId);
+    const digestFor = (subject = '') => hash('sha256', `${jkt} ${spiffeId.id} ${subject}`);
     const revocation = () => this.#revocation(content, spiffeId.trustDomain);
     return {
       spiffeId,
       credential: {
         type: 'issued',
-        sha256,
+        sha256: digestFor(attested.onBehalfOf?.subject),
+        aliases: [hash('sha256', text), certificate, digestFor()],
         notBefore,
         notAfter,
         authority,
-        certificate,
         attested,
         revocation,
       },
@@ -183,7 +186,7 @@ export class Credentials {
     const content = JSON.parse(Buffer.from(body.slice(PREFIX.length, -1), 'base64url').toString()) as Content;
     const { key, certificate } = content;
     const opened = {
-      identity: this.#identityOf(content, hash('sha256', text)),
+      identity: this.#identityOf(content, text),
       boundKey:
         key === undefined
           ? undefined

@@ -6,7 +6,6 @@ import { AttestingFixture, type Party } from '../../../test/fakes/attesting-fixt
 import { API, isSettled, OTHER, policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/operator-services.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { keyThumbprint } from '../../proto/key-signature.ts';
 import { METHODS } from '../../proto/methods.ts';
 import { BearerReplay } from '../../replay/bearer-tokens.ts';
 import { Differences } from '../../replay/differences.ts';
@@ -43,14 +42,14 @@ const sign = async (party: Party, shown: Parameters<typeof broker.call>[3] = {},
 const attest = async (...all: Parameters<typeof broker.attest>) => (await broker.attest(...all)).reason;
 const provenBy = ({ key }: Party, { credential }: { credential: string }) => ({
   credential,
-  proof: keyThumbprint(key),
+  provenWith: key,
 });
 
 describe('a self-signed connection', () => {
   it('reaches GetChallenge and Attest, and no other method', async () => {
     for (const { name } of METHODS.filter(({ name }) => name !== 'GetChallenge' && name !== 'Attest'))
       expect([name, (await broker.call(job, name)).reason]).toEqual([name, 'CREDENTIAL_MISSING']);
-    expect(await sign(job, { proof: keyThumbprint(job.key) })).toBe('CREDENTIAL_MISSING');
+    expect(await sign(job, { provenWith: job.key })).toBe('CREDENTIAL_MISSING');
     expect(await attest(job, [])).toBe('EVIDENCE_INVALID');
     expect(await attest(job, [], { subjectToken: broker.mint(ANN) })).toBe('EVIDENCE_INVALID');
     expect(new Set(broker.log.refusals.map(({ subject }) => subject))).toEqual(new Set(['unauthenticated']));
@@ -62,7 +61,7 @@ describe('a self-signed connection', () => {
     const got = await broker.attest(job, [token]);
     expect([await sign(job, got), await sign(job)]).toEqual(['OK', 'CREDENTIAL_MISSING']);
     expect(broker.told).toEqual([`${job.connection} is ${API}`]);
-    const credential = hash('sha256', got.credential);
+    const credential = got.identity.credentialSha256;
     const attested = { evidence: [{ issuer: 'github', claims: { run_id: '4711' }, isBearer: true }] };
     expect(broker.log.entries).toMatchObject([
       { operation: 'Attestation.Attest', subject: API, credential, attested },

@@ -86,7 +86,10 @@ export class Exchange {
     if (audit.failure !== undefined) throw audit.failure;
 
     const { rows, moved } = await this.#options.bind(appraisals, spiffeId, jkt);
-    const movable = rows.filter(({ pod }) => pod !== '');
+    // Not by the row's `pod`: it may have been written before `rebind` was turned on.
+    const movable = rows.filter(({ digest }) =>
+      appraisals.some((one) => one.rebind !== undefined && one.evidence.digest === digest),
+    );
     for (const row of movable) credentials.supersede(row);
     if (movable.length > 0)
       issued = credentials.issue({
@@ -189,6 +192,7 @@ export class Exchange {
       notBefore,
       notAfter: Math.floor(Math.min(...ends.filter((end) => end !== undefined))),
       certificate: sha256,
+      jkt,
       key: bindToKey ? publicKey.export({ format: 'der', type: 'spki' }).toString('base64') : undefined,
       authority: svid?.credential.authority,
       signers: appraisals.map(({ signer }) => signer),

@@ -37,7 +37,10 @@ function send(
   proof: string,
   { name = 'Sign', payload = BODY as Uint8Array, credential = '', key = own.publicKey } = {},
 ): Caller | Failure {
-  const identity = { spiffeId: parseSpiffeId('spiffe://example.org/a'), credential: { sha256: credential } };
+  const identity = {
+    spiffeId: parseSpiffeId('spiffe://example.org/a'),
+    credential: { sha256: 'of all renewals' },
+  };
   try {
     const request = { proof, payload, credential: credential || undefined };
     return proofs.prove(

@@ -80,7 +80,7 @@ export class Proofs {
         : { ...caller, isProven: true, seal: sealerFor(seal) };
     }
     // Under another credential or certificate the same proof finds no stream, and cannot open one a second time.
-    const name = proofDigest(`${credential.sha256} ${request.proof}`);
+    const name = proofDigest(`${request.credential ?? credential.sha256} ${request.proof}`);
     let stream = streams.get(name);
     if (stream === undefined) {
       stream = new ProvenStream(this.#accept(spiffeId.id, key, request, method, now).jti, now);

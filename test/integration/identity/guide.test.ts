@@ -196,7 +196,7 @@ it('with a JWT-SVID, no call or stream fails over renewals and a restart of the 
     while (seen.size < credentials) {
       const [identity] = await Promise.all([client.identity(), client.sign(input), stream.sign(input)]);
       expect(identity.evidence).toMatchObject([{ kind: 'jwt-svid', bearer: false }]);
-      seen.add(identity.credentialSha256);
+      seen.add(identity.notAfter.toISOString());
     }
   };
   await signUntil(4);

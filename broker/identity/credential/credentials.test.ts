@@ -1,0 +1,121 @@
+import { randomBytes } from 'node:crypto';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { AttestingFixture, type Party } from '../../../test/fakes/attesting-fixture.ts';
+import { API, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/operator-services.ts';
+import { SealKey } from '../../client/proof/seal-key.ts';
+
+const [ANN, BOB] = ['ann', 'bob'].map((name) => `spiffe://example.org/people/${name}`);
+const rules = (own = '', theirs = '') =>
+  policyOf(`${OPERATORS_POLICY}rules:
+  - { id: app, workloads: ["${API}"], keys: [app/k], operations: [sign] ${own} }
+  - { id: box, workloads: ["${API}"], keys: [app/box], operations: [generate-data-key] }
+  - { id: people, workloads: ["${ANN}", "${BOB}"], keys: [app/k], operations: [sign] ${theirs} }`);
+const SIGN = { key: 'app/k', algorithm: 'ES256', message: Buffer.from('pay') };
+
+let broker: AttestingFixture;
+let job: Party;
+let other: Party;
+
+beforeEach(async () => {
+  broker = new AttestingFixture(['one']).start();
+  broker.policy = rules();
+  await broker.create('app/k', 'ES256');
+  [job, other] = [await broker.connect(), await broker.connect()];
+});
+
+afterEach(async () => {
+  vi.useRealTimers();
+  await broker.close();
+});
+
+const sign = async (party: Party, shown: Parameters<typeof broker.call>[3] = {}) =>
+  (await broker.call(party, 'Sign', SIGN, shown)).reason;
+const attestFor = (party: Party, subject?: string) =>
+  broker.attest(party, [broker.mint()], subject === undefined ? {} : { subjectToken: broker.mint(subject) });
+async function freeze(subject: unknown): Promise<void> {
+  const operator = await broker.connect({ spiffeId: ALICE });
+  const { reason } = await broker.call(operator, 'Freeze', { kind: 'credential', subject, reason: 'INC-1' });
+  expect(reason).toBe('OK');
+}
+
+it("a freeze of an entry's credential holds for its renewals, earlier and later ones, and over a restart", async () => {
+  await sign(job, await attestFor(job));
+  const renewed = await attestFor(job);
+  await freeze(broker.log.uses.at(-1)?.credential);
+  expect(await sign(job, renewed)).toBe('CREDENTIAL_FROZEN');
+  broker.start();
+  for (const subject of [undefined, ANN])
+    expect((await attestFor(job, subject)).reason).toBe('CREDENTIAL_FROZEN');
+  expect(await sign(other, await attestFor(other))).toBe('OK');
+});
+
+it('a freeze of a credential for one subject leaves those for others alone', async () => {
+  await freeze((await attestFor(job, ANN)).identity.credentialSha256);
+  expect((await attestFor(job, ANN)).reason).toBe('CREDENTIAL_FROZEN');
+  expect(await sign(job, await attestFor(job, BOB))).toBe('OK');
+});
+
+it('a `bind_to_key` credential meets `proof: required` over any connection, with a proof of its own key alone', async () => {
+  broker.policy = rules(', proof: required');
+  const { credential } = await broker.attest(job, [broker.mint()], { bindToKey: true });
+  expect([
+    await sign(other, { credential }),
+    await sign(other, { credential, provenWith: other.key }),
+    await sign(other, { credential, provenWith: job.key }),
+  ]).toEqual(['PROOF_MISSING', 'PROOF_INVALID', 'OK']);
+  expect(broker.log.uses).toMatchObject([{ subject: API, proof: true }]);
+});
+
+it.each([
+  [', proof: required', '', 'required'],
+  ['', ', proof: required', 'required'],
+  [', evidence: { bearer: false }', '', undefined],
+])('a denial tells programs whether a proof is needed (%#)', async (own, theirs, proof) => {
+  broker.policy = rules(own, theirs);
+  const { reason, metadata } = await broker.call(job, 'Sign', SIGN, await attestFor(job, ANN));
+  expect([reason, metadata?.['proof']]).toEqual(['POLICY_DENIED', proof]);
+});
+
+it('a gateway that repeats a request without its proof does not get the sealed data key in the clear', async () => {
+  await broker.create('app/box', 'A256GCM');
+  const { credential } = await attestFor(job);
+  const request = { key: 'app/box', requestId: randomBytes(16) };
+  const ask = (shown: object) => broker.call(job, 'GenerateDataKey', request, { credential, ...shown });
+  const sealed = async (key = new SealKey()) =>
+    key.open((await ask({ provenWith: job.key, seal: key.jwk })).sealedPlaintext);
+  const first = await sealed();
+  expect(await ask({})).toMatchObject({ reason: 'POLICY_DENIED', metadata: { proof: 'required' } });
+  expect(await sealed()).toEqual(first);
+});
+
+it("the receipt of a use for a subject, with that subject's claims, goes only to who acts for them", async () => {
+  await sign(job, await attestFor(job, ANN));
+  const receipt = async (subject?: string) =>
+    (await broker.call(other, 'GetReceipt', { leafIndex: 0 }, await attestFor(other, subject))).reason;
+  expect([await receipt(BOB), await receipt(), await receipt(ANN)]).toEqual([
+    'POLICY_DENIED',
+    'POLICY_DENIED',
+    'OK',
+  ]);
+});
+
+it('a token that was bound before `rebind` was turned on ends its former credential when it moves', async () => {
+  const keptBytes = randomBytes(16);
+  await broker.attest(job, [broker.mint(API, { keptBytes })]);
+  const token = broker.mint(API, { keptBytes, rebind: { podUid: 'pod-1', maxPerHour: 2 } });
+  const [former, latter] = [await broker.attest(job, [token]), await broker.attest(other, [token])];
+  expect([await sign(job, former), await sign(other, latter)]).toEqual(['CREDENTIAL_REVOKED', 'OK']);
+});
+
+it("a self-signed connection that goes on without a credential loses its place among its workload's", async () => {
+  const start = Date.now();
+  for (const party of [job, other]) await attestFor(party);
+  broker.told.length = 0;
+  vi.setSystemTime(start + 3_600_000);
+  await broker.call(other, 'GetChallenge');
+  await attestFor(job);
+  vi.setSystemTime(start + 3_661_000);
+  for (const party of [job, other]) await broker.call(party, 'GetChallenge');
+  expect(broker.told.filter((one) => one.startsWith('close'))).toEqual([`close ${other.connection}`]);
+});
