@@ -43,6 +43,8 @@ interface X509SvidCredential {
   readonly type: 'x509-svid';
   /** SHA-256 of the leaf's DER, hex. */
   readonly sha256: string;
+  /** Other digests whose freeze stops it: of the leaf with the other form of its ECDSA signature. */
+  readonly aliases?: readonly string[];
   readonly serialNumber: string;
   /** The earliest of the chain, milliseconds since the epoch. */
   readonly notAfter: number;

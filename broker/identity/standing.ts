@@ -63,7 +63,7 @@ export class Standing {
     if (
       freezes.isFrozen('workload', identity.spiffeId.id) ||
       freezes.isFrozen('trust-domain', identity.spiffeId.trustDomain) ||
-      freezes.isFrozen('credential', credential.sha256) ||
+      this.#isFrozenItself(credential) ||
       this.#restsOnFrozen(credential)
     ) {
       return new Failure('CREDENTIAL_FROZEN', 'this identity is frozen: ask your security team');
@@ -71,18 +71,21 @@ export class Standing {
     return undefined;
   }
 
-  /** Its certificate, any of its evidence, an issuer of that, or whom it acts for. */
+  #isFrozenItself({ sha256, aliases }: Caller['identity']['credential']): boolean {
+    return this.#isDigestFrozen(sha256) || aliases?.some(this.#isDigestFrozen) === true;
+  }
+
+  readonly #isDigestFrozen = (digest: string): boolean =>
+    this.#options.freezes.isFrozen('credential', digest);
+
+  /** Any of its evidence, an issuer of that, or whom it acts for. */
   #restsOnFrozen(credential: Caller['identity']['credential']): boolean {
     if (credential.type !== 'issued') return false;
     const { freezes } = this.#options;
     const { evidence, onBehalfOf } = credential.attested;
     const isFrozen = ({ kind, issuer, digest }: (typeof evidence)[number]): boolean =>
       freezes.isFrozen('credential', digest) || (kind !== 'x509-svid' && freezes.isFrozen('issuer', issuer));
-    if (
-      credential.aliases?.some((digest) => freezes.isFrozen('credential', digest)) ||
-      evidence.some(isFrozen)
-    )
-      return true;
+    if (evidence.some(isFrozen)) return true;
     return (
       onBehalfOf !== undefined &&
       (isFrozen(onBehalfOf.evidence) ||
@@ -105,7 +108,7 @@ export class Standing {
     return (
       (operation === 'Admin.Unfreeze' || operation === 'Admin.ListFreezes') &&
       this.#options.administrators?.has(spiffeId.id) === true &&
-      !this.#options.freezes.isFrozen('credential', credential.sha256)
+      !this.#isFrozenItself(credential)
     );
   }
 

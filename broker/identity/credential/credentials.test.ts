@@ -119,3 +119,10 @@ it("a self-signed connection that goes on without a credential loses its place a
   for (const party of [job, other]) await broker.call(party, 'GetChallenge');
   expect(broker.told.filter((one) => one.startsWith('close'))).toEqual([`close ${other.connection}`]);
 });
+
+it('is frozen with the twin of its X.509-SVID, which differs in the form of the signature alone', async () => {
+  const svid = await broker.connect({ spiffeId: API });
+  const got = await broker.attest(svid, []);
+  await freeze(svid.connected.identity?.credential.aliases?.[0]);
+  expect(await sign(svid, got)).toBe('CREDENTIAL_FROZEN');
+});

@@ -29,6 +29,8 @@ export interface Content {
   readonly notAfter: number;
   /** SHA-256, hex, of the client certificate at Attest. Without `key` it is bound to that (RFC 8705, section 3). */
   readonly certificate: string;
+  /** `aliases` of that certificate, if it is an X.509-SVID. */
+  readonly aliases: readonly string[];
   /** The thumbprint (RFC 7638) of that certificate's key. */
   readonly jkt: string;
   /** SubjectPublicKeyInfo, base64: it counts over any connection, with a proof made with this key. */
@@ -102,7 +104,7 @@ export class Credentials {
       credential: {
         type: 'issued',
         sha256: digestFor(attested.onBehalfOf?.subject),
-        aliases: [hash('sha256', text), certificate, digestFor()],
+        aliases: [hash('sha256', text), certificate, ...content.aliases, digestFor()],
         notBefore,
         notAfter,
         authority,

@@ -192,6 +192,7 @@ export class Exchange {
       notBefore,
       notAfter: Math.floor(Math.min(...ends.filter((end) => end !== undefined))),
       certificate: sha256,
+      aliases: svid?.credential.aliases ?? [],
       jkt,
       key: bindToKey ? publicKey.export({ format: 'der', type: 'spki' }).toString('base64') : undefined,
       authority: svid?.credential.authority,

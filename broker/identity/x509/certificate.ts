@@ -20,6 +20,8 @@ import { PssParametersError, RSASSA_PSS, readPssParameters } from './rsassa-pss.
 export interface ParsedCertificate {
   readonly x509: X509Certificate;
   readonly raw: Buffer;
+  /** Its `signatureValue`. */
+  readonly signature: Buffer;
   /** Milliseconds since the epoch, both inclusive (RFC 5280, section 4.1.2.5). */
   readonly notBefore: number;
   readonly notAfter: number;
@@ -103,6 +105,7 @@ export function parseCertificate(der: Uint8Array, x509 = openssl(der)): ParsedCe
   return {
     x509,
     raw: x509.raw,
+    signature: Buffer.from(certificate.signatureValue),
     notBefore: tbs.validity.notBefore.getTime().getTime(),
     notAfter: tbs.validity.notAfter.getTime().getTime(),
     subjectIsEmpty: tbs.subject.length === 0,

@@ -6,6 +6,7 @@ import { IdentityError, type WorkloadIdentity } from '../identity.ts';
 import { openssl, type ParsedCertificate, parseCertificate } from './certificate.ts';
 import { checkNameConstraints } from './name-constraints.ts';
 import { bundleFor, type TrustBundle, type TrustBundles } from './trust-bundle.ts';
+import { twinOf } from './twin.ts';
 
 export const MAX_CHAIN = 5;
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
@@ -52,7 +53,7 @@ export function verifyX509Svid(
       const path = [...below, parsedRoot(root)];
       checkAuthorities(path);
       const validity = checkValidity(path, now);
-      return identity(leaf, spiffeId, path.at(-1) ?? leaf, validity);
+      return identity(leaf, spiffeId, path, validity);
     } catch (error) {
       if (!(error instanceof IdentityError)) throw error;
       refusal ??= error;
@@ -106,14 +107,17 @@ function nameOf(issuer = ''): string {
 function identity(
   leaf: ParsedCertificate,
   spiffeId: SpiffeId,
-  authority: ParsedCertificate,
+  path: readonly ParsedCertificate[],
   validity: Validity,
 ): WorkloadIdentity {
+  const authority = path.at(-1)!;
+  const twin = twinOf(leaf.raw, leaf.signature, path[1]!.x509.publicKey);
   return {
     spiffeId,
     credential: {
       type: 'x509-svid',
       sha256: createHash('sha256').update(leaf.raw).digest('hex'),
+      aliases: twin === undefined ? [] : [createHash('sha256').update(twin).digest('hex')],
       serialNumber: leaf.x509.serialNumber,
       authority: createHash('sha256').update(authority.raw).digest('hex'),
       ...validity,

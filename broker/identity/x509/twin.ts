@@ -1,0 +1,47 @@
+/**
+ * An ECDSA signature (r, s) is as valid as (r, n − s). So whoever holds a certificate of an EC authority can make a second one
+ * with another fingerprint, without the authority's key. A freeze of either must stop both.
+ */
+
+import type { KeyObject } from 'node:crypto';
+
+/** n, by OpenSSL's name of the curve (SP 800-186, section 3.2.1). */
+const ORDERS: Readonly<Record<string, bigint>> = {
+  prime256v1: 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n,
+  secp384r1:
+    0xffffffffffffffffffffffffffffffffffffffffffffffffc7634d81f4372ddf581a0db248b0a77aecec196accc52973n,
+  secp521r1:
+    0x1fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffa51868783bf2f966b7fcc0148f709a5d03bb5c9b8899c47aebb6fb71e91386409n,
+};
+const [INTEGER, BIT_STRING, SEQUENCE] = [0x02, 0x03, 0x30];
+
+/**
+ * The certificate with the other form of its signature; undefined unless `issuer` is an EC key.
+ *
+ * @param der as OpenSSL encodes it, and verified with `issuer`, which OpenSSL does for strict DER only
+ * @param signature its `signatureValue`, with which `der` ends
+ */
+export function twinOf(der: Buffer, signature: Buffer, issuer: KeyObject): Buffer | undefined {
+  const order = ORDERS[issuer.asymmetricKeyDetails?.namedCurve ?? ''];
+  if (order === undefined) return undefined;
+  const both = contentOf(signature);
+  const r = both.subarray(0, 2 + both[1]!);
+  const s = order - BigInt(`0x${both.toString('hex', r.length + 2)}`);
+  // With room for the sign bit.
+  const digits = s.toString(16).padStart(2 * ((s.toString(2).length >> 3) + 1), '0');
+  const bits = (value: Buffer) => item(BIT_STRING, Buffer.of(0), value);
+  const other = item(SEQUENCE, r, item(INTEGER, Buffer.from(digits, 'hex')));
+  return item(SEQUENCE, contentOf(der).subarray(0, -bits(signature).length), bits(other));
+}
+
+function contentOf(der: Buffer): Buffer {
+  return der.subarray(2 + Math.max(0, der[1]! - 0x80));
+}
+
+/** Of less than 64 KiB. */
+function item(tag: number, ...parts: readonly Buffer[]): Buffer {
+  const length = parts.reduce((sum, part) => sum + part.length, 0);
+  const size =
+    length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
+  return Buffer.concat([Buffer.of(tag, ...size), ...parts]);
+}
