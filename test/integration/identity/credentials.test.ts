@@ -4,6 +4,7 @@ import { createPrivateKey, hash } from 'node:crypto';
 import { copyFile, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { unaryProof } from '../../../broker/client/proof/make-proof.ts';
 import { codec } from '../../../broker/proto/codec.ts';
 import { attestSigningInput, signWithKey } from '../../../broker/proto/key-signature.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
@@ -49,7 +50,7 @@ function connection(svid: string) {
   return {
     call: async (service: string, name: string, request: object, headers = {}) => {
       const payload = codec<object, object>(`lastmile.v1.${name}Request`).encode(request);
-      const { ok, reason, details } = await rawCall(
+      const { ok, reason, details, metadata } = await rawCall(
         client,
         `/lastmile.v1.${service}/${name}`,
         payload,
@@ -59,19 +60,25 @@ function connection(svid: string) {
       const { decode } = codec<object, { challenge: Buffer; credential: string }>(
         `lastmile.v1.${name}Response`,
       );
-      return { ...decode(ok ?? Buffer.of()), reason: reason || details };
+      return { ...decode(ok ?? Buffer.of()), reason: reason || details, metadata };
     },
     [Symbol.dispose]: () => client.close(),
   };
 }
 
-async function attest(name: string, evidence = [{ kind: 'oidc', content: Buffer.from(jwt) }]) {
+const keyOf = async (name: string) =>
+  createPrivateKey(await readFile(join(instance.directory, `pki/${name}.key`)));
+
+async function attest(
+  name: string,
+  evidence = [{ kind: 'oidc', content: Buffer.from(jwt) }],
+  bindToKey = false,
+) {
   using own = connection(name);
   const first = await own.call('Attestation', 'GetChallenge', {});
   if (first.reason !== '') return first;
-  const request = { challenge: first.challenge, evidence, bindToKey: false };
-  const key = createPrivateKey(await readFile(join(instance.directory, `pki/${name}.key`)));
-  const keySignature = signWithKey(key, attestSigningInput(request));
+  const request = { challenge: first.challenge, evidence, bindToKey };
+  const keySignature = signWithKey(await keyOf(name), attestSigningInput(request));
   return await own.call('Attestation', 'Attest', { ...request, keySignature });
 }
 
@@ -116,6 +123,24 @@ it('auditors find uses and evidence by its digest, and entries have only the rec
   expect(await lastmile(`audit evidence ${fingerprint(instance, 'payments')}`)).toContain(
     'BEGIN CERTIFICATE',
   );
+});
+
+it("a `bind_to_key` credential signs over another's connection, with a proof of its own key, once", async () => {
+  const { credential } = await attest('job', undefined, true);
+  using other = connection('thief');
+  const request = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a release') };
+  const htu = 'spiffe://example.org/lastmile/broker/lastmile.v1.KeyUse/Sign';
+  const bytes = codec<object, object>('lastmile.v1.SignRequest').encode(request);
+  const by = async (name: string, nonce?: string) => ({
+    'lastmile-proof': unaryProof({ key: await keyOf(name), htu, credential, nonce, now: Date.now() }, bytes),
+  });
+  const send = (proof: object) =>
+    other.call('KeyUse', 'Sign', request, { 'lastmile-credential': credential, ...proof });
+  const { nonce } = (await send(await by('job'))).metadata;
+  const good = await by('job', nonce);
+  const reasons = [];
+  for (const proof of [{}, await by('thief', nonce), good, good]) reasons.push((await send(proof)).reason);
+  expect(reasons).toEqual(['PROOF_MISSING', 'PROOF_INVALID', '', 'PROOF_REPLAYED']);
 });
 
 it('a freeze of the issuer stops the credential', async () => {
