@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import type { Metadata } from '@grpc/grpc-js';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { codec } from '../../../broker/proto/codec.ts';
@@ -50,7 +51,8 @@ describe('a unary call', () => {
     expect(seen.request.method).toBe(method('Encrypt').number);
     const peer = broker.opened.get(seen.request.connection)!;
     expect(peer.peer).toMatch(/^127\.0\.0\.1:\d+$/);
-    expect(peer.chain).toHaveLength(1);
+    // Node's client sends its root along, and the gateway passes on what it was sent.
+    expect(peer.chain.map((der) => new X509Certificate(der).ca)).toEqual([false, true]);
     const left = seen.request.deadline - performance.now();
     expect(left).toBeGreaterThan(0);
     expect(left).toBeLessThanOrEqual(5_000);
