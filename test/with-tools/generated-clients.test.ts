@@ -55,6 +55,7 @@ describe('N19: protoc, on ours alone', () => {
     expect(files.map((file) => file.split('/').at(-1)).sort()).toEqual([
       'Admin.cs',
       'Approvals.cs',
+      'Attestation.cs',
       'Audit.cs',
       'Common.cs',
       'KeyUse.cs',
@@ -80,7 +81,7 @@ describe('N19: protoc, on ours alone', () => {
         'sys.path.insert(0, sys.argv[1])',
         'from google.rpc import error_details_pb2',
         'from grpc.health.v1 import health_pb2',
-        'from lastmile.v1 import admin_pb2, approvals_pb2, audit_pb2, common_pb2, key_use_pb2',
+        'from lastmile.v1 import admin_pb2, approvals_pb2, attestation_pb2, audit_pb2, common_pb2, key_use_pb2',
         'answer = key_use_pb2.SignStreamResponse(request_id="7")',
         'answer.error.code = 7',
         'answer.error.details.add().Pack(error_details_pb2.ErrorInfo(reason="POLICY_DENIED", domain="lastmile"))',
