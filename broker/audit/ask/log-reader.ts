@@ -149,8 +149,9 @@ export class LogReader implements VersionUses {
     // The index and the place where it ends are read in one turn of the event loop: no entry counts twice, or not at all.
     const indexed = this.#index.versionUses(key);
     const later = new UseSums();
-    if (this.#index.size === this.#publisher.treeSize) {
-      for (const row of this.#publisher.unpublishedRows()) if (row.key === key) later.add(row);
+    const rows = this.#publisher.rowsFrom(this.#index.size);
+    if (rows !== undefined) {
+      for (const row of rows) if (row.key === key) later.add(row);
     } else {
       for await (const { entry } of this.read(this.#index.size))
         if (entry.key === key) later.add(rowOf(entry, ''));

@@ -77,3 +77,18 @@ it('they are read from the log where the index cannot be written', async () => {
   await published(log);
   expect(await log.reader.versionUses('payments/jwt')).toMatchObject(sums(1));
 });
+
+it('no entry is parsed for them while the index catches up with what was published', async () => {
+  const log = await fixture.open();
+  for (const draft of DRAFTS) await log.append(draft);
+  const read = vi.spyOn(log.reader, 'read');
+  const { add } = LogIndex.prototype;
+  let meanwhile: Promise<unknown> | undefined;
+  vi.spyOn(LogIndex.prototype, 'add').mockImplementationOnce(function (this: LogIndex, rows) {
+    meanwhile = log.reader.versionUses('payments/jwt');
+    add.call(this, rows);
+  });
+  await published(log);
+  expect(await meanwhile).toMatchObject(sums(1));
+  expect(read).not.toHaveBeenCalled();
+});

@@ -68,6 +68,8 @@ export class Publisher {
   #signers: readonly CheckpointSigner[] = [];
   #waiting: Batch[] = [];
   #waitingBytes = 0;
+  /** Rows of the entries that were published last, until `onPublished` is done with them. */
+  #justPublished: readonly EntryRow[] = [];
   #taken = Promise.withResolvers<void>();
   #incoming = 0;
   readonly #directories = new Set(['.', INCOMING]);
@@ -212,16 +214,15 @@ export class Publisher {
     await this.#writeFiles([{ path: TREE_HEAD, bytes: Buffer.from(head) }]);
 
     this.#edge = edge;
+    this.#justPublished = batches.flatMap(({ rows }) => rows);
     this.#bundle = rest;
     this.#waiting = this.#waiting.slice(batches.length);
     for (const { body } of batches) this.#waitingBytes -= body.length;
     this.#taken.resolve();
     this.#taken = Promise.withResolvers();
     await this.#removeOldPartials();
-    await this.#options.onPublished(
-      batches.flatMap(({ rows }) => rows),
-      edge.size,
-    );
+    await this.#options.onPublished(this.#justPublished, edge.size);
+    this.#justPublished = [];
   }
 
   async #sign(): Promise<void> {
@@ -321,8 +322,11 @@ export class Publisher {
     return { firstLeaf: this.treeSize, entries: this.#waiting.flatMap(entriesOf) };
   }
 
-  unpublishedRows(): readonly EntryRow[] {
-    return this.#waiting.flatMap(({ rows }) => rows);
+  /** Of all durable entries from this published size on; undefined when some of them are no longer in memory. */
+  rowsFrom(size: number): readonly EntryRow[] | undefined {
+    const skipped = size - (this.treeSize - this.#justPublished.length);
+    if (skipped < 0 || size > this.treeSize) return undefined;
+    return this.#justPublished.slice(skipped).concat(this.#waiting.flatMap(({ rows }) => rows));
   }
 
   unpublishedEntry(leafIndex: number): Uint8Array | undefined {
