@@ -23,6 +23,7 @@ interface CallerFields {
   subject: string;
   credential: string;
   peer: string;
+  authorities?: readonly string[];
   attested?: Attested;
   proof?: true;
 }
@@ -30,6 +31,7 @@ interface CallerFields {
 /** The fields of an entry that say who asked, and how that was proven. */
 export function callerFields({ identity: { spiffeId, credential }, peer, isProven }: Caller): CallerFields {
   const fields: CallerFields = { subject: spiffeId.id, credential: credential.sha256, peer };
+  if (credential.authorityKeys !== undefined) fields.authorities = credential.authorityKeys;
   if (credential.type === 'issued') fields.attested = credential.attested;
   if (isProven === true) fields.proof = true;
   return fields;

@@ -51,6 +51,8 @@ interface X509SvidCredential {
   readonly notBefore: number;
   /** SHA-256 of the DER of the authority that vouches for it, one of the trust bundle's, hex. */
   readonly authority: string;
+  /** SHA-256, hex, of the SubjectPublicKeyInfo of each CA of its path, its issuer first: a stolen key outlives a renewal. */
+  readonly authorityKeys?: readonly string[];
 }
 
 /** What `Attestation.Attest` has issued, and a request has shown. */
@@ -65,6 +67,7 @@ interface IssuedCredential {
   readonly notBefore: number;
   /** As of an X.509-SVID, where one is among its evidence. */
   readonly authority?: string | undefined;
+  readonly authorityKeys?: readonly string[] | undefined;
   readonly attested: Attested;
   /** Why it counts no more although it has not expired; undefined: it counts. Asked anew each time. */
   readonly revocation?: () => string | undefined;

@@ -3,6 +3,7 @@
 import type { MethodDecision } from '../../../policy/decision.ts';
 import type { VoteSignature } from '../../approvals/act/act.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
+import type { Actor } from '../../approvals/logged/approval-entries.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import type { Voter } from '../../approvals/voting.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
@@ -148,12 +149,9 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   return handlers;
 }
 
-function actor({ identity, peer }: Caller): {
-  readonly spiffeId: string;
-  readonly credential: string;
-  readonly peer: string;
-} {
-  return { spiffeId: identity.spiffeId.id, credential: identity.credential.sha256, peer };
+function actor({ identity, peer }: Caller): Actor {
+  const { sha256, authorityKeys } = identity.credential;
+  return { spiffeId: identity.spiffeId.id, credential: sha256, authorities: authorityKeys, peer };
 }
 
 /** @throws Failure REQUEST_INVALID */

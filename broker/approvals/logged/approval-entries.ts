@@ -11,6 +11,7 @@ export interface Actor {
   readonly spiffeId: string;
   /** SHA-256 of the leaf certificate, hex; absent for who signed in to the pages. */
   readonly credential?: string | undefined;
+  readonly authorities?: EntryDraft['authorities'];
   readonly peer?: string | undefined;
 }
 
@@ -69,6 +70,7 @@ export function voteDraft(
   return {
     ...common(act, subjectOf(actor, vote.approver), OPERATIONS.approve),
     credential: actor.credential,
+    authorities: actor.authorities,
     peer: actor.peer,
     detail: {
       approval: id,
@@ -108,6 +110,7 @@ export function closeDraft(
   return {
     ...common(act, subjectOf(actor, approver), operation),
     credential: actor.credential,
+    authorities: actor.authorities,
     peer: actor.peer,
     detail: { approval: id, approver, ...(approver === undefined ? {} : broughtBy(actor)), why },
   };
@@ -119,6 +122,7 @@ export function acceptDraft(actor: Actor, why: string, problem: string, voided: 
     kind: 'approval',
     subject: actor.spiffeId,
     credential: actor.credential,
+    authorities: actor.authorities,
     peer: actor.peer,
     operation: OPERATIONS.accept,
     decision: 'allow',
@@ -138,6 +142,7 @@ export function refusalDraft(
     kind: 'approval',
     subject: subjectOf(voter, voter.approver),
     credential: voter.credential,
+    authorities: voter.authorities,
     peer: voter.peer,
     operation,
     decision: 'deny',

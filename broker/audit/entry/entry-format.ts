@@ -51,6 +51,8 @@ export const BOUNDS = {
   inputs: 4096,
   /** As JSON; more than a credential can hold. Its room is that which a SPIFFE ID as `subject` needs for no escapes. */
   attested: 10_240,
+  /** As JSON: five digests, for the longest chain that is accepted. */
+  authorities: 336,
   detail: 24_576,
   attempts: 8,
 } as const;
@@ -108,15 +110,15 @@ function freeForm(value: unknown, max: number): string {
   return bytes <= max ? text : `{"omittedBytes":${bytes}}`;
 }
 
-const attestedTexts = new WeakMap<object, string>();
+const callerTexts = new WeakMap<object, string>();
 
-/** Made once for all requests of a credential. Never cut: limits are counted again by the subject in it. */
-function attestedText(attested: object): string {
-  let text = attestedTexts.get(attested);
+/** Made once for all requests of a credential. Never cut: limits are counted again, and uses are found, by what is in it. */
+function callerText(value: object, field: 'attested' | 'authorities'): string {
+  let text = callerTexts.get(value);
   if (text === undefined) {
-    text = canonicalize(attested);
-    if (Buffer.byteLength(text) > BOUNDS.attested) throw new TypeError('attested does not fit into an entry');
-    attestedTexts.set(attested, text);
+    text = canonicalize(value);
+    if (Buffer.byteLength(text) > BOUNDS[field]) throw new TypeError(`${field} does not fit into an entry`);
+    callerTexts.set(value, text);
   }
   return text;
 }
@@ -134,7 +136,9 @@ export function formatEntry(draft: EntryDraft, place: EntryPlace): string {
   if (draft.algorithm !== undefined) text += `"algorithm":${quote(draft.algorithm, BOUNDS.short)},`;
   if (draft.attempts !== undefined)
     text += `"attempts":[${draft.attempts.slice(-BOUNDS.attempts).map(attempt).join(',')}],`;
-  if (draft.attested !== undefined) text += `"attested":${attestedText(draft.attested)},`;
+  if (draft.attested !== undefined) text += `"attested":${callerText(draft.attested, 'attested')},`;
+  if (draft.authorities !== undefined)
+    text += `"authorities":${callerText(draft.authorities, 'authorities')},`;
   if (draft.credential !== undefined) text += `"credential":${quote(draft.credential, BOUNDS.short)},`;
   text += `"decision":${quote(draft.decision, BOUNDS.short)},`;
   if (draft.detail !== undefined) text += `"detail":${freeForm(draft.detail, BOUNDS.detail)},`;

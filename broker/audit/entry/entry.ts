@@ -70,6 +70,8 @@ export interface EntryDraft {
   readonly subject: string;
   /** SHA-256 of the leaf certificate, hex; of `refusals`, where all that are counted had the same. */
   readonly credential?: string | undefined;
+  /** SHA-256, hex, of the SubjectPublicKeyInfo of each CA above the caller's X.509-SVID, its issuer first. */
+  readonly authorities?: readonly string[] | undefined;
   /** The attestation result of the caller's credential, as rules saw it: `Attested` of policy/names/attested.ts. */
   readonly attested?:
     | { readonly evidence: readonly object[]; readonly onBehalfOf?: { readonly subject: string } | undefined }

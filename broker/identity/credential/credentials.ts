@@ -13,7 +13,7 @@ import type { WorkloadIdentity } from '../identity.ts';
 import { credentialExpired, credentialRevoked } from '../standing.ts';
 import { holderOf } from './holder.ts';
 
-/** The next version of the broker reads these after an upgrade: when `Content` changes, so does the prefix. */
+/** The next version of the broker reads these after an upgrade: when what decides in `Content` changes, so does the prefix. */
 const PREFIX = 'lmc1.';
 const MAC_LENGTH = 43;
 /** What a gateway takes as `lastmile-credential`. */
@@ -37,6 +37,8 @@ export interface Content {
   readonly key: string | undefined;
   /** Of the X.509-SVID among its evidence. */
   readonly authority: string | undefined;
+  /** Likewise; for the record alone, and absent in credentials of earlier builds. */
+  readonly authorityKeys?: readonly string[] | undefined;
   /** `Appraisal.signer` of all other evidence. */
   readonly signers: readonly string[];
   /** Bearer tokens that may be bound again: digest, and the number of this binding. */
@@ -108,6 +110,7 @@ export class Credentials {
         notBefore,
         notAfter,
         authority,
+        authorityKeys: content.authorityKeys,
         attested,
         revocation,
       },

@@ -196,6 +196,7 @@ export class Exchange {
       jkt,
       key: bindToKey ? publicKey.export({ format: 'der', type: 'spki' }).toString('base64') : undefined,
       authority: svid?.credential.authority,
+      authorityKeys: svid?.credential.authorityKeys,
       signers: appraisals.map(({ signer }) => signer),
       bindings: [],
     };

@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { generateKeyPairSync, hash, X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import {
   BasicConstraintsExtension,
@@ -69,6 +69,17 @@ describe('a good X.509-SVID', () => {
 
   it('may have an empty subject when its alternative name is critical', async () => {
     expect(await refusal({ subject: '' })).toBe('accepted');
+  });
+
+  it('names the key of each authority of its path, and of no certificate that was only sent along', async () => {
+    const [issuer, bystander] = [await pki.intermediate(), await pki.intermediate()];
+    const { chain } = await issuer.issue({ spiffeId: WORKLOAD });
+    const sent = [...chain, new X509Certificate(bystander.certificatePem).raw];
+    expect(verifyX509Svid(sent, bundle, Date.now()).credential.authorityKeys).toEqual(
+      [issuer, pki].map(({ certificatePem }) =>
+        hash('sha256', new X509Certificate(certificatePem).publicKey.export({ type: 'spki', format: 'der' })),
+      ),
+    );
   });
 
   it('may come through intermediates, and expires with the first of them', async () => {

@@ -1,6 +1,6 @@
 /** The identity that a chain of certificates proves. */
 
-import { createHash, type X509Certificate } from 'node:crypto';
+import { createHash, hash, type X509Certificate } from 'node:crypto';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { IdentityError, type WorkloadIdentity } from '../identity.ts';
 import { openssl, type ParsedCertificate, parseCertificate } from './certificate.ts';
@@ -120,9 +120,21 @@ function identity(
       aliases: twin === undefined ? [] : [createHash('sha256').update(twin).digest('hex')],
       serialNumber: leaf.x509.serialNumber,
       authority: createHash('sha256').update(authority.raw).digest('hex'),
+      authorityKeys: path.slice(1).map(keyDigest),
       ...validity,
     },
   };
+}
+
+const keyDigests = new WeakMap<ParsedCertificate, string>();
+
+/** Kept for roots, which every chain ends in: OpenSSL is slow to export a key. */
+function keyDigest(authority: ParsedCertificate): string {
+  const digest =
+    keyDigests.get(authority) ??
+    hash('sha256', authority.x509.publicKey.export({ type: 'spki', format: 'der' }));
+  keyDigests.set(authority, digest);
+  return digest;
 }
 
 interface Validity {
