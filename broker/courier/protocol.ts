@@ -17,6 +17,9 @@ import type { NoticeType } from './notice.ts';
  * | Outcome   | ← courier | queued | JSON `Outcome`; the id is how many deliveries are still to be made |
  * | Try       | broker →  | 0      | as `Configure`: it reads the files, answers `Ready` or `Failed`, and leaves the queue alone |
  * | Finish    | broker →  | 0      | –: it begins no more deliveries, and exits after those that are under way |
+ * | Call      | broker →  | call   | a line of JSON, `[method, request]`, then the body: for a service (child/service.ts) |
+ * | Answer    | ← courier | call   | JSON |
+ * | CallFailed| ← courier | call   | UTF-8: why |
  */
 export const CourierFrame = {
   Configure: 1,
@@ -29,6 +32,9 @@ export const CourierFrame = {
   Outcome: 8,
   Try: 9,
   Finish: 10,
+  Call: 11,
+  Answer: 12,
+  CallFailed: 13,
 } as const;
 
 export interface WebhookDestination {
@@ -64,6 +70,8 @@ export interface CourierConfiguration {
   readonly longestRetryMs: number;
   /** Deliveries that may wait on disk, over all destinations. */
   readonly maxQueued: number;
+  /** Certificates and secrets that its services read. */
+  readonly serviceFiles?: readonly string[];
 }
 
 export const DEFAULT_RETRIES = {

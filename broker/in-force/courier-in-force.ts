@@ -12,11 +12,14 @@ import {
   startCourier,
   tryCourier,
 } from '../courier/parent/courier-supervisor.ts';
-import { DEFAULT_RETRIES } from '../courier/protocol.ts';
+import { type CourierConfiguration, DEFAULT_RETRIES } from '../courier/protocol.ts';
 import { stampOf } from '../files/file-content.ts';
 import { WatchedFiles } from '../files/watched-files.ts';
 
 type Surroundings = Omit<CourierOptions, 'configuration'>;
+
+/** The keys of lastmile.yaml below which files are the courier's to read. */
+const FILE_KEYS = ['courier.'];
 
 /**
  * The courier reads its files before it drops its privileges, so only a new process can read them again. A trial process goes first:
@@ -36,10 +39,15 @@ export class CourierInForce implements ConfigPart {
     this.#options = options;
     this.#config = config;
     this.#stamps = stampsOf(config);
-    this.#courier = config.courier && startCourier(this.#optionsOf(config));
+    this.#courier = isNeeded(config) ? startCourier(this.#optionsOf(config)) : undefined;
   }
 
-  /** Undefined: nobody is told. */
+  /** The courier, where notices have destinations; undefined: nobody is told. */
+  get notices(): Pick<Courier, 'tell'> | undefined {
+    return this.#config.courier && this.#courier;
+  }
+
+  /** Undefined: nothing that is configured needs one. */
   get courier(): Courier | undefined {
     return this.#courier;
   }
@@ -71,16 +79,16 @@ export class CourierInForce implements ConfigPart {
   }
 
   async prepare(next: LastmileConfig): Promise<Prepared | undefined> {
-    if (isDeepStrictEqual(next.courier, this.#config.courier)) return undefined;
+    if (isDeepStrictEqual(configurationOf(next), configurationOf(this.#config))) return undefined;
     const stamps = stampsOf(next);
-    if (next.courier !== undefined) await tryCourier(this.#optionsOf(next));
+    if (isNeeded(next)) await tryCourier(this.#optionsOf(next));
     return {
       commit: async () => {
         const before = this.#courier;
         this.#watched?.close();
         [this.#config, this.#stamps, this.#refusal] = [next, stamps, ''];
-        this.#courier = next.courier && (before ?? startCourier(this.#optionsOf(next)));
-        if (next.courier === undefined) await before?.stop();
+        this.#courier = isNeeded(next) ? (before ?? startCourier(this.#optionsOf(next))) : undefined;
+        if (!isNeeded(next)) await before?.stop();
         else await before?.replace(this.#optionsOf(next).configuration);
         if (this.#audit !== undefined) await this.startWatching(this.#audit);
       },
@@ -131,13 +139,28 @@ export class CourierInForce implements ConfigPart {
     for (const file of files) options.log('info', 'a file came into force', { key: 'courier', file });
   }
 
-  #optionsOf({ courier }: LastmileConfig): CourierOptions {
-    return { ...this.#options, configuration: { ...courier!, ...DEFAULT_RETRIES } };
+  #optionsOf(config: LastmileConfig): CourierOptions {
+    return { ...this.#options, configuration: configurationOf(config) };
   }
 }
 
+function isNeeded(config: LastmileConfig): boolean {
+  return config.courier !== undefined;
+}
+
+/** When this changes, the process is replaced. */
+function configurationOf(config: LastmileConfig): CourierConfiguration {
+  return {
+    ...(config.courier ?? { destinations: [], giveUpAfterMs: 0 }),
+    ...DEFAULT_RETRIES,
+    serviceFiles: filesOf(config).flatMap(({ yaml, path }) => (yaml[0] === 'courier' ? [] : [path])),
+  };
+}
+
 function filesOf({ places }: LastmileConfig): readonly Place[] {
-  return places.filter(({ yaml, kind }) => yaml[0] === 'courier' && kind !== 'hook');
+  return places.filter(
+    ({ key, kind }) => FILE_KEYS.some((prefix) => key.startsWith(prefix)) && kind !== 'hook',
+  );
 }
 
 function stampsOf(config: LastmileConfig): ReadonlyMap<string, string> {

@@ -68,11 +68,11 @@ export function openPagesAndCourier(
       return inForce.courier;
     },
     get notify() {
-      const { courier } = inForce;
+      const courier = inForce.notices;
       return courier && ((notice: ApprovalNotice) => courier.tell(toNotice(notice, origins[0])));
     },
     tell: (type, data) => {
-      inForce.courier
+      inForce.notices
         ?.tell({
           // The same after a restart: receivers drop what they know.
           id: sha256Text(Buffer.from(JSON.stringify([type, data]))),

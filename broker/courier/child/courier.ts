@@ -12,6 +12,7 @@ import { type CourierConfiguration, CourierFrame, type Destination } from '../pr
 import { Dispatcher } from './dispatcher.ts';
 import { runHook } from './hook.ts';
 import { Queue } from './queue.ts';
+import { answerCall, type CourierService } from './service.ts';
 import { postWebhook, readSecrets, type Secret } from './webhook.ts';
 
 /**
@@ -23,6 +24,9 @@ import { postWebhook, readSecrets, type Secret } from './webhook.ts';
 const { user } = readChildArguments();
 let dispatcher: Dispatcher | undefined;
 let queue: Queue | undefined;
+let services: readonly CourierService[] = [];
+
+const SERVICES: readonly ((configuration: CourierConfiguration) => CourierService)[] = [];
 
 const channel = connectToParent({
   frame(type, id, payload) {
@@ -32,7 +36,10 @@ const channel = connectToParent({
         configure(JSON.parse(payload.toString('utf8')) as CourierConfiguration, type === CourierFrame.Try);
         return;
       case CourierFrame.Finish:
-        void dispatcher?.finish().then(() => channel.end());
+        void Promise.all([dispatcher, ...services].map((part) => part?.finish?.())).then(() => channel.end());
+        return;
+      case CourierFrame.Call:
+        void answerCall(services, channel, id, payload);
         return;
       case CourierFrame.Tell:
         tell(id, readNotice(payload.toString('utf8')));
@@ -57,6 +64,7 @@ function configure(configuration: CourierConfiguration, isTrial: boolean): void 
     for (const destination of configuration.destinations) {
       if (destination.kind === 'webhook') credentials.set(destination.name, readCredentials(destination));
     }
+    services = SERVICES.map((open) => open(configuration));
     dropPrivileges(user);
     if (isTrial) {
       for (const [name, { ca }] of credentials) if (ca !== undefined) checkRoots(name, ca);
@@ -112,6 +120,7 @@ function start(configuration: CourierConfiguration, credentials: ReadonlyMap<str
     after: (ms, run) => setTimeout(run, ms),
     random: Math.random,
   });
+  for (const service of services) service.start?.();
   channel.send(CourierFrame.Ready, 0, Buffer.from(JSON.stringify({ queued: deliveries.length })));
   for (const file of unreadable) {
     const outcome = { destination: file, notice: '', what: 'unreadable', attempts: 0 };

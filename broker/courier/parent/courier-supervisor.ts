@@ -13,6 +13,7 @@ import { courierFlags, entryUrl } from '../../../hsm-adapters/processes/isolatio
 import type { Log } from '../../telemetry/log.ts';
 import { bodyOf, isUrgent, type Notice, readNotice } from '../notice.ts';
 import { type CourierConfiguration, CourierFrame, type Outcome } from '../protocol.ts';
+import { type CallOptions, Calls } from './calls.ts';
 
 export interface CourierOptions {
   readonly configuration: CourierConfiguration;
@@ -71,6 +72,12 @@ export interface Courier {
    */
   tell(notice: Notice): Promise<void>;
   /**
+   * Calls a method of one of the courier's services. The answer is any JSON: the courier is not believed.
+   *
+   * @throws Error with a printable message: the method failed, the process ended, or the time ran out
+   */
+  call(method: string, request: object, options: CallOptions): Promise<unknown>;
+  /**
    * Has the process finish the deliveries that are under way, for two seconds at most, and starts another, which reads the files
    * again and takes up the queue. Resolves when the old one is gone. `tryCourier` comes first.
    */
@@ -127,11 +134,13 @@ function specOf({ root, user, queueDirectory, configuration }: CourierOptions): 
     entry: entryUrl('broker/courier/child/courier', root),
     flags: courierFlags(root, {
       queueDirectory,
-      files: configuration.destinations.flatMap((destination) =>
-        destination.kind === 'webhook'
-          ? [destination.secretFile, ...(destination.caFile === undefined ? [] : [destination.caFile])]
-          : [],
-      ),
+      files: configuration.destinations
+        .flatMap((destination) =>
+          destination.kind === 'webhook'
+            ? [destination.secretFile, ...(destination.caFile === undefined ? [] : [destination.caFile])]
+            : [],
+        )
+        .concat(configuration.serviceFiles ?? []),
       hasHooks: configuration.destinations.some(({ kind }) => kind === 'hook'),
     }),
     env: { MALLOC_ARENA_MAX: '1' },
@@ -144,6 +153,7 @@ class SupervisedCourier implements Courier {
   #options: CourierOptions;
   #child: SupervisedChild;
   readonly #untaken = new Map<number, Untaken>();
+  readonly #calls = new Calls();
   /** Starts when the process has ended. */
   #successor: SupervisedChild | undefined;
   #lastId = 0;
@@ -193,6 +203,11 @@ class SupervisedCourier implements Courier {
     });
   }
 
+  async call(method: string, request: object, options: CallOptions): Promise<unknown> {
+    if (this.#isStopping) throw new CourierError('the courier is stopped');
+    return await this.#calls.call(this.#isReady ? this.#channel() : undefined, method, request, options);
+  }
+
   async replace(configuration: CourierConfiguration): Promise<void> {
     this.#options = { ...this.#options, configuration };
     const [old, next] = [this.#child, this.#supervised()];
@@ -225,6 +240,7 @@ class SupervisedCourier implements Courier {
     this.#isStopping = true;
     for (const { reject } of this.#untaken.values()) reject(new CourierError('the courier is stopped'));
     this.#untaken.clear();
+    this.#calls.failAll('the courier is stopped');
     return this.#child.stop();
   }
 
@@ -243,8 +259,15 @@ class SupervisedCourier implements Courier {
         this.#queued = queued;
         this.#options.log('info', 'courier ready', { queued });
         for (const [number, { notice }] of this.#untaken) this.#send(number, notice);
+        if (this.#child.channel !== undefined) this.#calls.sendWaiting(this.#child.channel);
         return;
       }
+      case CourierFrame.Answer:
+        this.#calls.answer(id, payload);
+        return;
+      case CourierFrame.CallFailed:
+        this.#calls.fail(id, printable(payload));
+        return;
       case CourierFrame.Failed:
         this.#options.log('error', 'the courier cannot work', { why: printable(payload) });
         return;
@@ -296,11 +319,15 @@ class SupervisedCourier implements Courier {
   }
 
   #send(id: number, notice: Notice): void {
+    this.#channel()?.send(CourierFrame.Tell, id, Buffer.from(bodyOf(notice)));
+  }
+
+  /** Undefined without a process. One that does not read its pipe is ended. */
+  #channel(): FrameChannel | undefined {
     const channel = this.#child.channel;
-    if (channel === undefined) return;
-    if (channel.pendingBytes > MAX_PENDING_BYTES)
-      this.#child.kill(new Error('does not take what it is told'));
-    else channel.send(CourierFrame.Tell, id, Buffer.from(bodyOf(notice)));
+    if (channel === undefined || channel.pendingBytes <= MAX_PENDING_BYTES) return channel;
+    this.#child.kill(new Error('does not take what it is told'));
+    return undefined;
   }
 
   #lose(message: string, notice: string, fields: Record<string, string | number> = {}): void {
@@ -310,6 +337,7 @@ class SupervisedCourier implements Courier {
 
   #exited({ code, signal, error }: ChildExit): void {
     this.#isReady = false;
+    this.#calls.failSent('the courier ended');
     if (this.#isStopping || this.#successor !== undefined) return;
     this.#options.log('error', 'courier ended', {
       how: error?.message ?? (signal === null ? `exit code ${code}` : signal),
