@@ -176,7 +176,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
 
   // The log's own mathematics, for whoever checks a log without a broker.
-  'broker/audit/tlog/': { local: [], packages: [], builtins: ['node:crypto'] },
+  'broker/audit/tlog/': { local: ['broker/audit/tlog/'], packages: [], builtins: ['node:crypto'] },
   'broker/audit/entry/': { local: ['broker/audit/tlog/'], packages: [], builtins: [] },
   // What is durable is published, and what is published answers questions: none of them knows the next.
   'broker/audit/write/': { local: [ENTRY, 'broker/audit/tlog/'], packages: [], builtins: any },
