@@ -2,6 +2,8 @@ import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { approvalRows } from './approvals.ts';
+import { AUDIT_PARTS } from './audit/parts.ts';
+import { LARGEST, type Sized, sizedTo } from './audit/size.ts';
 import {
   FORBIDDEN_KEY,
   FULL_PATH_KEYS,
@@ -37,13 +39,14 @@ import { upgradeRows } from './upgrade.ts';
 import { WorkerPath } from './worker-path.ts';
 
 /** `npm run bench`: what is measured, and how, is described in README.md. */
-const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--program FILE]
+const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE]
 
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\` and \`rotation\`; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
-  --long        go on to a million operations before memory is looked at
+  --long        go on to a million operations before memory is looked at, and give audit logs their full size
+  --entries N   of the largest audit log: 100,000 by default, 10 million with --long
   --program FILE  the lastmile to measure, such as dist/broker/main.js; by default this tree's
 `;
 
@@ -62,6 +65,7 @@ const { values: flags } = parseArgs({
     seconds: { type: 'string', default: '1' },
     rounds: { type: 'string', default: '3' },
     long: { type: 'boolean', default: false },
+    entries: { type: 'string' },
     program: { type: 'string' },
     help: { type: 'boolean', short: 'h', default: false },
   },
@@ -75,8 +79,10 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
 // Whoever reads the output may leave first (`| head`): what was started is ended all the same.
 process.stdout.on('error', (error) => interrupted.abort(error));
 
-/** What happens at tokens in trouble and at slow ones, and beside them; each starts what it needs. */
-const TOKEN_PARTS: Readonly<Record<string, (signal: AbortSignal) => Promise<readonly Row[]>>> = {
+/** Each starts what it needs. */
+const STANDALONE_PARTS: Readonly<
+  Record<string, (signal: AbortSignal, sized: Sized) => Promise<readonly Row[]>>
+> = {
   failover: failoverRows,
   'module-swap': moduleSwapRows,
   fairness: fairnessRows,
@@ -92,6 +98,7 @@ const TOKEN_PARTS: Readonly<Record<string, (signal: AbortSignal) => Promise<read
   handshake: handshakeRows,
   exchange: exchangeRows,
   identities: identitiesRows,
+  ...AUDIT_PARTS,
 };
 
 /** What is started only when something needs it. */
@@ -123,8 +130,9 @@ function positive(text: string, flag: string): number {
 async function main(): Promise<void> {
   const seconds = positive(flags.seconds, 'seconds');
   const rounds = Math.ceil(positive(flags.rounds, 'rounds'));
+  const sized = sizedTo(positive(flags.entries ?? String(flags.long ? LARGEST : LARGEST / 100), 'entries'));
   const scenarios = SCENARIOS.filter(({ name }) => isWanted(name));
-  const others = ['refusals', 'memory', 'decisions', 'simulate', ...Object.keys(TOKEN_PARTS)].filter(
+  const others = ['refusals', 'memory', 'decisions', 'simulate', ...Object.keys(STANDALONE_PARTS)].filter(
     isWanted,
   );
   if (scenarios.length + others.length === 0)
@@ -149,10 +157,10 @@ async function main(): Promise<void> {
     progress('decisions');
     more.push(...decisionRows());
   }
-  for (const [name, measure] of Object.entries(TOKEN_PARTS)) {
+  for (const [name, measure] of Object.entries(STANDALONE_PARTS)) {
     if (!others.includes(name)) continue;
     progress(name);
-    more.push(...(await measure(interrupted.signal)));
+    more.push(...(await measure(interrupted.signal, sized)));
   }
   if (others.includes('simulate')) {
     progress('simulate');

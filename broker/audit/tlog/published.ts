@@ -18,6 +18,18 @@ export class MissingError extends TlogError {
   override readonly name: string = 'MissingError';
 }
 
+/** Retention took these entries out of the log, and no archive has them. Their hashes are still in the tree. */
+export class PrunedError extends MissingError {
+  override readonly name = 'PrunedError';
+  /** Entries before this leaf index are pruned; a multiple of 256. */
+  readonly prunedSize: number;
+
+  constructor(prunedSize: number) {
+    super(`entries before ${prunedSize} are pruned`);
+    this.prunedSize = prunedSize;
+  }
+}
+
 const MAX_ROUNDS = 20;
 
 /**

@@ -1,0 +1,80 @@
+/** A real log of generated traffic over six weeks, written by the log's own code, made once a run for all audit benches. */
+
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { AuditLogOptions } from '../../broker/audit/options.ts';
+import type { CheckpointSigner } from '../../broker/audit/publish/signers.ts';
+import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
+import { systemClock } from '../../broker/audit/write/clock.ts';
+import { FileStorage } from '../../broker/audit/write/file-storage.ts';
+import { makeLogSigner } from '../../test/fakes/log-signer.ts';
+import { GENERATION, useNumber } from './traffic.ts';
+
+const ORIGIN = 'log.example.org/bench';
+const PERIOD_MS = 42 * 86_400_000;
+const GROUP = 2000;
+
+export interface GeneratedLog {
+  /** The log's directory, closed in order. Benches share it: they may append, and must not remove. */
+  readonly directory: string;
+  /** Its index, up to date. */
+  readonly indexPath: string;
+  readonly origin: string;
+  readonly signer: CheckpointSigner;
+  /** Entries: the uses and the few that the log wrote itself. */
+  readonly size: number;
+  /** When the uses begin and end, in milliseconds of the Unix epoch. */
+  readonly from: number;
+  readonly to: number;
+  /** Opens it as a broker does; the caller closes it. */
+  open(more?: Partial<AuditLogOptions>): Promise<Sequencer>;
+}
+
+const made = new Map<number, Promise<GeneratedLog>>();
+
+/** The log of `useNumber(0)` to `useNumber(uses - 1)`, about 1 kB each; removed when the process ends. */
+export function generatedLog(uses: number, signal?: AbortSignal): Promise<GeneratedLog> {
+  const log = made.get(uses) ?? generate(uses, signal);
+  made.set(uses, log);
+  return log;
+}
+
+async function generate(uses: number, signal: AbortSignal | undefined): Promise<GeneratedLog> {
+  const root = mkdtempSync(join(tmpdir(), 'lastmile-bench-log-'));
+  process.once('exit', () => rmSync(root, { recursive: true, force: true }));
+  const directory = join(root, 'log');
+  mkdirSync(directory, 0o700);
+  const options = { origin: ORIGIN, signer: makeLogSigner(ORIGIN), indexPath: join(root, 'audit-index.db') };
+  const open: GeneratedLog['open'] = (more) =>
+    openAuditLog({ ...options, storage: new FileStorage(directory), ...more });
+  const to = Date.now();
+  const from = to - PERIOD_MS;
+  let now = from;
+  const log = await open({ clock: { ...systemClock, now: () => now }, limits: { giveUpMs: 120_000 } });
+  try {
+    await appendTraffic(log, uses, (n) => {
+      signal?.throwIfAborted();
+      now = from + Math.floor((n / uses) * PERIOD_MS);
+    });
+  } finally {
+    await log.close();
+  }
+  return { ...options, directory, size: log.size, from, to, open };
+}
+
+/** Appends so many uses, as fast as the log takes them. @param before called with the number of each */
+export async function appendTraffic(
+  log: Sequencer,
+  uses: number,
+  before?: (n: number) => void,
+): Promise<void> {
+  const { leafIndex: generation } = await log.append(GENERATION);
+  for (let first = 0; first < uses; first += GROUP) {
+    const group = Array.from({ length: Math.min(GROUP, uses - first) }, (_, i) => {
+      before?.(first + i);
+      return log.append(useNumber(first + i, generation));
+    });
+    await Promise.all(group);
+  }
+}

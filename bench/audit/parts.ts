@@ -1,0 +1,20 @@
+/** The benches of the audit log, by the names that `--only` takes. */
+
+import type { Row } from '../targets.ts';
+import { generatedLog } from './generated-log.ts';
+import { LARGEST, type Sized } from './size.ts';
+
+export const AUDIT_PARTS: Readonly<
+  Record<string, (signal: AbortSignal, sized: Sized) => Promise<readonly Row[]>>
+> = {
+  'audit-generate': generationRows,
+};
+
+/** Runs first, and so is the one that makes the log. */
+async function generationRows(signal: AbortSignal, sized: Sized): Promise<readonly Row[]> {
+  const begun = performance.now();
+  const { size } = await generatedLog(sized(LARGEST), signal);
+  return [
+    { measure: 'audit_generated_per_s', value: (size * 1000) / (performance.now() - begun), unit: '1/s' },
+  ];
+}
