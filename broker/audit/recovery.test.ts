@@ -8,7 +8,7 @@ import { makeLogSigner } from '../../test/fakes/log-signer.ts';
 import { rejectionOf } from '../../test/fakes/rejection.ts';
 import { AuditError } from './entry/entry.ts';
 import type { SignedTree } from './options.ts';
-import { verifyLog } from './tlog/verify-log.ts';
+import { verifyLog } from './tlog/verify/verify-log.ts';
 import { FileStorage } from './write/file-storage.ts';
 import { readIfPresent } from './write/storage.ts';
 

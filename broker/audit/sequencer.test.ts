@@ -5,7 +5,7 @@ import { parseEntry } from './entry/entry-format.ts';
 import { parseVerifierKey } from './tlog/note.ts';
 import { verifyConsistency } from './tlog/proof.ts';
 import { parseTlogProof, verifyTlogProof } from './tlog/tlog-proof.ts';
-import { verifyLog } from './tlog/verify-log.ts';
+import { verifyLog } from './tlog/verify/verify-log.ts';
 import { readIfPresent } from './write/storage.ts';
 
 let fixture: AuditLogFixture;

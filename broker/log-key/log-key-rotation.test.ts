@@ -6,7 +6,7 @@ import type { Sequencer } from '../audit/sequencer.ts';
 import { namesAny } from '../audit/tlog/key-list.ts';
 import { parseVerifierKey } from '../audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProof } from '../audit/tlog/tlog-proof.ts';
-import { verifyLog } from '../audit/tlog/verify-log.ts';
+import { verifyLog } from '../audit/tlog/verify/verify-log.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { LogSigners, verifierKeyOf } from './log-signers.ts';
 

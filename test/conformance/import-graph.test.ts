@@ -110,7 +110,7 @@ describe('a wrong arrow is caught', () => {
     ['hsm-adapters/pkcs11/cryptoki/cryptoki.ts', 'pkcs11js'],
     ['broker/keyuse/steps.ts', 'hsm-adapters/adapter.ts'],
     ['broker/gateway/child/gateway.ts', 'hsm-adapters/processes/child-side.ts'],
-    ['broker/cli/operator/audit.ts', 'broker/audit/tlog/verify-log.ts'],
+    ['broker/cli/operator/audit.ts', 'broker/audit/tlog/verify/verify-log.ts'],
     ['broker/start/production.ts', 'broker/init/instance.ts'],
     ['policy/schema/schema.ts', 'zod'],
   ])('and a right one is not: %s → %s', (from, to) => {

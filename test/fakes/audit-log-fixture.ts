@@ -1,7 +1,7 @@
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 import type { AuditLogOptions } from '../../broker/audit/options.ts';
 import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
-import { verifyLog } from '../../broker/audit/tlog/verify-log.ts';
+import { verifyLog } from '../../broker/audit/tlog/verify/verify-log.ts';
 import { readIfPresent } from '../../broker/audit/write/storage.ts';
 import { FakeClock } from './fake-clock.ts';
 import { FakeStorage } from './fake-storage.ts';

@@ -27,7 +27,8 @@ interface PublishedLog {
   queryPage(filter: EntryFilter, signal: AbortSignal, maxBundles?: number): Promise<EntryPage>;
   getEntry(leafIndex: number): Promise<Uint8Array | undefined>;
   getReceipt(leafIndex: number): Promise<string | undefined>;
-  getCheckpoint(options: { fresh?: boolean }): Promise<{ readonly note: string } | undefined>;
+  witnessedCheckpoint(): Promise<{ readonly note: string }>;
+  getCheckpoint(): Promise<{ readonly note: string } | undefined>;
   getProof(
     of: { leafIndex: number } | { fromSize: number },
     treeSize: number,
@@ -144,7 +145,9 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     return { kind: entry.detail?.['kind'], content, leafIndex, workload: entry.subject };
   });
   serve<GetCheckpointRequest__Output>('Audit', 'GetCheckpoint', async ({ fresh }) => {
-    const checkpoint = await services.reader.getCheckpoint({ fresh });
+    const checkpoint = await (fresh
+      ? services.reader.witnessedCheckpoint()
+      : services.reader.getCheckpoint());
     if (checkpoint === undefined)
       throw new AuditError('KEY_UNUSABLE', 'the log is written, and nothing of it is signed yet');
     const verifierKeys = services.verifierKeys();

@@ -10,6 +10,7 @@ import { consistencyProof, inclusionProof } from '../tlog/proof.ts';
 import { MissingError } from '../tlog/published.ts';
 import { nodesFromTiles, TILE_WIDTH } from '../tlog/tile.ts';
 import { formatTlogProof } from '../tlog/tlog-proof.ts';
+import { WITNESSED } from '../tlog/witness/cosignature.ts';
 import { rowOf } from '../write/batch.ts';
 import type { LogIndex } from './log-index.ts';
 import {
@@ -24,12 +25,21 @@ import { UseSums } from './use-sums.ts';
 // A quarter of a million entries: a second or two, of which no turn of the event loop has more than one bundle.
 const MAX_BUNDLES_PER_PAGE = 1000;
 
+/** Where checkpoints get their cosignatures. */
+interface Cosigning {
+  /** The newest checkpoint that a quorum of witnesses has cosigned. */
+  readonly witnessed: SignedCheckpoint | undefined;
+  /** Such a checkpoint of at least `size` entries, which are signed already; undefined when there is none in time. */
+  covering(size: number): Promise<SignedCheckpoint | undefined>;
+}
+
 /** All that read reject with AUDIT_INCONSISTENT when a file that they need was taken away. */
 export class LogReader implements VersionUses {
   readonly #publisher: Publisher;
   readonly #index: LogIndex;
   readonly #schedule: Pick<PublishSchedule, 'checkpointCovering'>;
   #keyLists: readonly string[] = [];
+  #cosigning: Cosigning | undefined;
 
   constructor(publisher: Publisher, index: LogIndex, schedule: Pick<PublishSchedule, 'checkpointCovering'>) {
     this.#publisher = publisher;
@@ -54,6 +64,22 @@ export class LogReader implements VersionUses {
   async getCheckpoint({ fresh = false } = {}): Promise<SignedCheckpoint | undefined> {
     if (fresh && this.size > 0) return await this.#schedule.checkpointCovering(this.size);
     return this.#publisher.checkpoint;
+  }
+
+  setCosigning(cosigning: Cosigning): void {
+    this.#cosigning = cosigning;
+  }
+
+  /**
+   * A checkpoint of at least `size` durable entries, with the cosignatures of a quorum if the log has witnesses and they
+   * answer in time. Otherwise it has the log's signature alone: the verifier's policy says whether that is enough.
+   *
+   * @throws AuditError when it cannot be signed
+   */
+  async witnessedCheckpoint(size: number = this.size): Promise<SignedCheckpoint> {
+    await this.#schedule.checkpointCovering(size);
+    // Asked for again after the wait, during which the key that signed may have been retired.
+    return (await this.#cosigning?.covering(size)) ?? (await this.#schedule.checkpointCovering(size));
   }
 
   /** The log's key lists, oldest first, as `loadKeyLists` found them. Receipts carry them. */
@@ -87,7 +113,7 @@ export class LogReader implements VersionUses {
   /** c2sp.org/tlog-proof@v1 for the entry, against a signed checkpoint; undefined when there is no such entry (yet). */
   async getReceipt(leafIndex: number): Promise<string | undefined> {
     if (!this.#has(leafIndex)) return undefined;
-    const { note, treeSize } = await this.#schedule.checkpointCovering(leafIndex + 1);
+    const { note, treeSize } = await this.witnessedCheckpoint(leafIndex + 1);
     const extra = this.#keyLists.length === 0 ? undefined : Buffer.from(this.#keyLists.join(''));
     return formatTlogProof({
       extra,
@@ -112,8 +138,10 @@ export class LogReader implements VersionUses {
     return { hashes: await reading(consistencyProof(of.fromSize, size, this.#nodes())), treeSize: size };
   }
 
-  /** A tile, an entry bundle, `checkpoint` or `treehead` by its path; undefined when there is no such file. */
+  /** A tile, an entry bundle, `checkpoint`, `witnessed` or `treehead` by its path; undefined when there is no such file. */
   async readPublished(path: string): Promise<Uint8Array | undefined> {
+    const witnessed = this.#cosigning?.witnessed;
+    if (path === WITNESSED) return witnessed && Buffer.from(witnessed.note);
     return await reading(this.#publisher.readPublished(path));
   }
 

@@ -8,6 +8,7 @@ const SEVERITIES = {
   'other-log': 'problem',
   'kept-checkpoint': 'problem',
   'key-list': 'problem',
+  witness: 'problem',
   bundle: 'problem',
   entry: 'problem',
   'entry-index': 'problem',

@@ -8,7 +8,7 @@ import { parseTreeHead, verifyCheckpoint } from './checkpoint.ts';
 import { formatKeyList, KEY_LIST_OPERATION, keyListIn, TrustedKeys } from './key-list.ts';
 import { parseNote, parseVerifierKey } from './note.ts';
 import { parseTlogProof, verifyTlogProof } from './tlog-proof.ts';
-import { verifyLog } from './verify-log.ts';
+import { verifyLog } from './verify/verify-log.ts';
 
 const [a, b, c, thief] = [
   makeLogSigner(ORIGIN),

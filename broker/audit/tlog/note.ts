@@ -3,7 +3,7 @@
 import { createPublicKey, hash, verify } from 'node:crypto';
 import { decodeBase64, encodeBase64, equalHashes, TlogError } from './hash.ts';
 
-/** Signed notes (c2sp.org/signed-note) with Ed25519 keys, signature type 0x01. */
+/** Signed notes (c2sp.org/signed-note) with Ed25519 keys: a log's, or a witness's. */
 export interface VerifierKey {
   readonly name: string;
   /** First four bytes of SHA-256(name, 0x0A, type, public key). */
@@ -24,7 +24,10 @@ interface Note {
   readonly signatures: readonly NoteSignature[];
 }
 
+/** Signature types: what a key of one type signs means nothing under the other. */
 const ED25519 = 0x01;
+export const ED25519_COSIGNATURE = 0x04;
+type SignatureType = typeof ED25519 | typeof ED25519_COSIGNATURE;
 const MAX_NOTE_BYTES = 1024 * 1024;
 const MAX_SIGNATURES = 100;
 const SPKI_ED25519 = Buffer.from('302a300506032b6570032100', 'hex');
@@ -35,35 +38,50 @@ function isKeyName(name: string): boolean {
   return name !== '' && name.isWellFormed() && !/[\s+\p{Cc}]/u.test(name);
 }
 
-function noteKeyIdOf(name: string, publicKey: Uint8Array): Uint8Array {
+function noteKeyIdOf(name: string, publicKey: Uint8Array, type: SignatureType): Uint8Array {
   return hash(
     'sha256',
-    Buffer.concat([Buffer.from(`${name}\n`), Uint8Array.of(ED25519), publicKey]),
+    Buffer.concat([Buffer.from(`${name}\n`), Uint8Array.of(type), publicKey]),
     'buffer',
   ).subarray(0, 4);
 }
 
 /** @param publicKey raw Ed25519, 32 bytes */
-export function makeVerifierKey(name: string, publicKey: Uint8Array): VerifierKey {
+export function makeVerifierKey(
+  name: string,
+  publicKey: Uint8Array,
+  type: SignatureType = ED25519,
+): VerifierKey {
   if (!isKeyName(name))
     throw new TlogError('a key name is not empty and has no space, no plus sign and no control character');
   if (publicKey.length !== 32) throw new TlogError('an Ed25519 public key has 32 bytes');
-  return { name, noteKeyId: noteKeyIdOf(name, publicKey), publicKey };
+  return { name, noteKeyId: noteKeyIdOf(name, publicKey, type), publicKey };
 }
 
 /** `name+keyid+base64`, the vkey of the specification. */
 export function formatVerifierKey(key: VerifierKey): string {
-  const typed = encodeBase64(Buffer.concat([Uint8Array.of(ED25519), key.publicKey]));
+  return formatKeyOfType(key, ED25519);
+}
+
+export function formatKeyOfType(key: VerifierKey, type: SignatureType): string {
+  const typed = encodeBase64(Buffer.concat([Uint8Array.of(type), key.publicKey]));
   return `${key.name}+${Buffer.from(key.noteKeyId).toString('hex')}+${typed}`;
 }
 
 export function parseVerifierKey(vkey: string): VerifierKey {
+  return parseKeyOfType(vkey, ED25519);
+}
+
+export function parseKeyOfType(vkey: string, type: SignatureType): VerifierKey {
   const match = /^([^+]+)\+([0-9a-f]{8})\+(.+)$/su.exec(vkey);
   if (match === null) throw new TlogError('a verifier key is name+id+base64');
   const [, name, id, encoded] = match;
   const typed = decodeBase64(encoded!);
-  if (typed[0] !== ED25519 || typed.length !== 33) throw new TlogError('not an Ed25519 verifier key');
-  const key = makeVerifierKey(name!, typed.subarray(1));
+  if (typed[0] !== type || typed.length !== 33)
+    throw new TlogError(
+      type === ED25519 ? 'not an Ed25519 verifier key' : 'not an Ed25519 cosignature key (type 0x04)',
+    );
+  const key = makeVerifierKey(name!, typed.subarray(1), type);
   if (Buffer.from(key.noteKeyId).toString('hex') !== id)
     throw new TlogError('the id of the verifier key is not its hash');
   return key;

@@ -7,7 +7,7 @@ import {
   type Verdict,
   type VerifyLogOptions,
   verifyLog,
-} from '../../audit/tlog/verify-log.ts';
+} from '../../audit/tlog/verify/verify-log.ts';
 import { collect } from '../input/arguments.ts';
 import { readWhole } from '../input/files.ts';
 import { publishedBy, publishedIn } from '../input/log-entries.ts';
@@ -18,6 +18,7 @@ import {
   newestCheckpoint,
   verifierKeyOption,
 } from '../input/verifier-key.ts';
+import { givenTrust, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { refuseConnection } from '../shared/dropped.ts';
@@ -25,9 +26,8 @@ import { fields, json, printable, write } from '../shared/output.ts';
 
 const MAX_CHECKPOINT_BYTES = 1024 * 1024;
 
-interface Flags extends ConnectionFlags {
+interface Flags extends ConnectionFlags, TrustFlags {
   readonly directory?: string;
-  readonly verifierKey: readonly string[];
   readonly earlierKey: readonly string[];
   readonly checkpoint: readonly string[];
 }
@@ -51,6 +51,7 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
         'a key of the log, or @FILE, from which its key lists are followed; without a broker it must be given',
       ),
     )
+    .addOption(witnessPolicyOption())
     .addOption(earlierKeyOption())
     .addOption(
       new Option(
@@ -88,18 +89,18 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
 }
 
 async function verifyOnline(context: CliContext, flags: Flags): Promise<Verification> {
-  const given = await givenVerifierKeys(context, flags.verifierKey);
+  const { verifierKeys: given, witnessPolicy } = await givenTrust(context, flags);
   const before = await keptBefore(context, flags);
   return await atControl(context, flags, async (client) => {
     const named = namedVerifierKeys(await newestCheckpoint(client));
     const log = publishedBy(client);
-    const report = await verifyLog({ ...log, verifierKeys: given ?? named, ...before });
+    const report = await verifyLog({ ...log, verifierKeys: given ?? named, witnessPolicy, ...before });
     return { report, isKeyFromBroker: given === undefined, ifMissing: log.ifMissing };
   });
 }
 
 async function verifyDirectory(context: CliContext, flags: Flags, directory: string): Promise<Verification> {
-  const verifierKeys = await givenVerifierKeys(context, flags.verifierKey);
+  const { verifierKeys, witnessPolicy } = await givenTrust(context, flags);
   if (verifierKeys === undefined) {
     throw new CliError(EXIT.usage, 'without the verifier key of the log, its signature proves nothing', {
       advice: `give --verifier-key; ${lastmile`audit verifier-key`} shows it`,
@@ -107,7 +108,7 @@ async function verifyDirectory(context: CliContext, flags: Flags, directory: str
   }
   const before = await keptBefore(context, flags);
   const log = publishedIn(context, directory);
-  const report = await verifyLog({ ...log, verifierKeys, ...before });
+  const report = await verifyLog({ ...log, verifierKeys, witnessPolicy, ...before });
   return { report, isKeyFromBroker: false, ifMissing: log.ifMissing };
 }
 
@@ -142,6 +143,9 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
     ['subjects', report.subjects],
     ['checkpoint', `over ${report.checkpointSize} entries, signature ${signature}`],
     ['root hash', report.rootHash],
+    ...report.cosigners.map(
+      ({ name, time }) => ['witness', `${name}, over ${report.witnessedSize} entries, at ${time}`] as const,
+    ),
     ...report.currentKeys.map((key) => ['current key', key] as const),
     ...report.kept.map(
       ({ name, treeSize }) => ['goes on from', `${name}, over ${treeSize} entries`] as const,

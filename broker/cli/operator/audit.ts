@@ -6,17 +6,19 @@ import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../audit/tlog/hash.ts';
 import { parseNote } from '../../audit/tlog/note.ts';
 import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
+import { describeWitnessing, type Witnessing } from '../../audit/tlog/witness/quorum.ts';
 import type { LoggedEntry__Output } from '../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import { addAuditEvidence } from '../audit/evidence.ts';
 import { count, positiveInteger } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { moment, requireRange } from '../input/moment.ts';
-import { givenVerifierKeys, namedVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { namedVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { givenTrust, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
 import { addAuditRotateKey } from '../rotate/audit-rotate-key.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
-import { checkReceipt } from '../workload/receipt.ts';
+import { checkReceipt, checkReceiptWitnesses } from '../workload/receipt.ts';
 import { addAuditAccept } from './audit-accept.ts';
 import { auditUse, keptPolicy, requireCovered, useLines } from './audit-approvals.ts';
 import { addAuditVerifierKey } from './audit-verifier-key.ts';
@@ -38,9 +40,8 @@ interface ListFlags extends ConnectionFlags {
   readonly before?: number;
 }
 
-interface ShowFlags extends ConnectionFlags {
+interface ShowFlags extends ConnectionFlags, TrustFlags {
   readonly receipt?: string;
-  readonly verifierKey: readonly string[];
   readonly policy?: string;
 }
 
@@ -125,6 +126,7 @@ interface ProvenEntry {
   readonly entry: Entry;
   readonly receipt: string;
   readonly treeSize: number;
+  readonly witnessing: Witnessing | undefined;
 }
 
 function parseEntry(logged: LoggedEntry__Output): Entry {
@@ -146,13 +148,14 @@ function addShow(audit: Command, context: CliContext): void {
     .addOption(
       verifierKeyOption("the log's key, or @FILE, from somebody you trust; default: as the broker names it"),
     )
+    .addOption(witnessPolicyOption())
     .option(
       '--policy <file>',
       'the policy that the entry names, where you may not read it from the broker: by it approvals are counted again',
     )
     .addHelpText('after', '\nExample:\n  lastmile audit show 17 --receipt 17.tlog-proof\n')
     .action(async (leafIndex: number, flags: ShowFlags) => {
-      const given = await givenVerifierKeys(context, flags.verifierKey);
+      const { verifierKeys: given, witnessPolicy } = await givenTrust(context, flags);
       const policy =
         flags.policy === undefined ? undefined : await readWhole(context, flags.policy, MAX_POLICY_BYTES);
       const shown = await atControl(context, flags, async (client) => {
@@ -161,7 +164,12 @@ function addShow(audit: Command, context: CliContext): void {
           const { entry: logged, receipt } = await client.audit('GetEntry', { leafIndex: leaf });
           if (!logged) throw new CliError(EXIT.failed, `the log has no entry ${leaf}`);
           const treeSize = checkReceipt(receipt, leafHash(logged.entry), leaf, verifierKeys);
-          return { entry: parseEntry(logged), receipt, treeSize };
+          return {
+            entry: parseEntry(logged),
+            receipt,
+            treeSize,
+            witnessing: checkReceiptWitnesses(receipt, witnessPolicy),
+          };
         };
         const proven = await read(leafIndex);
         const approval = await auditUse(
@@ -174,10 +182,11 @@ function addShow(audit: Command, context: CliContext): void {
         );
         return { ...proven, approval };
       });
-      const { entry, receipt, treeSize, approval } = shown;
+      const { entry, receipt, treeSize, approval, witnessing } = shown;
       if (flags.receipt !== undefined) await writeOutput(context, flags.receipt, [Buffer.from(receipt)]);
       const trusted = given === undefined ? ', by the key that the broker names' : '';
-      const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${approval === undefined ? '' : useLines(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n`;
+      const cosigned = witnessing === undefined ? '' : `${printable(describeWitnessing(witnessing))}\n`;
+      const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${approval === undefined ? '' : useLines(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
       await write(context.stdout, flags.json === true ? json({ leafIndex, ...shown }) : text);
       if (approval !== undefined) requireCovered(approval);
     });

@@ -5,17 +5,19 @@ import { commandName, lastmile } from '../../advice/command.ts';
 import { leafHash, TlogError } from '../../audit/tlog/hash.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProofOfLeaf } from '../../audit/tlog/tlog-proof.ts';
+import type { WitnessPolicy } from '../../audit/tlog/witness/policy.ts';
+import { checkWitnesses, describeWitnessing, type Witnessing } from '../../audit/tlog/witness/quorum.ts';
 import { count } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
-import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { verifierKeyOption } from '../input/verifier-key.ts';
+import { givenTrust, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
 
-interface Flags extends ConnectionFlags {
+interface Flags extends ConnectionFlags, TrustFlags {
   readonly out?: string;
   readonly entry?: string;
-  readonly verifierKey: readonly string[];
 }
 
 export function addReceipt(program: Command, context: CliContext): void {
@@ -23,24 +25,32 @@ export function addReceipt(program: Command, context: CliContext): void {
     .command('receipt')
     .summary('proof that an own use of a key is in the log')
     .description(
-      `The receipt (c2sp.org/tlog-proof@v1) of one of the caller's own entries. With --verifier-key it is checked here; exit code 4 when it does not hold. For auditors there is ${commandName('audit show')}.`,
+      `The receipt (c2sp.org/tlog-proof@v1) of one of the caller's own entries, with the cosignatures of the log's witnesses. With --verifier-key it is checked here, with --witness-policy they are too; exit code 4 when it does not hold. For auditors there is ${commandName('audit show')}.`,
     )
     .argument('<leaf>', 'index of the entry, as the result of an operation says it', count)
     .option('--out <file>', 'where the receipt goes; default standard output')
     .option('--entry <file>', 'write the exact bytes of the entry here')
     .addOption(verifierKeyOption("the log's key (C2SP signed note) or @FILE, from somebody you trust"))
+    .addOption(witnessPolicyOption())
     .addHelpText(
       'after',
       '\nExample:\n  lastmile receipt 17 --as payments --out 17.tlog-proof --entry 17.json\n',
     )
     .action(async (leafIndex: number, flags: Flags) => {
-      const verifierKeys = await givenVerifierKeys(context, flags.verifierKey);
+      const { verifierKeys, witnessPolicy } = await givenTrust(context, flags);
+      if (witnessPolicy !== undefined && verifierKeys === undefined)
+        throw new CliError(
+          EXIT.usage,
+          'witnesses cosign many logs, and nothing says which one this has to be',
+          { advice: 'give --verifier-key, or add a log line to the witness policy' },
+        );
       const receiptOf = await asWorkload(context, flags, (client) => client.getReceipt(leafIndex));
       const { receipt, entry } = receiptOf;
       // An entry that is for auditors is not there to be hashed.
       const leaf = entry.length === 0 ? receiptOf.leafHash : leafHash(entry);
       const treeSize =
         verifierKeys === undefined ? undefined : checkReceipt(receipt, leaf, leafIndex, verifierKeys);
+      const witnessing = checkReceiptWitnesses(receipt, witnessPolicy);
       if (flags.entry !== undefined) {
         if (entry.length === 0)
           throw new CliError(
@@ -55,7 +65,7 @@ export function addReceipt(program: Command, context: CliContext): void {
       if (flags.json === true) {
         await write(
           context.stdout,
-          json({ leafIndex, receipt, entry: Buffer.from(entry).toString('utf8'), treeSize }),
+          json({ leafIndex, receipt, entry: Buffer.from(entry).toString('utf8'), treeSize, witnessing }),
         );
         if (flags.out === undefined) return;
       }
@@ -64,6 +74,25 @@ export function addReceipt(program: Command, context: CliContext): void {
       ]);
     });
   withConnection(command, context);
+}
+
+/** Of a receipt that `checkReceipt` has accepted; undefined without a policy. @throws CliError with exit code 4 */
+export function checkReceiptWitnesses(
+  receipt: string,
+  policy: WitnessPolicy | undefined,
+): Witnessing | undefined {
+  if (policy === undefined) return undefined;
+  try {
+    const witnessing = checkWitnesses(parseTlogProof(receipt).checkpoint, policy);
+    if (!witnessing.isMet) throw new TlogError(describeWitnessing(witnessing));
+    return witnessing;
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(EXIT.unverified, `the receipt lacks a quorum of witnesses: ${cause.message}`, {
+      advice: `ask again later; ${lastmile`status`} tells operators which witnesses cosign`,
+      cause,
+    });
+  }
 }
 
 /** @returns the size of the tree that the receipt is of. @throws CliError with exit code 4 */

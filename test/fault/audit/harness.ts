@@ -5,7 +5,7 @@ import type { AuditLimits } from '../../../broker/audit/options.ts';
 import { openAuditLog, type Sequencer } from '../../../broker/audit/sequencer.ts';
 import { encodeBase64, leafHash } from '../../../broker/audit/tlog/hash.ts';
 import { TreeEdge } from '../../../broker/audit/tlog/tree-edge.ts';
-import { verifyLog } from '../../../broker/audit/tlog/verify-log.ts';
+import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import { readIfPresent } from '../../../broker/audit/write/storage.ts';
 import { FakeClock } from '../../fakes/fake-clock.ts';
 import type { FakeStorage } from '../../fakes/fake-storage.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { formatVerifierKey, makeVerifierKey, parseVerifierKey } from '../../../broker/audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProof } from '../../../broker/audit/tlog/tlog-proof.ts';
-import { verifyLog } from '../../../broker/audit/tlog/verify-log.ts';
+import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';

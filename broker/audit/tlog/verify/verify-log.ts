@@ -1,14 +1,16 @@
 /** Verifies a whole log from its published files, its public keys and checkpoints that were kept elsewhere. */
 
-import { parseTreeHead, type TreeHead, verifyCheckpoint } from './checkpoint.ts';
-import { type Finding, type FindingKind, Findings } from './findings.ts';
-import { encodeBase64, equalHashes, TlogError } from './hash.ts';
-import { keyListIn, namesAny, TrustedKeys } from './key-list.ts';
+import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
+import { type Finding, type FindingKind, Findings } from '../findings.ts';
+import { encodeBase64, equalHashes, TlogError } from '../hash.ts';
+import { keyListIn, namesAny, TrustedKeys } from '../key-list.ts';
+import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey } from '../note.ts';
+import { treeRoot } from '../proof.ts';
+import { MissingError, type PublishedLog, requireTile } from '../published.ts';
+import { nodesFromTiles, tileWidth } from '../tile.ts';
+import type { WitnessPolicy } from '../witness/policy.ts';
 import { type Held, LogWalk } from './log-walk.ts';
-import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey } from './note.ts';
-import { treeRoot } from './proof.ts';
-import { MissingError, type PublishedLog, requireTile } from './published.ts';
-import { nodesFromTiles, tileWidth } from './tile.ts';
+import { readWitnessedTree, reportWitnessedTree, type WitnessReport } from './witnessed-tree.ts';
 
 export interface VerifyLogOptions extends PublishedLog {
   /**
@@ -22,6 +24,8 @@ export interface VerifyLogOptions extends PublishedLog {
   readonly earlierKeys?: readonly string[] | undefined;
   /** Signed notes that were kept elsewhere: whatever is there has to have begun with what each of them says. */
   readonly keptCheckpoints?: readonly KeptCheckpoint[] | undefined;
+  /** Whose cosignatures the log must have. Without it none is looked at, and the report says so. */
+  readonly witnessPolicy?: WitnessPolicy | undefined;
   /** Called with each entry, in order. */
   readonly onEntry?: ((leafIndex: number, entry: Uint8Array) => void) | undefined;
 }
@@ -38,7 +42,7 @@ interface KeptCheckpoint {
  */
 export type Verdict = 'sound' | 'incomplete' | 'changed';
 
-export interface LogReport {
+export interface LogReport extends WitnessReport {
   readonly origin: string;
   /** Entries read and checked. */
   readonly entries: number;
@@ -53,8 +57,6 @@ export interface LogReport {
   readonly currentKeys: readonly string[];
   /** Checkpoints that were kept elsewhere and that the log agrees with: what they cover was not changed since. */
   readonly kept: readonly { readonly name: string; readonly treeSize: number }[];
-  /** Without a witness the log proves nothing against the holder of its key. */
-  readonly witnessed: false;
   /** By all that was found, however little of it `findings` has room for. */
   readonly verdict: Verdict;
   readonly isSound: boolean;
@@ -76,6 +78,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const findings = new Findings();
   const keys = parseKeys(verifierKeys, findings);
   const earlier = parseKeys(earlierKeys, findings);
+  const witnessed = await readWitnessedTree(log, options.witnessPolicy, findings);
   // The checkpoint first: where the log grows, the tree head that is read after it is never older.
   const signed = await readSigned(log, keys, findings);
   const head = await readTreeHead(log, findings);
@@ -87,6 +90,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     held.push({ head: signed.head, kind: 'root', otherwise: 'are not what the checkpoint signed' });
   if (head !== undefined) held.push({ head, kind: 'root', otherwise: 'are not those of the tree head' });
   const treeSize = Math.max(0, ...held.map((one) => one.head.treeSize));
+  if (witnessed !== undefined) held.push(witnessed.held);
   const given = [...keys, ...earlier];
   const claimed = keptCheckpoints.flatMap(({ name, note }) => {
     const head = attempt(findings, 'kept-checkpoint', name, () => {
@@ -167,10 +171,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
       'unsigned',
       `the last ${walk.size - checkpointSize} entries are newer than the signed checkpoint: nothing proves them yet`,
     );
-  findings.add(
-    'unwitnessed',
-    'no witness cosigned this log: it proves nothing against the holder of its key',
-  );
+  const witnessReport = reportWitnessedTree(witnessed, { origin, treeSize }, findings);
   const verdict = findings.has('problem') ? 'changed' : findings.has('missing') ? 'incomplete' : 'sound';
   return {
     origin: origin ?? '',
@@ -183,7 +184,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     kept: kept
       .filter(({ held }) => held.isCompared === true && held.isRefuted !== true)
       .map(({ name, held }) => ({ name, treeSize: held.head.treeSize })),
-    witnessed: false,
+    ...witnessReport,
     verdict,
     isSound: verdict === 'sound',
     findings: findings.shown,

@@ -1,17 +1,17 @@
 /** One walk through a log from its first entry to its last, in which everything that it claims is computed again. */
 
-import { Chains, readFields } from './chains.ts';
-import type { TreeHead } from './checkpoint.ts';
-import type { Findings } from './findings.ts';
-import { equalHashes, leafHash, TlogError } from './hash.ts';
-import { type PublishedLog, readTile } from './published.ts';
-import { splitBundle, splitTile, tilePath, tileWidth } from './tile.ts';
-import { type HashTile, TreeEdge } from './tree-edge.ts';
+import { Chains, readFields } from '../chains.ts';
+import type { TreeHead } from '../checkpoint.ts';
+import type { Findings } from '../findings.ts';
+import { equalHashes, leafHash, TlogError } from '../hash.ts';
+import { type PublishedLog, readTile } from '../published.ts';
+import { splitBundle, splitTile, tilePath, tileWidth } from '../tile.ts';
+import { type HashTile, TreeEdge } from '../tree-edge.ts';
 
 /** A tree that somebody says the log has as its beginning. */
 export interface Held {
   readonly head: TreeHead;
-  readonly kind: 'root' | 'kept-checkpoint';
+  readonly kind: 'root' | 'kept-checkpoint' | 'witness';
   readonly otherwise: string;
   isCompared?: true;
   isRefuted?: true;

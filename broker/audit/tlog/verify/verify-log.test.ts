@@ -3,12 +3,12 @@
 import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import fc from 'fast-check';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { formatTreeHead } from './checkpoint.ts';
-import { leafHash } from './hash.ts';
-import { formatNote, formatVerifierKey, makeVerifierKey } from './note.ts';
-import type { PublishedLog } from './published.ts';
-import { TILE_WIDTH, tilePath } from './tile.ts';
-import { TreeEdge } from './tree-edge.ts';
+import { formatTreeHead } from '../checkpoint.ts';
+import { leafHash } from '../hash.ts';
+import { formatNote, formatVerifierKey, makeVerifierKey } from '../note.ts';
+import type { PublishedLog } from '../published.ts';
+import { TILE_WIDTH, tilePath } from '../tile.ts';
+import { TreeEdge } from '../tree-edge.ts';
 import { verifyLog } from './verify-log.ts';
 
 const ORIGIN = 'log.example/verify';

@@ -1,0 +1,89 @@
+/** The witnesses' part in verifying a whole log: which of its trees they vouch for. */
+
+import { parseTreeHead } from '../checkpoint.ts';
+import type { Findings } from '../findings.ts';
+import { TlogError } from '../hash.ts';
+import { parseNote } from '../note.ts';
+import type { PublishedLog } from '../published.ts';
+import { WITNESSED } from '../witness/cosignature.ts';
+import type { WitnessPolicy } from '../witness/policy.ts';
+import { checkWitnesses, describeWitnessing, type Witnessing } from '../witness/quorum.ts';
+import type { Held } from './log-walk.ts';
+
+export interface WitnessReport {
+  /** Without a quorum of witnesses the log proves nothing against the holder of its key. */
+  readonly witnessed: boolean;
+  /** Entries that the quorum vouches for. */
+  readonly witnessedSize: number;
+  readonly cosigners: Witnessing['cosigners'];
+}
+
+interface WitnessedTree {
+  /** For the walk to compare with the entries. */
+  readonly held: Held;
+  readonly cosigners: Witnessing['cosigners'];
+}
+
+const UNPROVEN = 'it proves nothing against the holder of its key';
+
+/**
+ * The tree that a quorum has cosigned; undefined, and a finding, when there is none. To be called before `checkpoint` is
+ * read: where the log grows, that one is then never the older.
+ */
+export async function readWitnessedTree(
+  { read }: PublishedLog,
+  policy: WitnessPolicy | undefined,
+  findings: Findings,
+): Promise<WitnessedTree | undefined> {
+  const kept = await read(WITNESSED);
+  if (policy?.quorum === undefined) {
+    const why =
+      kept === undefined
+        ? 'no witness cosigned this log'
+        : "the log's cosignatures were not checked, for lack of a witness policy with a quorum";
+    findings.add('unwitnessed', `${why}: ${UNPROVEN}`);
+    return undefined;
+  }
+  // A mirror of what is served over HTTPS has the cosignatures in `checkpoint`.
+  const bytes = kept ?? (await read('checkpoint'));
+  try {
+    if (bytes === undefined) throw new TlogError('there is none');
+    const note = Buffer.from(bytes).toString();
+    const witnessing = checkWitnesses(note, policy);
+    if (!witnessing.isWitnessed) throw new TlogError(`no quorum: ${describeWitnessing(witnessing)}`);
+    const head = parseTreeHead(parseNote(note).text);
+    return {
+      held: { head, kind: 'witness', otherwise: 'are not what the witnesses cosigned' },
+      cosigners: witnessing.cosigners,
+    };
+  } catch (error) {
+    if (!(error instanceof TlogError)) throw error;
+    findings.add('witness', `the witnessed checkpoint: ${error.message}`);
+    return undefined;
+  }
+}
+
+/** After the walk. The log's own signature on that tree is not needed: the signed checkpoint covers the same entries. */
+export function reportWitnessedTree(
+  tree: WitnessedTree | undefined,
+  log: { readonly origin: string | undefined; readonly treeSize: number },
+  findings: Findings,
+): WitnessReport {
+  const unwitnessed = { witnessed: false, witnessedSize: 0, cosigners: [] };
+  if (tree === undefined) return unwitnessed;
+  const { origin, treeSize } = tree.held.head;
+  if (log.origin !== undefined && origin !== log.origin)
+    findings.add('witness', 'the witnessed checkpoint is of another log');
+  else if (treeSize > log.treeSize)
+    findings.add(
+      'missing-entries',
+      `the log ends at ${log.treeSize} entries, and witnesses have cosigned ${treeSize}: it was cut off, or \`${WITNESSED}\` was copied after \`checkpoint\``,
+    );
+  if (tree.held.isCompared !== true || findings.has('problem')) return unwitnessed;
+  if (treeSize < log.treeSize)
+    findings.add(
+      'unwitnessed',
+      `the last ${log.treeSize - treeSize} entries are newer than the witnessed checkpoint: of them ${UNPROVEN}`,
+    );
+  return { witnessed: true, witnessedSize: treeSize, cosigners: tree.cosigners };
+}

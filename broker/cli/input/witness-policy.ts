@@ -1,0 +1,45 @@
+/** The witnesses that a verifier asks for, as they are given on the command line. */
+
+import { Option } from 'commander';
+import { TlogError } from '../../audit/tlog/hash.ts';
+import {
+  MAX_WITNESS_POLICY_BYTES,
+  parseWitnessPolicy,
+  type WitnessPolicy,
+} from '../../audit/tlog/witness/policy.ts';
+import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { readWhole } from './files.ts';
+import { givenVerifierKeys } from './verifier-key.ts';
+
+export interface TrustFlags {
+  readonly verifierKey: readonly string[];
+  readonly witnessPolicy?: string | undefined;
+}
+
+interface GivenTrust {
+  /** Of `--verifier-key`, or else of the policy's `log` lines; undefined when there is none. */
+  readonly verifierKeys: readonly string[] | undefined;
+  readonly witnessPolicy: WitnessPolicy | undefined;
+}
+
+export function witnessPolicyOption(): Option {
+  return new Option(
+    '--witness-policy <file>',
+    'the witnesses that must have cosigned (c2sp.org/tlog-policy); its log lines stand in for --verifier-key',
+  );
+}
+
+/** What `--verifier-key` and `--witness-policy` say together. @throws CliError with exit code 2 */
+export async function givenTrust(context: CliContext, flags: TrustFlags): Promise<GivenTrust> {
+  const verifierKeys = await givenVerifierKeys(context, flags.verifierKey);
+  if (flags.witnessPolicy === undefined) return { verifierKeys, witnessPolicy: undefined };
+  const file = await readWhole(context, flags.witnessPolicy, MAX_WITNESS_POLICY_BYTES);
+  try {
+    const witnessPolicy = parseWitnessPolicy(file.toString('utf8'));
+    const { logs } = witnessPolicy;
+    return { verifierKeys: verifierKeys ?? (logs.length === 0 ? undefined : logs), witnessPolicy };
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(EXIT.usage, `${flags.witnessPolicy}: ${cause.message}`, { cause });
+  }
+}
