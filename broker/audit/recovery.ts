@@ -19,7 +19,7 @@ import { treeRoot } from './tlog/proof.ts';
 import { MissingError, requireTile } from './tlog/published.ts';
 import { nodesFromTiles, splitBundle, TILE_WIDTH, tileWidth } from './tlog/tile.ts';
 import { TreeEdge } from './tlog/tree-edge.ts';
-import { type Batch, type EntryRow, rowOf, type SubjectHead } from './write/batch.ts';
+import { type Batch, type EntryRow, rowOf } from './write/batch.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from './write/segment.ts';
 import { readIfPresent, type Storage } from './write/storage.ts';
 
@@ -262,7 +262,7 @@ function rowAt(leaf: number, bytes: Uint8Array): EntryRow {
 }
 
 /**
- * Brings the index up to what is published, and returns every subject's head as of the last recovered entry.
+ * Brings the index up to what is published.
  *
  * @throws TlogError when the index knows of entries that the log has not, or has otherwise: they were acknowledged
  */
@@ -270,7 +270,7 @@ export async function catchUp(
   index: LogIndex,
   { published, batches }: Recovered,
   storage: Storage,
-): Promise<Map<string, SubjectHead>> {
+): Promise<void> {
   const { edge } = published;
   const end = batches.reduce((sum, { rows }) => sum + rows.length, edge.size);
   if (index.size > end) throw new TlogError(`the log has ${end} entries, its index ${index.size}`);
@@ -288,10 +288,6 @@ export async function catchUp(
       throw new TlogError(`entry bundle ${bundle} has ${rows.length} entries instead of ${expected}`);
     index.add(rows.slice(index.size - bundle * TILE_WIDTH));
   }
-  const heads = index.heads();
-  for (const { rows } of batches)
-    for (const { subject, seq, hash } of rows) heads.set(subject, { seq, prev: hash });
-  return heads;
 }
 
 /** Leaf hash of an entry, base64url, wherever it is by now: in a tile, or in a segment only. */

@@ -4,12 +4,16 @@ import { LogIndex } from './ask/log-index.ts';
 import { LogReader, missingFrom } from './ask/log-reader.ts';
 import { type Appended, AuditError, type AuditLog, type EntryDraft } from './entry/entry.ts';
 import { parseEntry } from './entry/entry-format.ts';
+import { HeadsHistory } from './heads/heads-history.ts';
+import { LogHeads } from './heads/log-heads.ts';
 import { type AuditLimits, type AuditLogOptions, type AuditStatus, DEFAULT_LIMITS } from './options.ts';
 import { PublishSchedule } from './publish/publish-schedule.ts';
 import { INCOMING, Publisher } from './publish/publisher.ts';
 import type { CheckpointSigner } from './publish/signers.ts';
 import { catchUp, type Recovered, recover } from './recovery.ts';
 import { TlogError } from './tlog/hash.ts';
+import { SNAPSHOTS } from './tlog/heads/snapshot.ts';
+import { SubjectHeads } from './tlog/heads/subject-heads.ts';
 import { MissingError } from './tlog/published.ts';
 import { TreeEdge } from './tlog/tree-edge.ts';
 import { type Batch, BatchBuilder, type Waiter } from './write/batch.ts';
@@ -43,9 +47,10 @@ export async function openAuditLog(options: AuditLogOptions): Promise<Sequencer>
       cause,
     );
   }
+  const history = new HeadsHistory(options.storage, options.onWarning);
   try {
-    const { recovered, heads } = await prepare(options, index);
-    const log = new Sequencer(options, index, recovered, heads, undefined);
+    const { recovered, heads } = await prepare(options, index, history);
+    const log = new Sequencer(options, index, recovered, { heads, history }, undefined);
     await log.announce(recovered);
     return log;
   } catch (cause) {
@@ -54,7 +59,7 @@ export async function openAuditLog(options: AuditLogOptions): Promise<Sequencer>
         cause instanceof MissingError
           ? missingFrom(cause)
           : new AuditError('AUDIT_INCONSISTENT', `the audit log is inconsistent: ${cause.message}`, cause);
-      return new Sequencer(options, index, NOTHING, new Map(), failure);
+      return new Sequencer(options, index, NOTHING, { heads: new SubjectHeads(), history }, failure);
     }
     index.close();
     throw new AuditError('AUDIT_UNAVAILABLE', 'the audit log cannot be opened', cause);
@@ -74,15 +79,19 @@ function verifierKeysOf({ verifierKeys, signer }: AuditLogOptions): readonly str
   return verifierKeys ?? (signer === undefined ? [] : [signer.verifierKey]);
 }
 
-async function prepare(options: AuditLogOptions, index: LogIndex) {
+async function prepare(options: AuditLogOptions, index: LogIndex, history: HeadsHistory) {
   const { storage, origin, signedTree, handedOverSize = 0 } = options;
-  for (const directory of [SEGMENTS, INCOMING]) await storage.makeDirectory(directory);
+  for (const directory of [SEGMENTS, INCOMING, SNAPSHOTS]) await storage.makeDirectory(directory);
   await storage.syncDirectory('.');
   const recovered = await recover({ storage, origin, signedTree, verifierKeys: verifierKeysOf(options) });
   const size = recovered.batches.reduce((sum, { rows }) => sum + rows.length, recovered.published.edge.size);
   if (size < handedOverSize)
     throw new TlogError(`the log has ${size} entries, ${handedOverSize} were handed over`);
-  return { recovered, heads: await catchUp(index, recovered, storage) };
+  await catchUp(index, recovered, storage);
+  const heads = await history.headsAt(recovered.published.edge.size);
+  for (const { rows } of recovered.batches)
+    for (const { subject, seq, hash, leaf } of rows) heads.set({ subject, seq, head: hash, leaf });
+  return { recovered, heads };
 }
 
 /**
@@ -97,6 +106,7 @@ export class Sequencer implements AuditLog {
   readonly origin: string;
   /** What is in it, and what proves that. */
   readonly reader: LogReader;
+  readonly heads: LogHeads;
   readonly #clock: Clock;
   readonly #limits: AuditLimits;
   readonly #warn: (message: string, error: unknown) => void;
@@ -120,7 +130,7 @@ export class Sequencer implements AuditLog {
     options: AuditLogOptions,
     index: LogIndex,
     recovered: Recovered,
-    heads: ConstructorParameters<typeof BatchBuilder>[1],
+    { heads, history }: { heads: SubjectHeads; history: HeadsHistory },
     inconsistency: AuditError | undefined,
   ) {
     this.origin = options.origin;
@@ -152,6 +162,15 @@ export class Sequencer implements AuditLog {
       onWarning: this.#warn,
     });
     this.reader = new LogReader(this.#publisher, index, this.#schedule);
+    this.heads = new LogHeads({
+      builder: this.#builder,
+      history,
+      reader: this.reader,
+      publisher: this.#publisher,
+      append: (draft) => this.append(draft),
+      clock: this.#clock,
+      onWarning: this.#warn,
+    });
     this.#writer = new SegmentWriter({
       storage: options.storage,
       clock: this.#clock,
@@ -258,18 +277,20 @@ export class Sequencer implements AuditLog {
   /** Counts become entries, everything is published, and the last entry says that the log was closed in order. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
+    this.heads.commitEvery(undefined);
     try {
       if (this.failure === undefined) {
         await this.#refusals.close();
         await this.#append({ kind: 'log', subject: LOG_SUBJECT, operation: 'log.close', decision: 'allow' })
           .appended;
-        await this.publish();
+        await Promise.all([this.publish(), this.heads.saveSnapshot()]);
       }
     } catch (error) {
       this.#warn('the audit log was not closed in order', error);
     }
     this.#isClosed = true;
     this.#schedule.stop();
+    this.heads.history.stop();
     const published = Promise.race([this.#publisher.stop(), sleep(this.#clock, this.#limits.giveUpMs)]);
     await Promise.all([this.#writer.stop(), published]);
     this.#sendAway(this.#builder.takeWaiters(), this.failure!);
@@ -373,5 +394,6 @@ export class Sequencer implements AuditLog {
       this.#warn('the index of the audit log cannot be written', error);
     }
     await this.#writer.removePublished(treeSize);
+    await this.heads.saveSnapshotIfDue();
   }
 }

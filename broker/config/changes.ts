@@ -87,6 +87,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'audit.origin': LOG,
   'audit.key': LOG,
   'audit.checkpoint_interval': LIVE,
+  'audit.heads_interval': LIVE,
   'audit.refusal_window': LIVE,
   'audit.refusal_quota': LIVE,
   courier: LIVE,

@@ -70,6 +70,7 @@ describe('reading', () => {
         origin: 'example.org/lastmile',
         key: 'lastmile/log',
         checkpointIntervalMs: 1000,
+        headsIntervalMs: 300_000,
         refusalWindowMs: 60_000,
         refusalQuotaBytesPerHour: 1_048_576,
       },

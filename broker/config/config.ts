@@ -65,6 +65,7 @@ export interface LastmileConfig {
     readonly origin: string;
     readonly key: string;
     readonly checkpointIntervalMs: number;
+    readonly headsIntervalMs: number;
     readonly refusalWindowMs: number;
     readonly refusalQuotaBytesPerHour: number;
   };
@@ -221,6 +222,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       origin: audit.origin,
       key: audit.key,
       checkpointIntervalMs: audit.checkpoint_interval,
+      headsIntervalMs: audit.heads_interval,
       refusalWindowMs: audit.refusal_window,
       refusalQuotaBytesPerHour: audit.refusal_quota,
     },

@@ -33,6 +33,7 @@ const NO_PATHS = [
   'audit.origin',
   'audit.key',
   'audit.checkpoint_interval',
+  'audit.heads_interval',
   'audit.refusal_window',
   'audit.refusal_quota',
   'courier.destinations[].name',

@@ -278,6 +278,11 @@ export const configSchema = z.strictObject({
       checkpoint_interval: duration({ min: '100ms', max: '1h' })
         .prefault('1s')
         .describe('How often a grown log is signed.'),
+      heads_interval: duration({ min: '1s', max: '1d' })
+        .prefault('5m')
+        .describe(
+          'How often an entry `log.heads` commits to the end of every chain. Also in an idle log: monitors take it as the heartbeat.',
+        ),
       refusal_window: duration({ min: '1s', max: '1h' })
         .prefault('60s')
         .describe('Repeats of a refusal within this time become one entry.'),

@@ -121,7 +121,7 @@ export async function openCore(
     names: () => ({
       trustDomains: tls.bundles.map(({ trustDomain }) => trustDomain),
       knownKeys: catalog.names(),
-      knownWorkloads: audit.reader.workloads(),
+      knownWorkloads: audit.heads.workloads(),
     }),
     approvals: () => approvals,
     log,

@@ -68,6 +68,7 @@ export async function openSignedLog(options: {
       quotaBytesPerHour: config.audit.refusalQuotaBytesPerHour,
     },
   });
+  audit.heads.commitEvery(config.audit.headsIntervalMs);
   const signers = new LogSigners(key, audit, catalog);
   return {
     audit,

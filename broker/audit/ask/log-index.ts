@@ -5,7 +5,7 @@ import { clearDamaged, type OwnDatabase } from '../../files/own-database.ts';
 import { openPrivateDatabase } from '../../files/private-database.ts';
 import type { VersionUse } from '../entry/version-use.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
-import type { EntryRow, SubjectHead } from '../write/batch.ts';
+import type { EntryRow } from '../write/batch.ts';
 import { UseSums } from './use-sums.ts';
 
 /** What to look for; all of it must hold. */
@@ -25,12 +25,13 @@ export interface IndexFilter {
   readonly until?: string | undefined;
 }
 
-const FORMAT = 3;
+const FORMAT = 4;
 /** `LMix`. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d6978, tables: ['state', 'heads', 'bundles', 'terms'] };
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS state (id INTEGER PRIMARY KEY CHECK (id = 1), size INTEGER NOT NULL, last_hash TEXT NOT NULL);
-  CREATE TABLE IF NOT EXISTS heads (subject TEXT PRIMARY KEY, seq INTEGER NOT NULL, prev TEXT NOT NULL) WITHOUT ROWID;
+  -- Empty: an earlier build, after a roll-back, cannot open an index without a table that it wants to drop.
+  CREATE TABLE IF NOT EXISTS heads (unused);
   CREATE TABLE IF NOT EXISTS bundles (bundle INTEGER PRIMARY KEY, first_time TEXT NOT NULL, last_time TEXT NOT NULL);
   CREATE TABLE IF NOT EXISTS terms (term TEXT NOT NULL, bundle INTEGER NOT NULL, PRIMARY KEY (term, bundle)) WITHOUT ROWID;
   CREATE TABLE IF NOT EXISTS uses (
@@ -42,7 +43,7 @@ const SCHEMA = `
   PRAGMA user_version = ${FORMAT};`;
 
 /**
- * Finds entries without reading all of them, and remembers where each subject's chain ends.
+ * Finds entries without reading all of them.
  *
  * Not a record: it may be deleted, and is built again from the log. It notes which values occur in which entry bundle,
  * not in which entry: some twenty rows for 256 entries instead of a thousand, and a bundle is read in a millisecond.
@@ -52,7 +53,6 @@ export class LogIndex {
   readonly #db: DatabaseSync;
   #size: number;
   #lastHash: string;
-  readonly #putHead: StatementSync;
   readonly #putBundle: StatementSync;
   readonly #putTerm: StatementSync;
   readonly #putUse: StatementSync;
@@ -67,7 +67,6 @@ export class LogIndex {
     const state = this.#db.prepare('SELECT size, last_hash FROM state').get();
     this.#size = Number(state?.size);
     this.#lastHash = String(state?.last_hash);
-    this.#putHead = this.#db.prepare('INSERT OR REPLACE INTO heads VALUES (?, ?, ?)');
     this.#putBundle = this.#db.prepare(
       `INSERT INTO bundles VALUES (?, ?, ?) ON CONFLICT (bundle) DO UPDATE
        SET first_time = min(first_time, excluded.first_time), last_time = max(last_time, excluded.last_time)`,
@@ -91,14 +90,6 @@ export class LogIndex {
     return this.#lastHash;
   }
 
-  heads(): Map<string, SubjectHead> {
-    const heads = new Map<string, SubjectHead>();
-    for (const row of this.#db.prepare('SELECT subject, seq, prev FROM heads').iterate()) {
-      heads.set(String(row.subject), { seq: Number(row.seq), prev: String(row.prev) });
-    }
-    return heads;
-  }
-
   /** Of the entries that it covers. */
   versionUses(key: string): VersionUse[] {
     return this.#db.prepare('SELECT * FROM uses WHERE key = ?').all(key) as unknown as VersionUse[];
@@ -108,12 +99,10 @@ export class LogIndex {
   add(rows: readonly EntryRow[]): void {
     const last = rows.at(-1);
     if (last === undefined) return;
-    const heads = new Map<string, EntryRow>();
     const bundles = new Map<number, { firstTime: string; lastTime: string; terms: Set<string> }>();
     const uses = new UseSums();
     for (const row of rows) {
       uses.add(row);
-      heads.set(row.subject, row);
       const index = Math.floor(row.leaf / TILE_WIDTH);
       let bundle = bundles.get(index);
       if (bundle === undefined) {
@@ -128,7 +117,6 @@ export class LogIndex {
     }
     this.#db.exec('BEGIN');
     try {
-      for (const { subject, seq, hash } of heads.values()) this.#putHead.run(subject, seq, hash);
       for (const [index, { firstTime, lastTime, terms }] of bundles) {
         this.#putBundle.run(index, firstTime, lastTime);
         for (const term of terms) this.#putTerm.run(term, index);
@@ -147,7 +135,7 @@ export class LogIndex {
   /** Empties it, to be built again. */
   clear(): void {
     this.#db.exec(
-      "DELETE FROM heads; DELETE FROM bundles; DELETE FROM terms; DELETE FROM uses; UPDATE state SET size = 0, last_hash = ''",
+      "DELETE FROM bundles; DELETE FROM terms; DELETE FROM uses; UPDATE state SET size = 0, last_hash = ''",
     );
     this.#size = 0;
     this.#lastHash = '';

@@ -145,11 +145,6 @@ export class LogReader implements VersionUses {
     return await reading(this.#publisher.readPublished(path));
   }
 
-  /** SPIFFE IDs of all that entries are about, refused ones included. */
-  workloads(): string[] {
-    return [...this.#index.heads().keys()].filter((subject) => subject.startsWith('spiffe://'));
-  }
-
   /** Durable entries, newest first. */
   async query(filter: EntryFilter, signal?: AbortSignal): Promise<LoggedEntry[]> {
     return [...(await reading(queryEntries(this.#publisher, this.#index, filter, signal))).entries];

@@ -4,15 +4,8 @@ import { hash, randomFillSync } from 'node:crypto';
 import { digestsOf } from '../entry/digests.ts';
 import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.ts';
 import { BOUNDS, boundString, type Entry, formatEntry } from '../entry/entry-format.ts';
+import type { SubjectHeads } from '../tlog/heads/subject-heads.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
-
-/** Where a subject's chain ends: what its next entry goes on from. */
-export interface SubjectHead {
-  /** Of its newest entry. */
-  readonly seq: number;
-  /** Leaf hash of its newest entry, base64url. */
-  readonly prev: string;
-}
 
 /** What the index and the publisher need to know of an entry without reading it. */
 export interface EntryRow {
@@ -71,7 +64,8 @@ const FIRST_CAPACITY = 256 * 1024;
  */
 export class BatchBuilder {
   #nextLeaf: number;
-  readonly #heads: Map<string, SubjectHead>;
+  /** Of all entries that have a place. Only the builder sets them. */
+  readonly heads: SubjectHeads;
   #bytes = Buffer.allocUnsafeSlow(FIRST_CAPACITY);
   #length = 0;
   #firstLeaf: number;
@@ -82,11 +76,10 @@ export class BatchBuilder {
   #timeMs = Number.NaN;
   #time = '';
 
-  /** @param heads owned by the builder from now on */
-  constructor(nextLeaf: number, heads: Map<string, SubjectHead>) {
+  constructor(nextLeaf: number, heads: SubjectHeads) {
     this.#nextLeaf = nextLeaf;
     this.#firstLeaf = nextLeaf;
-    this.#heads = heads;
+    this.heads = heads;
   }
 
   get nextLeaf(): number {
@@ -103,11 +96,11 @@ export class BatchBuilder {
    */
   add(draft: EntryDraft, timeMs: number, resolve: Waiter['resolve'], reject: Waiter['reject']): number {
     const leaf = this.#nextLeaf;
-    const subject = boundString(draft.subject, BOUNDS.subject);
-    const head = this.#heads.get(subject);
+    const subject = boundString(draft.subject, BOUNDS.subject).toWellFormed();
+    const head = this.heads.get(subject);
     const seq = head === undefined ? 0 : head.seq + 1;
     const time = this.#timeText(timeMs);
-    const text = formatEntry(draft, { leaf, time, salt: this.#salt(), seq, prev: head?.prev ?? '' });
+    const text = formatEntry(draft, { leaf, time, salt: this.#salt(), seq, prev: head?.head ?? '' });
 
     this.#reserve(2 + text.length * 3);
     const at = this.#length;
@@ -120,7 +113,7 @@ export class BatchBuilder {
 
     this.#length = at + 2 + written;
     this.#nextLeaf = leaf + 1;
-    this.#heads.set(subject, { seq, prev: leafHash });
+    this.heads.set({ subject, seq, head: leafHash, leaf });
     const { kind, operation, decision, credential } = draft;
     const key = draft.key === undefined ? undefined : boundString(draft.key, BOUNDS.key);
     const use = useRowOf(draft);

@@ -133,6 +133,11 @@ const RESULTS: Readonly<Record<Verdict, string>> = {
   changed: 'NOT SOUND',
 };
 
+function commitmentsText({ count, newest }: LogReport['commitments']): string {
+  if (newest === undefined) return 'no log.heads confirmed';
+  return `${count} log.heads confirmed, the last at entry ${newest.leaf}`;
+}
+
 function reportText({ report, isKeyFromBroker }: Verification): string {
   const signature = report.isSignatureVerified
     ? `verified${isKeyFromBroker ? ', by the key that the broker itself names' : ''}`
@@ -141,6 +146,7 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
     ['log', report.origin],
     ['entries', report.entries],
     ['subjects', report.subjects],
+    ['heads', commitmentsText(report.commitments)],
     ['checkpoint', `over ${report.checkpointSize} entries, signature ${signature}`],
     ['root hash', report.rootHash],
     ...report.cosigners.map(

@@ -38,12 +38,13 @@ export function followConfiguration(parts: Parts): void {
   configuration.follow(evidenceSources, (sources) => parts.policy.setEvidenceSources(sources));
   configuration.follow(
     ({ audit }) => audit,
-    ({ checkpointIntervalMs, refusalWindowMs, refusalQuotaBytesPerHour }) => {
+    ({ checkpointIntervalMs, headsIntervalMs, refusalWindowMs, refusalQuotaBytesPerHour }) => {
       signedLog.audit.setLimits({
         publishIntervalMs: checkpointIntervalMs,
         windowMs: refusalWindowMs,
         quotaBytesPerHour: refusalQuotaBytesPerHour,
       });
+      signedLog.audit.heads.commitEvery(headsIntervalMs);
       refusedHandshakes.windowMs = refusalWindowMs;
     },
   );

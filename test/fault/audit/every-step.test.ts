@@ -84,7 +84,7 @@ describe('a step fails once, and the log goes on by itself without losing what i
       const storage = new FakeStorage();
       storage.fault = ({ index }) => (index === step.index ? fault : undefined);
       await trial.elapse(live(trial, storage));
-      const isOpening = step.index < 3;
+      const isOpening = step.index < 4;
       // Only preparing the directory is not tried again; everything else recovers before anybody is sent away.
       if (!isOpening) expect(trial.acknowledged.size).toBe(265);
       expect(storage.misuse).toEqual([]);

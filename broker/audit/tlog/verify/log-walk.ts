@@ -1,9 +1,10 @@
 /** One walk through a log from its first entry to its last, in which everything that it claims is computed again. */
 
-import { Chains, readFields } from '../chains.ts';
 import type { TreeHead } from '../checkpoint.ts';
 import type { Findings } from '../findings.ts';
 import { equalHashes, leafHash, TlogError } from '../hash.ts';
+import { Chains, readFields } from '../heads/chains.ts';
+import { snapshotPath } from '../heads/snapshot.ts';
 import { type PublishedLog, readTile } from '../published.ts';
 import { splitBundle, splitTile, tilePath, tileWidth } from '../tile.ts';
 import { type HashTile, TreeEdge } from '../tree-edge.ts';
@@ -50,6 +51,10 @@ export class LogWalk {
     return this.#edge.size;
   }
 
+  get commitments(): Chains['commitments'] {
+    return this.#chains.commitments;
+  }
+
   get subjects(): number {
     return this.#chains.subjects;
   }
@@ -85,6 +90,7 @@ export class LogWalk {
     for (const width of [wanted, ...narrower]) {
       const bytes = await readTile(this.#log, { level: 'entries', index, width });
       if (bytes === undefined) continue;
+      if (this.#chains.isAfterGap(firstLeaf)) await this.#resume();
       for (const entry of splitBundle(bytes)) this.#entry(entry);
       if (width === wanted) return true;
       this.#miss(firstLeaf + width, firstLeaf + wanted);
@@ -94,9 +100,20 @@ export class LogWalk {
     // Their hashes are enough to go on, though not to know whose entries they were.
     const leaves = await readTile(this.#log, { level: 0, index, width: wanted });
     if (leaves === undefined) return false;
-    this.#chains.passOver();
+    this.#chains.passOver(firstLeaf + wanted);
     for (const hash of splitTile(leaves, wanted)) this.#append(hash);
     return true;
+  }
+
+  /** Where entries begin again, a pruned log has a snapshot of the heads. */
+  async #resume(): Promise<void> {
+    const snapshot = await this.#log.read(snapshotPath(this.size));
+    try {
+      if (snapshot !== undefined) this.#chains.resume(this.size, snapshot);
+    } catch (error) {
+      if (!(error instanceof TlogError)) throw error;
+      this.#findings.add('heads', error.message);
+    }
   }
 
   #miss(from: number, end: number): void {
@@ -113,7 +130,7 @@ export class LogWalk {
       const { leaf, time } = fields;
       if (leaf !== leafIndex)
         this.#findings.add('entry-index', `the entry says that it is entry ${leaf}`, leafIndex);
-      this.#chains.check(fields, hash, leafIndex, this.#findings);
+      this.#chains.check(fields, Buffer.from(hash).toString('base64url'), leafIndex, this.#findings);
       if (time < this.#lastTime)
         this.#findings.add('clock', `the clock went back from ${this.#lastTime} to ${time}`, leafIndex);
       this.#lastTime = time;

@@ -48,6 +48,8 @@ export interface LogReport extends WitnessReport {
   readonly entries: number;
   /** Subjects whose chains were checked. */
   readonly subjects: number;
+  /** The entries `log.heads` that were recomputed and agree. */
+  readonly commitments: LogWalk['commitments'];
   /** Entries covered by the signed checkpoint. */
   readonly checkpointSize: number;
   /** Root hash at that size, base64. */
@@ -177,6 +179,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     origin: origin ?? '',
     entries: walk.entries,
     subjects: walk.subjects,
+    commitments: walk.commitments,
     checkpointSize,
     rootHash: believed === undefined ? '' : encodeBase64(believed.rootHash),
     isSignatureVerified: isVerified,

@@ -1,0 +1,115 @@
+/** Checks that the entries of every subject are numbered without a gap, linked by their hashes, and end where `log.heads` says. */
+
+import type { Findings } from '../findings.ts';
+import { isCount, TlogError } from '../hash.ts';
+import { type Commitment, commitmentOf, HEADS_OPERATION } from './commitment.ts';
+import { formatSnapshot, parseSnapshot } from './snapshot.ts';
+import { SubjectHeads } from './subject-heads.ts';
+
+/** What places an entry in the log and among those of its subject. */
+interface EntryFields {
+  readonly leaf: number;
+  readonly seq: number;
+  readonly prev: string;
+  readonly subject: string;
+  readonly time: string;
+  readonly operation?: unknown;
+}
+
+type Report = Pick<Findings, 'add'>;
+
+export class Chains {
+  /** How many `log.heads` were recomputed and agree, and the last of them. */
+  readonly commitments: { count: number; newest: Commitment | undefined } = { count: 0, newest: undefined };
+  #heads = new SubjectHeads();
+  /** Leaf index of the last entry that was passed over; -1: none. */
+  #lastUnread = -1;
+
+  get subjects(): number {
+    return this.#heads.subjects;
+  }
+
+  /** Whether the entry before this leaf index was passed over. */
+  isAfterGap(leafIndex: number): boolean {
+    return leafIndex > 0 && this.#lastUnread === leafIndex - 1;
+  }
+
+  /** Entries before `end` are passed over that nobody has read: of each subject there may have been some. */
+  passOver(end: number): void {
+    this.#lastUnread = end - 1;
+  }
+
+  /** Goes on from a snapshot, which later entries and commitments are held against. @throws TlogError when it is damaged */
+  resume(size: number, snapshot: Uint8Array): void {
+    const heads = new SubjectHeads();
+    for (const line of parseSnapshot(size, snapshot)) for (const head of line) heads.set(head);
+    this.#heads = heads;
+    this.#lastUnread = -1;
+  }
+
+  /** @param size of the log so far */
+  snapshot(size: number): Buffer {
+    return Buffer.concat([...formatSnapshot(size, this.#heads.all())]);
+  }
+
+  /** @param hash leaf hash of the entry, base64url */
+  check(entry: EntryFields, hash: string, leafIndex: number, findings: Report): void {
+    const { subject, seq, prev } = entry;
+    if (entry.operation === HEADS_OPERATION) this.#checkCommitment(entry, leafIndex, findings);
+    const head = this.#heads.get(subject);
+    const due = head === undefined ? 0 : head.seq + 1;
+    const mayHaveMissed = (head?.leaf ?? -1) < this.#lastUnread;
+    if (mayHaveMissed ? seq < due : seq !== due)
+      findings.add('chain', `entry number ${seq} of ${subject}, where number ${due} is due`, leafIndex);
+    const isNext = seq === due || !mayHaveMissed;
+    if (isNext ? prev !== (head?.head ?? '') : prev === '')
+      findings.add('chain', `the entry does not go on from the previous one of ${subject}`, leafIndex);
+    this.#heads.set({ subject: head?.subject ?? subject, seq, head: hash, leaf: leafIndex });
+  }
+
+  #checkCommitment(entry: EntryFields, leafIndex: number, findings: Report): void {
+    try {
+      const commitment = commitmentOf(entry);
+      if (commitment === undefined) return;
+      if (this.#lastUnread >= 0) {
+        findings.add(
+          'unchecked-heads',
+          `${HEADS_OPERATION} cannot be recomputed without the entries before it`,
+          leafIndex,
+        );
+        return;
+      }
+      const { root, subjects } = this.#heads.hash();
+      if (root !== commitment.root || subjects !== commitment.subjects)
+        throw new TlogError(
+          `${HEADS_OPERATION} commits to other heads than the entries before it have: a bundle that rests on it may leave entries out`,
+        );
+      this.commitments.count++;
+      this.commitments.newest = commitment;
+    } catch (error) {
+      if (!(error instanceof TlogError)) throw error;
+      findings.add('heads', error.message, leafIndex);
+    }
+  }
+}
+
+/** The whole entry, parsed. Undefined: not an entry of version 1. */
+export function readFields(bytes: Uint8Array): EntryFields | undefined {
+  return parseFields(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString());
+}
+
+function parseFields(text: string): EntryFields | undefined {
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+  if (typeof value !== 'object' || value === null) return undefined;
+  const { v, leaf, seq, prev, subject, time } = value as Partial<Record<keyof EntryFields | 'v', unknown>>;
+  if (v !== 1 || !isCount(leaf) || !isCount(seq)) return undefined;
+  if (typeof prev !== 'string' || typeof subject !== 'string' || typeof time !== 'string') return undefined;
+  // Two subjects with lone surrogates could have one UTF-8 form, and so one key in the map.
+  return subject.isWellFormed() ? (value as EntryFields) : undefined;
+}

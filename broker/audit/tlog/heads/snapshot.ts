@@ -1,0 +1,74 @@
+/** A snapshot: the heads of all subjects at one size of the log, from which a reader goes on without the entries before. */
+
+import { createHash, hash } from 'node:crypto';
+import { isCount, TlogError } from '../hash.ts';
+import { isHashText, type SubjectHead } from './heads-map.ts';
+
+/** Directory of a log; each snapshot in it is named by its size, in decimal. */
+export const SNAPSHOTS = 'heads';
+const HEADS_PER_LINE = 1024;
+const CHECKSUM_BYTES = 65;
+
+export function snapshotPath(size: number): string {
+  return `${SNAPSHOTS}/${size}`;
+}
+
+/** The inverse of snapshotPath: undefined for anything that it would not have written. */
+export function parseSnapshotPath(path: string): number | undefined {
+  const size = Number(path.slice(SNAPSHOTS.length + 1));
+  return isCount(size) && snapshotPath(size) === path ? size : undefined;
+}
+
+/** Line by line, so that a broker can serve in between. */
+export function* formatSnapshot(size: number, heads: readonly SubjectHead[]): Generator<Buffer> {
+  const checksum = createHash('sha256').update(headerOf(size));
+  yield Buffer.from(headerOf(size));
+  for (let at = 0; at < heads.length; at += HEADS_PER_LINE) {
+    const rows = heads
+      .slice(at, at + HEADS_PER_LINE)
+      .map(({ subject, seq, head, leaf }) => [subject, seq, head, leaf]);
+    const line = Buffer.from(`${JSON.stringify(rows)}\n`);
+    checksum.update(line);
+    yield line;
+  }
+  yield Buffer.from(`${checksum.digest('hex')}\n`);
+}
+
+/**
+ * Line by line. What it yields counts only once it has ended.
+ * @throws TlogError when it is damaged, or its chains do not add up to `size` entries
+ */
+export function* parseSnapshot(size: number, file: Uint8Array): Generator<SubjectHead[]> {
+  const bytes = Buffer.from(file.buffer, file.byteOffset, file.length);
+  const body = bytes.subarray(0, -CHECKSUM_BYTES);
+  const damaged = new TlogError(`the snapshot of the heads at ${size} entries is damaged`);
+  let at = headerOf(size).length;
+  if (body.toString('utf8', 0, at) !== headerOf(size)) throw damaged;
+  if (bytes.toString('utf8', body.length) !== `${hash('sha256', body)}\n`) throw damaged;
+  let entries = 0;
+  while (at < body.length) {
+    const end = bytes.indexOf('\n', at);
+    yield rowsIn(bytes.toString('utf8', at, end), damaged).map(([subject, seq, head, leaf]) => {
+      if (typeof subject !== 'string' || !subject.isWellFormed()) throw damaged;
+      if (!isCount(seq) || !isHashText(head) || !isCount(leaf) || leaf >= size) throw damaged;
+      entries += seq + 1;
+      return { subject, seq, head, leaf };
+    });
+    at = end + 1;
+  }
+  if (entries !== size) throw damaged;
+}
+
+function headerOf(size: number): string {
+  return `lastmile-heads-v1 ${size}\n`;
+}
+
+function rowsIn(line: string, damaged: TlogError): unknown[][] {
+  try {
+    const rows: unknown = JSON.parse(line);
+    if (Array.isArray(rows) && rows.every(Array.isArray)) return rows;
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+  }
+  throw damaged;
+}
