@@ -12,7 +12,7 @@ export interface AuditLogOptions {
   readonly storage: Storage;
   /** First line of checkpoints and name of the log's key; has no space and no plus sign. */
   readonly origin: string;
-  /** File of the index; `:memory:` rebuilds it at each start. It also locks the log. */
+  /** File of the index; `:memory:` rebuilds it at each start.  */
   readonly indexPath: string;
   /** May come later: see `setSigner`. */
   readonly signer?: CheckpointSigner | undefined;
@@ -25,6 +25,10 @@ export interface AuditLogOptions {
   readonly signedTree?: SignedTree | undefined;
   /** Entries that the broker before this one says it has made durable: the log must not have fewer. */
   readonly handedOverSize?: number | undefined;
+  /** The log has halted. The entries that may be in memory alone are to be saved outside its directory. */
+  readonly onHalted?: ((failure: Error, rescued: Uint8Array) => Promise<void>) | undefined;
+  /** What `onHalted` was given: the log must have these entries, or end where it can take them. */
+  readonly rescued?: Uint8Array | undefined;
   /** A checkpoint of this tree is durable. */
   readonly onSigned?: ((tree: SignedTree) => void) | undefined;
   readonly clock?: Clock | undefined;

@@ -5,7 +5,6 @@ import { parseEntry } from './entry/entry-format.ts';
 import type { SignedTree } from './options.ts';
 import {
   CHECKPOINT,
-  INCOMING,
   type Published,
   partialsOf,
   type SignedCheckpoint,
@@ -20,8 +19,10 @@ import { MissingError, requireTile } from './tlog/published.ts';
 import { nodesFromTiles, splitBundle, TILE_WIDTH, tileWidth } from './tlog/tile.ts';
 import { TreeEdge } from './tlog/tree-edge.ts';
 import { type Batch, type EntryRow, rowOf } from './write/batch.ts';
+import { RESCUED } from './write/rescued.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from './write/segment.ts';
 import { readIfPresent, type Storage } from './write/storage.ts';
+import { removeIncoming } from './write/whole-files.ts';
 
 /** What is found on disk when the log is opened. */
 export interface Recovered {
@@ -43,6 +44,8 @@ interface RecoveryOptions {
   readonly verifierKeys: readonly string[];
   /** What the log must have as its beginning, whatever its files say of themselves. */
   readonly signedTree: SignedTree | undefined;
+  /** See `AuditLogOptions`. */
+  readonly rescued?: Uint8Array | undefined;
   /** Another process writes the log: what looks half written is left alone. */
   readonly isReadOnly?: boolean;
 }
@@ -57,6 +60,7 @@ export async function recover({
   origin,
   verifierKeys,
   signedTree,
+  rescued,
   isReadOnly = false,
 }: RecoveryOptions): Promise<Recovered> {
   const checkpoint = await readCheckpoint(storage, origin, verifierKeys, signedTree?.treeSize ?? 0);
@@ -77,11 +81,13 @@ export async function recover({
   for (const signed of [checkpoint?.head, signedTree])
     if (signed !== undefined) await checkPrefix(storage, treeSize, edge, signed);
 
-  const tail = await readTail(storage, treeSize);
+  const tail = await readTail(storage, treeSize, rescued);
+  if (rescued !== undefined) await requireRescued(rescued, { edge, batches: tail.batches, storage });
   if (head === undefined && tail.segments.length === 0 && (await storage.list('tile')).length > 0)
     throw new TlogError(
       'this directory holds the tiles of a log, but neither its tree head nor its checkpoint',
     );
+  // Only now is the directory known to be that of this log.
   if (!isReadOnly) await removeIncoming(storage);
   const lastPublished =
     splitBundle(bundle).at(-1) ?? (treeSize > 0 ? await lastEntryOf(storage, treeSize) : undefined);
@@ -98,12 +104,6 @@ export async function recover({
     tornBytes: tail.tornBytes,
     lastEntry: tail.lastEntry ?? lastPublished,
   };
-}
-
-/** What a crash left half written. Only now: the directory is that of this log. Only ours: names are numbers. */
-async function removeIncoming(storage: Storage): Promise<void> {
-  for (const name of await storage.list(INCOMING))
-    if (/^\d+$/.test(name)) await storage.remove(`${INCOMING}/${name}`);
 }
 
 async function readCheckpoint(
@@ -208,7 +208,7 @@ async function leftoverPartials(storage: Storage, ...treeSizes: number[]): Promi
 
 type Tail = Pick<Recovered, 'batches' | 'segments' | 'nextGeneration' | 'tornBytes' | 'lastEntry'>;
 
-async function readTail(storage: Storage, treeSize: number): Promise<Tail> {
+async function readTail(storage: Storage, treeSize: number, rescued: Uint8Array | undefined): Promise<Tail> {
   const names = (await storage.list(SEGMENTS))
     .map((name) => ({ path: `${SEGMENTS}/${name}`, generation: segmentGeneration(name) }))
     .filter((segment): segment is { path: string; generation: number } => segment.generation !== undefined)
@@ -216,8 +216,8 @@ async function readTail(storage: Storage, treeSize: number): Promise<Tail> {
   const entries: Uint8Array[] = [];
   const batches: Batch[] = [];
   let tornBytes = 0;
-  for (const { path } of names) {
-    const segment = readSegment(await storage.read(path));
+  for (const { path } of rescued === undefined ? names : [{ path: RESCUED }, ...names]) {
+    const segment = readSegment(path === RESCUED ? rescued! : await storage.read(path));
     tornBytes += segment.tornBytes;
     for (const { firstLeaf, entries: found } of segment.batches) {
       const next = treeSize + entries.length;
@@ -247,6 +247,16 @@ async function readTail(storage: Storage, treeSize: number): Promise<Tail> {
     tornBytes,
     lastEntry: entries.at(-1),
   };
+}
+
+/** Another writer may have published other entries at their places. */
+async function requireRescued(rescued: Uint8Array, log: Parameters<typeof leafHashAt>[1]): Promise<void> {
+  const [batch] = readSegment(rescued).batches;
+  if (batch === undefined) throw new TlogError(`${RESCUED} is damaged`);
+  const last = batch.entries.at(-1);
+  const leaf = batch.firstLeaf + batch.entries.length - 1;
+  if (last !== undefined && (await leafHashAt(leaf, log)) !== rowAt(leaf, last).hash)
+    throw new TlogError(`entry ${leaf} is not the one that was acknowledged, which ${RESCUED} has`);
 }
 
 function batchOf(firstLeaf: number, entries: readonly Uint8Array[]): Batch {

@@ -1,25 +1,19 @@
 // The log's writing side: gives entries their order, makes them durable, and has them published.
 
-import { LogIndex } from './ask/log-index.ts';
-import { LogReader, missingFrom } from './ask/log-reader.ts';
+import type { LogIndex } from './ask/log-index.ts';
+import { LogReader } from './ask/log-reader.ts';
 import { type Appended, AuditError, type AuditLog, type EntryDraft } from './entry/entry.ts';
-import { parseEntry } from './entry/entry-format.ts';
-import { HeadsHistory } from './heads/heads-history.ts';
+import { type FoundLog, findLog } from './found-log.ts';
 import { LogHeads } from './heads/log-heads.ts';
 import { type AuditLimits, type AuditLogOptions, type AuditStatus, DEFAULT_LIMITS } from './options.ts';
+import { DirectoryWatch } from './publish/directory-watch.ts';
 import { PublishSchedule } from './publish/publish-schedule.ts';
-import { INCOMING, Publisher } from './publish/publisher.ts';
+import { Publisher } from './publish/publisher.ts';
 import type { CheckpointSigner } from './publish/signers.ts';
-import { catchUp, type Recovered, recover } from './recovery.ts';
-import { TlogError } from './tlog/hash.ts';
-import { SNAPSHOTS } from './tlog/heads/snapshot.ts';
-import { SubjectHeads } from './tlog/heads/subject-heads.ts';
-import { MissingError } from './tlog/published.ts';
-import { TreeEdge } from './tlog/tree-edge.ts';
 import { type Batch, BatchBuilder, type Waiter } from './write/batch.ts';
 import { type Clock, sleep, systemClock } from './write/clock.ts';
 import { RefusalCounter } from './write/refusals.ts';
-import { SEGMENTS } from './write/segment.ts';
+import { rescuedSegment } from './write/rescued.ts';
 import { SegmentWriter } from './write/segment-writer.ts';
 
 // Entries indexed before the event loop gets a turn: about a millisecond.
@@ -37,61 +31,10 @@ export const LOG_SUBJECT = 'lastmile';
  * @throws AuditError when the directory cannot be read, or another broker has the log open
  */
 export async function openAuditLog(options: AuditLogOptions): Promise<Sequencer> {
-  let index: LogIndex;
-  try {
-    index = new LogIndex(options.indexPath);
-  } catch (cause) {
-    throw new AuditError(
-      'AUDIT_UNAVAILABLE',
-      'the index of the audit log cannot be opened: is another broker using it?',
-      cause,
-    );
-  }
-  const history = new HeadsHistory(options.storage, options.onWarning);
-  try {
-    const { recovered, heads } = await prepare(options, index, history);
-    const log = new Sequencer(options, index, recovered, { heads, history }, undefined);
-    await log.announce(recovered);
-    return log;
-  } catch (cause) {
-    if (cause instanceof TlogError) {
-      const failure =
-        cause instanceof MissingError
-          ? missingFrom(cause)
-          : new AuditError('AUDIT_INCONSISTENT', `the audit log is inconsistent: ${cause.message}`, cause);
-      return new Sequencer(options, index, NOTHING, { heads: new SubjectHeads(), history }, failure);
-    }
-    index.close();
-    throw new AuditError('AUDIT_UNAVAILABLE', 'the audit log cannot be opened', cause);
-  }
-}
-
-const NOTHING: Recovered = {
-  published: { edge: new TreeEdge(), bundle: new Uint8Array(0), checkpoint: undefined, partials: [] },
-  batches: [],
-  segments: [],
-  nextGeneration: 1,
-  tornBytes: 0,
-  lastEntry: undefined,
-};
-
-function verifierKeysOf({ verifierKeys, signer }: AuditLogOptions): readonly string[] {
-  return verifierKeys ?? (signer === undefined ? [] : [signer.verifierKey]);
-}
-
-async function prepare(options: AuditLogOptions, index: LogIndex, history: HeadsHistory) {
-  const { storage, origin, signedTree, handedOverSize = 0 } = options;
-  for (const directory of [SEGMENTS, INCOMING, SNAPSHOTS]) await storage.makeDirectory(directory);
-  await storage.syncDirectory('.');
-  const recovered = await recover({ storage, origin, signedTree, verifierKeys: verifierKeysOf(options) });
-  const size = recovered.batches.reduce((sum, { rows }) => sum + rows.length, recovered.published.edge.size);
-  if (size < handedOverSize)
-    throw new TlogError(`the log has ${size} entries, ${handedOverSize} were handed over`);
-  await catchUp(index, recovered, storage);
-  const heads = await history.headsAt(recovered.published.edge.size);
-  for (const { rows } of recovered.batches)
-    for (const { subject, seq, hash, leaf } of rows) heads.set({ subject, seq, head: hash, leaf });
-  return { recovered, heads };
+  const found = await findLog(options);
+  const log = new Sequencer(options, found);
+  if (found.inconsistency === undefined) await log.announce(found.opening);
+  return log;
 }
 
 /**
@@ -116,7 +59,10 @@ export class Sequencer implements AuditLog {
   readonly #publisher: Publisher;
   readonly #schedule: PublishSchedule;
   readonly #refusals: RefusalCounter;
-  readonly #inconsistency: AuditError | undefined;
+  readonly #watch: DirectoryWatch;
+  readonly #onHalted: AuditLogOptions['onHalted'];
+  #halting: Promise<unknown> | undefined;
+  #inconsistency: AuditError | undefined;
   /** Leaf indexes of the entries that begin a change, until its end is told. */
   readonly #begun = new Set<unknown>();
   #failure: AuditError | undefined;
@@ -126,19 +72,14 @@ export class Sequencer implements AuditLog {
   #hasSigner: boolean;
 
   /** Use openAuditLog. */
-  constructor(
-    options: AuditLogOptions,
-    index: LogIndex,
-    recovered: Recovered,
-    { heads, history }: { heads: SubjectHeads; history: HeadsHistory },
-    inconsistency: AuditError | undefined,
-  ) {
+  constructor(options: AuditLogOptions, { index, recovered, heads, history, inconsistency }: FoundLog) {
     this.origin = options.origin;
     this.#clock = options.clock ?? systemClock;
     this.#limits = { ...DEFAULT_LIMITS, ...options.limits };
     this.#warn = options.onWarning ?? (() => undefined);
     this.#index = index;
     this.#inconsistency = inconsistency;
+    this.#onHalted = options.onHalted;
     this.#hasSigner = options.signer !== undefined;
     const { published, batches, segments, nextGeneration } = recovered;
     this.#builder = new BatchBuilder(
@@ -149,6 +90,7 @@ export class Sequencer implements AuditLog {
       storage: options.storage,
       origin: options.origin,
       onPublished: (rows, treeSize) => this.#published(rows, treeSize),
+      checkDirectory: () => this.#watch.check(),
       onSigned: (tree) => options.onSigned?.(tree),
       onWarning: this.#warn,
     });
@@ -158,7 +100,7 @@ export class Sequencer implements AuditLog {
       storage: options.storage,
       clock: this.#clock,
       limits: this.#limits,
-      inconsistency,
+      inconsistency: () => this.#inconsistency,
       onWarning: this.#warn,
     });
     this.reader = new LogReader(this.#publisher, index, this.#schedule);
@@ -182,12 +124,22 @@ export class Sequencer implements AuditLog {
         this.#publisher.waitingBytes < this.#limits.maxUnpublishedBytes
           ? undefined
           : this.#publisher.whenTaken(),
+      checkDirectory: () => this.#watch.check(),
       onDurable: (durable) => this.#acknowledge(durable),
       onFailure: (error) => this.#fail('the audit log cannot be written', error),
       onGivingUp: (pending) => this.#giveUp(pending),
       onWarning: this.#warn,
     });
     this.#writer.recover(batches, segments);
+    this.#watch = new DirectoryWatch({
+      storage: options.storage,
+      clock: this.#clock,
+      limits: this.#limits,
+      publisher: this.#publisher,
+      writer: this.#writer,
+      onDisturbed: (finding) => this.halt(finding),
+      onWarning: this.#warn,
+    });
     this.#refusals = new RefusalCounter({
       limits: this.#limits,
       clock: this.#clock,
@@ -274,6 +226,27 @@ export class Sequencer implements AuditLog {
     this.#writer.endSegment();
   }
 
+  /** The running log is `AUDIT_INCONSISTENT` from now on: those who wait are sent away, and nothing more is written or signed. */
+  halt(finding: string): void {
+    if (this.#inconsistency !== undefined || this.#isClosed) return;
+    const failure = new AuditError('AUDIT_INCONSISTENT', `the audit log is inconsistent: ${finding}`);
+    this.#inconsistency = failure;
+    for (const { waiters } of this.#writer.pending) this.#sendAway(waiters.splice(0), failure);
+    this.#sendAway(this.#builder.takeWaiters(), failure);
+    const rescued = rescuedSegment(this.#publisher.treeSize, this.#publisher.waiting);
+    this.#halting = Promise.all([this.#stop(), this.#onHalted?.(failure, rescued)]).catch((error: unknown) =>
+      this.#warn('the newest entries of the audit log cannot be saved', error),
+    );
+  }
+
+  async #stop(): Promise<void> {
+    this.#watch.stop();
+    this.heads.history.stop();
+    this.#schedule.stop();
+    const published = Promise.race([this.#publisher.stop(), sleep(this.#clock, this.#limits.giveUpMs)]);
+    await Promise.all([this.#writer.stop(), published]);
+  }
+
   /** Counts become entries, everything is published, and the last entry says that the log was closed in order. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
@@ -289,26 +262,15 @@ export class Sequencer implements AuditLog {
       this.#warn('the audit log was not closed in order', error);
     }
     this.#isClosed = true;
-    this.#schedule.stop();
-    this.heads.history.stop();
-    const published = Promise.race([this.#publisher.stop(), sleep(this.#clock, this.#limits.giveUpMs)]);
-    await Promise.all([this.#writer.stop(), published]);
+    await (this.#halting ?? this.#stop());
     this.#sendAway(this.#builder.takeWaiters(), this.failure!);
     this.#index.close();
   }
 
   /** The log's first entry about itself; also what makes recovered entries durable again. */
-  async announce({ lastEntry, tornBytes, batches }: Recovered): Promise<void> {
+  async announce(detail: FoundLog['opening']): Promise<void> {
+    this.#watch.start();
     await this.#schedule.measureSpace();
-    const last = lastEntry === undefined ? undefined : parseEntry(lastEntry);
-    const wasClosed = last === undefined || (last.kind === 'log' && last.operation === 'log.close');
-    const recovered = batches.reduce((sum, { rows }) => sum + rows.length, 0);
-    const detail = {
-      previous: last === undefined ? 'none' : wasClosed ? 'closed' : 'crashed',
-      recoveredEntries: recovered,
-      tornBytes,
-      refusalCountsLost: !wasClosed,
-    };
     try {
       await this.append({
         kind: 'log',
@@ -352,6 +314,7 @@ export class Sequencer implements AuditLog {
   }
 
   #acknowledge(batches: readonly Batch[]): void {
+    if (this.#inconsistency !== undefined) return;
     this.#failure = undefined;
     this.#hasGivenUp = false;
     for (const batch of batches) {

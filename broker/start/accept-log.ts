@@ -5,7 +5,10 @@ import { join } from 'node:path';
 import { AuditError } from '../audit/entry/entry.ts';
 import { openAuditLog, type Sequencer } from '../audit/sequencer.ts';
 import { parseTreeHead } from '../audit/tlog/checkpoint.ts';
+import { LOCK, lockDirectory } from '../audit/write/directory-lock.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
+import { RESCUED } from '../audit/write/rescued.ts';
+import { readIfPresent } from '../audit/write/storage.ts';
 import { loadConfig } from '../config/config.ts';
 import { KeyCatalog } from '../keys/key-catalog.ts';
 import { lastInLog, policyDispute } from '../policy-in-force/activations.ts';
@@ -33,7 +36,8 @@ interface Accepted {
   readonly kept: string;
 }
 
-const INDEX_FILES = ['audit-index.db', 'audit-index.db-wal', 'audit-index.db-shm'];
+/** What the state directory knows of the log, beside state.db. */
+const REMEMBERING_FILES = ['audit-index.db', 'audit-index.db-wal', 'audit-index.db-shm', RESCUED];
 const MAX_REASON_BYTES = 256;
 
 /**
@@ -56,15 +60,17 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
   const store = new StateStore(join(config.state, 'state.db'));
   try {
     await checkLogFormat(directory);
+    using _lock = lockDirectory(directory);
     const remembered = new SignedTreeMemory(store, origin).last;
     const rows = new PolicyRows(store);
     const catalog = await KeyCatalog.open(asPort(new KeyRows(store)));
-    const open = (signedTree: typeof remembered): Promise<Sequencer> =>
+    const open = async (signedTree: typeof remembered): Promise<Sequencer> =>
       openAuditLog({
         storage: new FileStorage(directory),
         origin,
         verifierKeys: verifierKeysIn(catalog, config),
         signedTree,
+        rescued: await readIfPresent(new FileStorage(config.state), RESCUED),
         indexPath: join(config.state, 'audit-index.db'),
       });
     const finding = await findingOf(await open(remembered), rows);
@@ -72,17 +78,22 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
       throw new AcceptError('the log is as it should be: there is nothing to accept');
 
     const kept = `${directory}.before-${now.toISOString().replaceAll(/[:.]/g, '-')}`;
-    await cp(directory, kept, { recursive: true, errorOnExist: true, force: false });
+    await cp(directory, kept, {
+      recursive: true,
+      errorOnExist: true,
+      force: false,
+      filter: (path) => path !== join(directory, LOCK),
+    });
     await writeFile(join(kept, 'remembered.json'), `${JSON.stringify(inWords(remembered), null, 2)}\n`, {
       mode: 0o600,
     });
-    for (const name of INDEX_FILES) await moveIfPresent(join(config.state, name), join(kept, name));
+    for (const name of REMEMBERING_FILES) await moveIfPresent(join(config.state, name), join(kept, name));
 
     const log = await open(undefined);
     const still = log.failure;
     if (still !== undefined) {
       await log.close();
-      for (const name of INDEX_FILES) {
+      for (const name of REMEMBERING_FILES) {
         await rm(join(config.state, name), { force: true });
         await moveIfPresent(join(kept, name), join(config.state, name));
       }

@@ -2,8 +2,12 @@
 
 import { join } from 'node:path';
 import { openAuditLog, type Sequencer } from '../audit/sequencer.ts';
+import { lockDirectory } from '../audit/write/directory-lock.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
+import { RESCUED } from '../audit/write/rescued.ts';
+import { readIfPresent } from '../audit/write/storage.ts';
 import type { LastmileConfig } from '../config/config.ts';
+import { replaceFile } from '../files/replace-file.ts';
 import { everyObject, type KeyCatalog } from '../keys/key-catalog.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
 import { LogSigners, verifierKeyOf } from '../log-key/log-signers.ts';
@@ -52,6 +56,10 @@ export async function openSignedLog(options: {
       log('warn', 'the newest signed tree cannot be remembered', { error: String(error) });
     }
   };
+  using opening = new DisposableStack();
+  opening.use(lockDirectory(config.audit.directory));
+  const stateFiles = new FileStorage(config.state);
+  const rescued = await readIfPresent(stateFiles, RESCUED);
   const audit = await openAuditLog({
     storage: new FileStorage(config.audit.directory),
     origin,
@@ -59,6 +67,12 @@ export async function openSignedLog(options: {
     verifierKeys: verifierKeysIn(catalog, config),
     signedTree: signedTrees.last,
     handedOverSize: options.handedOverSize,
+    rescued,
+    onHalted: async ({ message }, entries) => {
+      log('error', `${message}: nothing is served until that is put right and the broker is started again`);
+      rememberSigned(() => signedTrees.flush());
+      await replaceFile(join(config.state, RESCUED), entries);
+    },
     onSigned: (tree) => rememberSigned(() => signedTrees.signed(tree)),
     indexPath: join(config.state, 'audit-index.db'),
     onWarning: (message, error) => log('warn', message, { error: String(error) }),
@@ -69,6 +83,9 @@ export async function openSignedLog(options: {
     },
   });
   audit.heads.commitEvery(config.audit.headsIntervalMs);
+  // They are in a segment of the log again.
+  if (rescued !== undefined && audit.failure === undefined) await stateFiles.remove(RESCUED);
+  const lock = opening.move();
   const signers = new LogSigners(key, audit, catalog);
   return {
     audit,
@@ -81,7 +98,7 @@ export async function openSignedLog(options: {
           log('warn', 'a checkpoint or key list of the log is not signed yet', { error: String(error) }),
         ),
     close: async () => {
-      await audit.close();
+      await audit.close().finally(() => lock.dispose());
       rememberSigned(() => signedTrees.flush());
     },
   };

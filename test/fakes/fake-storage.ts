@@ -37,6 +37,7 @@ export type Survival = 'promised' | 'all' | 'torn' | 'scattered';
 const RESERVED_BYTES = 100;
 
 class File {
+  readonly id = crypto.randomUUID();
   bytes: Buffer = Buffer.alloc(0);
   durable: Buffer = Buffer.alloc(0);
   /** After a failed write or sync: whoever syncs it again is told off. */
@@ -49,6 +50,7 @@ class File {
 }
 
 class Directory {
+  readonly id = crypto.randomUUID();
   entries = new Map<string, File | Directory>();
   durable = new Map<string, File | Directory>();
 }
@@ -207,8 +209,13 @@ export class FakeStorage implements Storage {
 
   async list(path: string): Promise<string[]> {
     await this.#alive();
-    const node = this.#find(path);
+    const node = path === '.' ? this.#root : this.#find(path);
     return node instanceof Directory ? [...node.entries.keys()] : [];
+  }
+
+  async identify(path: string): Promise<string | undefined> {
+    await this.#alive();
+    return this.#find(path)?.id;
   }
 
   async freeBytes(): Promise<number> {

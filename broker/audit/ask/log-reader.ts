@@ -52,6 +52,11 @@ export class LogReader implements VersionUses {
     return this.#publisher.origin;
   }
 
+  /** Entries before this leaf index were taken out of the log by retention; 0: none. */
+  get prunedBefore(): number {
+    return this.#publisher.prunedBefore;
+  }
+
   /** Durable entries. */
   get size(): number {
     return this.#publisher.durableSize;

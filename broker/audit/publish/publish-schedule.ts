@@ -23,7 +23,7 @@ interface PublishScheduleOptions {
     readonly reservedBytes: number;
   };
   /** Nothing is published after what cannot be gone on with. */
-  readonly inconsistency: AuditError | undefined;
+  readonly inconsistency: () => AuditError | undefined;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
@@ -51,14 +51,15 @@ export class PublishSchedule {
 
   /** @throws AuditError when it could not be written or signed; another attempt is arranged for then */
   async publish(): Promise<void> {
-    const { publisher, inconsistency, onWarning } = this.#options;
-    if (inconsistency !== undefined) throw inconsistency;
+    const { publisher, onWarning } = this.#options;
+    this.#requireConsistent();
     this.#callOff?.();
     this.#callOff = undefined;
     try {
       await publisher.publish();
       this.#failure = undefined;
     } catch (cause) {
+      this.#requireConsistent();
       this.#failure = cause instanceof Error ? cause.message : String(cause);
       if (cause instanceof UnsignedError) {
         onWarning('the audit log could not be signed', cause);
@@ -94,15 +95,20 @@ export class PublishSchedule {
 
   /** The newest checkpoint if it covers so many entries; otherwise one that is made now. @throws AuditError */
   async checkpointCovering(size: number): Promise<SignedCheckpoint> {
-    const { publisher, inconsistency } = this.#options;
+    const { publisher } = this.#options;
     const known = publisher.checkpoint;
     if (known !== undefined && known.treeSize >= size) return known;
-    if (inconsistency !== undefined) throw inconsistency;
+    this.#requireConsistent();
     this.#fresh ??= this.#publishAfterDelay();
     await this.#fresh;
     const signed = publisher.checkpoint;
     if (signed !== undefined && signed.treeSize >= size) return signed;
     throw new AuditError('KEY_UNUSABLE', 'the log is written, and not signed: it has no key yet');
+  }
+
+  #requireConsistent(): void {
+    const inconsistency = this.#options.inconsistency();
+    if (inconsistency !== undefined) throw inconsistency;
   }
 
   async #publishAfterDelay(): Promise<void> {

@@ -3,6 +3,7 @@
 import { formatTreeHead, type TreeHead } from '../tlog/checkpoint.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { parseVerifierKey } from '../tlog/note.ts';
+import { PRUNED, type Pruned } from '../tlog/pruned.ts';
 import { requireTile } from '../tlog/published.ts';
 import {
   bundlePrefix,
@@ -16,6 +17,8 @@ import {
 import type { HashTile, TreeEdge } from '../tlog/tree-edge.ts';
 import type { Batch, EntryRow } from '../write/batch.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
+import { type WholeFile, WholeFiles } from '../write/whole-files.ts';
+import { PrunedPrefix } from './pruned-prefix.ts';
 import { type CheckpointSigner, signNote } from './signers.ts';
 
 export interface SignedCheckpoint {
@@ -32,6 +35,7 @@ export interface Published {
   readonly checkpoint: SignedCheckpoint | undefined;
   /** Partial tiles that may lie about. */
   readonly partials: readonly string[];
+  readonly pruned?: Pruned | undefined;
 }
 
 interface PublisherOptions {
@@ -39,18 +43,17 @@ interface PublisherOptions {
   readonly origin: string;
   /** Entries up to `treeSize` are in published tiles. */
   readonly onPublished: (rows: readonly EntryRow[], treeSize: number) => Promise<void>;
+  /** Rejects when nothing may be published into the directory as it is. */
+  readonly checkDirectory?: () => Promise<void>;
   /** A checkpoint of this tree is durable. */
   readonly onSigned: (tree: Pick<TreeHead, 'treeSize' | 'rootHash'>) => void;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
-export const INCOMING = 'incoming';
 export const TREE_HEAD = 'treehead';
 export const CHECKPOINT = 'checkpoint';
 // Entries hashed into tiles before the event loop gets a turn: about a millisecond.
 const ENTRIES_PER_TURN = 1024;
-// Half of libuv's threads: the other half is for the segment that everybody waits for.
-const FILES_AT_A_TIME = 2;
 
 /**
  * Turns durable entries into what C2SP tlog-tiles publishes: entry bundles, tiles of hashes, a signed checkpoint.
@@ -61,6 +64,9 @@ const FILES_AT_A_TIME = 2;
  * the next attempt begins again from the same tree.
  */
 export class Publisher {
+  readonly pruned: PrunedPrefix;
+  /** Writes into the log's directory, until `stop`. */
+  readonly files: WholeFiles;
   readonly #options: PublisherOptions;
   #edge: TreeEdge;
   #bundle: Uint8Array;
@@ -71,8 +77,6 @@ export class Publisher {
   /** Rows of the entries that were published last, until `onPublished` is done with them. */
   #justPublished: readonly EntryRow[] = [];
   #taken = Promise.withResolvers<void>();
-  #incoming = 0;
-  readonly #directories = new Set(['.', INCOMING]);
   #partials: Set<string>;
   #checkpointPartials: ReadonlySet<string> = new Set();
   #queued: Promise<void> | undefined;
@@ -81,6 +85,8 @@ export class Publisher {
 
   constructor(published: Published, options: PublisherOptions) {
     this.#options = options;
+    this.pruned = new PrunedPrefix(published.pruned);
+    this.files = new WholeFiles(options.storage, () => this.#requireRunning());
     this.#edge = published.edge;
     this.#bundle = published.bundle;
     this.#checkpoint = published.checkpoint;
@@ -95,6 +101,16 @@ export class Publisher {
   /** Entries in published tiles. */
   get treeSize(): number {
     return this.#edge.size;
+  }
+
+  /** Entries before this leaf index were taken out of the log by retention; 0: none. */
+  get prunedBefore(): number {
+    return this.pruned.size;
+  }
+
+  /** Durable and not published, from leaf index `treeSize` on. */
+  get waiting(): readonly Batch[] {
+    return this.#waiting;
   }
 
   get checkpoint(): SignedCheckpoint | undefined {
@@ -172,8 +188,9 @@ export class Publisher {
   async #extend(): Promise<void> {
     const batches = [...this.#waiting];
     if (batches.length === 0) return;
+    await this.#options.checkDirectory?.();
     const edge = this.#edge.clone();
-    const files: { readonly path: string; readonly bytes: Uint8Array }[] = [];
+    const files: WholeFile[] = [];
     const addTile = (tile: HashTile): void => {
       files.push({ path: tilePath(tile), bytes: tile.bytes });
     };
@@ -209,9 +226,11 @@ export class Publisher {
     }
     for (const tile of edge.partialTiles()) addTile(tile);
 
-    await this.#writeFiles(files);
+    await this.files.write(files);
+    // Once more: a new tree head would hide that an older copy was put back meanwhile.
+    await this.#options.checkDirectory?.();
     const head = formatTreeHead({ origin: this.#options.origin, treeSize: edge.size, rootHash: edge.root() });
-    await this.#writeFiles([{ path: TREE_HEAD, bytes: Buffer.from(head) }]);
+    await this.files.write([{ path: TREE_HEAD, bytes: Buffer.from(head) }]);
 
     this.#edge = edge;
     this.#justPublished = batches.flatMap(({ rows }) => rows);
@@ -232,49 +251,11 @@ export class Publisher {
     const text = formatTreeHead({ origin: this.#options.origin, treeSize, rootHash });
     this.#requireRunning();
     const note = await signNote(text, this.#signers);
-    await this.#writeFiles([{ path: CHECKPOINT, bytes: Buffer.from(note) }]);
+    await this.files.write([{ path: CHECKPOINT, bytes: Buffer.from(note) }]);
     this.#checkpoint = { note, treeSize };
     this.#checkpointPartials = partialsOf(treeSize);
     this.#options.onSigned({ treeSize, rootHash });
     await this.#removeOldPartials();
-  }
-
-  /** All of them durable, under their names, when it resolves. */
-  async #writeFiles(files: readonly { readonly path: string; readonly bytes: Uint8Array }[]): Promise<void> {
-    const queue = files.values();
-    const lanes = Array.from({ length: Math.min(FILES_AT_A_TIME, files.length) }, async () => {
-      for (const { path, bytes } of queue) await this.#writeFile(path, bytes);
-    });
-    // All lanes end before anything is done about a failure in one of them.
-    const failed = (await Promise.allSettled(lanes)).find((lane) => lane.status === 'rejected');
-    if (failed !== undefined) throw failed.reason;
-    const directories = new Set(files.map(({ path }) => parentOf(path)));
-    for (const directory of directories) await this.#options.storage.syncDirectory(directory);
-  }
-
-  async #writeFile(path: string, bytes: Uint8Array): Promise<void> {
-    const { storage } = this.#options;
-    await this.#makeDirectories(parentOf(path));
-    this.#requireRunning();
-    const temporary = `${INCOMING}/${this.#incoming++}`;
-    const file = await storage.create(temporary);
-    try {
-      await file.append(bytes);
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-    this.#requireRunning();
-    await storage.rename(temporary, path);
-  }
-
-  async #makeDirectories(directory: string): Promise<void> {
-    if (this.#directories.has(directory)) return;
-    const parent = parentOf(directory);
-    await this.#makeDirectories(parent);
-    await this.#options.storage.makeDirectory(directory);
-    await this.#options.storage.syncDirectory(parent);
-    this.#directories.add(directory);
   }
 
   /** Partial tiles that neither the newest tree nor the newest checkpoint needs. Leftovers do no harm. */
@@ -308,7 +289,13 @@ export class Publisher {
     const width = tileWidth(this.treeSize, 0, index);
     if (width === 0) return new Uint8Array(0);
     if (width < TILE_WIDTH) return this.#bundle;
-    return await this.#published({ level: 'entries', index, width });
+    const isPruned = (): boolean => index * TILE_WIDTH < this.prunedBefore;
+    try {
+      if (!isPruned()) return await this.#published({ level: 'entries', index, width });
+    } catch (error) {
+      if (!isPruned()) throw error;
+    }
+    return await this.pruned.bundle(index, await this.readTile(0, index));
   }
 
   /** @throws MissingError when somebody took it away; TlogError */
@@ -345,8 +332,10 @@ export class Publisher {
       const rootHash = this.#edge.root();
       return Buffer.from(formatTreeHead({ origin: this.#options.origin, treeSize: this.treeSize, rootHash }));
     }
+    if (path === PRUNED) return this.pruned.current?.bytes;
     const name = parseTilePath(path);
     if (name === undefined) return undefined;
+    if (name.level === 'entries' && name.index * TILE_WIDTH < this.prunedBefore) return undefined;
     const level = name.level === 'entries' ? 0 : name.level;
     if (tileWidth(this.treeSize, level, name.index) < name.width) return undefined;
     if (name.level === 'entries') return bundlePrefix(await this.#readBundle(name.index), name.width);
@@ -362,11 +351,6 @@ function entriesOf({ body, rows }: Batch): Uint8Array[] {
     at = end;
     return entry;
   });
-}
-
-function parentOf(path: string): string {
-  const at = path.lastIndexOf('/');
-  return at < 0 ? '.' : path.slice(0, at);
 }
 
 /** Paths of the partial tiles of a tree. */

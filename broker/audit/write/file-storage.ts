@@ -1,7 +1,7 @@
 /** `Storage` in a directory of a local file system. */
 
 import { constants } from 'node:fs';
-import { type FileHandle, mkdir, open, readdir, readFile, rename, rm, statfs } from 'node:fs/promises';
+import { type FileHandle, mkdir, open, readdir, readFile, rename, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { told, writeWhole } from './file-handle.ts';
 import { ReservingFile } from './reserving-file.ts';
@@ -81,6 +81,16 @@ export class FileStorage implements Storage {
       return await told(path, readdir(this.#at(path)));
     } catch (error) {
       if (error instanceof StorageError && error.reason === 'not-found') return [];
+      throw error;
+    }
+  }
+
+  async identify(path: string): Promise<string | undefined> {
+    try {
+      const { dev, ino } = await told(path, stat(this.#at(path), { bigint: true }));
+      return `${dev}:${ino}`;
+    } catch (error) {
+      if (error instanceof StorageError && error.reason === 'not-found') return undefined;
       throw error;
     }
   }

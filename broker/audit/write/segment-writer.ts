@@ -1,12 +1,15 @@
 /** Writes batches to segments, all that wait in one write, and starts a new segment after every failure. */
 
+import { TlogError } from '../tlog/hash.ts';
 import type { Batch } from './batch.ts';
 import { type Clock, sleep } from './clock.ts';
-import { encodeBatch, SEGMENTS, segmentPath } from './segment.ts';
+import { encodeBatch, SEGMENTS, segmentGeneration, segmentPath } from './segment.ts';
 import { type DurableFile, type Storage, StorageError } from './storage.ts';
 
 const FIRST_RETRY_MS = 50;
 const LAST_RETRY_MS = 1000;
+/** More than another writer can begin before it looks: it does so before each. */
+const GENERATIONS_AHEAD = 2;
 
 interface SegmentWriterOptions {
   readonly storage: Storage;
@@ -21,6 +24,8 @@ interface SegmentWriterOptions {
   readonly take: () => Batch | undefined;
   /** What a write has to wait for before it may go on; undefined: nothing. */
   readonly room: () => Promise<void> | undefined;
+  /** Rejects when no segment may be begun in the directory as it is. */
+  readonly checkDirectory: () => Promise<void>;
   /** These, and all before them, are on disk. */
   readonly onDurable: (batches: readonly Batch[]) => void;
   /** Writing failed; it is tried again until it works. */
@@ -47,6 +52,8 @@ export class SegmentWriter {
   readonly #options: SegmentWriterOptions;
   #generation: number;
   #current: { readonly file: DurableFile; readonly path: string; bytes: number; endLeaf: number } | undefined;
+  /** The newest segment that was begun, and `Storage.identify` of it; undefined once this writer has removed it. */
+  #newest: { readonly path: string; readonly identity: string | undefined } | undefined;
   readonly #pending: Batch[] = [];
   #retired: Segment[] = [];
   #isScheduled = false;
@@ -88,6 +95,31 @@ export class SegmentWriter {
     if (file !== undefined) await this.#release(file);
   }
 
+  /** Taken and not acknowledged. */
+  get pending(): readonly Batch[] {
+    return this.#pending;
+  }
+
+  /** @throws TlogError when another writer has begun a segment, or the newest one is not where it was */
+  async requireOwnSegments(): Promise<void> {
+    const { storage } = this.#options;
+    const newest = this.#newest;
+    const identity = newest && (await storage.identify(newest.path));
+    const highest = Math.max(...(await storage.list(SEGMENTS)).map((name) => segmentGeneration(name) ?? 0));
+    // The next broker may have the log by now.
+    if (this.#isStopped) return;
+    if (highest >= this.#generation) {
+      // An empty segment ahead of its own tells the other writer the same: its log may lack what this one has acknowledged.
+      const sign = storage.create(segmentPath(0, highest + GENERATIONS_AHEAD)).then((file) => file.close());
+      await this.#attempt('cannot tell the other writer to stop', sign);
+      throw new TlogError('another process writes its directory, although that is locked');
+    }
+    if (newest === this.#newest && identity !== newest?.identity)
+      throw new TlogError(
+        `its directory was deleted or replaced: ${newest?.path} is ${identity === undefined ? 'gone' : 'another file'}`,
+      );
+  }
+
   /** The next batch goes into a new segment. */
   endSegment(): void {
     if (this.#current !== undefined) this.#current.bytes = Number.POSITIVE_INFINITY;
@@ -96,6 +128,7 @@ export class SegmentWriter {
   /** Removes segments of which every entry is below `treeSize`, being published. */
   async removePublished(treeSize: number): Promise<void> {
     const removable = this.#retired.filter((segment) => segment.endLeaf <= treeSize);
+    if (removable.some(({ path }) => path === this.#newest?.path)) this.#newest = undefined;
     for (const { path } of removable) await this.#options.storage.remove(path);
     this.#retired = this.#retired.filter((segment) => !removable.includes(segment));
   }
@@ -142,9 +175,9 @@ export class SegmentWriter {
     );
     const last = batches.at(-1)!;
     const endLeaf = last.firstLeaf + last.rows.length;
-    if (this.#current !== undefined && this.#current.bytes > this.#options.segmentBytes)
+    if (this.#current === undefined || this.#current.bytes > this.#options.segmentBytes) {
+      await this.#options.checkDirectory();
       await this.#abandonCurrent();
-    if (this.#current === undefined) {
       await this.#begin(batches[0]!.firstLeaf, bytes, endLeaf);
       return;
     }
@@ -159,11 +192,13 @@ export class SegmentWriter {
     let file: DurableFile | undefined;
     try {
       file = await storage.createDurable(path);
+      const identity = await storage.identify(path);
       await file.append(bytes);
       await storage.syncDirectory(SEGMENTS);
       const read = await storage.read(path);
       if (!bytes.equals(read.subarray(0, bytes.length)))
         throw new Error(`${path} does not read back as it was written`);
+      this.#newest = { path, identity };
     } catch (error) {
       if (error instanceof StorageError && error.reason === 'exists') throw error;
       // Nothing in it was acknowledged, and all of it is still in memory.

@@ -30,6 +30,8 @@ export interface Storage {
   syncDirectory(path: string): Promise<void>;
   /** Names in a directory; none when there is no such directory. */
   list(path: string): Promise<string[]>;
+  /** What tells a file or directory from another that took its name; undefined when there is none. */
+  identify(path: string): Promise<string | undefined>;
   /** Bytes that this process may still write. */
   freeBytes(): Promise<number>;
 }

@@ -1,0 +1,102 @@
+/** Everything that a log goes on from when it is opened: its recovered files, its index and the heads of its subjects. */
+
+import { LogIndex } from './ask/log-index.ts';
+import { missingFrom } from './ask/log-reader.ts';
+import { AuditError } from './entry/entry.ts';
+import { parseEntry } from './entry/entry-format.ts';
+import { HeadsHistory } from './heads/heads-history.ts';
+import type { AuditLogOptions } from './options.ts';
+import { catchUp, type Recovered, recover } from './recovery.ts';
+import { TlogError } from './tlog/hash.ts';
+import { SNAPSHOTS } from './tlog/heads/snapshot.ts';
+import { SubjectHeads } from './tlog/heads/subject-heads.ts';
+import { MissingError } from './tlog/published.ts';
+import { TreeEdge } from './tlog/tree-edge.ts';
+import { SEGMENTS } from './write/segment.ts';
+import { INCOMING } from './write/whole-files.ts';
+
+export interface FoundLog {
+  readonly index: LogIndex;
+  readonly recovered: Recovered;
+  readonly heads: SubjectHeads;
+  readonly history: HeadsHistory;
+  /** `detail` of the entry `log.open`. */
+  readonly opening?: ReturnType<typeof openingOf>;
+  /** Why it cannot be gone on with; it then looks empty. */
+  readonly inconsistency?: AuditError;
+}
+
+/** @throws AuditError when the directory cannot be read, or another broker has the index open */
+export async function findLog(options: AuditLogOptions): Promise<FoundLog> {
+  let index: LogIndex;
+  try {
+    index = new LogIndex(options.indexPath);
+  } catch (cause) {
+    throw new AuditError(
+      'AUDIT_UNAVAILABLE',
+      'the index of the audit log cannot be opened: is another broker using it?',
+      cause,
+    );
+  }
+  const history = new HeadsHistory(options.storage, options.onWarning);
+  try {
+    const { recovered, heads } = await prepare(options, index, history);
+    return { index, recovered, heads, history, opening: openingOf(recovered) };
+  } catch (cause) {
+    if (cause instanceof TlogError) {
+      const failure =
+        cause instanceof MissingError
+          ? missingFrom(cause)
+          : new AuditError('AUDIT_INCONSISTENT', `the audit log is inconsistent: ${cause.message}`, cause);
+      return { index, recovered: NOTHING, heads: new SubjectHeads(), history, inconsistency: failure };
+    }
+    index.close();
+    throw new AuditError('AUDIT_UNAVAILABLE', 'the audit log cannot be opened', cause);
+  }
+}
+
+const NOTHING: Recovered = {
+  published: { edge: new TreeEdge(), bundle: new Uint8Array(0), checkpoint: undefined, partials: [] },
+  batches: [],
+  segments: [],
+  nextGeneration: 1,
+  tornBytes: 0,
+  lastEntry: undefined,
+};
+
+function verifierKeysOf({ verifierKeys, signer }: AuditLogOptions): readonly string[] {
+  return verifierKeys ?? (signer === undefined ? [] : [signer.verifierKey]);
+}
+
+async function prepare(options: AuditLogOptions, index: LogIndex, history: HeadsHistory) {
+  const { storage, origin, signedTree, rescued, handedOverSize = 0 } = options;
+  for (const directory of [SEGMENTS, INCOMING, SNAPSHOTS]) await storage.makeDirectory(directory);
+  await storage.syncDirectory('.');
+  const recovered = await recover({
+    storage,
+    origin,
+    signedTree,
+    rescued,
+    verifierKeys: verifierKeysOf(options),
+  });
+  const size = recovered.batches.reduce((sum, { rows }) => sum + rows.length, recovered.published.edge.size);
+  if (size < handedOverSize)
+    throw new TlogError(`the log has ${size} entries, ${handedOverSize} were handed over`);
+  await catchUp(index, recovered, storage);
+  const heads = await history.headsAt(recovered.published.edge.size);
+  for (const { rows } of recovered.batches)
+    for (const { subject, seq, hash, leaf } of rows) heads.set({ subject, seq, head: hash, leaf });
+  return { recovered, heads };
+}
+
+function openingOf({ lastEntry, tornBytes, batches }: Recovered) {
+  const last = lastEntry === undefined ? undefined : parseEntry(lastEntry);
+  const wasClosed = last === undefined || (last.kind === 'log' && last.operation === 'log.close');
+  const recovered = batches.reduce((sum, { rows }) => sum + rows.length, 0);
+  return {
+    previous: last === undefined ? 'none' : wasClosed ? 'closed' : 'crashed',
+    recoveredEntries: recovered,
+    tornBytes,
+    refusalCountsLost: !wasClosed,
+  };
+}

@@ -1,0 +1,48 @@
+import { expect, it } from 'vitest';
+import {
+  formatPruned,
+  PRUNE_OPERATION,
+  parsePruned,
+  prunedBody,
+  readPruned,
+  requireOnRecord,
+} from './pruned.ts';
+
+const json = (value: unknown) => Buffer.from(JSON.stringify(value));
+const file = (size: number, recordedAt: number, ...leaves: number[]) =>
+  formatPruned(
+    size,
+    recordedAt,
+    prunedBody(
+      '{}',
+      leaves.map((leaf) => json({ leaf })),
+    ),
+  );
+
+it('reads back what was written', async () => {
+  const pruned = await readPruned({ read: async () => file(256, 300, 3, 7) });
+  expect([pruned?.size, pruned?.recordedAt, [...pruned!.entries.keys()]]).toEqual([256, 300, [3, 7]]);
+});
+
+it.each([
+  ['a part of an entry bundle', file(100, 300)],
+  ['a record that is pruned itself', file(256, 255)],
+  ['entries out of order', file(256, 300, 7, 3)],
+  ['an entry that is not pruned', file(256, 300, 256)],
+])('refuses %s', (_, bytes) => {
+  expect(() => parsePruned(bytes)).toThrow(/malformed/);
+});
+
+it("counts only with the log's own record of that very file", () => {
+  const pruned = parsePruned(file(256, 300, 3, 7));
+  const record = {
+    subject: 'lastmile',
+    kind: 'log',
+    operation: PRUNE_OPERATION,
+    detail: { size: 256, sha256: pruned.digest },
+  };
+  requireOnRecord(pruned, json(record));
+  expect(() => requireOnRecord(pruned, json({ ...record, subject: 'spiffe://a/b' }))).toThrow();
+  expect(() => requireOnRecord(parsePruned(file(256, 300, 3)), json(record))).toThrow();
+  expect(() => requireOnRecord({ ...pruned, size: 512 }, json(record))).toThrow();
+});

@@ -1,0 +1,82 @@
+/** The file `pruned`: where a log's entries begin after retention, and what is kept of those before. Format: ../retention/README.md. */
+
+import { hash } from 'node:crypto';
+import { parseCount, TlogError } from './hash.ts';
+import type { PublishedLog } from './published.ts';
+import { TILE_WIDTH } from './tile.ts';
+
+export const PRUNED = 'pruned';
+export const PRUNE_OPERATION = 'log.prune';
+const HEADER = 'lastmile-pruned-v1';
+
+/** What the file says. Anybody can write one: it counts only after `requireOnRecord`, with an entry that a checkpoint covers. */
+export interface Pruned {
+  /** Entries before this leaf index are pruned; a multiple of 256. */
+  readonly size: number;
+  /** Leaf index of the `log.prune` entry that says so. */
+  readonly recordedAt: number;
+  /** SHA-256, hex, of the file after its first line. */
+  readonly digest: string;
+  /** Totals over the pruned entries, as JSON. */
+  readonly sums: string;
+  /** Entries that are kept for good, by leaf index, oldest first. */
+  readonly entries: ReadonlyMap<number, Uint8Array>;
+  /** The whole file. */
+  readonly bytes: Uint8Array;
+}
+
+/** The file after its first line. Canonical JSON has no line break, so an entry is one line. */
+export function prunedBody(sums: string, entries: Iterable<Uint8Array>): Buffer {
+  return Buffer.concat([Buffer.from(sums), ...entries].flatMap((line) => [line, Uint8Array.of(10)]));
+}
+
+export function formatPruned(size: number, recordedAt: number, body: Uint8Array): Buffer {
+  return Buffer.concat([Buffer.from(`${HEADER} ${size} ${recordedAt}\n`), body]);
+}
+
+/** @throws TlogError */
+export function parsePruned(bytes: Uint8Array): Pruned {
+  const [first = '', sums = '', ...lines] = Buffer.from(bytes).toString().split('\n');
+  const malformed = new TlogError(`the file ${PRUNED} is malformed`);
+  const [header, ...counts] = first.split(' ');
+  if (header !== HEADER || !/^[1-9]\d{0,14} [1-9]\d{0,14}$/.test(counts.join(' ')) || lines.pop() !== '')
+    throw malformed;
+  const [size, recordedAt] = counts.map(parseCount) as [number, number];
+  if (size % TILE_WIDTH !== 0 || recordedAt < size) throw malformed;
+  const entries = new Map<number, Uint8Array>();
+  let last = -1;
+  for (const line of lines) {
+    const entry = Buffer.from(line);
+    const leaf = Number(fieldsOf(entry).leaf);
+    if (!Number.isInteger(leaf) || leaf <= last || leaf >= size) throw malformed;
+    entries.set(leaf, entry);
+    last = leaf;
+  }
+  return { size, recordedAt, digest: hash('sha256', bytes.subarray(first.length + 1)), sums, entries, bytes };
+}
+
+/** Undefined: nothing is pruned. Of a log that grows, read it before the checkpoint. @throws TlogError */
+export async function readPruned({ read }: Pick<PublishedLog, 'read'>): Promise<Pruned | undefined> {
+  const bytes = await read(PRUNED);
+  return bytes && parsePruned(bytes);
+}
+
+/** @param entry the one at `recordedAt` @throws TlogError unless it is the log's own record of exactly this file */
+export function requireOnRecord({ size, recordedAt, digest }: Pruned, entry: Uint8Array | undefined): void {
+  const { subject, kind, operation, detail } = fieldsOf(entry);
+  const isRecord = subject === 'lastmile' && kind === 'log' && operation === PRUNE_OPERATION;
+  if (isRecord && detail?.size === size && detail.sha256 === digest) return;
+  throw new TlogError(`the file ${PRUNED} is not the one that entry ${recordedAt} records`);
+}
+
+type Fields = Record<string, unknown>;
+
+/** None of what is no JSON. */
+function fieldsOf(entry: Uint8Array | undefined): Fields & { readonly detail?: Fields | null } {
+  try {
+    return JSON.parse(Buffer.from(entry ?? []).toString()) ?? {};
+  } catch (error) {
+    if (error instanceof SyntaxError) return {};
+    throw error;
+  }
+}

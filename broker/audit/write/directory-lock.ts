@@ -1,0 +1,33 @@
+/** The lock of a log's directory. Node has no flock(2); SQLite takes a lock of fcntl(2), which ends with its process. */
+
+import { chmodSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { AuditError } from '../entry/entry.ts';
+
+export const LOCK = 'lock';
+const SQLITE_BUSY = 5;
+
+/**
+ * Holds the empty file `lock` until the result is disposed of. This process must not read that file meanwhile: closing any
+ * descriptor of it ends the lock.
+ *
+ * @throws AuditError when somebody else has it, or it cannot be taken
+ */
+export function lockDirectory(directory: string): Disposable {
+  const path = join(directory, LOCK);
+  let db: DatabaseSync | undefined;
+  try {
+    db = new DatabaseSync(path);
+    chmodSync(path, 0o600);
+    db.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');
+    return db;
+  } catch (cause) {
+    db?.close();
+    const message =
+      (cause as { errcode?: number }).errcode === SQLITE_BUSY
+        ? `another broker writes the audit log in ${directory}: a log has one writer at a time`
+        : `${path} cannot be locked: ${(cause as Error).message}`;
+    throw new AuditError('AUDIT_UNAVAILABLE', message, cause);
+  }
+}

@@ -1,0 +1,126 @@
+// On real files: what goes wrong here is that an open file outlives its name.
+
+import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import type { AuditLogOptions } from '../../../broker/audit/options.ts';
+import { lockDirectory } from '../../../broker/audit/write/directory-lock.ts';
+import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
+import { AuditLogFixture, draftOf } from '../../fakes/audit-log-fixture.ts';
+
+const INCONSISTENT = { reason: 'AUDIT_INCONSISTENT' };
+const recursive = { recursive: true };
+
+/** A running log, and a copy of it from one publication ago. */
+async function running() {
+  const root = mkdtempSync(join(tmpdir(), 'lastmile-disturbed-'));
+  const [directory, older] = [join(root, 'log'), join(root, 'older')];
+  mkdirSync(directory);
+  const fixture = new AuditLogFixture();
+  onTestFinished(() => fixture.close().finally(() => rmSync(root, recursive)));
+  const open = (more?: Partial<AuditLogOptions>) =>
+    fixture.open({ storage: new FileStorage(directory), ...more });
+  const halted = Promise.withResolvers<Uint8Array>();
+  const log = await open({ onHalted: async (_, rescued) => halted.resolve(rescued) });
+  await log.publish();
+  cpSync(directory, older, recursive);
+  await log.append(draftOf('a'));
+  await log.publish();
+  return { fixture, directory, older, open, log, halted: halted.promise };
+}
+
+function replace(directory: string, by: string): void {
+  rmSync(directory, recursive);
+  cpSync(by, directory, recursive);
+}
+
+describe.each<[string, (directory: string, older: string) => void, RegExp]>([
+  ['deleted', (directory) => rmSync(directory, recursive), /deleted or replaced/],
+  [
+    'stripped of its tiles',
+    (directory) => rmSync(join(directory, 'tile'), recursive),
+    /entries were deleted/,
+  ],
+  ['replaced by an older copy', replace, /deleted or replaced/],
+  [
+    'given an older tree head',
+    (directory, older) => cpSync(join(older, 'treehead'), join(directory, 'treehead')),
+    /has 1 entries, 2 were published/,
+  ],
+  [
+    'replaced by a copy of this very moment',
+    (directory) => {
+      cpSync(directory, `${directory}.now`, recursive);
+      replace(directory, `${directory}.now`);
+    },
+    /another file/,
+  ],
+])('a directory that is %s', (_, disturb, finding) => {
+  it('halts an idle log within one checkpoint interval', async () => {
+    const { fixture, directory, older, log, halted } = await running();
+    disturb(directory, older);
+    fixture.clock.advance(1000);
+    await halted;
+    expect(log.failure?.message).toMatch(finding);
+    await expect(log.append(draftOf('a'))).rejects.toMatchObject(INCONSISTENT);
+  });
+
+  it('is not published into, and nothing more is signed', async () => {
+    const { fixture, directory, older, log } = await running();
+    await log.append(draftOf('a'));
+    disturb(directory, older);
+    await expect(log.publish()).rejects.toMatchObject(INCONSISTENT);
+    expect(existsSync(join(directory, 'tile/entries/000.p/3'))).toBe(false);
+    expect(fixture.signer.signed).toHaveLength(2);
+  });
+
+  it('gets no new segment, which would hide that', async () => {
+    const { directory, older, log } = await running();
+    disturb(directory, older);
+    log.endSegment();
+    await expect(log.append(draftOf('a'))).rejects.toMatchObject(INCONSISTENT);
+  });
+});
+
+it('entries that were acknowledged into a deleted file come back at the next start, and refuse an older copy', async () => {
+  const { directory, older, open, log, halted } = await running();
+  cpSync(directory, `${directory}.now`, recursive);
+  rmSync(directory, recursive);
+  const { leafIndex } = await log.append(draftOf('late'));
+  await expect(log.publish()).rejects.toMatchObject(INCONSISTENT);
+  const rescued = await halted;
+
+  renameSync(older, directory);
+  expect((await open({ rescued })).failure).toMatchObject(INCONSISTENT);
+
+  replace(directory, `${directory}.now`);
+  const again = await open({ rescued });
+  await again.publish();
+  expect(String(await again.reader.getEntry(leafIndex))).toContain('example.org/late');
+});
+
+describe('two writers', () => {
+  it('cannot both have the lock', async () => {
+    const { directory } = await running();
+    {
+      using _first = lockDirectory(directory);
+      expect(() => lockDirectory(directory)).toThrow(/another broker writes/);
+    }
+    using _next = lockDirectory(directory);
+  });
+
+  it('both halt where the lock lies, no size is signed twice, and a place that was given twice stops the next start', async () => {
+    const { fixture, open, log: first, halted } = await running();
+    const second = await open();
+    await first.append(draftOf('first'));
+    await second.publish();
+    await expect(first.publish()).rejects.toThrow(/another process writes/);
+    await second.append(draftOf('second'));
+    await expect(second.publish()).rejects.toThrow(/another process writes/);
+    expect(fixture.signer.signed.map((text) => text.split('\n')[1])).toEqual(['1', '2', '3']);
+    expect((await open({ rescued: await halted })).failure?.message).toMatch(
+      /entry 2 is not the one that was acknowledged/,
+    );
+  });
+});
