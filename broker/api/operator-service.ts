@@ -1,5 +1,6 @@
 /** Puts the methods of Admin and Audit together. */
 
+import { type AskedLog, serveQuestions } from './control/audit/question-service.ts';
 import { type AuditServices, serveAudit } from './control/audit-service.ts';
 import { type BrokerControl, serveBroker } from './control/broker-service.ts';
 import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
@@ -28,6 +29,7 @@ export interface OperatorServices
     WorkerServices,
     FreezeServices,
     AuditServices {
+  readonly reader: AuditServices['reader'] & AskedLog;
   readonly destructions: DestructionServices['destructions'];
   readonly certificates: CertificateServices['certificates'];
   /** GetStatusResponse, but for what is known here. */
@@ -71,6 +73,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveConfiguration(methods, services.configuration);
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);
+  serveQuestions(methods, services.reader);
   serveAudit(methods, services);
   return handlers;
 }

@@ -30,7 +30,7 @@ export interface FoundLog {
 export async function findLog(options: AuditLogOptions): Promise<FoundLog> {
   let index: LogIndex;
   try {
-    index = new LogIndex(options.indexPath);
+    index = new LogIndex(options.indexPath, options.onWarning);
   } catch (cause) {
     throw new AuditError(
       'AUDIT_UNAVAILABLE',

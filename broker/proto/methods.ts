@@ -88,6 +88,7 @@ const ADMIN = [
   'Unfreeze',
   'ListFreezes',
   'AcceptClock',
+  'RebuildAuditIndex',
   'UpgradeBroker',
   'RollBackBroker',
   'GetUpgrade',
@@ -104,6 +105,8 @@ const ADMIN = [
 ] as const;
 const AUDIT = [
   'Query',
+  'Count',
+  'Tail',
   'CountUses',
   'GetEntry',
   'GetEvidence',
@@ -147,7 +150,7 @@ function number(service: ServiceName, names: readonly string[], first: number): 
     name,
     path: `/lastmile.v1.${service}/${name}`,
     streaming: name === 'SignStream',
-    isWatch: name === 'WatchKeys' || name === 'Watch',
+    isWatch: name === 'WatchKeys' || name === 'Watch' || name === 'Tail',
   }));
 }
 

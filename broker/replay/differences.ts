@@ -100,7 +100,7 @@ export class Differences {
       ...(left === '' ? [] : [`not put back: ${left}`]),
     ];
     found.push(
-      `the state was older than the log when the broker started${this.#range()}; ${parts.join('; ')}. Find out who put an older copy of the state there, or lost it; ${lastmile`audit list --operation state.replay`} names them`,
+      `the state was older than the log when the broker started${this.#range()}; ${parts.join('; ')}. Find out who put an older copy of the state there, or lost it; ${lastmile`audit query --operation state.replay`} names them`,
     );
     return found;
   }

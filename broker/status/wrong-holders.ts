@@ -16,6 +16,6 @@ export function wrongHolderWarnings(requests: RequestCounter): readonly string[]
       0,
     );
     if (times === 0) return [];
-    return `${what} and refused (${reason}, ${times} since the start): it was stolen, or its workload changed keys; see ${lastmile`audit list --decision deny`}`;
+    return `${what} and refused (${reason}, ${times} since the start): it was stolen, or its workload changed keys; see ${lastmile`audit query --decision deny`}`;
   });
 }

@@ -114,6 +114,7 @@ const ADMIN_METHODS = [
   'Admin.Unfreeze',
   'Admin.ListFreezes',
   'Admin.AcceptClock',
+  'Admin.RebuildAuditIndex',
   'Admin.UpgradeBroker',
   'Admin.RollBackBroker',
   'Admin.GetUpgrade',
@@ -130,6 +131,8 @@ const ADMIN_METHODS = [
 ] as const;
 const AUDIT_METHODS = [
   'Audit.Query',
+  'Audit.Count',
+  'Audit.Tail',
   'Audit.CountUses',
   'Audit.GetEntry',
   'Audit.GetEvidence',

@@ -185,8 +185,27 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: any,
   },
+  // Questions and their index know nothing of a running log: an auditor's command line asks a copy with the same code.
+  'broker/audit/question/': {
+    local: [ENTRY, 'policy/names/', 'policy/rule/scope.ts'],
+    packages: [],
+    builtins: [],
+  },
+  'broker/audit/search/': {
+    local: ['broker/audit/question/', ENTRY, 'broker/audit/tlog/', FILES],
+    packages: [],
+    builtins: any,
+  },
   'broker/audit/ask/': {
-    local: ['broker/audit/publish/', 'broker/audit/write/', ENTRY, 'broker/audit/tlog/', FILES],
+    local: [
+      'broker/audit/question/',
+      'broker/audit/search/',
+      'broker/audit/publish/',
+      'broker/audit/write/',
+      ENTRY,
+      'broker/audit/tlog/',
+      FILES,
+    ],
     packages: [],
     builtins: any,
   },
@@ -459,6 +478,10 @@ export const RULES: Readonly<Record<string, Rule>> = {
       // What it has written in place is durable, as the broker's own files are.
       FILES,
       'broker/audit/tlog/',
+      // It asks a copy of a log as the broker asks its own.
+      ENTRY,
+      'broker/audit/question/',
+      'broker/audit/search/',
       ACT,
       'broker/approvals/logged/',
       'policy/',

@@ -29,12 +29,14 @@ describe('a look into the log', () => {
   function endless(): { readonly asked: Promise<AbortSignal> } {
     const { promise: asked, resolve } = Promise.withResolvers<AbortSignal>();
     Object.assign(services.reader, {
-      queryPage: (_filter: unknown, signal: AbortSignal) => {
-        resolve(signal);
-        return new Promise((_resolve, reject) =>
-          signal.addEventListener('abort', () => reject(signal.reason as Error)),
-        );
-      },
+      questions: ({ signal }: { signal: AbortSignal }) => ({
+        page: () => {
+          resolve(signal);
+          return new Promise((_resolve, reject) =>
+            signal.addEventListener('abort', () => reject(signal.reason as Error)),
+          );
+        },
+      }),
     });
     return { asked };
   }

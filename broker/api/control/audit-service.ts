@@ -1,11 +1,10 @@
 /** The methods of Audit: entries for operators, and what proves them. */
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
-import { compileScope, spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
-import { DEFAULT_LIMIT, type EntryFilter, type EntryPage, MAX_LIMIT } from '../../audit/ask/query.ts';
-import { isOfVersion, useTotals } from '../../audit/ask/use-totals.ts';
+import { compileScope } from '../../../policy/rule/scope.ts';
+import type { EntryFilter, EntryPage } from '../../audit/ask/query.ts';
+import { useTotals } from '../../audit/ask/use-totals.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
-import { ENTRY_KINDS } from '../../audit/entry/entry-format.ts';
 import { KEPT, type KeptEvidence } from '../../audit/evidence/kept-evidence.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { Failure } from '../../failure/failure.ts';
@@ -15,9 +14,8 @@ import type { GetCheckpointRequest__Output } from '../../proto/gen/lastmile/v1/G
 import type { GetEntryRequest__Output } from '../../proto/gen/lastmile/v1/GetEntryRequest.ts';
 import type { GetEvidenceRequest__Output } from '../../proto/gen/lastmile/v1/GetEvidenceRequest.ts';
 import type { GetProofRequest__Output } from '../../proto/gen/lastmile/v1/GetProofRequest.ts';
-import type { QueryRequest__Output } from '../../proto/gen/lastmile/v1/QueryRequest.ts';
 import type { ReadTileRequest__Output } from '../../proto/gen/lastmile/v1/ReadTileRequest.ts';
-import { instant, requireExactNames } from './filter-values.ts';
+import { instant } from './filter-values.ts';
 import { bounded, type OperatorMethods, whileWanted } from './operator-methods.ts';
 
 /** The log as auditors read it. */
@@ -46,44 +44,6 @@ export interface AuditServices {
 
 /** Audit: entries within the scope of the caller's role, each look on record first, and what proves them. */
 export function serveAudit({ serve, look }: OperatorMethods, services: AuditServices): void {
-  serve<QueryRequest__Output>('Audit', 'Query', async (request, permission, call) => {
-    requireExact(request);
-    const since = request.since === '' ? undefined : instant(request.since);
-    const until = request.until === '' ? undefined : instant(request.until);
-    if (since !== undefined && until !== undefined && since >= until)
-      throw new Failure('REQUEST_INVALID', 'since is not before until: nothing lies between them');
-    await look(permission, {
-      workload: bounded(request.workload),
-      key: bounded(request.key),
-      ...(request.credential === '' ? {} : { credential: bounded(request.credential) }),
-      ...(request.onBehalfOf === '' ? {} : { onBehalfOf: bounded(request.onBehalfOf) }),
-      limit: request.limit,
-    });
-    const inScope = compileScope(permission.decision.scope);
-    const filter = {
-      ...(request.workload === '' ? {} : { workload: request.workload }),
-      ...(request.credential === '' ? {} : { credential: request.credential }),
-      ...(request.onBehalfOf === '' ? {} : { onBehalfOf: request.onBehalfOf }),
-      ...(request.key === '' ? {} : { key: request.key }),
-      ...(request.decision === '' ? {} : { decision: request.decision }),
-      ...(request.operation === '' ? {} : { operation: request.operation }),
-      ...(request.kind === '' ? {} : { kind: request.kind }),
-      ...(since === undefined ? {} : { since }),
-      ...(until === undefined ? {} : { until }),
-      ...(request.before === 0 ? {} : { before: request.before }),
-      limit: request.limit === 0 ? DEFAULT_LIMIT : request.limit,
-      isVisible: (entry) =>
-        inScope(entry) && (request.keyVersion === 0 || isOfVersion(entry, request.keyVersion)),
-    } as EntryFilter;
-    const { entries, continueBefore } = await whileWanted(call, (signal) =>
-      services.reader.queryPage(filter, signal),
-    );
-    return {
-      entries: entries.map(({ leafIndex, bytes }) => ({ leafIndex, entry: bytes })),
-      logSize: services.reader.size,
-      continueBefore: continueBefore ?? 0,
-    };
-  });
   serve<CountUsesRequest__Output>('Audit', 'CountUses', async (request, permission, call) => {
     const { key, version } = request;
     const { scope } = permission.decision;
@@ -192,25 +152,4 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     if (content === undefined) throw new Failure('REQUEST_INVALID', 'there is no such tile');
     return { content };
   });
-}
-
-/** Entries are found by equality: what can equal none would be answered by an empty list, as if nothing had happened. */
-function requireExact({
-  workload,
-  credential,
-  key,
-  decision,
-  kind,
-  limit,
-  onBehalfOf,
-}: QueryRequest__Output): void {
-  requireExactNames({ workload, credential, key });
-  if (onBehalfOf !== '' && spiffeIdOrUndefined(onBehalfOf) === undefined)
-    throw new Failure('REQUEST_INVALID', 'on_behalf_of is one SPIFFE ID, and no pattern');
-  if (!['', 'allow', 'deny'].includes(decision))
-    throw new Failure('REQUEST_INVALID', 'decision is allow or deny');
-  if (kind !== '' && !ENTRY_KINDS.has(kind))
-    throw new Failure('REQUEST_INVALID', `kind is one of ${[...ENTRY_KINDS].join(', ')}`);
-  if (limit > MAX_LIMIT)
-    throw new Failure('REQUEST_INVALID', `limit is at most ${MAX_LIMIT}: go on with before`);
 }

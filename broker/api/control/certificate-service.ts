@@ -1,8 +1,8 @@
 /** Admin's methods on the issuers of certificate profiles, and on what they have issued. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
-import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/ask/query.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
+import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/question/questions.ts';
 import type { Certificates } from '../../certificates/certificates.ts';
 import { Failure } from '../../failure/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';

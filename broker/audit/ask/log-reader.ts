@@ -4,6 +4,8 @@ import { AuditError } from '../entry/entry.ts';
 import type { VersionUse, VersionUses } from '../entry/version-use.ts';
 import type { PublishSchedule } from '../publish/publish-schedule.ts';
 import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
+import type { LoggedEntry, Questions } from '../question/questions.ts';
+import { Search, type SearchOptions } from '../search/search.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { KEY_LIST_OPERATION, keyListIn } from '../tlog/key-list.ts';
 import { consistencyProof, inclusionProof } from '../tlog/proof.ts';
@@ -13,13 +15,7 @@ import { formatTlogProof } from '../tlog/tlog-proof.ts';
 import { WITNESSED } from '../tlog/witness/cosignature.ts';
 import { rowOf } from '../write/batch.ts';
 import type { LogIndex } from './log-index.ts';
-import {
-  type EntryFilter,
-  type EntryPage,
-  type LoggedEntry,
-  queryEntries,
-  readEntriesFrom,
-} from './query.ts';
+import { durableEntries, type EntryFilter, type EntryPage, readEntriesFrom } from './query.ts';
 import { UseSums } from './use-sums.ts';
 
 // A quarter of a million entries: a second or two, of which no turn of the event loop has more than one bundle.
@@ -98,7 +94,7 @@ export class LogReader implements VersionUses {
     let before: number | undefined;
     do {
       const filter = { kind: 'log', operation: KEY_LIST_OPERATION, before };
-      const page = await reading(queryEntries(this.#publisher, this.#index, filter));
+      const page = await this.queryPage(filter, undefined);
       lists.push(...page.entries.flatMap(({ bytes }) => keyListIn(bytes) ?? []));
       before = page.continueBefore;
     } while (before !== undefined);
@@ -150,18 +146,43 @@ export class LogReader implements VersionUses {
     return await reading(this.#publisher.readPublished(path));
   }
 
-  /** Durable entries, newest first. */
-  async query(filter: EntryFilter, signal?: AbortSignal): Promise<LoggedEntry[]> {
-    return [...(await reading(queryEntries(this.#publisher, this.#index, filter, signal))).entries];
+  /** Pages and counts of durable entries. */
+  questions(options: SearchOptions = {}): Questions {
+    const search = this.#search(options);
+    return {
+      page: (filter, request) => reading(search.page(filter, request)),
+      count: (filter, by, range) => reading(search.count(filter, by, range)),
+    };
   }
 
-  /** Likewise, for strangers: after so many bundles it ends, and says where to go on. */
+  /** See `SearchIndex.rebuild`. */
+  rebuildIndex(from: number, isOver: () => boolean): Promise<number | undefined> {
+    return reading(this.#index.search.rebuild(durableEntries(this.#publisher), from, isOver));
+  }
+
+  /** See `SearchIndex.forgetPruned`. */
+  forgetPruned(): Promise<void> {
+    return reading(this.#index.search.forgetPruned(durableEntries(this.#publisher)));
+  }
+
+  /** Durable entries, newest first. */
+  async query(filter: EntryFilter, signal?: AbortSignal): Promise<LoggedEntry[]> {
+    return [...(await this.queryPage(filter, signal, Number.POSITIVE_INFINITY)).entries];
+  }
+
+  /** Likewise, but after so many entry bundles it ends, and says where to go on. */
   async queryPage(
-    filter: EntryFilter,
-    signal: AbortSignal,
+    { limit, before, isVisible, ...filter }: EntryFilter,
+    signal: AbortSignal | undefined,
     maxBundles: number = MAX_BUNDLES_PER_PAGE,
   ): Promise<EntryPage> {
-    return await reading(queryEntries(this.#publisher, this.#index, filter, signal, maxBundles));
+    const request = { limit, before, isVisible, maxBundles, maxBytes: Number.POSITIVE_INFINITY };
+    const { entries, rest } = await reading(this.#search({ signal }).page(filter, request));
+    return { entries, continueBefore: rest?.before };
+  }
+
+  #search(options: SearchOptions): Search {
+    return new Search(this.#index.search, durableEntries(this.#publisher), options);
   }
 
   /** Durable entries from a leaf index on, oldest first. @throws when a bundle cannot be read */

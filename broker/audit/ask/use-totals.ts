@@ -1,8 +1,8 @@
 /** What one version of a key was used for, counted from the log by workload and operation. */
 
 import type { Entry } from '../entry/entry-format.ts';
+import { MAX_LIMIT } from '../question/questions.ts';
 import type { LogReader } from './log-reader.ts';
-import { MAX_LIMIT } from './query.ts';
 
 interface UseTotal {
   readonly workload: string;
@@ -78,7 +78,7 @@ export async function useTotals(
 }
 
 /** A re-encryption is of two versions: `version` encrypted, and `inputs.pinned` decrypted. A refusal has the second alone. */
-export function isOfVersion(entry: Entry, version: number): boolean {
+function isOfVersion(entry: Entry, version: number): boolean {
   return entry.version === version || entry.inputs?.['pinned'] === version;
 }
 

@@ -1,7 +1,6 @@
 /** Gives entries their place in the log and collects them into batches that become durable together. */
 
 import { hash, randomFillSync } from 'node:crypto';
-import { digestsOf } from '../entry/digests.ts';
 import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.ts';
 import { BOUNDS, boundString, type Entry, formatEntry } from '../entry/entry-format.ts';
 import type { SubjectHeads } from '../tlog/heads/subject-heads.ts';
@@ -15,14 +14,12 @@ export interface EntryRow {
   readonly seq: number;
   /** Leaf hash, base64url. */
   readonly hash: string;
-  readonly credential: string | undefined;
-  readonly onBehalfOf?: string | undefined;
   readonly key: string | undefined;
   readonly kind: string;
   readonly operation: string;
   readonly decision: string;
-  /** Of an entry with `attested`: see `digestsOf`. */
-  readonly digests?: readonly string[] | undefined;
+  /** The draft, whose texts are not cut to their bounds, or the entry as it was read. */
+  readonly fields: EntryDraft;
   /** Undefined: no token was asked to use a key. */
   readonly use: UseRow | undefined;
 }
@@ -114,7 +111,7 @@ export class BatchBuilder {
     this.#length = at + 2 + written;
     this.#nextLeaf = leaf + 1;
     this.heads.set({ subject, seq, head: leafHash, leaf });
-    const { kind, operation, decision, credential } = draft;
+    const { kind, operation, decision } = draft;
     const key = draft.key === undefined ? undefined : boundString(draft.key, BOUNDS.key);
     const use = useRowOf(draft);
     this.#rows.push({
@@ -123,13 +120,11 @@ export class BatchBuilder {
       subject,
       seq,
       hash: leafHash,
-      credential,
-      onBehalfOf: draft.attested?.onBehalfOf?.subject,
       key,
       kind,
       operation,
       decision,
-      digests: draft.attested && digestsOf(draft),
+      fields: draft,
       use,
     });
     this.#waiters.push({ leafIndex: leaf, resolve, reject });
@@ -180,20 +175,18 @@ export class BatchBuilder {
 }
 
 export function rowOf(entry: Entry, hash: string): EntryRow {
-  const { leaf, time, subject, seq, credential, key, kind, operation, decision } = entry;
+  const { leaf, time, subject, seq, key, kind, operation, decision } = entry;
   return {
     leaf,
     time,
     subject,
     seq,
     hash,
-    credential,
-    onBehalfOf: entry.attested?.onBehalfOf?.subject,
     key,
     kind,
     operation,
     decision,
-    digests: entry.attested && digestsOf(entry),
+    fields: entry,
     use: useRowOf(entry),
   };
 }

@@ -101,14 +101,20 @@ export async function* entriesSince(log: ReadableEntries, since: string): AsyncG
   try {
     yield* readSince(log, since);
   } catch (error) {
-    if (!(error instanceof TlogError)) throw error;
-    if (error instanceof MissingError)
-      throw new CliError(EXIT.incomplete, `the log: ${error.message}`, {
-        advice: log.ifMissing,
-        cause: error,
-      });
-    throw new CliError(EXIT.unverified, `the log: ${error.message}`, { cause: error });
+    throw readingFailure(error, log);
   }
+}
+
+/** What a command ends with when a log lacks something, or has something that no log has. Other errors stay as they are. */
+export function readingFailure(error: unknown, log: Pick<ReadableEntries, 'ifMissing'>): unknown {
+  if (error instanceof MissingError)
+    return new CliError(EXIT.incomplete, `the log: ${error.message}`, {
+      advice: log.ifMissing,
+      cause: error,
+    });
+  return error instanceof TlogError
+    ? new CliError(EXIT.unverified, `the log: ${error.message}`, { cause: error })
+    : error;
 }
 
 async function* readSince(log: ReadableEntries, since: string): AsyncGenerator<unknown> {

@@ -34,7 +34,7 @@ it('keys compromise counts only when all versions are given up, and adds up all 
   ]);
   expect(out).toContain(`app/a@1: 12 uses since ${since}, in the part of the log that your role sees`);
   expect(out).toMatch(
-    /\napi +sign +10 +2 +2026-01 +2026-02\n.*audit list --key app\/a --key-version 1 [^`]*--since 2026\S+`/,
+    /\napi +sign +10 +2 +2026-01 +2026-02\n.*audit query --key app\/a --key-version 1 [^`]*--since 2026\S+`/,
   );
   expect(err).toMatch(/^app\/hidden@1: done, but .*POLICY_DENIED.*keys uses app\/hidden@1/);
   expect(JSON.parse((await compromise('app/hidden@1', 'app/a@1', '--json')).out)).toMatchObject([

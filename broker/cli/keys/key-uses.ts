@@ -79,7 +79,7 @@ export function usesText({ key, version, since, totals, scoped }: Uses): string 
   ]);
   const entries =
     since === ''
-      ? lastmile`audit list --key ${key} --key-version ${String(version)} --kind key-use`
-      : lastmile`audit list --key ${key} --key-version ${String(version)} --kind key-use --since ${since}`;
+      ? lastmile`audit query --key ${key} --key-version ${String(version)} --kind key-use`
+      : lastmile`audit query --key ${key} --key-version ${String(version)} --kind key-use --since ${since}`;
   return `${head}\n${table(['WORKLOAD', 'OPERATION', 'RESULTS', 'FAILED', 'FIRST', 'LAST'], rows)}The entries: ${entries}`;
 }

@@ -31,6 +31,8 @@ class TwoEntryLog {
       Buffer.from(
         JSON.stringify({
           v: 1,
+          kind: 'key-use',
+          salt: '',
           leaf,
           seq,
           prev,
@@ -140,7 +142,7 @@ describe('audit', () => {
   }
 
   it('list is a table, and sends its filters', async () => {
-    shell.answers('Query', { entries: [{ leafIndex: 1, entry: log.entries[1]! }], logSize: 2 });
+    shell.answers('Query', { entries: [{ leafIndex: 1, entry: log.entries[1]! }], logSize: 2, total: 1 });
     const run = await shell.run([
       'audit',
       'list',
@@ -158,9 +160,13 @@ describe('audit', () => {
         '1     2026-11-21T04:00:00.000Z  deny     spiffe://example.org/x  sign       k    POLICY_DENIED\n',
     );
     expect(shell.seen).toMatchObject({
-      key: 'k',
-      decision: 'deny',
-      since: '2026-11-20T00:00:00.000Z',
+      filter: {
+        conditions: [
+          { dimension: 'key', values: ['k'] },
+          { dimension: 'decision', values: ['deny'] },
+        ],
+        since: '2026-11-20T00:00:00.000Z',
+      },
       limit: 5,
     });
   });

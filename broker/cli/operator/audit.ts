@@ -1,6 +1,6 @@
-/** `lastmile audit`: lists and shows entries of the log. */
+/** `lastmile audit`: its verbs, of which `show` and `checkpoint` stand here. */
 
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import type { Command } from 'commander';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../audit/tlog/hash.ts';
@@ -9,9 +9,12 @@ import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import { describeWitnessing, type Witnessing } from '../../audit/tlog/witness/quorum.ts';
 import type { LoggedEntry__Output } from '../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import { addAuditEvidence } from '../audit/evidence.ts';
-import { count, positiveInteger } from '../input/arguments.ts';
+import type { Entry } from '../audit/query/entry-table.ts';
+import { addAuditQuery } from '../audit/query/query.ts';
+import { addAuditReindex } from '../audit/query/reindex.ts';
+import { addAuditTail } from '../audit/query/tail.ts';
+import { count } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
-import { moment, requireRange } from '../input/moment.ts';
 import { namedVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
 import { givenTrust, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
 import { addAuditRotateKey } from '../rotate/audit-rotate-key.ts';
@@ -23,22 +26,6 @@ import { addAuditAccept } from './audit-accept.ts';
 import { auditUse, keptPolicy, requireCovered, useLines } from './audit-approvals.ts';
 import { addAuditVerifierKey } from './audit-verifier-key.ts';
 import { addAuditVerify } from './audit-verify.ts';
-import { type Entry, entryTable, listedText } from './entry-table.ts';
-
-interface ListFlags extends ConnectionFlags {
-  readonly workload?: string;
-  readonly credential?: string;
-  readonly onBehalfOf?: string;
-  readonly key?: string;
-  readonly keyVersion?: number;
-  readonly decision?: string;
-  readonly operation?: string;
-  readonly kind?: string;
-  readonly since?: string;
-  readonly until?: string;
-  readonly limit: number;
-  readonly before?: number;
-}
 
 interface ShowFlags extends ConnectionFlags, TrustFlags {
   readonly receipt?: string;
@@ -50,20 +37,14 @@ interface CheckpointFlags extends ConnectionFlags {
   readonly out?: string;
 }
 
-const MAX_PAGE = 1000;
-
-function pageSize(text: string): number {
-  const size = positiveInteger(text);
-  if (size > MAX_PAGE) throw new InvalidArgumentError(`Give 1 to ${MAX_PAGE}; --before has the rest.`);
-  return size;
-}
-
 export function addAudit(program: Command, context: CliContext): void {
   const audit = program
     .command('audit')
     .summary('read and verify the log')
     .description('The log. For auditors.');
-  addList(audit, context);
+  addAuditQuery(audit, context);
+  addAuditTail(audit, context);
+  addAuditReindex(audit, context);
   addShow(audit, context);
   addAuditEvidence(audit, context);
   addAuditVerify(audit, context);
@@ -71,55 +52,6 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditVerifierKey(audit, context);
   addAuditRotateKey(audit, context);
   addAuditAccept(audit, context);
-}
-
-function addList(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('list')
-    .description('Entries, newest first.')
-    .option('--workload <spiffe-id>', 'of one subject, exactly')
-    .option('--on-behalf-of <spiffe-id>', 'what any workload asked for on behalf of this person or service')
-    .option(
-      '--credential <sha256>',
-      'of one certificate, credential or piece of evidence, by its SHA-256 in hex',
-    )
-    .option('--key <name>', 'about one key, exactly')
-    .option('--key-version <n>', 'uses of this version of it', positiveInteger)
-    .addOption(new Option('--decision <name>', 'only these').choices(['allow', 'deny']))
-    .option('--operation <name>', 'such as sign, or Admin.CreateKey')
-    .option('--kind <name>', 'such as key-use, policy, freeze')
-    .option('--since <time>', 'RFC 3339 with its offset, or how long ago: 15m, 2h, 7d', moment)
-    .option('--until <time>', 'likewise', moment)
-    .option('--limit <n>', '1 to 1000', pageSize, 50)
-    .option('--before <leaf>', 'only entries before this one', positiveInteger)
-    .addHelpText('after', '\nExample:\n  lastmile audit list --key payments/jwt --decision deny --since 2h\n')
-    .action(async (flags: ListFlags) => {
-      requireRange(flags);
-      const { entries, logSize, continueBefore } = await atControl(context, flags, (client) =>
-        client.audit('Query', {
-          workload: flags.workload ?? '',
-          credential: flags.credential ?? '',
-          onBehalfOf: flags.onBehalfOf ?? '',
-          key: flags.key ?? '',
-          keyVersion: flags.keyVersion ?? 0,
-          decision: flags.decision ?? '',
-          operation: flags.operation ?? '',
-          kind: flags.kind ?? '',
-          since: flags.since ?? '',
-          until: flags.until ?? '',
-          limit: flags.limit,
-          before: flags.before ?? 0,
-        }),
-      );
-      const shown = entries.map((logged) => ({ leafIndex: logged.leafIndex, entry: parseEntry(logged) }));
-      await write(
-        context.stdout,
-        flags.json === true ? json({ entries: shown, logSize, continueBefore }) : entryTable(shown),
-      );
-      if (flags.json !== true)
-        await write(context.stderr, listedText(entries.length, { logSize, continueBefore }));
-    });
-  withConnection(command, context);
 }
 
 interface ProvenEntry {

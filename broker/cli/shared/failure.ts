@@ -73,7 +73,7 @@ const ADVICE: Readonly<Record<LastmileReason, string>> = {
   BROKER_UNREACHABLE: `start it with ${lastmile`serve`}, or correct --target / --control`,
   BROKER_UNTRUSTED:
     'do not go on before you know who answers there; compare --broker-id and --trust-bundle with the broker',
-  CONNECTION_LOST: `the broker may have done it before the connection broke: ${lastmile`audit list`} tells auditors`,
+  CONNECTION_LOST: `the broker may have done it before the connection broke: ${lastmile`audit query`} tells auditors`,
   PROTOCOL_MISMATCH: 'use the same version of client and broker, and the port of the right listener',
   CLIENT_CLOSED: 'try again',
 };
@@ -176,7 +176,7 @@ const DONE: Readonly<
   no: undefined,
   unknown: {
     use: 'whether the key was used is not known',
-    command: `whether it was done is not known: ${lastmile`audit list`} tells how it ended`,
+    command: `whether it was done is not known: ${lastmile`audit query`} tells how it ended`,
   },
   yes: {
     use: 'the key was used, and the result was withheld',

@@ -9,7 +9,9 @@ export const printable: (text: string, except?: string) => string = visible;
 /** Columns aligned with two spaces between; the last one is not padded. */
 export function table(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
   const lines = [head, ...rows.map((row) => row.map((cell) => printable(String(cell))))];
-  const widths = head.map((_, column) => Math.max(...lines.map((line) => (line[column] ?? '').length)));
+  const widths = head.map((_, column) =>
+    lines.reduce((width, line) => Math.max(width, (line[column] ?? '').length), 0),
+  );
   return lines
     .map(
       (line) =>
@@ -19,6 +21,17 @@ export function table(head: readonly string[], rows: readonly (readonly (string 
           .trimEnd()}\n`,
     )
     .join('');
+}
+
+/** One record of RFC 4180. A spreadsheet would run a text that begins like a formula: it gets an apostrophe in front. */
+export function csvRecord(cells: readonly (string | number)[]): string {
+  const quoted = cells.map((cell) => {
+    if (typeof cell === 'number') return cell;
+    // Where the list separator is a semicolon, a cell begins after each of those, too.
+    const text = printable(cell).replace(/(^|;)(?=[ "]*[=+\-@＝＋－＠])/g, "$1'");
+    return /[",;]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+  });
+  return `${quoted.join(',')}\r\n`;
 }
 
 /** Several lines stand below each other, and none where names do: a line break within a text is not obeyed. */
@@ -39,8 +52,8 @@ export function fields(pairs: readonly (readonly [string, FieldValue])[]): strin
 }
 
 /** `JSON.stringify` leaves C1 controls and bidirectional overrides as they are: here they are escaped too. */
-export function json(value: unknown): string {
-  const text = `${JSON.stringify(value, (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), 2)}\n`;
+export function json(value: unknown, indent = 2): string {
+  const text = `${JSON.stringify(value, (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), indent)}\n`;
   return text.replace(HIDDEN, (hidden) =>
     hidden === '\n' ? hidden : hidden.split('').map(escaped).join(''),
   );

@@ -107,6 +107,8 @@ import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersi
 import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from './lastmile/v1/RaiseMinDecryptVersionResponse.ts';
 import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTokenRequest__Output as _lastmile_v1_ReadmitTokenRequest__Output } from './lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from './lastmile/v1/ReadmitTokenResponse.ts';
+import type { RebuildAuditIndexRequest as _lastmile_v1_RebuildAuditIndexRequest, RebuildAuditIndexRequest__Output as _lastmile_v1_RebuildAuditIndexRequest__Output } from './lastmile/v1/RebuildAuditIndexRequest.ts';
+import type { RebuildAuditIndexResponse as _lastmile_v1_RebuildAuditIndexResponse, RebuildAuditIndexResponse__Output as _lastmile_v1_RebuildAuditIndexResponse__Output } from './lastmile/v1/RebuildAuditIndexResponse.ts';
 import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from './lastmile/v1/ReleaseLoginsRequest.ts';
 import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from './lastmile/v1/ReleaseLoginsResponse.ts';
 import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequest, ReloadConfigurationRequest__Output as _lastmile_v1_ReloadConfigurationRequest__Output } from './lastmile/v1/ReloadConfigurationRequest.ts';
@@ -272,6 +274,8 @@ export interface ProtoGrpcType {
       RaiseMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
       ReadmitTokenRequest: MessageTypeDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenRequest__Output>
       ReadmitTokenResponse: MessageTypeDefinition<_lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenResponse__Output>
+      RebuildAuditIndexRequest: MessageTypeDefinition<_lastmile_v1_RebuildAuditIndexRequest, _lastmile_v1_RebuildAuditIndexRequest__Output>
+      RebuildAuditIndexResponse: MessageTypeDefinition<_lastmile_v1_RebuildAuditIndexResponse, _lastmile_v1_RebuildAuditIndexResponse__Output>
       ReleaseLoginsRequest: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsRequest__Output>
       ReleaseLoginsResponse: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsResponse__Output>
       ReloadConfigurationRequest: MessageTypeDefinition<_lastmile_v1_ReloadConfigurationRequest, _lastmile_v1_ReloadConfigurationRequest__Output>

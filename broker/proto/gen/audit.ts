@@ -2,8 +2,13 @@ import type * as grpc from '@grpc/grpc-js';
 import type { MessageTypeDefinition } from '@grpc/proto-loader';
 
 import type { AuditClient as _lastmile_v1_AuditClient, AuditDefinition as _lastmile_v1_AuditDefinition } from './lastmile/v1/Audit.ts';
+import type { CountRequest as _lastmile_v1_CountRequest, CountRequest__Output as _lastmile_v1_CountRequest__Output } from './lastmile/v1/CountRequest.ts';
+import type { CountResponse as _lastmile_v1_CountResponse, CountResponse__Output as _lastmile_v1_CountResponse__Output } from './lastmile/v1/CountResponse.ts';
 import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from './lastmile/v1/CountUsesRequest.ts';
 import type { CountUsesResponse as _lastmile_v1_CountUsesResponse, CountUsesResponse__Output as _lastmile_v1_CountUsesResponse__Output } from './lastmile/v1/CountUsesResponse.ts';
+import type { EntryCondition as _lastmile_v1_EntryCondition, EntryCondition__Output as _lastmile_v1_EntryCondition__Output } from './lastmile/v1/EntryCondition.ts';
+import type { EntryFilter as _lastmile_v1_EntryFilter, EntryFilter__Output as _lastmile_v1_EntryFilter__Output } from './lastmile/v1/EntryFilter.ts';
+import type { EntryGroup as _lastmile_v1_EntryGroup, EntryGroup__Output as _lastmile_v1_EntryGroup__Output } from './lastmile/v1/EntryGroup.ts';
 import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetCheckpointRequest__Output as _lastmile_v1_GetCheckpointRequest__Output } from './lastmile/v1/GetCheckpointRequest.ts';
 import type { GetCheckpointResponse as _lastmile_v1_GetCheckpointResponse, GetCheckpointResponse__Output as _lastmile_v1_GetCheckpointResponse__Output } from './lastmile/v1/GetCheckpointResponse.ts';
 import type { GetEntryRequest as _lastmile_v1_GetEntryRequest, GetEntryRequest__Output as _lastmile_v1_GetEntryRequest__Output } from './lastmile/v1/GetEntryRequest.ts';
@@ -17,6 +22,8 @@ import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as
 import type { QueryResponse as _lastmile_v1_QueryResponse, QueryResponse__Output as _lastmile_v1_QueryResponse__Output } from './lastmile/v1/QueryResponse.ts';
 import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__Output as _lastmile_v1_ReadTileRequest__Output } from './lastmile/v1/ReadTileRequest.ts';
 import type { ReadTileResponse as _lastmile_v1_ReadTileResponse, ReadTileResponse__Output as _lastmile_v1_ReadTileResponse__Output } from './lastmile/v1/ReadTileResponse.ts';
+import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from './lastmile/v1/TailRequest.ts';
+import type { TailResponse as _lastmile_v1_TailResponse, TailResponse__Output as _lastmile_v1_TailResponse__Output } from './lastmile/v1/TailResponse.ts';
 import type { UseTotal as _lastmile_v1_UseTotal, UseTotal__Output as _lastmile_v1_UseTotal__Output } from './lastmile/v1/UseTotal.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
@@ -27,8 +34,13 @@ export interface ProtoGrpcType {
   lastmile: {
     v1: {
       Audit: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AuditClient> & { service: _lastmile_v1_AuditDefinition }
+      CountRequest: MessageTypeDefinition<_lastmile_v1_CountRequest, _lastmile_v1_CountRequest__Output>
+      CountResponse: MessageTypeDefinition<_lastmile_v1_CountResponse, _lastmile_v1_CountResponse__Output>
       CountUsesRequest: MessageTypeDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesRequest__Output>
       CountUsesResponse: MessageTypeDefinition<_lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesResponse__Output>
+      EntryCondition: MessageTypeDefinition<_lastmile_v1_EntryCondition, _lastmile_v1_EntryCondition__Output>
+      EntryFilter: MessageTypeDefinition<_lastmile_v1_EntryFilter, _lastmile_v1_EntryFilter__Output>
+      EntryGroup: MessageTypeDefinition<_lastmile_v1_EntryGroup, _lastmile_v1_EntryGroup__Output>
       GetCheckpointRequest: MessageTypeDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointRequest__Output>
       GetCheckpointResponse: MessageTypeDefinition<_lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointResponse__Output>
       GetEntryRequest: MessageTypeDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryRequest__Output>
@@ -42,6 +54,8 @@ export interface ProtoGrpcType {
       QueryResponse: MessageTypeDefinition<_lastmile_v1_QueryResponse, _lastmile_v1_QueryResponse__Output>
       ReadTileRequest: MessageTypeDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileRequest__Output>
       ReadTileResponse: MessageTypeDefinition<_lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileResponse__Output>
+      TailRequest: MessageTypeDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailRequest__Output>
+      TailResponse: MessageTypeDefinition<_lastmile_v1_TailResponse, _lastmile_v1_TailResponse__Output>
       UseTotal: MessageTypeDefinition<_lastmile_v1_UseTotal, _lastmile_v1_UseTotal__Output>
     }
   }

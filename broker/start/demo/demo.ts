@@ -118,7 +118,7 @@ function nextSteps(directory: string): string {
     run('encrypt payments/data README.md --out README.sealed --as payments'),
     run('decrypt payments/data README.sealed --as payments', ' | head -3'),
     run('status'),
-    run('audit list --as auditor'),
+    run('audit query --as auditor'),
     run('audit verify --as auditor'),
     run('freeze workload spiffe://example.org/ns/payments/sa/api --reason "trying it"'),
     run('unfreeze workload spiffe://example.org/ns/payments/sa/api --reason "enough"'),

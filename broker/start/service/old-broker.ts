@@ -132,7 +132,7 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
   for (const until = performance.now() + CHANGE_MS; core.audit.settledSize === undefined; await pause(5))
     if (performance.now() > until)
       throw new Error(
-        `keys or tokens were being changed for ${CHANGE_MS / 1000} s without a pause: ${lastmile`audit list`} shows by whom`,
+        `keys or tokens were being changed for ${CHANGE_MS / 1000} s without a pause: ${lastmile`audit query`} shows by whom`,
       );
   // The new broker may have read the file before that change, and would bring back what it has taken away.
   if (core.config !== config) throw new Error('lastmile.yaml was reloaded meanwhile: upgrade again');

@@ -88,6 +88,8 @@ import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersi
 import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from '../../lastmile/v1/RaiseMinDecryptVersionResponse.ts';
 import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTokenRequest__Output as _lastmile_v1_ReadmitTokenRequest__Output } from '../../lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from '../../lastmile/v1/ReadmitTokenResponse.ts';
+import type { RebuildAuditIndexRequest as _lastmile_v1_RebuildAuditIndexRequest, RebuildAuditIndexRequest__Output as _lastmile_v1_RebuildAuditIndexRequest__Output } from '../../lastmile/v1/RebuildAuditIndexRequest.ts';
+import type { RebuildAuditIndexResponse as _lastmile_v1_RebuildAuditIndexResponse, RebuildAuditIndexResponse__Output as _lastmile_v1_RebuildAuditIndexResponse__Output } from '../../lastmile/v1/RebuildAuditIndexResponse.ts';
 import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from '../../lastmile/v1/ReleaseLoginsRequest.ts';
 import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from '../../lastmile/v1/ReleaseLoginsResponse.ts';
 import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequest, ReloadConfigurationRequest__Output as _lastmile_v1_ReloadConfigurationRequest__Output } from '../../lastmile/v1/ReloadConfigurationRequest.ts';
@@ -517,6 +519,15 @@ export interface AdminClient extends grpc.Client {
   readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
   readmitToken(argument: _lastmile_v1_ReadmitTokenRequest, callback: grpc.requestCallback<_lastmile_v1_ReadmitTokenResponse__Output>): grpc.ClientUnaryCall;
   
+  RebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  RebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  RebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  RebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  rebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  rebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  rebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  rebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  
   ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
   ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
   ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
@@ -786,6 +797,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ReadmitToken: grpc.handleUnaryCall<_lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse>;
   
+  RebuildAuditIndex: grpc.handleUnaryCall<_lastmile_v1_RebuildAuditIndexRequest__Output, _lastmile_v1_RebuildAuditIndexResponse>;
+  
   ReleaseLogins: grpc.handleUnaryCall<_lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse>;
   
   ReloadConfiguration: grpc.handleUnaryCall<_lastmile_v1_ReloadConfigurationRequest__Output, _lastmile_v1_ReloadConfigurationResponse>;
@@ -872,6 +885,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ProposePolicy: MethodDefinition<_lastmile_v1_ProposePolicyRequest, _lastmile_v1_ProposePolicyResponse, _lastmile_v1_ProposePolicyRequest__Output, _lastmile_v1_ProposePolicyResponse__Output>
   RaiseMinDecryptVersion: MethodDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
   ReadmitToken: MethodDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse__Output>
+  RebuildAuditIndex: MethodDefinition<_lastmile_v1_RebuildAuditIndexRequest, _lastmile_v1_RebuildAuditIndexResponse, _lastmile_v1_RebuildAuditIndexRequest__Output, _lastmile_v1_RebuildAuditIndexResponse__Output>
   ReleaseLogins: MethodDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse__Output>
   ReloadConfiguration: MethodDefinition<_lastmile_v1_ReloadConfigurationRequest, _lastmile_v1_ReloadConfigurationResponse, _lastmile_v1_ReloadConfigurationRequest__Output, _lastmile_v1_ReloadConfigurationResponse__Output>
   ReloadPolicy: MethodDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse__Output>

@@ -2,6 +2,8 @@
 
 import type * as grpc from '@grpc/grpc-js'
 import type { MethodDefinition } from '@grpc/proto-loader'
+import type { CountRequest as _lastmile_v1_CountRequest, CountRequest__Output as _lastmile_v1_CountRequest__Output } from '../../lastmile/v1/CountRequest.ts';
+import type { CountResponse as _lastmile_v1_CountResponse, CountResponse__Output as _lastmile_v1_CountResponse__Output } from '../../lastmile/v1/CountResponse.ts';
 import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from '../../lastmile/v1/CountUsesRequest.ts';
 import type { CountUsesResponse as _lastmile_v1_CountUsesResponse, CountUsesResponse__Output as _lastmile_v1_CountUsesResponse__Output } from '../../lastmile/v1/CountUsesResponse.ts';
 import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetCheckpointRequest__Output as _lastmile_v1_GetCheckpointRequest__Output } from '../../lastmile/v1/GetCheckpointRequest.ts';
@@ -16,8 +18,19 @@ import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as
 import type { QueryResponse as _lastmile_v1_QueryResponse, QueryResponse__Output as _lastmile_v1_QueryResponse__Output } from '../../lastmile/v1/QueryResponse.ts';
 import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__Output as _lastmile_v1_ReadTileRequest__Output } from '../../lastmile/v1/ReadTileRequest.ts';
 import type { ReadTileResponse as _lastmile_v1_ReadTileResponse, ReadTileResponse__Output as _lastmile_v1_ReadTileResponse__Output } from '../../lastmile/v1/ReadTileResponse.ts';
+import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from '../../lastmile/v1/TailRequest.ts';
+import type { TailResponse as _lastmile_v1_TailResponse, TailResponse__Output as _lastmile_v1_TailResponse__Output } from '../../lastmile/v1/TailResponse.ts';
 
 export interface AuditClient extends grpc.Client {
+  Count(argument: _lastmile_v1_CountRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountResponse__Output>): grpc.ClientUnaryCall;
+  Count(argument: _lastmile_v1_CountRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CountResponse__Output>): grpc.ClientUnaryCall;
+  Count(argument: _lastmile_v1_CountRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountResponse__Output>): grpc.ClientUnaryCall;
+  Count(argument: _lastmile_v1_CountRequest, callback: grpc.requestCallback<_lastmile_v1_CountResponse__Output>): grpc.ClientUnaryCall;
+  count(argument: _lastmile_v1_CountRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountResponse__Output>): grpc.ClientUnaryCall;
+  count(argument: _lastmile_v1_CountRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CountResponse__Output>): grpc.ClientUnaryCall;
+  count(argument: _lastmile_v1_CountRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountResponse__Output>): grpc.ClientUnaryCall;
+  count(argument: _lastmile_v1_CountRequest, callback: grpc.requestCallback<_lastmile_v1_CountResponse__Output>): grpc.ClientUnaryCall;
+  
   CountUses(argument: _lastmile_v1_CountUsesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
   CountUses(argument: _lastmile_v1_CountUsesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
   CountUses(argument: _lastmile_v1_CountUsesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
@@ -81,9 +94,20 @@ export interface AuditClient extends grpc.Client {
   readTile(argument: _lastmile_v1_ReadTileRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadTileResponse__Output>): grpc.ClientUnaryCall;
   readTile(argument: _lastmile_v1_ReadTileRequest, callback: grpc.requestCallback<_lastmile_v1_ReadTileResponse__Output>): grpc.ClientUnaryCall;
   
+  Tail(argument: _lastmile_v1_TailRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
+  Tail(argument: _lastmile_v1_TailRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
+  Tail(argument: _lastmile_v1_TailRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
+  Tail(argument: _lastmile_v1_TailRequest, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
+  tail(argument: _lastmile_v1_TailRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
+  tail(argument: _lastmile_v1_TailRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
+  tail(argument: _lastmile_v1_TailRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
+  tail(argument: _lastmile_v1_TailRequest, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
+  
 }
 
 export interface AuditHandlers extends grpc.UntypedServiceImplementation {
+  Count: grpc.handleUnaryCall<_lastmile_v1_CountRequest__Output, _lastmile_v1_CountResponse>;
+  
   CountUses: grpc.handleUnaryCall<_lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse>;
   
   GetCheckpoint: grpc.handleUnaryCall<_lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse>;
@@ -98,9 +122,12 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
   
   ReadTile: grpc.handleUnaryCall<_lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse>;
   
+  Tail: grpc.handleUnaryCall<_lastmile_v1_TailRequest__Output, _lastmile_v1_TailResponse>;
+  
 }
 
 export interface AuditDefinition extends grpc.ServiceDefinition {
+  Count: MethodDefinition<_lastmile_v1_CountRequest, _lastmile_v1_CountResponse, _lastmile_v1_CountRequest__Output, _lastmile_v1_CountResponse__Output>
   CountUses: MethodDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse__Output>
   GetCheckpoint: MethodDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse__Output>
   GetEntry: MethodDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryResponse, _lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse__Output>
@@ -108,4 +135,5 @@ export interface AuditDefinition extends grpc.ServiceDefinition {
   GetProof: MethodDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofResponse, _lastmile_v1_GetProofRequest__Output, _lastmile_v1_GetProofResponse__Output>
   Query: MethodDefinition<_lastmile_v1_QueryRequest, _lastmile_v1_QueryResponse, _lastmile_v1_QueryRequest__Output, _lastmile_v1_QueryResponse__Output>
   ReadTile: MethodDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse__Output>
+  Tail: MethodDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailResponse, _lastmile_v1_TailRequest__Output, _lastmile_v1_TailResponse__Output>
 }

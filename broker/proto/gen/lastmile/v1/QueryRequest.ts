@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/audit.proto
 
+import type { EntryFilter as _lastmile_v1_EntryFilter, EntryFilter__Output as _lastmile_v1_EntryFilter__Output } from '../../lastmile/v1/EntryFilter.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface QueryRequest {
@@ -15,6 +16,10 @@ export interface QueryRequest {
   'credential'?: (string);
   'keyVersion'?: (number);
   'onBehalfOf'?: (string);
+  'filter'?: (_lastmile_v1_EntryFilter | null);
+  'fromLeaf'?: (number | string | Long);
+  'oldestFirst'?: (boolean);
+  'withTotal'?: (boolean);
 }
 
 export interface QueryRequest__Output {
@@ -30,4 +35,8 @@ export interface QueryRequest__Output {
   'credential': (string);
   'keyVersion': (number);
   'onBehalfOf': (string);
+  'filter': (_lastmile_v1_EntryFilter__Output | null);
+  'fromLeaf': (number);
+  'oldestFirst': (boolean);
+  'withTotal': (boolean);
 }

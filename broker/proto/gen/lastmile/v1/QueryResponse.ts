@@ -7,10 +7,20 @@ export interface QueryResponse {
   'entries'?: (_lastmile_v1_LoggedEntry)[];
   'logSize'?: (number | string | Long);
   'continueBefore'?: (number | string | Long);
+  'continueFrom'?: (number | string | Long);
+  'total'?: (number | string | Long);
+  'totalIsExact'?: (boolean);
+  'prunedBefore'?: (number | string | Long);
+  'scoped'?: (boolean);
 }
 
 export interface QueryResponse__Output {
   'entries': (_lastmile_v1_LoggedEntry__Output)[];
   'logSize': (number);
   'continueBefore': (number);
+  'continueFrom': (number);
+  'total': (number);
+  'totalIsExact': (boolean);
+  'prunedBefore': (number);
+  'scoped': (boolean);
 }

@@ -1,17 +1,18 @@
 /** Entries of the log as rows for people, newest first; machines have them whole, with --json. */
 
-import { recordedAttested } from '../../../policy/schema/identity-schema.ts';
-import { table } from '../shared/output.ts';
+import { recordedAttested } from '../../../../policy/schema/identity-schema.ts';
+import { table } from '../../shared/output.ts';
 
 export type Entry = Readonly<Record<string, unknown>>;
 
 interface ListedEntry {
   readonly leafIndex: number;
-  readonly entry: Entry;
+  readonly entry: object;
 }
 
 /** A change is two entries, that it was begun and how it ended: one row, unless its end is not among these. */
-export function entryTable(entries: readonly ListedEntry[]): string {
+export function entryTable(listed: readonly ListedEntry[]): string {
+  const entries = listed as readonly (ListedEntry & { readonly entry: Entry })[];
   const ended = new Set(entries.map(({ entry }) => detailOf(entry)['begun']));
   const rows = entries.filter(({ leafIndex, entry }) => !isBeginning(entry) || !ended.has(leafIndex));
   const isAttested = rows.some(({ entry }) => entry['attested'] !== undefined || entry['proof'] === true);
@@ -74,15 +75,4 @@ function whyOf(entry: Entry): string {
   return each.length === 0
     ? `${why === '-' ? '' : `${why}, `}${count} times more`
     : each.map(([reason, times]) => `${reason} ${times}`).join(', ');
-}
-
-/** How many there are, and how to go on: an empty table, or a full one, says neither. */
-export function listedText(
-  found: number,
-  { logSize, continueBefore }: { readonly logSize: number; readonly continueBefore: number },
-): string {
-  const entries = `${found} ${found === 1 ? 'entry' : 'entries'}`;
-  return continueBefore === 0
-    ? `${entries}: there are no others like this among the ${logSize} of the log\n`
-    : `${entries}, of a log of ${logSize}; for older ones the same with --before ${continueBefore}\n`;
 }

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { type Entry, entryTable, listedText } from './entry-table.ts';
+import { type Entry, entryTable } from './entry-table.ts';
 
 const ALICE = 'spiffe://example.org/human/alice';
 const rowsOf = (...entries: readonly (readonly [number, Entry])[]): readonly string[][] =>
@@ -69,19 +69,4 @@ describe('N6: a row says what became of it', () => {
       ).map((row) => row[3]),
     ).toEqual(['approver/alice', 'approver/alice', 'approver/alice']);
   });
-});
-
-test.each([
-  [
-    0,
-    { logSize: 25_000, continueBefore: 0 },
-    '0 entries: there are no others like this among the 25000 of the log\n',
-  ],
-  [
-    50,
-    { logSize: 25_000, continueBefore: 24_950 },
-    '50 entries, of a log of 25000; for older ones the same with --before 24950\n',
-  ],
-])('N6: how many there are and how to go on is always said: %d', (found, page, text) => {
-  expect(listedText(found, page)).toBe(text);
 });

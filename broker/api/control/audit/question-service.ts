@@ -1,0 +1,159 @@
+/** `Audit.Query`, `Count` and `Tail`, each on record first and within the scope of the role, and the rebuilding of their index. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { compileScope } from '../../../../policy/rule/scope.ts';
+import type { LogReader } from '../../../audit/ask/log-reader.ts';
+import { type Filter, TAIL_LOOKS } from '../../../audit/question/filter.ts';
+import {
+  DEFAULT_LIMIT,
+  type LoggedEntry,
+  MAX_LIMIT,
+  type Questions,
+} from '../../../audit/question/questions.ts';
+import type { Call } from '../../../consumption/repeat/call.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { CountRequest__Output } from '../../../proto/gen/lastmile/v1/CountRequest.ts';
+import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
+import type { RebuildAuditIndexRequest__Output } from '../../../proto/gen/lastmile/v1/RebuildAuditIndexRequest.ts';
+import type { TailRequest__Output } from '../../../proto/gen/lastmile/v1/TailRequest.ts';
+import { type OperatorMethods, type Permission, whileWanted } from '../operator-methods.ts';
+import { recordedFilter, requestedDimension, requestedFilter } from './requested-filter.ts';
+
+export type AskedLog = Pick<LogReader, 'size' | 'questions' | 'rebuildIndex'>;
+
+const MAX_GROUPINGS = 16;
+const TAIL_POLL_MS = 100;
+
+export function serveQuestions({ serve, look, change }: OperatorMethods, log: AskedLog): void {
+  function ask<T>(permission: Permission, call: Call, question: (log: Questions) => Promise<T>): Promise<T> {
+    return whileWanted(call, (signal) =>
+      question(log.questions({ inScope: scopeOf(permission), signal, stopAt: halfTime(call) })),
+    );
+  }
+
+  serve<QueryRequest__Output>('Audit', 'Query', async (request, permission, call) => {
+    const { limit, fromLeaf: from, before, oldestFirst, withTotal } = request;
+    if (limit > MAX_LIMIT)
+      throw new Failure('REQUEST_INVALID', `limit is at most ${MAX_LIMIT}: go on with before`);
+    const filter = queryFilter(request);
+    await look(permission, { ...recordedFilter(filter), ...recordedRange(request), limit });
+    const { entries, rest, isTotalExact, ...answer } = await ask(permission, call, (questions) =>
+      questions.page(filter, {
+        from,
+        before: before || undefined,
+        limit: limit || DEFAULT_LIMIT,
+        oldestFirst,
+        withTotal,
+      }),
+    );
+    return {
+      ...answer,
+      entries: entries.map(entryMessage),
+      totalIsExact: isTotalExact,
+      continueFrom: rest?.from ?? 0,
+      continueBefore: rest?.before ?? 0,
+    };
+  });
+
+  serve<CountRequest__Output>('Audit', 'Count', async (request, permission, call) => {
+    const filter = requestedFilter(request.filter);
+    if (request.by.length > MAX_GROUPINGS || new Set(request.by).size < request.by.length)
+      throw new Failure('REQUEST_INVALID', `by names at most ${MAX_GROUPINGS} dimensions, each once`);
+    const by = request.by.map(requestedDimension);
+    await look(permission, {
+      ...recordedFilter(filter),
+      ...recordedRange(request),
+      by: by.join().slice(0, 1024).toWellFormed(),
+    });
+    const { rest, ...answer } = await ask(permission, call, (questions) =>
+      questions.count(filter, by, { from: request.fromLeaf, before: request.before || undefined }),
+    );
+    return { ...answer, continueBefore: rest?.before ?? 0 };
+  });
+
+  serve<TailRequest__Output>('Audit', 'Tail', async (request, permission, call) => {
+    const wanted = requestedFilter(request.filter);
+    if (request.fromLeaf > log.size)
+      throw new Failure(
+        'REQUEST_INVALID',
+        `the log has only ${log.size} entries: it is another log, or an older copy`,
+      );
+    await look(permission, { ...recordedFilter(wanted), from: request.fromLeaf });
+    const filter = { allOf: [wanted], not: TAIL_LOOKS };
+    const pageFrom = (from: number, limit: number) =>
+      log
+        .questions({ inScope: scopeOf(permission), stopAt: halfTime(call) })
+        .page(filter, { from, limit, oldestFirst: true });
+    const { entries, rest, logSize, prunedBefore } = await pageFrom(request.fromLeaf, MAX_LIMIT);
+    let next = rest?.from ?? logSize;
+    let isReady = entries.length > 0 || rest !== undefined;
+    // What comes during the wait goes out with the next call: a role may be taken away, or its member frozen, meanwhile.
+    while (!isReady && !call.aborted && !call.isHurried && performance.now() + TAIL_POLL_MS < call.answerBy) {
+      await sleep(TAIL_POLL_MS);
+      if (next === log.size) continue;
+      const page = await pageFrom(next, 1);
+      isReady = page.entries.length > 0;
+      if (!isReady) next = page.rest?.from ?? page.logSize;
+    }
+    return {
+      entries: entries.map(entryMessage),
+      continueFrom: next,
+      logSize: entries.length > 0 ? logSize : log.size,
+      prunedBefore,
+    };
+  });
+
+  serve<RebuildAuditIndexRequest__Output>(
+    'Admin',
+    'RebuildAuditIndex',
+    async ({ fromLeaf }, permission, call) => {
+      if (fromLeaf > log.size) throw new Failure('REQUEST_INVALID', `the log has only ${log.size} entries`);
+      const stopAt = halfTime(call);
+      const isOver = () => call.aborted || call.isHurried || performance.now() >= stopAt;
+      const { value } = await change(permission, { from: fromLeaf }, () =>
+        log.rebuildIndex(fromLeaf, isOver),
+      );
+      return { continueFrom: value ?? 0, logSize: log.size };
+    },
+  );
+}
+
+/** The single fields of the request, which are older than `filter`, hold together with it. */
+function queryFilter(request: QueryRequest__Output): Filter {
+  const { workload, key, decision, operation, kind, credential, onBehalfOf, since, until, filter } = request;
+  const version = String(request.keyVersion || '');
+  const conditions = Object.entries({
+    workload,
+    key,
+    decision,
+    operation,
+    kind,
+    credential,
+    onBehalfOf,
+    version,
+  })
+    .filter(([, value]) => value !== '')
+    .map(([dimension, value]) => ({ dimension, values: [value] }));
+  if (conditions.length === 0 && since === '' && until === '') return requestedFilter(filter);
+  return requestedFilter({ conditions, since, until, allOf: filter ? [filter] : [], anyOf: [], noneOf: [] });
+}
+
+/** @throws Failure for numbers that no log reaches, and no entry can hold */
+function recordedRange({ fromLeaf, before }: { readonly fromLeaf: number; readonly before: number }) {
+  if (!Number.isSafeInteger(fromLeaf) || !Number.isSafeInteger(before))
+    throw new Failure('REQUEST_INVALID', 'leaf indexes are below 2^53');
+  return { from: fromLeaf || undefined, before: before || undefined };
+}
+
+function scopeOf({ decision: { scope } }: Permission) {
+  return scope === undefined ? undefined : compileScope(scope);
+}
+
+/** The other half is for the step that is under way, and for the answer. */
+function halfTime(call: Call): number {
+  return (performance.now() + call.answerBy) / 2;
+}
+
+function entryMessage({ leafIndex, bytes }: LoggedEntry): object {
+  return { leafIndex, entry: bytes };
+}

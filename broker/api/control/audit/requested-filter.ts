@@ -1,0 +1,71 @@
+/** Reads the filter of a request. What no entry can match is refused: an empty answer would say that nothing happened. */
+
+import { hash } from 'node:crypto';
+import type { EntryValue } from '../../../audit/entry/entry.ts';
+import { DIMENSIONS, type Dimension, isDimension } from '../../../audit/question/dimensions.ts';
+import type { Filter } from '../../../audit/question/filter.ts';
+import { valueObjection } from '../../../audit/question/values.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { EntryFilter__Output } from '../../../proto/gen/lastmile/v1/EntryFilter.ts';
+import { instant } from '../filter-values.ts';
+import { bounded } from '../operator-methods.ts';
+
+/** Each filter and condition is a pass over a block, and the event loop waits for all of them. */
+const MAX_PARTS = 512;
+const MAX_VALUES = 50_000;
+const MAX_RECORDED_CHARACTERS = 2048;
+
+/** @throws Failure REQUEST_INVALID */
+export function requestedDimension(name: string): Dimension {
+  if (isDimension(name)) return name;
+  throw new Failure(
+    'REQUEST_INVALID',
+    `${bounded(name)} is no dimension: there are ${DIMENSIONS.join(', ')} and claim:ISSUER:NAME`,
+  );
+}
+
+/** @throws Failure REQUEST_INVALID */
+export function requestedFilter(message: EntryFilter__Output | null | undefined): Filter {
+  let [parts, valueCount] = [0, 0];
+  function read({ conditions, allOf, anyOf, noneOf, ...times }: EntryFilter__Output): Filter {
+    parts += 1 + conditions.length;
+    for (const { values } of conditions) valueCount += values.length;
+    if (parts > MAX_PARTS || valueCount > MAX_VALUES)
+      throw new Failure(
+        'REQUEST_INVALID',
+        `a filter has at most ${MAX_PARTS} parts and ${MAX_VALUES} values`,
+      );
+    const named = new Map(conditions.map(({ dimension, values }) => [requestedDimension(dimension), values]));
+    if (named.size < conditions.length)
+      throw new Failure(
+        'REQUEST_INVALID',
+        'a filter names each dimension once: use all_of or any_of for more',
+      );
+    for (const [dimension, values] of named) {
+      const objection = values.map((value) => valueObjection(dimension, value)).find(Boolean);
+      if (objection !== undefined) throw new Failure('REQUEST_INVALID', objection);
+    }
+    const [since, until] = [times.since, times.until].map((text) => (text ? instant(text) : undefined));
+    if (since !== undefined && until !== undefined && since >= until)
+      throw new Failure('REQUEST_INVALID', 'since is not before until: nothing lies between them');
+    return {
+      ...Object.fromEntries(named),
+      since,
+      until,
+      allOf: allOf.length === 0 ? undefined : allOf.map(read),
+      anyOf: anyOf.length === 0 ? undefined : anyOf.map(read),
+      not: noneOf.length === 0 ? undefined : { anyOf: noneOf.map(read) },
+    };
+  }
+  return message ? read(message) : {};
+}
+
+/** For the entry of the look: the filter as JSON; of a long one its beginning and its SHA-256 in hex. */
+export function recordedFilter(filter: Filter): Readonly<Record<string, EntryValue>> {
+  const text = JSON.stringify(filter);
+  if (text.length <= MAX_RECORDED_CHARACTERS) return { filter: text };
+  return {
+    filter: `${text.slice(0, MAX_RECORDED_CHARACTERS).toWellFormed()}…`,
+    filterSha256: hash('sha256', text),
+  };
+}

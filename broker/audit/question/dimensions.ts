@@ -1,0 +1,135 @@
+/** The dimensions by which entries are filtered and counted, and where an entry has its values of each. */
+
+import type { EntryDraft } from '../entry/entry.ts';
+import { BOUNDS } from '../entry/entry-format.ts';
+
+/** A piece of `attested`. A copy of a log may hold anything, so nothing is taken to be there. */
+interface Evidence {
+  readonly issuer?: unknown;
+  readonly sub?: unknown;
+  readonly digest?: unknown;
+  readonly claims?: Readonly<Record<string, unknown>>;
+}
+
+interface Source {
+  /** A value or a list of values. Anything but a number or a non-empty string counts as no value. */
+  readonly of: (entry: EntryDraft, evidence: readonly Evidence[] | undefined) => unknown;
+  /** Where the log cuts the value, in bytes. */
+  readonly bound?: number;
+}
+
+const source = (of: Source['of'], bound?: number): Source => (bound === undefined ? { of } : { of, bound });
+
+export type Field =
+  | 'workload'
+  | 'onBehalfOf'
+  | 'key'
+  | 'version'
+  | 'kind'
+  | 'operation'
+  | 'algorithm'
+  | 'decision'
+  | 'performed'
+  | 'reason'
+  | 'rule'
+  | 'policy'
+  | 'token'
+  | 'generation'
+  | 'credential'
+  | 'evidence'
+  | 'issuer'
+  | 'ca'
+  | 'peer'
+  | 'approver'
+  | 'approval'
+  | 'vote';
+
+/** README.md in this folder says what each means. */
+export const FIELDS: Readonly<Record<Field, Source>> = {
+  workload: source((entry) => entry.subject, BOUNDS.subject),
+  onBehalfOf: source((entry) => entry.attested?.onBehalfOf?.subject),
+  key: source((entry) => entry.key, BOUNDS.key),
+  // A re-encryption is of two versions: `version` encrypted, and `inputs.pinned` decrypted. A refusal has the second alone.
+  version: source(({ version, inputs }) => (inputs?.['pinned'] ? [version, inputs['pinned']] : version)),
+  kind: source((entry) => entry.kind),
+  operation: source((entry) => entry.operation, BOUNDS.short),
+  algorithm: source((entry) => entry.algorithm, BOUNDS.short),
+  decision: source((entry) => entry.decision),
+  performed: source((entry) => entry.performed),
+  reason: source((entry) => entry.reason, BOUNDS.short),
+  rule: source(rulesOf, BOUNDS.rule),
+  policy: source((entry) => entry.policy, BOUNDS.policy),
+  token: source(tokensOf, BOUNDS.short),
+  generation: source((entry) => entry.generation),
+  credential: source((entry) => entry.credential, BOUNDS.short),
+  evidence: source((_entry, evidence) => evidence?.map(({ digest }) => digest)),
+  issuer: source((_entry, evidence) => evidence?.map(({ issuer }) => issuer)),
+  ca: source((entry) => entry.authorities),
+  peer: source(({ peer }) => (typeof peer === 'string' ? addressOf(peer) : undefined), BOUNDS.peer),
+  // Of votes. A use has only the leaf indexes of its votes: questions follow those.
+  approver: source(({ kind, detail }) => (kind === 'approval' ? detail?.['approver'] : undefined)),
+  approval: source((entry) => approvalOf(entry)?.id ?? approvalOf(entry)),
+  vote: source((entry) => approvalOf(entry)?.votes),
+};
+
+/** `input.sha256` and `output.sha256`, base64url. */
+export type DigestDimension = 'input' | 'output';
+/** `claim:ISSUER:NAME`: a recorded claim, or `sub`, in evidence of that issuer. */
+type ClaimDimension = `claim:${string}`;
+/** `day` is `2026-03-01` and `hour` is `2026-03-01T12`, in UTC. */
+export type Dimension = Field | DigestDimension | ClaimDimension | 'day' | 'hour';
+
+/** All but claims. */
+export const DIMENSIONS: readonly string[] = [...Object.keys(FIELDS), 'input', 'output', 'day', 'hour'];
+
+export function claimDimension(issuer: string, name: string): ClaimDimension {
+  return `claim:${issuer}:${name}`;
+}
+
+export function isDimension(name: string): name is Dimension {
+  return DIMENSIONS.includes(name) || /^claim:[^:]{1,255}:.{1,255}$/.test(name);
+}
+
+/** Each once. `approver` is that of a vote alone: the approvers of a use stand in other entries. */
+export function valuesOf(entry: EntryDraft, field: Field): string[] {
+  const values = [FIELDS[field].of(entry, evidenceOf(entry))].flat();
+  return [...new Set(values.filter(isValue).map(String))];
+}
+
+export function isValue(value: unknown): value is string | number {
+  return typeof value === 'number' || (typeof value === 'string' && value !== '');
+}
+
+/** The workload's own evidence, then the token of the subject that it acted for. */
+export function evidenceOf({ attested }: EntryDraft): readonly Evidence[] | undefined {
+  if (!Array.isArray(attested?.evidence)) return undefined;
+  const delegated = (attested.onBehalfOf as { readonly evidence?: Evidence } | undefined)?.evidence;
+  return [...attested.evidence, delegated].filter(Boolean);
+}
+
+/** A use on somebody's behalf is under two rules. */
+function rulesOf({ rule, inputs }: EntryDraft): unknown {
+  const rules = inputs?.['rules'] as { readonly actor?: unknown; readonly subject?: unknown } | undefined;
+  return rules ? [rule, rules.actor, rules.subject] : rule;
+}
+
+function tokensOf({ attempts, kind, subject, detail }: EntryDraft): unknown {
+  // In what operators did, `detail.token` is a name and no serial.
+  if (!Array.isArray(attempts))
+    return kind === 'key-proof' || (kind === 'token' && subject === 'lastmile')
+      ? detail?.['token']
+      : undefined;
+  if (attempts.length === 1) return attempts[0]?.token;
+  return attempts.slice(-BOUNDS.attempts).map((attempt) => attempt?.token);
+}
+
+/** Entries about an approval have its id here; those that used one have a record. */
+function approvalOf({ inputs, detail }: EntryDraft) {
+  return (inputs?.['approval'] ?? detail?.['approval']) as { id?: unknown; votes?: unknown } | undefined;
+}
+
+/** Without the port: each connection has another port. */
+function addressOf(peer: string): string {
+  const colon = peer.lastIndexOf(':');
+  return colon < 0 ? peer : peer.slice(0, colon);
+}

@@ -1,0 +1,45 @@
+/** The form that values of a dimension have. Entries are found by equality, so a pattern or a typing error would find nothing. */
+
+import { isKeyName } from '../../../policy/names/key-name.ts';
+import { peerAddress } from '../../../policy/names/peer-address.ts';
+import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
+import { ENTRY_KINDS } from '../entry/entry-format.ts';
+import type { Dimension } from './dimensions.ts';
+
+type Form = readonly [holds: (value: string) => boolean, description: string];
+
+const like = (pattern: RegExp, description: string): Form => [(value) => pattern.test(value), description];
+const isSpiffeId = (value: string): boolean => spiffeIdOrUndefined(value) !== undefined;
+const HEX = like(/^[0-9a-f]{64}$/, 'a SHA-256 in lower-case hex');
+const BASE64URL = like(/^[\w-]{43}$/, 'a SHA-256 in base64url');
+const NUMBER = like(/^(0|[1-9]\d{0,15})$/, 'a whole number');
+
+const FORMS: { readonly [Name in Dimension]?: Form } = {
+  workload: [
+    (value) => /^(lastmile$|unauthenticated$|approver\/.)/.test(value) || isSpiffeId(value),
+    'one SPIFFE ID, and no pattern',
+  ],
+  onBehalfOf: [isSpiffeId, 'one SPIFFE ID, and no pattern'],
+  key: [isKeyName, 'the name of one key, such as payments/jwt, and no pattern'],
+  kind: [(value) => ENTRY_KINDS.has(value), `one of ${[...ENTRY_KINDS].join(', ')}`],
+  decision: like(/^(allow|deny)$/, 'allow or deny'),
+  performed: like(/^(yes|no|unknown)$/, 'yes, no or unknown'),
+  policy: like(/^sha256:[0-9a-f]{64}$/, '`sha256:` and 64 hex digits'),
+  peer: [(value) => peerAddress(value) === value, 'an IP address without a port, IPv6 as RFC 5952 writes it'],
+  day: like(/^\d{4}-\d\d-\d\d$/, 'a day such as 2026-11-20'),
+  hour: like(/^\d{4}-\d\d-\d\dT\d\d$/, 'an hour such as 2026-11-20T08'),
+  version: NUMBER,
+  generation: NUMBER,
+  vote: NUMBER,
+  credential: HEX,
+  evidence: HEX,
+  ca: HEX,
+  input: BASE64URL,
+  output: BASE64URL,
+};
+
+/** Why this is no value of that dimension, or undefined. */
+export function valueObjection(dimension: Dimension, value: string): string | undefined {
+  const form = FORMS[dimension];
+  return value === '' || form === undefined || form[0](value) ? undefined : `${dimension} is ${form[1]}`;
+}

@@ -1,0 +1,85 @@
+/** Opens the log that a command asks: its broker's, or a copy in a directory. */
+
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import type { Coverage, Questions } from '../../../audit/question/questions.ts';
+import { type OpenCopy, openCopy } from '../../../audit/search/copy.ts';
+import { Search } from '../../../audit/search/search.ts';
+import { TlogError } from '../../../audit/tlog/hash.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { publishedBy, publishedIn, readingFailure } from '../../input/log-entries.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
+import { printable } from '../../shared/output.ts';
+import { brokerQuestions } from './broker-questions.ts';
+
+export interface LogFlags extends ConnectionFlags {
+  readonly directory?: string;
+  readonly index?: string;
+}
+
+/** Adds the options that `askLog` reads, those of the connection included. */
+export function withLogOptions(command: Command, context: CliContext): Command {
+  command
+    .option('--directory <dir>', 'ask a copy of the log instead of the broker; the copy is not verified')
+    .option('--index <file>', "keep the copy's index here, so that later questions need not read it all");
+  return withConnection(command, context, 30);
+}
+
+/** `client` is undefined for a copy. @throws CliError with exit code 5 when entries are missing, 4 when one is damaged */
+export async function askLog<T>(
+  context: CliContext,
+  flags: LogFlags,
+  command: Command,
+  ask: (log: Questions, client: ControlClient | undefined) => Promise<T>,
+): Promise<T> {
+  return await withLog(context, flags, command, {
+    broker: (client) => ask(brokerQuestions(client), client),
+    copy: ({ index, source }) => ask(new Search(index, source), undefined),
+  });
+}
+
+/** Like `askLog`, for a command that does one thing at a broker and another with a copy. */
+export async function withLog<T>(
+  context: CliContext,
+  flags: LogFlags,
+  command: Command,
+  use: { broker(client: ControlClient): Promise<T>; copy(copy: OpenCopy): Promise<T> },
+): Promise<T> {
+  if (flags.directory === undefined) {
+    refuseGiven(command, ['index'], 'without --directory the broker answers, from its own index');
+    return await atControl(context, flags, (client) =>
+      use
+        .broker(client)
+        .catch((error: unknown) => Promise.reject(readingFailure(error, publishedBy(client)))),
+    );
+  }
+  refuseConnection(command, 'with --directory no broker is asked');
+  const log = publishedIn(context, flags.directory);
+  const path = flags.index === undefined ? undefined : resolve(context.cwd, flags.index);
+  const warn = (message: string, error: unknown) =>
+    context.stderr.write(`${message}: ${printable(String(error))}\n`);
+  try {
+    using copy = await openCopy(log, await log.treeSize(), path, warn).catch((cause: unknown) => {
+      if (cause instanceof TlogError || cause instanceof CliError || path === undefined) throw cause;
+      throw new CliError(EXIT.usage, `cannot use ${flags.index} as an index: ${(cause as Error).message}`, {
+        advice: 'name a new file; one command at a time can use it',
+        cause,
+      });
+    });
+    return await use.copy(copy);
+  } catch (error) {
+    throw readingFailure(error, log);
+  }
+}
+
+/** A line for each part of the log that an answer is not about; empty when it is about all of it. */
+export function coverageText({ scoped, prunedBefore }: Pick<Coverage, 'scoped' | 'prunedBefore'>): string {
+  return (
+    (scoped ? 'your role sees only a part of the log, and this answer is about that part\n' : '') +
+    (prunedBefore > 0
+      ? `entries before ${prunedBefore} were pruned: this answer may lack some of them\n`
+      : '')
+  );
+}

@@ -1,0 +1,77 @@
+/** Asks a running broker: `Questions` over `Audit.Query` and `Audit.Count`. */
+
+import { parseEntry } from '../../../audit/entry/entry-format.ts';
+import { conditionsOf, type Filter } from '../../../audit/question/filter.ts';
+import type { LeafRange, LoggedEntry, Questions } from '../../../audit/question/questions.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import type { EntryFilter } from '../../../proto/gen/lastmile/v1/EntryFilter.ts';
+import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
+import { CliError, EXIT } from '../../shared/context.ts';
+
+export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions {
+  return {
+    async page(filter, { limit = 0, oldestFirst = false, withTotal = false, ...range } = {}) {
+      const answer = await client.audit('Query', {
+        ...requestOf(filter, range),
+        limit,
+        oldestFirst,
+        withTotal,
+      });
+      const { total, logSize, prunedBefore, scoped, continueFrom: from, continueBefore: before } = answer;
+      // An earlier version ignores `filter`, answers with all entries, and says no total.
+      if (total < answer.entries.length)
+        throw new CliError(
+          EXIT.failed,
+          'the broker is of an earlier version, which does not know this question',
+          {
+            advice: 'upgrade it, or ask a copy of its log with --directory',
+          },
+        );
+      const entries = answer.entries.map(loggedEntry);
+      const rest = before === 0 ? undefined : { from, before };
+      return { entries, total, isTotalExact: answer.totalIsExact, rest, logSize, prunedBefore, scoped };
+    },
+    async count(filter, by, range = {}) {
+      const answer = await client.audit('Count', { ...requestOf(filter, range), by: [...by] });
+      const { total, logSize, prunedBefore, scoped, continueBefore: before } = answer;
+      // Decoded messages have their zeros on a prototype, where JSON and spreading do not see them.
+      const groups = answer.groups.map(({ values, count, firstAt, lastAt, firstLeaf, lastLeaf }) => ({
+        values,
+        count,
+        firstAt,
+        lastAt,
+        firstLeaf,
+        lastLeaf,
+      }));
+      const rest = before === 0 ? undefined : { from: range.from, before };
+      return { groups, total, rest, logSize, prunedBefore, scoped };
+    },
+  };
+}
+
+function requestOf(filter: Filter, { from = 0, before }: LeafRange) {
+  // On the wire `before` 0 is the end of the log, not its beginning.
+  return {
+    filter: filterMessage(before === 0 ? { anyOf: [] } : filter),
+    fromLeaf: from,
+    before: before ?? 0,
+  };
+}
+
+/** @throws TlogError */
+export function loggedEntry({ leafIndex, entry: bytes }: LoggedEntry__Output): LoggedEntry {
+  return { leafIndex, bytes, entry: parseEntry(bytes) };
+}
+
+export function filterMessage(filter: Filter): EntryFilter {
+  // On the wire an empty `any_of` is none; the negation of the empty filter holds for no entry.
+  if (filter.anyOf?.length === 0) return { noneOf: [{}] };
+  return {
+    conditions: conditionsOf(filter),
+    since: filter.since ?? '',
+    until: filter.until ?? '',
+    allOf: (filter.allOf ?? []).map(filterMessage),
+    anyOf: (filter.anyOf ?? []).map(filterMessage),
+    noneOf: filter.not === undefined ? [] : [filterMessage(filter.not)],
+  };
+}

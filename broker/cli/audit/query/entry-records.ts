@@ -1,0 +1,36 @@
+/** Entries for machines, a line each: JSON lines and CSV. */
+
+import { Option } from 'commander';
+import { FIELDS, type Field, valuesOf } from '../../../audit/question/dimensions.ts';
+import type { LoggedEntry } from '../../../audit/question/questions.ts';
+import { csvRecord, json } from '../../shared/output.ts';
+
+export type Format = 'table' | 'jsonl' | 'csv';
+
+const COLUMNS = Object.keys(FIELDS) as Field[];
+
+export const CSV_HEADER: string = csvRecord(['leaf', 'time', ...COLUMNS, 'input', 'output']);
+
+export function formatOption(): Option {
+  return new Option('--format <name>', 'for people, as JSON lines, or as CSV')
+    .choices(['table', 'jsonl', 'csv'])
+    .default('table')
+    .conflicts('json');
+}
+
+export function entryRecords(entries: readonly LoggedEntry[], format: 'jsonl' | 'csv'): string {
+  return entries.map((logged) => (format === 'csv' ? entryRecord(logged) : json(logged.entry, 0))).join('');
+}
+
+function entryRecord({ leafIndex, entry }: LoggedEntry): string {
+  // Hex, as sha256sum prints it: base64url may begin with a minus sign, which a spreadsheet takes for a formula.
+  const digests = [entry.input, entry.output].map((content) =>
+    Buffer.from(content?.sha256 ?? '', 'base64url').toString('hex'),
+  );
+  return csvRecord([
+    leafIndex,
+    entry.time,
+    ...COLUMNS.map((field) => valuesOf(entry, field).join(' ')),
+    ...digests,
+  ]);
+}

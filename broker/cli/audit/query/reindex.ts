@@ -1,0 +1,51 @@
+/** `lastmile audit reindex`: makes the index that answers questions anew from the entries. */
+
+import type { Command } from 'commander';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { json, write } from '../../shared/output.ts';
+import { type LogFlags, withLog, withLogOptions } from './asked-log.ts';
+
+export function addAuditReindex(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('reindex')
+    .description(
+      "Rebuilds the index of questions from the log: the broker's, while it serves and answers (for operators), or that of a copy.",
+    )
+    .addHelpText(
+      'after',
+      '\nExamples:\n  lastmile audit reindex\n  lastmile audit reindex --directory /mnt/evidence/log --index log.index\n',
+    )
+    .action(async (flags: LogFlags) => {
+      if (flags.directory !== undefined && flags.index === undefined)
+        throw new CliError(EXIT.usage, 'the index of a copy needs a file: nothing is written into the copy', {
+          advice: 'give --index FILE',
+        });
+      const begun = performance.now();
+      const logSize = await withLog(context, flags, command, {
+        broker: (client) => rebuildAtBroker(context, client),
+        async copy({ index, source }) {
+          await index.rebuild(source);
+          return source.size();
+        },
+      });
+      const seconds = Math.round((performance.now() - begun) / 100) / 10;
+      await write(
+        context.stdout,
+        flags.json === true
+          ? json({ logSize, seconds })
+          : `rebuilt the index of a log of ${logSize} entries in ${seconds} s\n`,
+      );
+    });
+  withLogOptions(command, context);
+}
+
+/** Resolves to the size of the log. */
+async function rebuildAtBroker(context: CliContext, client: ControlClient): Promise<number> {
+  for (let fromLeaf = 0; ; ) {
+    const { continueFrom, logSize } = await client.admin('RebuildAuditIndex', { fromLeaf });
+    if (continueFrom === 0) return logSize;
+    await write(context.stderr, `${continueFrom} of ${logSize} entries\n`);
+    fromLeaf = continueFrom;
+  }
+}

@@ -1,0 +1,114 @@
+/** `lastmile audit tail`: the last entries, and then each new one. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Command, Option } from 'commander';
+import { type Filter, TAIL_LOOKS } from '../../../audit/question/filter.ts';
+import { firstEntries, type LoggedEntry } from '../../../audit/question/questions.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
+import { count, positiveInteger } from '../../input/arguments.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { printable, write } from '../../shared/output.ts';
+import { coverageText } from './asked-log.ts';
+import { brokerQuestions, filterMessage, loggedEntry } from './broker-questions.ts';
+import { CSV_HEADER, entryRecords, type Format, formatOption } from './entry-records.ts';
+import { entryTable } from './entry-table.ts';
+import { givenFilter, withFilterOptions } from './filter-options.ts';
+
+interface Flags extends ConnectionFlags {
+  readonly last: number;
+  readonly fromLeaf?: number;
+  readonly limit?: number;
+  readonly format: Format;
+}
+
+/** What a restart or an upgrade of the broker looks like. */
+const TRANSIENT: ReadonlySet<string> = new Set([
+  'BROKER_UNREACHABLE',
+  'CONNECTION_LOST',
+  'DEADLINE_EXCEEDED',
+  'BUSY',
+  'AUDIT_UNAVAILABLE',
+]);
+/** Each call is an entry of the log: a tail that has caught up does not ask at once again. */
+const PAUSE_MS = 500;
+
+export function addAuditTail(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('tail')
+    .description(
+      'Prints the last entries and then each new one, until interrupted. None is skipped or repeated, also across a restart of the broker; only the records of tails themselves are left out. --json prints JSON lines.',
+    )
+    .option('--last <n>', 'begin with so many earlier entries', count, 10)
+    .addOption(
+      new Option('--from-leaf <leaf>', 'begin at this entry instead').argParser(count).conflicts('last'),
+    )
+    .option('--limit <n>', 'end after so many entries', positiveInteger)
+    .addOption(formatOption())
+    .addHelpText('after', '\nExample:\n  lastmile audit tail --kind key-use --last 5 --limit 1\n')
+    .action(async (flags: Flags) => {
+      const filter = givenFilter(command);
+      await atControl(context, flags, (client) => printTail(context, client, filter, flags));
+    });
+  withFilterOptions(withConnection(command, context, 30));
+}
+
+async function printTail(
+  context: CliContext,
+  client: ControlClient,
+  filter: Filter,
+  flags: Flags,
+): Promise<void> {
+  const { last, fromLeaf, limit = Number.POSITIVE_INFINITY } = flags;
+  const format = flags.json === true ? 'jsonl' : flags.format;
+  const before = last === 0 || fromLeaf !== undefined ? 0 : undefined;
+  const earlier = await firstEntries(
+    brokerQuestions(client),
+    { allOf: [filter], not: TAIL_LOOKS },
+    { limit: last || 1, before },
+  );
+  const from = fromLeaf ?? earlier.entries.at(-1)?.leafIndex ?? earlier.logSize;
+  await write(
+    context.stderr,
+    `following from entry ${from}\n${coverageText({ ...earlier, prunedBefore: 0 })}`,
+  );
+  if (format === 'csv') await write(context.stdout, CSV_HEADER);
+  let shown = 0;
+  for await (const batch of follow(context, client, filter, from)) {
+    const entries = batch.slice(0, limit - shown);
+    const text = format === 'table' ? entryTable(entries) : entryRecords(entries, format);
+    await write(context.stdout, format === 'table' && shown > 0 ? text.slice(text.indexOf('\n') + 1) : text);
+    shown += entries.length;
+    if (shown === limit) return;
+  }
+}
+
+async function* follow(
+  { stderr }: CliContext,
+  client: ControlClient,
+  filter: Filter,
+  from: number,
+): AsyncGenerator<readonly LoggedEntry[]> {
+  let isAway = false;
+  for (let fromLeaf = from; ; ) {
+    try {
+      const { entries, continueFrom, prunedBefore, logSize } = await client.audit('Tail', {
+        filter: filterMessage(filter),
+        fromLeaf,
+      });
+      if (isAway) await write(stderr, 'the broker answers again\n');
+      isAway = false;
+      if (prunedBefore > fromLeaf) await write(stderr, coverageText({ prunedBefore, scoped: false }));
+      if (entries.length > 0) yield entries.map(loggedEntry);
+      fromLeaf = continueFrom;
+      if (continueFrom >= logSize) await sleep(PAUSE_MS);
+    } catch (error) {
+      if (!(error instanceof LastmileError && TRANSIENT.has(error.reason))) throw error;
+      if (!isAway)
+        await write(stderr, `${printable(error.message)}; waiting to go on from entry ${fromLeaf}\n`);
+      isAway = true;
+      await sleep(PAUSE_MS);
+    }
+  }
+}

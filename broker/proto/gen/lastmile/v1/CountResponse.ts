@@ -1,0 +1,22 @@
+// Original file: broker/proto/lastmile/v1/audit.proto
+
+import type { EntryGroup as _lastmile_v1_EntryGroup, EntryGroup__Output as _lastmile_v1_EntryGroup__Output } from '../../lastmile/v1/EntryGroup.ts';
+import type { Long } from '@grpc/proto-loader';
+
+export interface CountResponse {
+  'groups'?: (_lastmile_v1_EntryGroup)[];
+  'total'?: (number | string | Long);
+  'continueBefore'?: (number | string | Long);
+  'logSize'?: (number | string | Long);
+  'prunedBefore'?: (number | string | Long);
+  'scoped'?: (boolean);
+}
+
+export interface CountResponse__Output {
+  'groups': (_lastmile_v1_EntryGroup__Output)[];
+  'total': (number);
+  'continueBefore': (number);
+  'logSize': (number);
+  'prunedBefore': (number);
+  'scoped': (boolean);
+}

@@ -1,0 +1,14 @@
+// Original file: broker/proto/lastmile/v1/audit.proto
+
+import type { EntryFilter as _lastmile_v1_EntryFilter, EntryFilter__Output as _lastmile_v1_EntryFilter__Output } from '../../lastmile/v1/EntryFilter.ts';
+import type { Long } from '@grpc/proto-loader';
+
+export interface TailRequest {
+  'filter'?: (_lastmile_v1_EntryFilter | null);
+  'fromLeaf'?: (number | string | Long);
+}
+
+export interface TailRequest__Output {
+  'filter': (_lastmile_v1_EntryFilter__Output | null);
+  'fromLeaf': (number);
+}
