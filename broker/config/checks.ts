@@ -12,6 +12,7 @@ import { checkAttestation } from './attestation.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { checkCourier } from './pages-and-courier.ts';
 import type { ConfigDocument } from './schema.ts';
+import { checkSinks } from './sinks.ts';
 import { checkTrustDomains } from './trust-domains.ts';
 import { isLoopback } from './values.ts';
 
@@ -29,6 +30,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   checkTokens(document.tokens, findings);
   checkAttestation(document, findings);
   checkCourier(document, findings);
+  checkSinks(document.audit.sinks, findings);
   if (document.profile === 'production') checkProfiles(document.tokens, findings);
 }
 

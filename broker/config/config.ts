@@ -8,6 +8,7 @@ import { parseYamlSource, type YamlPath, type YamlSource } from '../../policy/so
 import { formatSourceIssue, type SourceIssue } from '../../policy/source/source-issue.ts';
 import { readSource } from '../../policy/source/source-schema.ts';
 import type { Destination } from '../courier/protocol.ts';
+import type { SinkConfig } from '../courier/sink-protocol.ts';
 import type { LogLevel } from '../telemetry/log.ts';
 import { type AttestationConfig, toAttestation } from './attestation.ts';
 import type { Settings } from './changes.ts';
@@ -17,6 +18,7 @@ import { type HttpsListenerConfig, toDestination, toHttpsListener } from './page
 import { lookAtPlaces } from './place-checks.ts';
 import { type Place, placesOf } from './places.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
+import { toSink } from './sinks.ts';
 import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
 import type { ListenAddress } from './values.ts';
 
@@ -51,7 +53,7 @@ export interface LastmileConfig {
     /** Where public keys are published, for verifiers who are no clients. */
     readonly publication: HttpsListenerConfig | undefined;
   };
-  /** Who is told; undefined: nobody, and there is no courier. */
+  /** Who is told; undefined: nobody. */
   readonly courier:
     | { readonly destinations: readonly Destination[]; readonly giveUpAfterMs: number }
     | undefined;
@@ -68,6 +70,7 @@ export interface LastmileConfig {
     readonly headsIntervalMs: number;
     readonly refusalWindowMs: number;
     readonly refusalQuotaBytesPerHour: number;
+    readonly sinks: readonly SinkConfig[];
   };
   readonly tokens: readonly TokenConfig[];
   readonly isolation: {
@@ -225,6 +228,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       headsIntervalMs: audit.heads_interval,
       refusalWindowMs: audit.refusal_window,
       refusalQuotaBytesPerHour: audit.refusal_quota,
+      sinks: audit.sinks.map((sink) => toSink(sink, at)),
     },
     tokens: document.tokens.map((token) => ({
       name: token.name,

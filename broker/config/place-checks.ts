@@ -54,6 +54,7 @@ const CARE: Readonly<Record<PlaceKind, Care>> = {
   'log-directory': { isDirectory: true },
   // Nothing that is read back, and written so that its directory's owner gains nothing: see telemetry/metrics.ts.
   metrics: { isDirectory: true },
+  'sink-file': {},
 };
 
 /** What of the configuration decides how strict it is. */
@@ -110,15 +111,15 @@ function findingsAt(place: Place, config: Judging): readonly PlaceFinding[] {
 function findTouchable({ kind, path }: Place, production: boolean, owners: Owners): FileFinding {
   const { isSecret, isDirectory } = CARE[kind];
   if (isSecret === true) return findExposed(path);
-  // The directory in which the metrics are is on the way; the file is replaced and never read.
-  if (kind === 'metrics') return undefined;
+  // The directory in which the metrics are is on the way; the file is replaced and never read. A sink's is the courier's.
+  if (kind === 'metrics' || kind === 'sink-file') return undefined;
   // A hook is run by the courier, whoever its group is.
   return findChangeable(path, production || kind === 'hook', { isDirectory: isDirectory === true, owners });
 }
 
 /** Users that may own a place beside root and the broker's own. */
 function ownersOf(kind: PlaceKind, { isolation }: Judging): Owners {
-  if (kind === 'metrics') return 'anybody';
+  if (kind === 'metrics' || kind === 'sink-file') return 'anybody';
   if (CARE[kind].mayBeWorkers !== true) return undefined;
   // As process-users.ts deals them out: ten for other roles, then the workers.
   return { from: isolation.uidBase + 10, to: isolation.uidBase + 1009 };

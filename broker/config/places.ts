@@ -38,6 +38,7 @@ export type PlaceKind =
   | 'state-directory'
   | 'log-directory'
   /** Written for others to read. */
+  | 'sink-file'
   | 'metrics';
 
 /** Marks what in the schema is a path. For lists it is the first, for records every value. */

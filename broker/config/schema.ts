@@ -12,6 +12,7 @@ import { commandName } from '../advice/command.ts';
 import { NOTICE_TYPES } from '../courier/notice.ts';
 import { attestationSchema } from './attestation-schema.ts';
 import { leadsTo, type PlaceKind } from './places.ts';
+import { sinksSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
 import { duration, listenAddress, size } from './values.ts';
 
@@ -291,6 +292,7 @@ export const configSchema = z.strictObject({
         .describe(
           'Bytes of log that the refusals of one workload may fill in an hour; then its connections close.',
         ),
+      sinks: sinksSchema,
     })
     .describe('The tamper-evident log.'),
   courier: z

@@ -1,6 +1,7 @@
 /** The frames between broker and courier, and the configuration that the courier starts with. */
 
 import type { NoticeType } from './notice.ts';
+import type { SinkConfig, SinkSource } from './sink-protocol.ts';
 
 /**
  * What the courier and the broker say to each other.
@@ -63,6 +64,7 @@ export type Destination = WebhookDestination | HookDestination;
 
 export interface CourierConfiguration {
   readonly destinations: readonly Destination[];
+  readonly sinks?: { readonly source: SinkSource; readonly all: readonly SinkConfig[] };
   /** A delivery that never succeeds is given up after so long. */
   readonly giveUpAfterMs: number;
   /** First pause after a failure; doubled each time up to the longest. */

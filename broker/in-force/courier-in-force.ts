@@ -1,5 +1,6 @@
-/** Keeps the courier in step with `courier` of lastmile.yaml, and with the secrets and roots of its webhooks. */
+/** Keeps the courier in step with lastmile.yaml, and with the secrets and certificates that it calls out with. */
 
+import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -15,11 +16,12 @@ import {
 import { type CourierConfiguration, DEFAULT_RETRIES } from '../courier/protocol.ts';
 import { stampOf } from '../files/file-content.ts';
 import { WatchedFiles } from '../files/watched-files.ts';
+import { VERSION } from '../telemetry/version.ts';
 
 type Surroundings = Omit<CourierOptions, 'configuration'>;
 
 /** The keys of lastmile.yaml below which files are the courier's to read. */
-const FILE_KEYS = ['courier.'];
+const FILE_KEYS = ['courier.', 'audit.sinks['];
 
 /**
  * The courier reads its files before it drops its privileges, so only a new process can read them again. A trial process goes first:
@@ -145,7 +147,7 @@ export class CourierInForce implements ConfigPart {
 }
 
 function isNeeded(config: LastmileConfig): boolean {
-  return config.courier !== undefined;
+  return config.courier !== undefined || config.audit.sinks.length > 0;
 }
 
 /** When this changes, the process is replaced. */
@@ -153,13 +155,18 @@ function configurationOf(config: LastmileConfig): CourierConfiguration {
   return {
     ...(config.courier ?? { destinations: [], giveUpAfterMs: 0 }),
     ...DEFAULT_RETRIES,
+    sinks: {
+      source: { origin: config.audit.origin, hostname: hostname(), version: VERSION },
+      all: config.audit.sinks,
+    },
     serviceFiles: filesOf(config).flatMap(({ yaml, path }) => (yaml[0] === 'courier' ? [] : [path])),
   };
 }
 
 function filesOf({ places }: LastmileConfig): readonly Place[] {
   return places.filter(
-    ({ key, kind }) => FILE_KEYS.some((prefix) => key.startsWith(prefix)) && kind !== 'hook',
+    ({ key, kind }) =>
+      FILE_KEYS.some((prefix) => key.startsWith(prefix)) && kind !== 'hook' && kind !== 'sink-file',
   );
 }
 

@@ -37,6 +37,7 @@ const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
   'state-directory': undefined,
   'log-directory': undefined,
   metrics: undefined,
+  'sink-file': undefined,
 };
 
 export class FilesInForce {

@@ -74,6 +74,7 @@ export interface StepsOptions {
   readonly pool: TokenPool;
   readonly freezes: Freezes;
   readonly audit: AuditLog;
+  readonly sinks?: { readonly isStoppingKeyUse: boolean };
   readonly consumption: Consumption;
   readonly consumers: KeyConsumers;
   /** Wall-clock time by the broker's own idea of it, and how far that may be wrong; milliseconds. */
@@ -517,6 +518,8 @@ export class Steps {
         // That another policy allows the use is all it needs.
         if (change !== undefined && !hasUsedKey && permitted.opened === undefined)
           throw new AnotherDecision(change);
+        if (!hasUsedKey && permitted.opened === undefined && this.#options.sinks?.isStoppingKeyUse === true)
+          throw new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind');
         if (this.#options.freezes.isFrozen('token', token.name)) {
           throw new AdapterError('TOKEN_UNREACHABLE', 'the token is frozen', {
             performed: hasUsedKey ? 'unknown' : 'no',

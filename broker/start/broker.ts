@@ -46,6 +46,7 @@ import { RequestCounter } from '../telemetry/request-counter.ts';
 import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
+import { openSinks, SINKS_LIMIT_MS } from './audit/sinks.ts';
 import { evidenceSources } from './config/evidence-sources.ts';
 import { followConfiguration, reloadAll } from './config/reloading.ts';
 import type { Core } from './core.ts';
@@ -155,6 +156,9 @@ export async function openCore(
   });
   opened.defer(() => refusedHandshakes.close());
   const pagesAndCourier = opened.adopt(openPagesAndCourier(config, users.roles, log), (open) => open.close());
+  const sinks = opened.adopt(openSinks(config, audit.reader, pagesAndCourier.inForce, log), (open) =>
+    open.close(),
+  );
   const consumption = await openConsumption({
     audit,
     store,
@@ -210,6 +214,7 @@ export async function openCore(
     pool,
     freezes,
     audit,
+    sinks,
     verifier,
     consumption: consumption.consumption,
     requests: consumption.requests,
@@ -299,6 +304,7 @@ export async function openCore(
     destructions,
     consumers,
     pagesAndCourier,
+    sinks,
     publication,
     certificates,
     generation,
@@ -309,10 +315,12 @@ export async function openCore(
       obstaclesToServing({
         isClosing: isClosing || control?.isDraining === true,
         auditFailure: audit.failure?.message,
+        overdueSinks: sinks.obstacles(),
         tokens: tokens.all,
         isTokenFrozen: (name) => freezes.isFrozen('token', name),
       }),
   };
+  await sinks.settled(SINKS_LIMIT_MS.start);
   const metrics = await metricsOf(parts);
   // While it can still be told what was; that nothing is served stays in the file.
   opened.defer(() => metrics.close());
@@ -362,6 +370,6 @@ export async function openCore(
     tokens,
     writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
     release: () => writing.disposeAsync(),
-    close: () => closing.disposeAsync(),
+    close: () => sinks.flush(SINKS_LIMIT_MS.end).then(() => closing.disposeAsync()),
   };
 }

@@ -9,7 +9,8 @@ import type { Parts } from './parts.ts';
 export async function metricsOf(parts: Parts): Promise<Metrics> {
   let metrics = await start(parts);
   parts.configuration.follow(
-    ({ telemetry }) => telemetry,
+    // The SDK would go on with the last values of a sink that is gone.
+    ({ telemetry, audit }) => [telemetry, audit.sinks.map(({ name }) => name)],
     async () => {
       const old = metrics;
       metrics = undefined;
@@ -57,6 +58,7 @@ async function start(parts: Parts): Promise<Metrics | undefined> {
         isWritable: audit.failure === undefined,
       }),
       isServing: () => parts.notServing().length === 0,
+      sinks: () => parts.sinks.status(),
       keys: () => shortages({ catalog, keys }),
       emergencyUses: () => parts.approvals.emergencyUses,
       publicationAnswers: () => parts.publication.answers,

@@ -9,6 +9,7 @@ import type { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ProcessUsers } from '../config/process-users.ts';
 import type { OpenConsumption } from '../consumption/open-consumption.ts';
+import type { Sinks } from '../courier/parent/sinks/sinks.ts';
 import type { ConfigInForce } from '../in-force/config-in-force.ts';
 import type { FilesInForce } from '../in-force/files-in-force.ts';
 import type { IssuersInForce } from '../in-force/issuers-in-force.ts';
@@ -69,6 +70,7 @@ export interface Parts extends KeysOnTokens {
   readonly destructions: Destructions;
   readonly minDecrypt: MinDecryptVersions;
   readonly consumers: KeyConsumers;
+  readonly sinks: Sinks;
   readonly pagesAndCourier: PagesAndCourier;
   readonly publication: PublicationService;
   readonly certificates: Certificates;

@@ -44,6 +44,7 @@ export class StatusReport {
     const tokens = this.#parts.tokens.all;
     const found: string[] = [];
     if (audit.failure !== undefined) found.push(`audit log: ${audit.failure.message}: key use is stopped`);
+    found.push(...this.#parts.sinks.warnings());
     if (policy.refusal !== '')
       found.push('the policy file is not in force: the policy before it is (see policyRefusal)');
     found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));
@@ -131,6 +132,7 @@ export class StatusReport {
       logSize: audit.size,
       checkpointSize: Math.min(checkpointSize, treeSize),
       auditFailure: audit.failure?.message ?? '',
+      sinks: this.#parts.sinks.status(),
       processes: [
         processStatus('broker', process.pid, process.getuid?.() ?? 0, 'running', 0),
         ...this.#gateways.flatMap((gateway) =>

@@ -9,6 +9,8 @@ interface ServingSources {
   readonly isClosing: boolean;
   /** Undefined while entries can be written. */
   readonly auditFailure: string | undefined;
+  /** Mandatory sinks that are too far behind, in words. */
+  readonly overdueSinks?: readonly string[];
   readonly tokens: readonly Pick<TokenAdapter, 'name' | 'state'>[];
   readonly isTokenFrozen: (name: string) => boolean;
 }
@@ -19,6 +21,7 @@ export function obstaclesToServing(sources: ServingSources): readonly string[] {
   const found: string[] = [];
   if (isClosing) found.push('the broker is ending');
   if (auditFailure !== undefined) found.push(`the log cannot be written: ${auditFailure}`);
+  found.push(...(sources.overdueSinks ?? []));
   const states = tokens.map(({ name, state }) => {
     const isServing = state === 'ready' || state === 'degraded';
     return { name, isServing: isServing && !isTokenFrozen(name), state: isServing ? 'frozen' : state };

@@ -42,6 +42,7 @@ const sources: MetricSources = {
   ],
   log: () => ({ entries: 40, signed: 38, isWritable: true }),
   isServing: () => true,
+  sinks: () => [],
   keys: () => ({ unusable: 1, short: 4 }),
   emergencyUses: () => 2,
   publicationAnswers: () => new Map([['304', 5]]),

@@ -22,6 +22,7 @@ export interface MetricSources {
   readonly tokens: () => Iterable<TokenMetrics>;
   readonly log: () => { readonly entries: number; readonly signed: number; readonly isWritable: boolean };
   readonly isServing: () => boolean;
+  readonly sinks: () => readonly SinkMetrics[];
   /** Versions that no token can use now, and those with fewer replicas to use than they were made with. */
   readonly keys: () => { readonly unusable: number; readonly short: number };
   /** Of the publication gateway, by HTTP status. */
@@ -42,6 +43,14 @@ interface TokenMetrics {
   /** By CKR name, or by reason. */
   readonly errors: Iterable<readonly [error: string, count: number]>;
   readonly restarts: number;
+}
+
+interface SinkMetrics {
+  readonly name: string;
+  readonly state: string;
+  readonly waiting: number;
+  readonly lagSeconds: number;
+  readonly queueBytes: number;
 }
 
 interface MetricsOptions {
@@ -178,6 +187,20 @@ export async function startMetrics({
   gauge('lastmile.keys.short', 'Key versions with fewer replicas to use than they were made with', () => [
     { value: sources.keys().short },
   ]);
+  const sinkGauge = (name: string, description: string, value: (sink: SinkMetrics) => number): void =>
+    gauge(name, description, () =>
+      sources.sinks().map((sink) => ({ value: value(sink), attributes: { sink: sink.name } })),
+    );
+  sinkGauge('lastmile.sink.ok', '1 while a sink neither fails nor is behind', (s) =>
+    Number(s.state === 'ok'),
+  );
+  sinkGauge('lastmile.sink.waiting', 'Entries that a sink has not got yet', (s) => s.waiting);
+  sinkGauge(
+    'lastmile.sink.lag.seconds',
+    'Age of the oldest entry that waits for a sink',
+    (s) => s.lagSeconds,
+  );
+  sinkGauge('lastmile.sink.queue.bytes', 'Size of the queue of a sink on disk', (s) => s.queueBytes);
   gauge('lastmile.serving', '1 while keys are used, as grpc.health.v1 says', () => [
     { value: Number(sources.isServing()) },
   ]);

@@ -103,20 +103,25 @@ interface CourierFiles {
   readonly queueDirectory: string;
   /** Secrets of its destinations, and roots that they are trusted by: read before it gives up its user id. */
   readonly files: readonly string[];
+  /** Files that it appends entries to. */
+  readonly sinkFiles?: readonly string[];
   /** Programs are configured that it starts; they run as its user, and the permission model does not reach them. */
   readonly hasHooks: boolean;
 }
 
 /** For the courier, which calls out all its life. */
-export function courierFlags(root: string, { queueDirectory, files, hasHooks }: CourierFiles): string[] {
-  const queue = withTarget(join(queueDirectory, '/'));
+export function courierFlags(
+  root: string,
+  { queueDirectory, files, sinkFiles = [], hasHooks }: CourierFiles,
+): string[] {
+  const written = [...withTarget(join(queueDirectory, '/')), ...sinkFiles];
   return [
     ...EVERY_ROLE,
     '--allow-net',
     '--no-addons',
     ...(hasHooks ? ['--allow-child-process', '--disable-warning=SecurityWarning'] : []),
-    ...reads([...codePaths(root, COURIER_CODE), ...files.flatMap(withTarget), ...queue]),
-    ...grants('--allow-fs-write', queue),
+    ...reads([...codePaths(root, COURIER_CODE), ...files.flatMap(withTarget), ...written]),
+    ...grants('--allow-fs-write', written),
   ];
 }
 

@@ -450,9 +450,20 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/courier/': { local: [], packages: [], builtins: [] },
   'broker/courier/child/': {
-    local: ['broker/courier/protocol.ts', 'broker/courier/notice.ts', PROCESSES],
+    local: [
+      'broker/courier/child/',
+      'broker/courier/sink-protocol.ts',
+      'broker/courier/protocol.ts',
+      'broker/courier/notice.ts',
+      PROCESSES,
+    ],
     packages: [],
     builtins: any,
+  },
+  'broker/courier/parent/sinks/': {
+    local: ['broker/courier/parent/', 'broker/courier/sink-protocol.ts', ...CONTRACT],
+    packages: [],
+    builtins: ['node:timers/promises'],
   },
   'broker/courier/parent/': {
     local: ['broker/courier/protocol.ts', 'broker/courier/notice.ts', PROCESSES, ...CONTRACT],
@@ -504,6 +515,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       // What lastmile.yaml can say of destinations.
       'broker/courier/protocol.ts',
       'broker/courier/notice.ts',
+      'broker/courier/sink-protocol.ts',
       // Whoever can change a directory on the way to a file decides what the file is.
       FILES,
       'policy/',

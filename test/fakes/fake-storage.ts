@@ -81,6 +81,11 @@ export class FakeStorage implements Storage {
   /** The storage as the next process finds it. The old one answers nothing any more. */
   afterCrash(survival: Survival): FakeStorage {
     this.#isDead = true;
+    return this.copy(survival);
+  }
+
+  /** A backup of this moment. */
+  copy(survival: Survival = 'all'): FakeStorage {
     const next = new FakeStorage();
     next.#root = surviving(this.#root, survival);
     return next;

@@ -190,6 +190,16 @@ export class LogReader implements VersionUses {
     return readEntriesFrom(this.#publisher, fromLeaf);
   }
 
+  /** The exact bytes of durable entries from this one on, as many as one read gives: for copying, which need not parse them. */
+  async entryBytesFrom(leafIndex: number): Promise<readonly Uint8Array[]> {
+    if (leafIndex >= this.#publisher.treeSize) {
+      const { firstLeaf, entries } = this.#publisher.unpublishedEntries();
+      return entries.slice(leafIndex - firstLeaf);
+    }
+    const bundle = await reading(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
+    return bundle.slice(leafIndex % TILE_WIDTH);
+  }
+
   versionUses(key: string): Promise<readonly VersionUse[]> {
     return reading(this.#versionUses(key));
   }

@@ -73,11 +73,29 @@ function statusText(status: GetStatusResponse__Output): string {
         d.source,
       ]),
     ),
+    sinkTable(status.sinks),
     publicationText(status.publication),
     tokenTable(status.tokens),
     freezeTable(status.freezes),
   ];
   return sections.filter((section) => section !== '').join('\n');
+}
+
+function sinkTable(sinks: GetStatusResponse__Output['sinks']): string {
+  if (sinks.length === 0) return '';
+  return table(
+    ['SINK', 'FORMAT', 'MANDATORY', 'STATE', 'NEXT ENTRY', 'WAITING', 'LAG', 'QUEUE'],
+    sinks.map((s) => [
+      s.name,
+      s.format,
+      s.isMandatory ? 'yes' : 'no',
+      s.state,
+      s.nextLeaf,
+      s.waiting,
+      `${s.lagSeconds} s`,
+      `${Math.ceil(s.queueBytes / 1024)} KiB`,
+    ]),
+  );
 }
 
 /** What verifiers who are no clients find, and how many have asked. */

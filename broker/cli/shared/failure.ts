@@ -65,7 +65,7 @@ const ADVICE: Readonly<Record<LastmileReason, string>> = {
   OPERATION_UNSUPPORTED: 'no token of this key can do this; use another algorithm or key',
   TOKEN_UNREACHABLE: `an operator sees with ${lastmile`tokens list`} which token is away`,
   TOKEN_LOGIN_BLOCKED: `an operator sees with ${lastmile`tokens list`} which token it is, corrects the PIN where it is kept, then ${lastmile`tokens unblock TOKEN --reason '…'`}`,
-  AUDIT_UNAVAILABLE: `the broker cannot write its log and uses no key until it can; an operator sees with ${lastmile`status`} why`,
+  AUDIT_UNAVAILABLE: `the broker cannot write its log, or a mandatory copy of it, and uses no key until it can; an operator sees with ${lastmile`status`} why`,
   AUDIT_INCONSISTENT: 'the log is damaged or was cut; keep the directory as it is and call the security team',
   DEADLINE_EXCEEDED: 'try again with a longer --timeout',
   CANCELLED: 'the call was cancelled',

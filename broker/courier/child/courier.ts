@@ -1,6 +1,5 @@
 /** The program of the courier: configured through its pipe, it takes notices and reports what became of them. */
 
-import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import {
   connectToParent,
@@ -11,13 +10,15 @@ import { type Notice, readNotice } from '../notice.ts';
 import { type CourierConfiguration, CourierFrame, type Destination } from '../protocol.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { runHook } from './hook.ts';
+import { checkRoots } from './outbound/roots.ts';
 import { Queue } from './queue.ts';
 import { answerCall, type CourierService } from './service.ts';
+import { sinkService } from './sink-service.ts';
 import { postWebhook, readSecrets, type Secret } from './webhook.ts';
 
 /**
- * The courier: the only process of Lastmile that sends notices. It knows its destinations and their secrets, and notices;
- * no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken.
+ * The courier: the only process of Lastmile that sends notices. It knows its destinations and their secrets, notices, and
+ * the entries that sinks get; no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken.
  *
  * Its working directory is its queue: it becomes a user that owns that directory and may not pass through those above.
  */
@@ -26,7 +27,9 @@ let dispatcher: Dispatcher | undefined;
 let queue: Queue | undefined;
 let services: readonly CourierService[] = [];
 
-const SERVICES: readonly ((configuration: CourierConfiguration) => CourierService)[] = [];
+const SERVICES: readonly ((configuration: CourierConfiguration, isTrial: boolean) => CourierService)[] = [
+  sinkService,
+];
 
 const channel = connectToParent({
   frame(type, id, payload) {
@@ -64,10 +67,11 @@ function configure(configuration: CourierConfiguration, isTrial: boolean): void 
     for (const destination of configuration.destinations) {
       if (destination.kind === 'webhook') credentials.set(destination.name, readCredentials(destination));
     }
-    services = SERVICES.map((open) => open(configuration));
+    services = SERVICES.map((open) => open(configuration, isTrial));
     dropPrivileges(user);
     if (isTrial) {
-      for (const [name, { ca }] of credentials) if (ca !== undefined) checkRoots(name, ca);
+      for (const [name, { ca }] of credentials)
+        if (ca !== undefined) checkRoots(ca, `destination ${name}: its`);
       channel.send(CourierFrame.Ready, 0);
     } else start(configuration, credentials);
   } catch (error) {
@@ -89,16 +93,6 @@ function readCredentials({
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
     throw new Error(`destination ${name}: ${secretFile} ${code ?? message}`, { cause });
-  }
-}
-
-/** TLS takes any text for roots, and then trusts nobody. */
-function checkRoots(destination: string, pem: string): void {
-  try {
-    for (const one of pem.match(/-----BEGIN CERTIFICATE-----[^-]*(-----END CERTIFICATE-----)?/g) ?? [pem])
-      new X509Certificate(one);
-  } catch (cause) {
-    throw new Error(`destination ${destination}: its \`ca\` is not a file of PEM certificates`, { cause });
   }
 }
 

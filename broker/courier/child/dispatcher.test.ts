@@ -2,8 +2,8 @@ import { beforeEach, expect, test } from 'vitest';
 import type { Notice } from '../notice.ts';
 import type { Destination, Outcome } from '../protocol.ts';
 import { Dispatcher } from './dispatcher.ts';
+import { DeliveryError } from './outbound/delivery-error.ts';
 import type { Delivery, Queue } from './queue.ts';
-import { DeliveryError } from './webhook.ts';
 
 const CHAT: Destination = {
   kind: 'webhook',

@@ -2,8 +2,8 @@
 
 import { isUrgent, type Notice } from '../notice.ts';
 import type { CourierConfiguration, Destination, Outcome } from '../protocol.ts';
+import { DeliveryError } from './outbound/delivery-error.ts';
 import { type Delivery, type Queue, QueueFullError } from './queue.ts';
-import { DeliveryError } from './webhook.ts';
 
 /** At once, to one destination. */
 const MAX_UNDER_WAY = 4;

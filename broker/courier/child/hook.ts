@@ -3,7 +3,7 @@
 import { spawn } from 'node:child_process';
 import { bodyOf, type Notice } from '../notice.ts';
 import type { HookDestination } from '../protocol.ts';
-import { DeliveryError } from './webhook.ts';
+import { DeliveryError } from './outbound/delivery-error.ts';
 
 const PATH = 'PATH=/usr/local/bin:/usr/bin:/bin';
 

@@ -5,22 +5,10 @@ import { request as requestHttp } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { bodyOf, type Notice } from '../notice.ts';
 import type { WebhookDestination } from '../protocol.ts';
+import { DeliveryError, reasonOf, retryAfter } from './outbound/delivery-error.ts';
 
 export type Secret = Uint8Array;
 
-/** Why a delivery failed. The message is bounded and holds nothing that the other side said. */
-export class DeliveryError extends Error {
-  override readonly name = 'DeliveryError';
-  /** What the receiver asked for (`Retry-After`), milliseconds. */
-  readonly retryAfterMs: number | undefined;
-
-  constructor(message: string, retryAfterMs?: number) {
-    super(message);
-    this.retryAfterMs = retryAfterMs;
-  }
-}
-
-const MAX_RETRY_AFTER_S = 3_600;
 const MIN_SECRET_BYTES = 24;
 
 /**
@@ -95,15 +83,4 @@ export function postWebhook(
     sent.on('error', (error: NodeJS.ErrnoException) => reject(new DeliveryError(reasonOf(error))));
     sent.end(body);
   });
-}
-
-function reasonOf(error: NodeJS.ErrnoException): string {
-  if (error.name === 'AbortError' || error.name === 'TimeoutError') return 'no answer in time';
-  // Codes are of a closed kind; messages may quote certificates.
-  return /^[A-Z0-9_]{1,64}$/.test(error.code ?? '') ? (error.code ?? '') : error.name.slice(0, 64);
-}
-
-function retryAfter(header: string | undefined): number | undefined {
-  if (header === undefined || !/^\d{1,6}$/.test(header)) return undefined;
-  return Math.min(Number(header), MAX_RETRY_AFTER_S) * 1000;
 }

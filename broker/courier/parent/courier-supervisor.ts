@@ -141,6 +141,7 @@ function specOf({ root, user, queueDirectory, configuration }: CourierOptions): 
             : [],
         )
         .concat(configuration.serviceFiles ?? []),
+      sinkFiles: configuration.sinks?.all.flatMap(({ file }) => file ?? []) ?? [],
       hasHooks: configuration.destinations.some(({ kind }) => kind === 'hook'),
     }),
     env: { MALLOC_ARENA_MAX: '1' },
@@ -359,6 +360,6 @@ function readOutcome(payload: Buffer): Outcome {
 }
 
 /** Bounded, and nothing that a terminal or a log viewer would act upon. */
-function printable(text: string | Buffer): string {
+export function printable(text: string | Buffer): string {
   return String(text).slice(0, 500).replace(/\p{C}/gu, '?');
 }

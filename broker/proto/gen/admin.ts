@@ -139,6 +139,7 @@ import type { RotationForecast as _lastmile_v1_RotationForecast, RotationForecas
 import type { RotationPlan as _lastmile_v1_RotationPlan, RotationPlan__Output as _lastmile_v1_RotationPlan__Output } from './lastmile/v1/RotationPlan.ts';
 import type { RotationPlanSettings as _lastmile_v1_RotationPlanSettings, RotationPlanSettings__Output as _lastmile_v1_RotationPlanSettings__Output } from './lastmile/v1/RotationPlanSettings.ts';
 import type { RuleExplanation as _lastmile_v1_RuleExplanation, RuleExplanation__Output as _lastmile_v1_RuleExplanation__Output } from './lastmile/v1/RuleExplanation.ts';
+import type { SinkStatus as _lastmile_v1_SinkStatus, SinkStatus__Output as _lastmile_v1_SinkStatus__Output } from './lastmile/v1/SinkStatus.ts';
 import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest, StartRotationPlanRequest__Output as _lastmile_v1_StartRotationPlanRequest__Output } from './lastmile/v1/StartRotationPlanRequest.ts';
 import type { StartRotationPlanResponse as _lastmile_v1_StartRotationPlanResponse, StartRotationPlanResponse__Output as _lastmile_v1_StartRotationPlanResponse__Output } from './lastmile/v1/StartRotationPlanResponse.ts';
 import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest, SuspendKeyVersionRequest__Output as _lastmile_v1_SuspendKeyVersionRequest__Output } from './lastmile/v1/SuspendKeyVersionRequest.ts';
@@ -306,6 +307,7 @@ export interface ProtoGrpcType {
       RotationPlan: MessageTypeDefinition<_lastmile_v1_RotationPlan, _lastmile_v1_RotationPlan__Output>
       RotationPlanSettings: MessageTypeDefinition<_lastmile_v1_RotationPlanSettings, _lastmile_v1_RotationPlanSettings__Output>
       RuleExplanation: MessageTypeDefinition<_lastmile_v1_RuleExplanation, _lastmile_v1_RuleExplanation__Output>
+      SinkStatus: MessageTypeDefinition<_lastmile_v1_SinkStatus, _lastmile_v1_SinkStatus__Output>
       StartRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanRequest__Output>
       StartRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanResponse__Output>
       SuspendKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionRequest__Output>

@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { ConfigPart } from '../../config/config-part.ts';
+import type { Sinks } from '../../courier/parent/sinks/sinks.ts';
 import type { ConfigInForce } from '../../in-force/config-in-force.ts';
 import type { CourierInForce } from '../../in-force/courier-in-force.ts';
 import type { FilesInForce } from '../../in-force/files-in-force.ts';
@@ -11,6 +12,7 @@ import type { TlsInForce } from '../../in-force/tls-in-force.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
 import { tokenWarnings } from '../../status/token-warnings.ts';
 import { type TokenSources, tokenChanges } from '../../tokens/token-changes.ts';
+import { sinkChanges } from '../audit/sinks.ts';
 import { evidenceSources } from './evidence-sources.ts';
 
 interface Parts extends TokenSources {
@@ -19,6 +21,7 @@ interface Parts extends TokenSources {
   readonly issuers: IssuersInForce;
   readonly files: FilesInForce;
   readonly policy: PolicyHolder;
+  readonly sinks: Sinks;
   readonly pagesAndCourier: { readonly inForce: CourierInForce };
   readonly signedLog: { readonly audit: Sequencer };
   readonly refusedHandshakes: { windowMs: number };
@@ -32,6 +35,7 @@ export function followConfiguration(parts: Parts): void {
     tls,
     parts.issuers,
     pagesAndCourier.inForce,
+    sinkChanges(parts.sinks),
     tokenChanges(parts),
     administratorChanges(parts),
   );

@@ -6,6 +6,7 @@ import type { FreezeRecord as _lastmile_v1_FreezeRecord, FreezeRecord__Output as
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from '../../lastmile/v1/ClockStatus.ts';
 import type { PublicationStatus as _lastmile_v1_PublicationStatus, PublicationStatus__Output as _lastmile_v1_PublicationStatus__Output } from '../../lastmile/v1/PublicationStatus.ts';
 import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainStatus__Output as _lastmile_v1_TrustDomainStatus__Output } from '../../lastmile/v1/TrustDomainStatus.ts';
+import type { SinkStatus as _lastmile_v1_SinkStatus, SinkStatus__Output as _lastmile_v1_SinkStatus__Output } from '../../lastmile/v1/SinkStatus.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface GetStatusResponse {
@@ -29,6 +30,7 @@ export interface GetStatusResponse {
   'notServing'?: (string)[];
   'publication'?: (_lastmile_v1_PublicationStatus | null);
   'trustDomains'?: (_lastmile_v1_TrustDomainStatus)[];
+  'sinks'?: (_lastmile_v1_SinkStatus)[];
 }
 
 export interface GetStatusResponse__Output {
@@ -52,4 +54,5 @@ export interface GetStatusResponse__Output {
   'notServing': (string)[];
   'publication': (_lastmile_v1_PublicationStatus__Output | null);
   'trustDomains': (_lastmile_v1_TrustDomainStatus__Output)[];
+  'sinks': (_lastmile_v1_SinkStatus__Output)[];
 }

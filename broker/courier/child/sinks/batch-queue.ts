@@ -1,0 +1,200 @@
+/** The queue of one sink: a directory with a file for each batch of entries, and the position up to which all is delivered. */
+
+import { constants, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { crc32 } from 'node:zlib';
+import type { EntryMark, QueueState } from '../../sink-protocol.ts';
+
+/** Its file is named by these four, in this order. */
+interface Batch {
+  readonly number: number;
+  readonly firstLeaf: number;
+  readonly bytes: number;
+  readonly checksum: number;
+}
+
+/** The last batch that was delivered, and its last entry. */
+interface Position {
+  readonly number: number;
+  readonly last?: EntryMark | undefined;
+}
+
+const BATCH_FILE = /^(\d+)-(\d+)-(\d+)-(\d+)\.jsonl$/;
+const POSITION_FILE = 'position.json';
+/** A trickle of entries to a dead sink must not use up the inodes. */
+const MAX_BATCHES = 4_096;
+
+/**
+ * The log keeps every entry until it is delivered. So whatever is damaged or missing here is mended in one way: the queue
+ * forgets what waits, its `last` goes back to what was delivered, and the broker hands the rest over again.
+ */
+export class BatchQueue {
+  readonly #directory: string;
+  readonly #maxBytes: number;
+  #batches: Batch[] = [];
+  #position: Position = { number: 0 };
+  #last: EntryMark | undefined;
+  #isLoaded = false;
+  #turn: Promise<unknown> = Promise.resolve();
+
+  constructor(directory: string, maxBytes: number) {
+    this.#directory = directory;
+    this.#maxBytes = maxBytes;
+  }
+
+  /** See `SinkPut`. A queue may exceed its size by one batch. @throws the system's error */
+  put(after: string | undefined, body: Buffer): Promise<Omit<QueueState, 'failure'>> {
+    return this.#inTurn(async () => {
+      if (body.length === 0 || after !== this.#last?.salt || this.#state().isFull) return this.#state();
+      const batch = {
+        number: this.#position.number + this.#batches.length + 1,
+        firstLeaf: markAt(body, 0).leaf,
+        bytes: body.length,
+        checksum: crc32(body),
+      };
+      await this.#write(fileOf(batch), body);
+      this.#batches.push(batch);
+      this.#last = lastMark(body);
+      return this.#state();
+    });
+  }
+
+  /** The oldest batches, up to `maxBytes` but one at least, and the position after them. Undefined: nothing waits. */
+  peek(maxBytes: number): Promise<{ entries: string[]; position: Position } | undefined> {
+    return this.#inTurn(async () => {
+      const bodies: Buffer[] = [];
+      let bytes = 0;
+      for (const batch of this.#batches) {
+        bytes += batch.bytes;
+        if (bytes > maxBytes && bodies.length > 0) break;
+        const body = await this.#read(batch);
+        if (body === undefined) return void (await this.#forget());
+        bodies.push(body);
+      }
+      if (bodies.length === 0) return undefined;
+      return {
+        entries: bodies.flatMap((body) => body.toString('utf8', 0, body.length - 1).split('\n')),
+        position: { number: this.#position.number + bodies.length, last: lastMark(bodies.at(-1)!) },
+      };
+    });
+  }
+
+  /** What `peek` gave has arrived. */
+  delivered(position: Position): Promise<void> {
+    return this.#inTurn(async () => {
+      const done = this.#batches.splice(0, position.number - this.#position.number);
+      // In memory first, and the files go in any case: on a full disk that is what makes room.
+      this.#position = position;
+      try {
+        await this.#write(POSITION_FILE, JSON.stringify(position));
+      } finally {
+        await this.#remove(done);
+      }
+    });
+  }
+
+  /** Removes what waits, and keeps the position. */
+  clear(): Promise<void> {
+    return this.#inTurn(() => this.#forget());
+  }
+
+  #state(): Omit<QueueState, 'failure'> {
+    const leaves = this.#batches.map(({ firstLeaf }) => firstLeaf);
+    const bytes = this.#batches.reduce((sum, batch) => sum + batch.bytes, 0);
+    return {
+      last: this.#last,
+      firstLeaf: leaves.length === 0 ? undefined : Math.min(...leaves),
+      bytes,
+      isFull: bytes >= this.#maxBytes || leaves.length >= MAX_BATCHES,
+    };
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(async () => {
+      if (!this.#isLoaded) await this.#load();
+      return await work();
+    });
+    this.#turn = Promise.allSettled([result]);
+    return result;
+  }
+
+  async #load(): Promise<void> {
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    this.#position = readPosition(await this.#content(POSITION_FILE));
+    const next = this.#position.number + 1;
+    const found = (await readdir(this.#directory)).flatMap(batchOf).sort((a, b) => a.number - b.number);
+    await this.#remove(found.filter(({ number }) => number < next));
+    this.#batches = found.filter(({ number }) => number >= next);
+    const newest = this.#batches.at(-1);
+    const body = newest && (await this.#read(newest));
+    if (body !== undefined && this.#batches.every(({ number }, i) => number === next + i))
+      this.#last = lastMark(body);
+    else await this.#forget();
+    this.#isLoaded = true;
+  }
+
+  async #forget(): Promise<void> {
+    await this.#remove(this.#batches);
+    this.#batches = [];
+    this.#last = this.#position.last;
+  }
+
+  async #remove(batches: readonly Batch[]): Promise<void> {
+    for (const batch of batches) await rm(join(this.#directory, fileOf(batch)), { force: true });
+  }
+
+  /** Undefined: it is gone or damaged. */
+  async #read(batch: Batch): Promise<Buffer | undefined> {
+    const body = await this.#content(fileOf(batch));
+    return body !== undefined && crc32(body) === batch.checksum ? body : undefined;
+  }
+
+  async #content(file: string): Promise<Buffer | undefined> {
+    try {
+      return await readFile(join(this.#directory, file));
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+      throw error;
+    }
+  }
+
+  /** O_DSYNC, because the permission model refuses fsync. A rename that a power cut undoes costs duplicates, and no entry. */
+  async #write(file: string, content: Buffer | string): Promise<void> {
+    const { O_WRONLY, O_CREAT, O_TRUNC, O_DSYNC } = constants;
+    const incoming = join(this.#directory, 'incoming');
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    await writeFile(incoming, content, { flag: O_WRONLY | O_CREAT | O_TRUNC | O_DSYNC, mode: 0o600 });
+    await rename(incoming, join(this.#directory, file));
+  }
+}
+
+function fileOf({ number, firstLeaf, bytes, checksum }: Batch): string {
+  return `${number}-${firstLeaf}-${bytes}-${checksum}.jsonl`;
+}
+
+function batchOf(file: string): Batch[] {
+  const [, number, firstLeaf = 0, bytes = 0, checksum = 0] = BATCH_FILE.exec(file)?.map(Number) ?? [];
+  return number === undefined ? [] : [{ number, firstLeaf, bytes, checksum }];
+}
+
+function markAt(body: Buffer, start: number): EntryMark {
+  const { leaf, salt, time } = JSON.parse(
+    body.toString('utf8', start, body.indexOf('\n', start)),
+  ) as EntryMark;
+  return { leaf, salt, time };
+}
+
+function lastMark(body: Buffer): EntryMark {
+  return markAt(body, body.lastIndexOf('\n', -2) + 1);
+}
+
+/** Without a readable position nothing counts as delivered. */
+function readPosition(content: Buffer | undefined): Position {
+  try {
+    const position = JSON.parse(content?.toString('utf8') ?? 'null') as Position | null;
+    if (position !== null && Number.isSafeInteger(position.number)) return position;
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+  }
+  return { number: 0 };
+}

@@ -1,0 +1,37 @@
+/** Appends JSON lines to a file that somebody else reads and rotates. */
+
+import { chmod, constants, open } from 'node:fs/promises';
+import { DeliveryError } from '../outbound/delivery-error.ts';
+import { LINE_START } from './formats.ts';
+
+const { O_RDWR, O_APPEND, O_CREAT, O_EXCL, O_DSYNC, O_NOFOLLOW, O_NONBLOCK } = constants;
+const APPEND = O_RDWR | O_APPEND | O_DSYNC | O_NOFOLLOW | O_NONBLOCK;
+
+/** Durable when it resolves. The file is opened each time, so that rotating it needs no signal. @throws DeliveryError, or the system's error */
+export async function appendLines(path: string, lines: string): Promise<void> {
+  await create(path);
+  await using file = await open(path, APPEND);
+  const textAt = async (position: number, length: number): Promise<string> => {
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, position);
+    return buffer.toString('latin1', 0, bytesRead);
+  };
+  const stats = await file.stat();
+  // A slip in the configuration must not spoil a file that is something else.
+  if (!stats.isFile() || (stats.size > 0 && (await textAt(0, LINE_START.length)) !== LINE_START))
+    throw new DeliveryError(`${path} holds something other than entries, and is left as it is`);
+  // A crash or a full disk may have left half a line: its entry comes again, on a line of its own.
+  const isTorn = stats.size > 0 && (await textAt(stats.size - 1, 1)) !== '\n';
+  await file.appendFile(isTorn ? `\n${lines}` : lines);
+}
+
+async function create(path: string): Promise<void> {
+  try {
+    await (await open(path, APPEND | O_CREAT | O_EXCL, 0o600)).close();
+    // Past the umask: a shipper reads it through the group of a setgid directory.
+    await chmod(path, 0o640);
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code !== 'EEXIST')
+      throw new DeliveryError(`user ${process.getuid?.()} cannot create ${path}: ${code}`);
+  }
+}

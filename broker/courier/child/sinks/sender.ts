@@ -1,0 +1,92 @@
+/** Empties the queue of one sink: in order, one delivery at a time, and without ever giving up. */
+
+import type { QueueState, SinkConfig } from '../../sink-protocol.ts';
+import { DeliveryError, reasonOf } from '../outbound/delivery-error.ts';
+import type { BatchQueue } from './batch-queue.ts';
+import type { Exporter } from './exporter.ts';
+import { toSentEntry } from './formats.ts';
+
+/** Entries of one delivery. A stream waits before it closes, and makes up for that with more at a time. */
+const DELIVERY_BYTES = { stream: 8 << 20, other: 1 << 20 } as const;
+/** Key use waits for a mandatory sink, so its return is noticed sooner. */
+const LONGEST_PAUSE_MS = { mandatory: 2_000, other: 30_000 } as const;
+
+export class Sender {
+  readonly #sink: SinkConfig;
+  readonly #queue: BatchQueue;
+  readonly #export: Exporter;
+  readonly #mostBytes: number;
+  /** Falls to one batch after a failure and doubles with each success: a slow line still gets something through in time. */
+  #bytes: number;
+  #sending: Promise<void> | undefined;
+  #pause: NodeJS.Timeout | undefined;
+  #failures = 0;
+  #failure = '';
+  #isFinishing = false;
+
+  constructor(sink: SinkConfig, queue: BatchQueue, exporter: Exporter) {
+    this.#sink = sink;
+    this.#queue = queue;
+    this.#export = exporter;
+    this.#mostBytes = DELIVERY_BYTES[/^(tcp|tls):/i.test(sink.url ?? '') ? 'stream' : 'other'];
+    this.#bytes = this.#mostBytes;
+  }
+
+  /** See `SinkPut`. @throws Error when the queue cannot be used */
+  async put(after: string | undefined, body: Buffer): Promise<QueueState> {
+    try {
+      return { ...(await this.#queue.put(after, body)), failure: this.#failure };
+    } catch (cause) {
+      throw new Error(`its queue cannot be written: ${reasonOf(cause as Error)}`, { cause });
+    } finally {
+      this.#wake();
+    }
+  }
+
+  /** Resolves when the delivery that is under way has ended; no other begins. */
+  async finish(): Promise<void> {
+    this.#isFinishing = true;
+    await this.#sending;
+    clearTimeout(this.#pause);
+  }
+
+  #wake(): void {
+    if (this.#pause !== undefined) return;
+    this.#sending ??= this.#drain()
+      .catch((error: Error) => this.#failed(error))
+      .finally(() => {
+        this.#sending = undefined;
+      });
+  }
+
+  async #drain(): Promise<void> {
+    while (!this.#isFinishing) {
+      const next = await this.#queue.peek(this.#bytes);
+      if (next === undefined) return;
+      const entries = next.entries
+        .map(toSentEntry)
+        .filter(({ fields }) => fields.leaf >= this.#sink.firstLeaf);
+      if (entries.length > 0) await this.#export(entries);
+      [this.#failure, this.#failures] = ['', 0];
+      this.#bytes = Math.min(Math.max(2 * this.#bytes, 1 << 16), this.#mostBytes);
+      await this.#queue.delivered(next.position);
+    }
+  }
+
+  #failed(error: Error): void {
+    const { message, retryAfterMs = 0 } =
+      error instanceof DeliveryError ? error : new DeliveryError(reasonOf(error));
+    const longestMs = LONGEST_PAUSE_MS[this.#sink.isMandatory ? 'mandatory' : 'other'];
+    // With jitter: all brokers lose a receiver at the same moment.
+    const pauseMs =
+      Math.min(this.#sink.intervalMs * 2 ** this.#failures, longestMs) * (1 - Math.random() / 2);
+    [this.#failure, this.#failures, this.#bytes] = [message, this.#failures + 1, 0];
+    this.#pause = setTimeout(
+      () => {
+        this.#pause = undefined;
+        this.#wake();
+      },
+      Math.max(pauseMs, retryAfterMs),
+    );
+  }
+}

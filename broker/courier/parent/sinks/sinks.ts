@@ -1,0 +1,135 @@
+/** All log sinks of a broker: what operators are told of them, what retention has to keep, and whether one stops key use. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { SinkConfig } from '../../sink-protocol.ts';
+import { type FeedSources, SinkFeed, type SinkStatus } from './sink-feed.ts';
+
+const STEP_MS = 100;
+const URGENT_STEP_MS = 20;
+
+export class Sinks {
+  readonly #sources: FeedSources;
+  #feeds: readonly SinkFeed[] = [];
+  #mandatory: readonly SinkFeed[] = [];
+  #timer: NodeJS.Timeout | undefined;
+  /** Undefined while the broker starts: a sink that is not heard from yet is no news. */
+  #wasStopping: boolean | undefined;
+  #isClosed = false;
+
+  constructor(configs: readonly SinkConfig[], sources: FeedSources) {
+    this.#sources = sources;
+    this.configure(configs);
+  }
+
+  /** A sink is its name: with another address or format it goes on where it was. */
+  configure(configs: readonly SinkConfig[]): void {
+    const feeds = configs.map((config) => {
+      const feed = this.#named(config.name) ?? new SinkFeed(config, this.#sources);
+      feed.config = config;
+      return feed;
+    });
+    for (const feed of this.#feeds) if (!feeds.includes(feed)) feed.close();
+    this.#feeds = feeds;
+    this.#mandatory = feeds.filter(({ config }) => config.isMandatory);
+    clearInterval(this.#timer);
+    if (feeds.length > 0) this.#timer = setInterval(() => this.#step(), STEP_MS).unref();
+  }
+
+  /** Why a running broker refuses these: a sink that became mandatory before it has caught up would stop key use at once. */
+  objections(configs: readonly SinkConfig[]): readonly string[] {
+    return configs.flatMap(({ name, isMandatory }) => {
+      const now = this.#named(name)?.status();
+      if (!isMandatory || now?.isMandatory === true || now?.state === 'ok') return [];
+      return [
+        `the sink ${name} has not caught up, and would stop key use: put it in force without \`mandatory\` first`,
+      ];
+    });
+  }
+
+  /** A mandatory sink is further behind than it may be. Asked for every key use. */
+  get isStoppingKeyUse(): boolean {
+    for (const feed of this.#mandatory) if (feed.isOverdue) return true;
+    return false;
+  }
+
+  /** The same in words. */
+  obstacles(): readonly string[] {
+    return this.#mandatory
+      .filter((feed) => feed.isOverdue)
+      .map((feed) => `the mandatory ${describe(feed.status())}`);
+  }
+
+  /** Leaf index of the first entry that some sink has not got; Infinity without sinks. */
+  neededFrom(): number {
+    return Math.min(...this.#feeds.map((feed) => feed.nextLeaf));
+  }
+
+  status(): readonly SinkStatus[] {
+    return this.#feeds.map((feed) => feed.status());
+  }
+
+  warnings(): readonly string[] {
+    return this.#feeds.flatMap((feed) => {
+      const status = feed.status();
+      const { name, isMandatory, maxLagMs, firstLeaf } = feed.config;
+      const found: string[] = [];
+      const consequence = feed.isOverdue ? '; key use is stopped' : `; key use stops at ${maxLagMs / 1000} s`;
+      if (status.state === 'failing' || status.state === 'behind')
+        found.push(describe(status) + (isMandatory ? consequence : ''));
+      if (status.missed > 0)
+        found.push(`sink ${name} lacks ${status.missed} entries that were pruned before it had them`);
+      if (firstLeaf > this.#sources.reader.size)
+        found.push(`sink ${name} gets nothing: its \`first_entry\` is beyond the end of the log`);
+      return found;
+    });
+  }
+
+  /** For the start: resolves when each mandatory sink allows key use or fails, or after `limitMs`. */
+  async settled(limitMs: number): Promise<void> {
+    await this.#hurry((feed) => feed.config.isMandatory && feed.isOverdue, limitMs);
+    this.#wasStopping = false;
+  }
+
+  /** For the end: resolves when each sink has all entries of now or fails, or after `limitMs`. */
+  flush(limitMs: number): Promise<void> {
+    const { size } = this.#sources.reader;
+    return this.#hurry((feed) => feed.nextLeaf < size, limitMs);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearInterval(this.#timer);
+    for (const feed of this.#feeds) feed.close();
+  }
+
+  async #hurry(isLate: (feed: SinkFeed) => boolean, limitMs: number): Promise<void> {
+    const end = performance.now() + limitMs;
+    while (!this.#isClosed && performance.now() < end) {
+      const late = this.#feeds.filter((feed) => isLate(feed) && feed.status().state !== 'failing');
+      if (late.length === 0) return;
+      for (const feed of late) void feed.step(true);
+      await sleep(URGENT_STEP_MS);
+    }
+  }
+
+  #named(name: string): SinkFeed | undefined {
+    return this.#feeds.find(({ config }) => config.name === name);
+  }
+
+  #step(): void {
+    for (const feed of this.#feeds) void feed.step();
+    if (this.#wasStopping === undefined || this.isStoppingKeyUse === this.#wasStopping) return;
+    this.#wasStopping = !this.#wasStopping;
+    if (this.#wasStopping)
+      this.#sources.log('error', 'key use is stopped', { why: this.obstacles().join('; ') });
+    else this.#sources.log('info', 'no sink stops key use any more');
+  }
+}
+
+function describe({ name, state, failure, waiting, lagSeconds }: SinkStatus): string {
+  const backlog =
+    waiting === 0
+      ? ''
+      : `; ${waiting === 1 ? '1 entry waits' : `${waiting} entries wait`}, the oldest for ${lagSeconds} s`;
+  return `sink ${name} is ${state}${failure && `: ${failure}`}${backlog}`;
+}

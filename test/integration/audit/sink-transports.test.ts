@@ -1,0 +1,92 @@
+// What counts as delivered, against receivers that misbehave.
+
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer as createHttpServer } from 'node:http';
+import { createServer as createHttpsServer } from 'node:https';
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { openExporter } from '../../../broker/courier/child/sinks/exporter.ts';
+import { jsonLine } from '../../../broker/courier/child/sinks/formats.ts';
+import type { SinkConfig } from '../../../broker/courier/sink-protocol.ts';
+import { SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/sinks.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'lastmile-sink-'));
+afterAll(() => rmSync(directory, { recursive: true }));
+
+const ENTRIES = [0, 1, 2, 3, 4].map((leaf) => sentEntry(leaf));
+const LINES = ENTRIES.map((entry) => `${jsonLine(entry, SOURCE)}\n`).join('');
+const send = async (sink: Partial<SinkConfig>) => await openExporter(sinkOf(sink), SOURCE)(ENTRIES);
+
+async function portOf(server: Server): Promise<number> {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  return (server.address() as AddressInfo).port;
+}
+
+it.each([
+  ['turns the connection away in good order', (socket: Socket) => socket.resume().end(), 'early', 10_000],
+  ['dies', (socket: Socket) => socket.on('data', () => socket.resetAndDestroy()), 'ECONNRESET', 10_000],
+  ['reads nothing', (socket: Socket) => socket.unref(), 'no answer in time', 200],
+])('nothing is delivered to a TCP receiver that %s', async (_how, behave, why, timeoutMs) => {
+  await expect(
+    send({ url: `tcp://127.0.0.1:${await portOf(createServer(behave))}`, timeoutMs }),
+  ).rejects.toThrow(why);
+});
+
+it.each([
+  [200, '{"partialSuccess":{"rejectedLogRecords":"2"}}', { message: 'the collector rejected 2 records' }],
+  [200, '<html>Sign in</html>', { message: 'the answer is not OTLP in JSON' }],
+  [302, '', { message: 'status 302' }],
+  [413, '', { message: 'status 413' }],
+  [429, '', { retryAfterMs: 7_000 }],
+])('nothing is delivered to a collector that answers %i %s', async (status, answer, error) => {
+  const server = createHttpServer((_request, response) =>
+    response.writeHead(status, { 'retry-after': '7' }).end(answer),
+  );
+  await expect(
+    send({ format: 'otlp', url: `http://127.0.0.1:${await portOf(server)}` }),
+  ).rejects.toMatchObject(error);
+});
+
+it('HTTPS checks the receiver, shows the client certificate, and halves what is too large', async () => {
+  const [ours, other] = [
+    await sinkCertificates(directory, 'ours'),
+    await sinkCertificates(directory, 'other'),
+  ];
+  const [ca, cert, key] = [ours.caFile, ours.certificateFile, ours.keyFile].map((file) => readFileSync(file));
+  let received = '';
+  const server = createHttpsServer({ ca, cert, key, requestCert: true }, async (request, response) => {
+    const body = await text(request);
+    if (body.length < LINES.length / 2) received += body;
+    else response.statusCode = 413;
+    response.end();
+  });
+  const url = `https://localhost:${await portOf(server)}`;
+  await expect(send({ url, ...ours, caFile: other.caFile })).rejects.toThrow('certificate');
+  await expect(send({ url, ...ours, keyFile: other.keyFile })).rejects.toThrow('do not belong together');
+  await send({ url, ...ours });
+  expect(received).toBe(LINES);
+});
+
+it('a file is continued after half a line and begun again after rotation; links and other files are left alone', async () => {
+  const [file, link] = [join(directory, 'audit.jsonl'), join(directory, 'link')];
+  writeFileSync(file, '{"origin":"ex');
+  await send({ file });
+  await send({ file });
+  renameSync(file, `${file}.1`);
+  await send({ file });
+  symlinkSync(file, link);
+  await expect(send({ file: link })).rejects.toThrow('ELOOP');
+  expect([readFileSync(`${file}.1`, 'utf8'), readFileSync(file, 'utf8')]).toEqual([
+    `{"origin":"ex\n${LINES}${LINES}`,
+    LINES,
+  ]);
+  for (const other of ['version: 1\n', '{\n  "target": ""\n}\n']) {
+    writeFileSync(file, other);
+    await expect(send({ file })).rejects.toThrow('something other than entries');
+  }
+});
