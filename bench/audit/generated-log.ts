@@ -75,6 +75,6 @@ export async function appendTraffic(
       before?.(first + i);
       return log.append(useNumber(first + i, generation));
     });
-    await Promise.all(group);
+    await Promise.all([...group, log.heads.commit()]);
   }
 }

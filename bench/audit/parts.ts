@@ -2,12 +2,14 @@
 
 import type { Row } from '../targets.ts';
 import { generatedLog } from './generated-log.ts';
+import { monitorRows } from './monitor.ts';
 import { LARGEST, type Sized } from './size.ts';
 
 export const AUDIT_PARTS: Readonly<
   Record<string, (signal: AbortSignal, sized: Sized) => Promise<readonly Row[]>>
 > = {
   'audit-generate': generationRows,
+  'audit-monitor': monitorRows,
 };
 
 /** Runs first, and so is the one that makes the log. */

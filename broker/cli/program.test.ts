@@ -127,6 +127,8 @@ describe('help', () => {
       'audit evidence',
       'audit verify',
       'audit checkpoint',
+      'audit monitor',
+      'audit origins',
       'audit verifier-key',
       'audit rotate-key',
       'audit accept',

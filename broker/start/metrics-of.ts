@@ -59,6 +59,7 @@ async function start(parts: Parts): Promise<Metrics | undefined> {
       }),
       isServing: () => parts.notServing().length === 0,
       sinks: () => parts.sinks.status(),
+      heads: () => audit.heads.status,
       keys: () => shortages({ catalog, keys }),
       emergencyUses: () => parts.approvals.emergencyUses,
       publicationAnswers: () => parts.publication.answers,

@@ -63,6 +63,7 @@ export function routerOf(
         encryptionsReserved: (name, version) => encryptions.reserved(name, version),
         audit,
         reader: audit.reader,
+        heads: audit.heads,
         generation: () => parts.generation.current,
         logKeyName: config.audit.key,
         verifierKeys: () => signedLog.signers.verifierKeys(),

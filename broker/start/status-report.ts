@@ -130,6 +130,7 @@ export class StatusReport {
       policyLoadedAt: policy.loadedAt,
       policyRefusal: policy.refusal,
       logSize: audit.size,
+      headsSize: audit.heads.status.newest?.leaf ?? 0,
       checkpointSize: Math.min(checkpointSize, treeSize),
       auditFailure: audit.failure?.message ?? '',
       sinks: this.#parts.sinks.status(),

@@ -23,6 +23,7 @@ export interface MetricSources {
   readonly log: () => { readonly entries: number; readonly signed: number; readonly isWritable: boolean };
   readonly isServing: () => boolean;
   readonly sinks: () => readonly SinkMetrics[];
+  readonly heads: () => { readonly subjects: number; readonly newest: { readonly leaf: number } | undefined };
   /** Versions that no token can use now, and those with fewer replicas to use than they were made with. */
   readonly keys: () => { readonly unusable: number; readonly short: number };
   /** Of the publication gateway, by HTTP status. */
@@ -175,6 +176,12 @@ export async function startMetrics({
     ofTokens((t) => t.serviceSeconds),
   );
   gauge('lastmile.log.entries', 'Durable entries of the log', () => [{ value: sources.log().entries }]);
+  gauge('lastmile.log.subjects', 'Subjects that the log has entries of', () => [
+    { value: sources.heads().subjects },
+  ]);
+  gauge('lastmile.log.committed', 'Entries under the newest log.heads since the start', () => [
+    { value: sources.heads().newest?.leaf ?? 0 },
+  ]);
   gauge('lastmile.log.signed', 'Entries under the newest signed checkpoint', () => [
     { value: sources.log().signed },
   ]);

@@ -52,6 +52,7 @@ export function operatorServicesOf(
     destructions: NO_DESTRUCTIONS,
     encryptionsReserved: async () => 0,
     audit,
+    heads: { commit: async () => undefined, history: { readSnapshot: async () => Buffer.from('snapshot') } },
     reader: audit as unknown as OperatorServices['reader'],
     generation: () => 7,
     logKeyName: 'lastmile/log',

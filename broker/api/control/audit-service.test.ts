@@ -84,6 +84,25 @@ describe('a look into the log', () => {
   });
 });
 
+it('a snapshot of the heads is read in pieces, on record, and by no role with a scope', async () => {
+  const request = codec<object, object>('lastmile.v1.ReadTileRequest').encode({
+    path: 'heads/256',
+    offset: 4,
+    maxBytes: 3,
+  });
+  const ask = () =>
+    operatorHandlers(services).get('/lastmile.v1.Audit/ReadTile')!(callerOf(ALICE), callFor(), request);
+  const { content, remaining } = codec<object, { content: Uint8Array; remaining: number }>(
+    'lastmile.v1.ReadTileResponse',
+  ).decode(await ask());
+  expect([String(Buffer.from(content)), remaining]).toEqual(['sho', 1]);
+  expect(fixture.log.of('method')).toMatchObject([{ detail: { tile: 'heads/256' } }]);
+  fixture.policy = policyOf(
+    OPERATORS_POLICY.replace('[Admin.*, Audit.*]', '[Audit.*], scope: { trustDomains: [example.org] }'),
+  );
+  expect(await failureOf(ask())).toMatchObject({ reason: 'POLICY_DENIED' });
+});
+
 it('uses of a version are counted and listed within the scope of the role, on record', async () => {
   await fixture.create('app/k', 'ES256');
   const logged = new AuditLogFixture();

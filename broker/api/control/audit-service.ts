@@ -6,7 +6,9 @@ import type { EntryFilter, EntryPage } from '../../audit/ask/query.ts';
 import { useTotals } from '../../audit/ask/use-totals.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { KEPT, type KeptEvidence } from '../../audit/evidence/kept-evidence.ts';
+import type { HeadsHistory } from '../../audit/heads/heads-history.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
+import { parseSnapshotPath } from '../../audit/tlog/heads/snapshot.ts';
 import { Failure } from '../../failure/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { CountUsesRequest__Output } from '../../proto/gen/lastmile/v1/CountUsesRequest.ts';
@@ -36,6 +38,7 @@ interface PublishedLog {
 
 export interface AuditServices {
   readonly reader: PublishedLog;
+  readonly heads: { commit(): Promise<unknown>; readonly history: Pick<HeadsHistory, 'readSnapshot'> };
   readonly evidence: Pick<KeptEvidence, 'read'>;
   readonly catalog: KeyCatalog;
   /** C2SP vkeys of the keys that sign now. */
@@ -104,7 +107,12 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     });
     return { kind: entry.detail?.['kind'], content, leafIndex, workload: entry.subject };
   });
-  serve<GetCheckpointRequest__Output>('Audit', 'GetCheckpoint', async ({ fresh }) => {
+  serve<GetCheckpointRequest__Output>('Audit', 'GetCheckpoint', async (request, permission) => {
+    const fresh = request.fresh || request.commitHeads;
+    if (request.commitHeads) {
+      await look(permission, { commitHeads: true });
+      await services.heads.commit();
+    }
     const checkpoint = await (fresh
       ? services.reader.witnessedCheckpoint()
       : services.reader.getCheckpoint());
@@ -131,18 +139,22 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
       throw cause;
     }
   });
-  serve<ReadTileRequest__Output>('Audit', 'ReadTile', async ({ path }, permission) => {
-    // Hashes may be public; entries are for those who may see all of them.
-    if (path.includes('entries') && permission.decision.scope !== undefined) {
+  serve<ReadTileRequest__Output>('Audit', 'ReadTile', async ({ path, offset, maxBytes }, permission) => {
+    const snapshotSize = parseSnapshotPath(path);
+    // Hashes may be public; entries and the names of subjects are for those who may see all of them.
+    const isPrivate = path.includes('entries') || snapshotSize !== undefined;
+    if (isPrivate && permission.decision.scope !== undefined) {
       throw new Failure(
         'POLICY_DENIED',
         'your role sees part of the log: whole entry bundles are not for it',
       );
     }
-    if (path.includes('entries')) await look(permission, { tile: bounded(path) });
+    if (isPrivate) await look(permission, { tile: bounded(path) });
     let content: Uint8Array | undefined;
     try {
-      content = await services.reader.readPublished(path);
+      content = await (snapshotSize === undefined
+        ? services.reader.readPublished(path)
+        : services.heads.history.readSnapshot(snapshotSize));
     } catch (cause) {
       if (cause instanceof TlogError)
         throw new Failure('REQUEST_INVALID', 'path is not one of a tile', { cause });
@@ -150,6 +162,7 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
       throw cause;
     }
     if (content === undefined) throw new Failure('REQUEST_INVALID', 'there is no such tile');
-    return { content };
+    const end = maxBytes === 0 ? content.length : Math.min(content.length, offset + maxBytes);
+    return { content: content.subarray(offset, end), remaining: content.length - end };
   });
 }

@@ -6,7 +6,12 @@ import { type Appended, AuditError, type EntryDraft } from '../entry/entry.ts';
 import { parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';
 import { TlogError } from '../tlog/hash.ts';
-import { type Commitment, commitmentOf, HEADS_OPERATION } from '../tlog/heads/commitment.ts';
+import {
+  type Commitment,
+  commitmentOf,
+  FIRST_COMMITMENT_WITHIN_MS,
+  HEADS_OPERATION,
+} from '../tlog/heads/commitment.ts';
 import type { HeadProof, HeadsMap } from '../tlog/heads/heads-map.ts';
 import type { SubjectHeads } from '../tlog/heads/subject-heads.ts';
 import { MissingError } from '../tlog/published.ts';
@@ -50,10 +55,9 @@ export class LogHeads {
   }
 
   /** `newest`: since the log was opened. */
-  get status(): { subjects: number; intervalMs: number | undefined; newest: Commitment | undefined } {
+  get status(): { subjects: number; newest: Commitment | undefined } {
     return {
       subjects: this.#options.builder.heads.subjects,
-      intervalMs: this.#intervalMs,
       newest: this.#newest,
     };
   }
@@ -69,7 +73,7 @@ export class LogHeads {
   commitEvery(intervalMs: number | undefined): void {
     if (intervalMs === this.#intervalMs) return;
     // Monitors go by the interval that was promised last: they learn of another at once.
-    const delayMs = this.#intervalMs === undefined ? intervalMs : 0;
+    const withinMs = this.#intervalMs === undefined ? FIRST_COMMITMENT_WITHIN_MS : 0;
     this.#intervalMs = intervalMs;
     this.#callOff?.();
     if (intervalMs === undefined) return;
@@ -78,7 +82,7 @@ export class LogHeads {
       this.#callOff = clock.after(intervalMs, tick);
       this.commit().catch((error) => onWarning(`${HEADS_OPERATION} cannot be written`, error));
     };
-    this.#callOff = clock.after(delayMs ?? 0, tick);
+    this.#callOff = clock.after(Math.min(intervalMs, withinMs), tick);
   }
 
   /** A durable commitment that covers every entry appended before the call. @throws AuditError */

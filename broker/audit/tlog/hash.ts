@@ -13,22 +13,28 @@ export class TlogError extends Error {
 /** Root of the empty tree (RFC 6962, section 2.1): SHA-256 of nothing. */
 export const EMPTY_ROOT: Uint8Array = hash('sha256', new Uint8Array(0), 'buffer');
 
-/** Leaf hash (RFC 6962, section 2.1): SHA-256 of 0x00 and the entry. */
-export function leafHash(entry: Uint8Array): Uint8Array {
-  const prefixed = new Uint8Array(entry.length + 1);
-  prefixed.set(entry, 1);
-  return hash('sha256', prefixed, 'buffer');
-}
-
-// One scratch block for all node hashes: it never leaves this module and nothing here awaits.
+// Scratch blocks: they never leave this module and nothing here awaits.
+let leaf = new Uint8Array(0);
 const node = new Uint8Array(1 + 2 * HASH_BYTES);
 node[0] = 1;
+
+/** By way of a string into Buffer's pool: an allocation of its own would cost more than the hash. */
+function sha256(bytes: Uint8Array): Buffer {
+  return Buffer.from(hash('sha256', bytes, 'binary'), 'latin1');
+}
+
+/** Leaf hash (RFC 6962, section 2.1): SHA-256 of 0x00 and the entry. */
+export function leafHash(entry: Uint8Array): Buffer {
+  if (leaf.length <= entry.length) leaf = new Uint8Array(2 * entry.length + 1);
+  leaf.set(entry, 1);
+  return sha256(leaf.subarray(0, entry.length + 1));
+}
 
 /** Hash of an inner node (RFC 6962, section 2.1): SHA-256 of 0x01, left, right. */
 export function nodeHash(left: Uint8Array, right: Uint8Array): Uint8Array {
   node.set(left, 1);
   node.set(right, 1 + HASH_BYTES);
-  return hash('sha256', node, 'buffer');
+  return sha256(node);
 }
 
 /**

@@ -33,7 +33,7 @@ export function publishedBy(client: ControlClient): ReadableEntries {
   return {
     read: async (path) => {
       try {
-        return (await client.audit('ReadTile', { path })).content;
+        return await readInPieces(client, path);
       } catch (error) {
         if (error instanceof LastmileError && ABSENT.has(error.reason)) return undefined;
         throw error;
@@ -52,6 +52,19 @@ export function publishedBy(client: ControlClient): ReadableEntries {
       }
     },
   };
+}
+
+const PIECE_BYTES = 2 * 1024 * 1024;
+const MAX_FILE_BYTES = 128 * PIECE_BYTES;
+
+async function readInPieces(client: ControlClient, path: string): Promise<Uint8Array> {
+  const pieces: Uint8Array[] = [];
+  for (let offset = 0; offset < MAX_FILE_BYTES; offset += PIECE_BYTES) {
+    const { content, remaining } = await client.audit('ReadTile', { path, offset, maxBytes: PIECE_BYTES });
+    pieces.push(content);
+    if (remaining === 0) return Buffer.concat(pieces);
+  }
+  throw new CliError(EXIT.failed, `the broker sends more than ${MAX_FILE_BYTES} bytes as ${path}`);
 }
 
 /** A copy of the log, or the directory of a broker. Nothing of it is verified: `audit verify` does that. */

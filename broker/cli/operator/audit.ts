@@ -1,6 +1,6 @@
 /** `lastmile audit`: its verbs, of which `show` and `checkpoint` stand here. */
 
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../audit/tlog/hash.ts';
@@ -9,6 +9,8 @@ import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import { describeWitnessing, type Witnessing } from '../../audit/tlog/witness/quorum.ts';
 import type { LoggedEntry__Output } from '../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import { addAuditEvidence } from '../audit/evidence.ts';
+import { addAuditMonitor } from '../audit/monitor/monitor.ts';
+import { addAuditOrigins } from '../audit/monitor/origins.ts';
 import type { Entry } from '../audit/query/entry-table.ts';
 import { addAuditQuery } from '../audit/query/query.ts';
 import { addAuditReindex } from '../audit/query/reindex.ts';
@@ -33,6 +35,7 @@ interface ShowFlags extends ConnectionFlags, TrustFlags {
 }
 
 interface CheckpointFlags extends ConnectionFlags {
+  readonly heads?: boolean;
   readonly newest?: boolean;
   readonly out?: string;
 }
@@ -49,6 +52,8 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditEvidence(audit, context);
   addAuditVerify(audit, context);
   addCheckpoint(audit, context);
+  addAuditMonitor(audit, context);
+  addAuditOrigins(audit, context);
   addAuditVerifierKey(audit, context);
   addAuditRotateKey(audit, context);
   addAuditAccept(audit, context);
@@ -137,11 +142,16 @@ function addCheckpoint(audit: Command, context: CliContext): void {
       'The newest signed checkpoint: keep it elsewhere, and nobody can shorten or rewrite the log before it unseen.',
     )
     .option('--newest', 'as it was last signed, instead of signing one over all entries first')
+    .addOption(
+      new Option('--heads', 'first commit to the end of every chain, in an entry log.heads').conflicts(
+        'newest',
+      ),
+    )
     .option('--out <file>', 'where it goes; default standard output')
     .addHelpText('after', '\nExample:\n  lastmile audit checkpoint --out checkpoint.$(date +%F)\n')
     .action(async (flags: CheckpointFlags) => {
       const answer = await atControl(context, flags, (client) =>
-        client.audit('GetCheckpoint', { fresh: flags.newest !== true }),
+        client.audit('GetCheckpoint', { fresh: flags.newest !== true, commitHeads: flags.heads === true }),
       );
       const { checkpoint, verifierKey } = answer;
       if (flags.json === true)

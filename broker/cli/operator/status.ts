@@ -46,6 +46,7 @@ function statusText(status: GetStatusResponse__Output): string {
       ['policy refused', status.policyRefusal.split('\n')],
       ['log', status.origin],
       ['log entries', `${status.logSize}, of them ${status.checkpointSize} under a signed checkpoint`],
+      ['log heads', status.headsSize === 0 ? '' : `last committed at entry ${status.headsSize}`],
       ['log failure', status.auditFailure],
       ['clock', doubtText(status.clock)],
       ['software generation', `entry ${status.softwareGeneration}`],

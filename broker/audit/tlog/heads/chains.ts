@@ -3,7 +3,8 @@
 import type { Findings } from '../findings.ts';
 import { isCount, TlogError } from '../hash.ts';
 import { type Commitment, commitmentOf, HEADS_OPERATION } from './commitment.ts';
-import { formatSnapshot, parseSnapshot } from './snapshot.ts';
+import type { SubjectHead } from './heads-map.ts';
+import { parseSnapshot } from './snapshot.ts';
 import { SubjectHeads } from './subject-heads.ts';
 
 /** What places an entry in the log and among those of its subject. */
@@ -13,10 +14,16 @@ interface EntryFields {
   readonly prev: string;
   readonly subject: string;
   readonly time: string;
+  readonly kind?: unknown;
   readonly operation?: unknown;
 }
 
-type Report = Pick<Findings, 'add'>;
+/** Plain JSON. */
+export interface ChainsState {
+  readonly heads: readonly SubjectHead[];
+  readonly lastUnread: number;
+  readonly commitments: Chains['commitments'];
+}
 
 export class Chains {
   /** How many `log.heads` were recomputed and agree, and the last of them. */
@@ -47,13 +54,26 @@ export class Chains {
     this.#lastUnread = -1;
   }
 
-  /** @param size of the log so far */
-  snapshot(size: number): Buffer {
-    return Buffer.concat([...formatSnapshot(size, this.#heads.all())]);
+  get state(): ChainsState {
+    return { heads: this.#heads.all(), lastUnread: this.#lastUnread, commitments: this.commitments };
+  }
+
+  static from({ heads, lastUnread, commitments }: ChainsState): Chains {
+    const chains = new Chains();
+    for (const head of heads) chains.#heads.set(head);
+    chains.#lastUnread = lastUnread;
+    Object.assign(chains.commitments, commitments);
+    return chains;
+  }
+
+  clone(): Chains {
+    const chains = Chains.from({ heads: [], lastUnread: this.#lastUnread, commitments: this.commitments });
+    chains.#heads = this.#heads.clone();
+    return chains;
   }
 
   /** @param hash leaf hash of the entry, base64url */
-  check(entry: EntryFields, hash: string, leafIndex: number, findings: Report): void {
+  check(entry: EntryFields, hash: string, leafIndex: number, findings: Findings): void {
     const { subject, seq, prev } = entry;
     if (entry.operation === HEADS_OPERATION) this.#checkCommitment(entry, leafIndex, findings);
     const head = this.#heads.get(subject);
@@ -67,7 +87,7 @@ export class Chains {
     this.#heads.set({ subject: head?.subject ?? subject, seq, head: hash, leaf: leafIndex });
   }
 
-  #checkCommitment(entry: EntryFields, leafIndex: number, findings: Report): void {
+  #checkCommitment(entry: EntryFields, leafIndex: number, findings: Findings): void {
     try {
       const commitment = commitmentOf(entry);
       if (commitment === undefined) return;
@@ -95,13 +115,9 @@ export class Chains {
 
 /** The whole entry, parsed. Undefined: not an entry of version 1. */
 export function readFields(bytes: Uint8Array): EntryFields | undefined {
-  return parseFields(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString());
-}
-
-function parseFields(text: string): EntryFields | undefined {
   let value: unknown;
   try {
-    value = JSON.parse(text);
+    value = JSON.parse(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString());
   } catch (error) {
     if (error instanceof SyntaxError) return undefined;
     throw error;

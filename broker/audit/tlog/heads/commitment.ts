@@ -4,6 +4,8 @@ import { isCount, TlogError } from '../hash.ts';
 import { isHashText } from './heads-map.ts';
 
 export const HEADS_OPERATION = 'log.heads';
+/** After `log.open`, whatever the interval is: until then, a monitor does not know it. */
+export const FIRST_COMMITMENT_WITHIN_MS = 300_000;
 
 export interface Commitment {
   /** Leaf index of the entry. The map is of all entries before it. */

@@ -4,8 +4,8 @@ import { HeadsMap, type SubjectHead } from './heads-map.ts';
 
 /** `set` hashes nothing: it stands in the path of every key use. */
 export class SubjectHeads {
-  readonly #heads = new Map<string, SubjectHead>();
-  readonly #changed = new Set<string>();
+  #heads = new Map<string, SubjectHead>();
+  #changed = new Set<string>();
   #map = new HeadsMap();
 
   get subjects(): number {
@@ -24,6 +24,14 @@ export class SubjectHeads {
   set(head: SubjectHead): void {
     this.#heads.set(head.subject, head);
     this.#changed.add(head.subject);
+  }
+
+  clone(): SubjectHeads {
+    const copy = new SubjectHeads();
+    copy.#heads = new Map(this.#heads);
+    copy.#changed = new Set(this.#changed);
+    copy.#map = this.#map;
+    return copy;
   }
 
   /** As they are now; later entries do not change the result. */

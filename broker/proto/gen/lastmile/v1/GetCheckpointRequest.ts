@@ -3,8 +3,10 @@
 
 export interface GetCheckpointRequest {
   'fresh'?: (boolean);
+  'commitHeads'?: (boolean);
 }
 
 export interface GetCheckpointRequest__Output {
   'fresh': (boolean);
+  'commitHeads': (boolean);
 }

@@ -30,6 +30,7 @@ export interface GetStatusResponse {
   'notServing'?: (string)[];
   'publication'?: (_lastmile_v1_PublicationStatus | null);
   'trustDomains'?: (_lastmile_v1_TrustDomainStatus)[];
+  'headsSize'?: (number | string | Long);
   'sinks'?: (_lastmile_v1_SinkStatus)[];
 }
 
@@ -54,5 +55,6 @@ export interface GetStatusResponse__Output {
   'notServing': (string)[];
   'publication': (_lastmile_v1_PublicationStatus__Output | null);
   'trustDomains': (_lastmile_v1_TrustDomainStatus__Output)[];
+  'headsSize': (number);
   'sinks': (_lastmile_v1_SinkStatus__Output)[];
 }

@@ -1,0 +1,310 @@
+/** Follows one log from checkpoint to checkpoint, and says what is wrong with it. */
+
+import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
+import { Findings } from '../findings.ts';
+import { equalHashes, TlogError } from '../hash.ts';
+import { FIRST_COMMITMENT_WITHIN_MS } from '../heads/commitment.ts';
+import { namesAny, TrustedKeys } from '../key-list.ts';
+import { parseNote, type VerifierKey } from '../note.ts';
+import { consistencyProof, treeRoot, verifyConsistency } from '../proof.ts';
+import { MissingError, type PublishedLog, requireTile } from '../published.ts';
+import { nodesFromTiles, tileWidth } from '../tile.ts';
+import type { WitnessPolicy } from '../witness/policy.ts';
+import { checkWitnesses, describeWitnessing } from '../witness/quorum.ts';
+import { type Alarm, AlarmError, isLasting } from './alarms.ts';
+import { RecomputedLog, type RecomputedState } from './recomputed-log.ts';
+
+export interface MonitorOptions {
+  readonly origin: string;
+  /** Pinned; the log's key lists are followed from them. */
+  readonly keys: readonly VerifierKey[];
+  readonly witnessPolicy?: WitnessPolicy | undefined;
+  /** What the list of origins says of this log. */
+  readonly listed?:
+    | { readonly from?: string | undefined; readonly until?: string | undefined; readonly expires: string }
+    | undefined;
+  /** How long a checkpoint may wait for its cosignatures, and an entry for its checkpoint. */
+  readonly graceMs: number;
+  /** Undefined: the interval that the log has promised for `log.heads`. */
+  readonly maxSilenceMs?: number | undefined;
+  /** Milliseconds of the Unix epoch. */
+  readonly now: () => number;
+}
+
+/** Plain JSON, from which another run goes on. */
+export interface MonitorState {
+  readonly recomputed: RecomputedState;
+  readonly checkpoint: string;
+  readonly grownAt: number;
+  readonly witnessedSize: number;
+  /** The lasting ones. */
+  readonly alarms: readonly Alarm[];
+}
+
+export interface MonitorSummary {
+  readonly entries: number;
+  /** Of them, pruned before they could be read. */
+  readonly unread: number;
+  readonly subjects: number;
+  /** Entries `log.heads` that were recomputed and agree. */
+  readonly commitments: number;
+  /** Entries that a quorum of witnesses has cosigned. */
+  readonly witnessed: number;
+}
+
+type Tree = Pick<TreeHead, 'treeSize' | 'rootHash'>;
+
+// The longest `audit.heads_interval`: a broker cannot excuse itself for longer.
+const LONGEST_PROMISE_MS = 86_400_000;
+
+/** It moves on only to a tree that is signed, and that it has computed itself from the one before. */
+export class LogMonitor {
+  readonly #options: MonitorOptions;
+  #recomputed: RecomputedLog;
+  /** The signed note of `#recomputed`; empty before the first. */
+  #checkpoint: string;
+  #grownAt: number;
+  #witnessedSize: number;
+  /** The oldest checkpoint that witnesses are waited for. */
+  #awaited: { readonly size: number; readonly seenAt: number } | undefined;
+  #alarms: readonly Alarm[];
+
+  constructor(options: MonitorOptions, state?: MonitorState) {
+    this.#options = options;
+    this.#recomputed = state === undefined ? new RecomputedLog() : RecomputedLog.from(state.recomputed);
+    this.#checkpoint = state?.checkpoint ?? '';
+    this.#grownAt = state?.grownAt ?? options.now();
+    this.#witnessedSize = state?.witnessedSize ?? 0;
+    this.#alarms = state?.alarms ?? [];
+  }
+
+  /** At most one of each kind; of a lasting kind, the first. */
+  get alarms(): readonly Alarm[] {
+    return this.#alarms;
+  }
+
+  /** Whether only a check after the grace can tell if the newest checkpoint gets its witnesses. */
+  get awaitsWitnesses(): boolean {
+    return this.#awaited !== undefined;
+  }
+
+  get summary(): MonitorSummary {
+    const { edge, chains, facts } = this.#recomputed;
+    return {
+      entries: edge.size,
+      unread: facts.unread,
+      subjects: chains.subjects,
+      commitments: chains.commitments.count,
+      witnessed: this.#witnessedSize,
+    };
+  }
+
+  get state(): MonitorState {
+    return {
+      recomputed: this.#recomputed.state,
+      checkpoint: this.#checkpoint,
+      grownAt: this.#grownAt,
+      witnessedSize: this.#witnessedSize,
+      alarms: this.#alarms.filter(isLasting),
+    };
+  }
+
+  /** Reads what is new, and brings `alarms` up to date. @throws what `log` throws: see `unreachable` */
+  async check(log: PublishedLog): Promise<void> {
+    const { witnessPolicy, now } = this.#options;
+    const askedAt = now();
+    // First: it is then never newer than the checkpoint.
+    const witnessed = witnessPolicy && (await textOf(log, 'witnessed'));
+    const found = [await alarmOf(this.#follow(log))];
+    // Tiles of a tree that was not followed say nothing about the witnessed one.
+    if (found[0] !== undefined) found.push(this.#alarms.find(({ kind }) => kind === 'unwitnessed'));
+    else if (witnessPolicy?.quorum !== undefined)
+      found.push(
+        await alarmOf(this.#requireWitnesses(log, witnessed ?? this.#checkpoint, witnessPolicy, askedAt)),
+      );
+    this.#alarms = this.#alarms.filter(isLasting);
+    this.#raise(...found, this.#silence(askedAt), this.#unlisted(askedAt));
+  }
+
+  /** In place of a check that could not be made. Other alarms stand: nothing shows that their cause has ended. */
+  unreachable(why: string): void {
+    const now = this.#options.now();
+    const kind = this.#isInService(now) ? 'silent' : 'missing';
+    this.#raise({ kind, message: `the log cannot be read: ${why}` }, this.#unlisted(now));
+  }
+
+  #raise(...alarms: (Alarm | undefined)[]): void {
+    for (const alarm of alarms)
+      if (alarm !== undefined && !this.#alarms.some(({ kind }) => kind === alarm.kind))
+        this.#alarms = [...this.#alarms, alarm];
+  }
+
+  async #follow(log: PublishedLog): Promise<void> {
+    const note = await textOf(log, 'checkpoint');
+    if (note === undefined) throw new MissingError('there is no signed checkpoint');
+    const head = this.#headOf(note);
+    const known = this.#recomputed;
+    const { size } = known.edge;
+    const trusted = new TrustedKeys(this.#options.keys, known.facts.keyLists);
+    // A key that is not known yet may be brought in by a key list among the new entries.
+    if (head.treeSize <= size || namesAny(note, trusted.current)) {
+      verifyCheckpoint(note, trusted.keysFor(note));
+      await this.#requireSameHistory(log, head, note);
+      if (head.treeSize === size) return;
+    }
+    const findings = new Findings();
+    const next = await known.extendedTo(head.treeSize, log, findings);
+    if (!equalHashes(next.edge.root(), head.rootHash))
+      throw new TlogError(`entries ${size} to ${head.treeSize - 1} are not what the checkpoint signed`);
+    for (const text of next.facts.keyLists.slice(known.facts.keyLists.length)) {
+      const list = trusted.follow(text);
+      if (list !== undefined && !(await beginsWith(log, head, list)))
+        throw new TlogError('a key list was signed over another tree');
+    }
+    verifyCheckpoint(note, trusted.keysFor(note));
+    this.#recomputed = next;
+    this.#checkpoint = note;
+    this.#grownAt = this.#options.now();
+    if (findings.has('problem')) {
+      const { leafIndex, message } = findings.shown[0]!;
+      this.#raise({
+        kind: 'omission',
+        message: `first at entry ${leafIndex}: ${message}`,
+        checkpoints: [note],
+      });
+    }
+    const unread = next.facts.unread - known.facts.unread;
+    if (size > 0 && unread > 0)
+      this.#raise({
+        kind: 'omission',
+        message: `${unread} entries were pruned before this monitor had read them`,
+      });
+  }
+
+  /** Tells a fork from damaged files. What it lets pass is still held against the entries. */
+  async #requireSameHistory(log: PublishedLog, { treeSize, rootHash }: Tree, note: string): Promise<void> {
+    const { edge } = this.#recomputed;
+    const checkpoints = [this.#checkpoint, note];
+    if (treeSize < edge.size)
+      throw new AlarmError({
+        kind: 'roll-back',
+        message: `the checkpoint is over ${treeSize} entries, and an earlier one was over ${edge.size}`,
+        checkpoints,
+      });
+    if (await beginsWith(log, { treeSize, rootHash }, { treeSize: edge.size, rootHash: edge.root() })) return;
+    throw new AlarmError({
+      kind: 'fork',
+      message: `the log's key has signed two different histories of the first ${edge.size} entries`,
+      checkpoints,
+    });
+  }
+
+  async #requireWitnesses(
+    log: PublishedLog,
+    note: string,
+    policy: WitnessPolicy,
+    askedAt: number,
+  ): Promise<void> {
+    const { edge } = this.#recomputed;
+    const head = this.#headOf(note);
+    const witnessing = checkWitnesses(note, policy);
+    this.#witnessedSize = 0;
+    if (witnessing.isWitnessed && head.treeSize <= edge.size) {
+      if (!(await beginsWith(log, { treeSize: edge.size, rootHash: edge.root() }, head)))
+        throw new AlarmError({
+          kind: 'fork',
+          message: `the witnesses have cosigned another history of the first ${head.treeSize} entries`,
+          checkpoints: [this.#checkpoint, note],
+        });
+      this.#witnessedSize = head.treeSize;
+    }
+    if (this.#witnessedSize >= (this.#awaited?.size ?? 0))
+      this.#awaited = this.#witnessedSize < edge.size ? { size: edge.size, seenAt: askedAt } : undefined;
+    if (this.#awaited === undefined || askedAt - this.#awaited.seenAt < this.#options.graceMs) return;
+    const why = witnessing.isWitnessed
+      ? `the one that has is over ${head.treeSize}`
+      : describeWitnessing(witnessing);
+    throw new AlarmError({
+      kind: 'unwitnessed',
+      message: `the checkpoint over ${this.#awaited.size} entries has no quorum of witnesses: ${why}`,
+    });
+  }
+
+  #silence(askedAt: number): Alarm | undefined {
+    if (!this.#isInService(askedAt)) return undefined;
+    const { maxSilenceMs, graceMs } = this.#options;
+    const { newestTime, openedAt, isClosed } = this.#recomputed.facts;
+    const { leaf = -1, intervalMs } = this.#recomputed.chains.commitments.newest ?? {};
+    const promisedMs = (leaf > openedAt ? intervalMs : undefined) ?? FIRST_COMMITMENT_WITHIN_MS;
+    const allowedMs = maxSilenceMs ?? (isClosed ? 0 : Math.min(promisedMs, LONGEST_PROMISE_MS));
+    // An entry that is dated ahead buys no time.
+    const heardAt = Math.min(this.#grownAt, Date.parse(newestTime) || this.#grownAt);
+    // Once for the next entry's checkpoint, once for the clocks of two machines.
+    if (askedAt - heardAt <= allowedMs + 2 * graceMs) return undefined;
+    const since = new Date(heardAt).toISOString();
+    return {
+      kind: 'silent',
+      message: isClosed ? `the broker has stopped at ${since}` : `no new signed entry since ${since}`,
+    };
+  }
+
+  #isInService(at: number): boolean {
+    const { from = '', until } = this.#options.listed ?? {};
+    const time = new Date(at).toISOString();
+    return from <= time && (until === undefined || time < until);
+  }
+
+  /** Bundles leave a log out for a period in which the list does not have it. */
+  #unlisted(at: number): Alarm | undefined {
+    if (this.#options.listed === undefined) return undefined;
+    const { firstUse, lastUse } = this.#recomputed.facts;
+    const { from = '', until, expires } = this.#options.listed;
+    const outside = [firstUse, lastUse].find(
+      (time) => time !== undefined && (time < from || (until !== undefined && time >= until)),
+    );
+    if (outside !== undefined)
+      return {
+        kind: 'unlisted',
+        message: `a key was asked for at ${outside}, when by the list of origins this broker did not serve`,
+      };
+    return at > Date.parse(expires)
+      ? { kind: 'unlisted', message: `the list of origins has expired at ${expires}` }
+      : undefined;
+  }
+
+  #headOf(note: string): TreeHead {
+    const head = parseTreeHead(parseNote(note).text);
+    if (head.origin !== this.#options.origin) throw new TlogError(`the checkpoint is of ${head.origin}`);
+    return head;
+  }
+}
+
+async function alarmOf(step: Promise<void>): Promise<Alarm | undefined> {
+  try {
+    await step;
+    return undefined;
+  } catch (error) {
+    if (error instanceof AlarmError) return error.alarm;
+    if (!(error instanceof TlogError)) throw error;
+    return { kind: error instanceof MissingError ? 'missing' : 'unverified', message: error.message };
+  }
+}
+
+async function textOf(log: PublishedLog, path: string): Promise<string | undefined> {
+  const bytes = await log.read(path);
+  return bytes && Buffer.from(bytes).toString();
+}
+
+/** @throws TlogError when the tiles prove neither yes nor no */
+async function beginsWith(log: PublishedLog, tree: Tree, beginning: Tree): Promise<boolean> {
+  const { treeSize: size, rootHash } = beginning;
+  if (size >= tree.treeSize) return size === tree.treeSize && equalHashes(rootHash, tree.rootHash);
+  const nodes = nodesFromTiles((level, index) =>
+    requireTile(log, { level, index, width: tileWidth(tree.treeSize, level, index) }),
+  );
+  const actual = await treeRoot(size, nodes);
+  const proof = await consistencyProof(size, tree.treeSize, nodes);
+  if (size > 0 && !verifyConsistency(size, tree.treeSize, actual, tree.rootHash, proof))
+    throw new TlogError('the tiles are not what the checkpoint signed');
+  return equalHashes(actual, rootHash);
+}

@@ -1,0 +1,59 @@
+/** What `lastmile audit monitor` remembers between its runs: an SQLite file, which also keeps a second monitor out. */
+
+import type { DatabaseSync } from 'node:sqlite';
+import type { MonitorState } from '../../../audit/tlog/monitor/log-monitor.ts';
+import { openPrivateDatabase } from '../../../files/private-database.ts';
+import { CliError, EXIT } from '../../shared/context.ts';
+
+/** `LMmo`. */
+const OWN = { applicationId: 0x4c4d6d6f, tables: ['monitored_logs'] };
+
+export class StoreError extends CliError {}
+
+/** A file that cannot be read is a StoreError and is never replaced: a monitor that has forgotten accepts a roll-back. */
+export class MonitorStore implements Disposable {
+  readonly #path: string;
+  readonly #db: DatabaseSync;
+
+  constructor(path: string) {
+    this.#path = path;
+    this.#db = this.#attempt(() => openPrivateDatabase(path, OWN));
+    this.#attempt(() =>
+      this.#db.exec(
+        'BEGIN EXCLUSIVE; CREATE TABLE IF NOT EXISTS monitored_logs (origin TEXT PRIMARY KEY, state TEXT NOT NULL); COMMIT',
+      ),
+    );
+  }
+
+  get(origin: string): MonitorState | undefined {
+    return this.#attempt(() => {
+      const row = this.#db.prepare('SELECT state FROM monitored_logs WHERE origin = ?').get(origin);
+      return row && (JSON.parse(String(row.state)) as MonitorState);
+    });
+  }
+
+  put(origin: string, state: MonitorState): void {
+    this.#attempt(() =>
+      this.#db.prepare('REPLACE INTO monitored_logs VALUES (?, ?)').run(origin, JSON.stringify(state)),
+    );
+  }
+
+  remove(origin: string): void {
+    this.#attempt(() => this.#db.prepare('DELETE FROM monitored_logs WHERE origin = ?').run(origin));
+  }
+
+  [Symbol.dispose](): void {
+    this.#db.close();
+  }
+
+  #attempt<T>(step: () => T): T {
+    try {
+      return step();
+    } catch (cause) {
+      throw new StoreError(EXIT.usage, `cannot use ${this.#path}: ${(cause as Error).message}`, {
+        advice: 'each running monitor needs a --state file of its own that it can write',
+        cause,
+      });
+    }
+  }
+}

@@ -1,0 +1,149 @@
+/** `lastmile audit monitor`: follows logs from another machine, and raises what a broker could not be trusted to say of itself. */
+
+import { resolve } from 'node:path';
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { parseDuration } from '../../../../policy/names/duration.ts';
+import { LogMonitor } from '../../../audit/tlog/monitor/log-monitor.ts';
+import { collect, seconds } from '../../input/arguments.ts';
+import { withOrigins } from '../../input/origins.ts';
+import { verifierKeyOption } from '../../input/verifier-key.ts';
+import { witnessPolicyOption } from '../../input/witness-policy.ts';
+import { withConnection } from '../../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { refuseGiven } from '../../shared/dropped.ts';
+import { json, printable, write } from '../../shared/output.ts';
+import { MonitorStore } from './monitor-store.ts';
+import { type LogFlags, monitoredLogs } from './monitored-logs.ts';
+import { type MonitorEvent, watch } from './watch.ts';
+
+interface Flags extends LogFlags {
+  readonly state: string;
+  /** Milliseconds, as is `grace`. */
+  readonly interval: number;
+  readonly grace?: number;
+  /** Seconds. */
+  readonly maxSilence?: number;
+  readonly once?: boolean;
+  readonly acknowledge?: string;
+  readonly forget?: string;
+}
+
+export function addAuditMonitor(audit: Command, context: CliContext): void {
+  const several = (flags: string, description: string) =>
+    new Option(flags, description).argParser(collect).default([], 'none');
+  const command = audit
+    .command('monitor')
+    .description(
+      'Follows logs from another machine: recomputes tree, chains and maps of heads, and raises omission, fork, roll-back, a silent broker and a checkpoint without its witnesses. One line for each event, also with --json. With --once, exit code 4 when an alarm stands.',
+    )
+    .requiredOption('--state <file>', 'where it remembers what it has verified; made if it is not there')
+    .addOption(verifierKeyOption('the key of a log, or @FILE; may be given several times'));
+  withOrigins(command)
+    .addOption(witnessPolicyOption())
+    .addOption(several('--broker <origin=profile>', 'read this log through the broker of that profile'))
+    .addOption(
+      several('--directory <origin=dir>', 'read this log from a copy; a single log needs no origin='),
+    )
+    .addOption(
+      new Option('--interval <duration>', "between checks: the brokers' audit.checkpoint_interval")
+        .argParser(milliseconds)
+        .default(1000, '1s'),
+    )
+    .option('--grace <duration>', 'how long cosignatures may take; default the interval', milliseconds)
+    .option(
+      '--max-silence <duration>',
+      "how long a log may go without a new entry; default its broker's audit.heads_interval",
+      seconds,
+    )
+    .option('--once', 'check what is new, and end')
+    .addOption(
+      new Option('--acknowledge <origin>', 'only clear the lasting alarms of this log').conflicts('forget'),
+    )
+    .option(
+      '--forget <origin>',
+      'only forget this log, so that the next run accepts the history that it has then',
+    )
+    .addHelpText(
+      'after',
+      '\nExamples:\n  lastmile audit monitor --state monitor.db --as auditor --verifier-key @log.vkey\n  lastmile audit monitor --state monitor.db --origins origins.txt --origins-key @origins.vkey --broker example.org/a=auditor-a --directory example.org/b=/mnt/b --once\n',
+    )
+    .action(async (flags: Flags) => {
+      const origin = flags.acknowledge ?? flags.forget;
+      if (origin === undefined) return await follow(context, flags, command);
+      const own = ['state', 'json', 'acknowledge', 'forget'];
+      const others = command.options
+        .map((option) => option.attributeName())
+        .filter((name) => !own.includes(name));
+      refuseGiven(command, others, 'no log is read');
+      await clear(context, flags, origin);
+    });
+  withConnection(command, context);
+}
+
+async function follow(context: CliContext, flags: Flags, command: Command): Promise<void> {
+  const logs = await monitoredLogs(context, flags, command);
+  using store = new MonitorStore(resolve(context.cwd, flags.state));
+  const { interval: intervalMs, grace: graceMs = intervalMs, once = false } = flags;
+  const maxSilenceMs = flags.maxSilence && flags.maxSilence * 1000;
+  const failed = new AbortController();
+  // Each at its own pace: a broker that hangs delays no other's alarm.
+  const watches = logs.map(async ({ source, ...log }) => {
+    try {
+      const monitor = new LogMonitor({ ...log, graceMs, maxSilenceMs, now: Date.now }, store.get(log.origin));
+      const save = () => store.put(log.origin, monitor.state);
+      await watch(
+        { monitor, source, save, tell: teller(context, flags, log.origin), intervalMs, graceMs, once },
+        failed.signal,
+      );
+      return monitor.alarms.map(({ kind }) => `${kind} (${log.origin})`);
+    } catch (error) {
+      failed.abort(error);
+      return [];
+    }
+  });
+  const standing = (await Promise.all(watches)).flat();
+  failed.signal.throwIfAborted();
+  if (standing.length > 0)
+    throw new CliError(EXIT.unverified, `alarms stand: ${standing.join(', ')}`, {
+      advice: 'keep the --state file; deploy/audit/monitor.md says what each alarm means',
+    });
+}
+
+async function clear(context: CliContext, flags: Flags, origin: string): Promise<void> {
+  using store = new MonitorStore(resolve(context.cwd, flags.state));
+  const state = store.get(origin);
+  if (state === undefined) throw new CliError(EXIT.usage, `${flags.state} has nothing of ${origin}`);
+  const tell = teller(context, flags, origin);
+  for (const alarm of state.alarms) await tell({ event: 'acknowledged', ...alarm });
+  if (flags.forget === undefined) return store.put(origin, { ...state, alarms: [] });
+  await tell({ event: 'forgotten', checkpoint: state.checkpoint });
+  store.remove(origin);
+}
+
+function teller(context: CliContext, flags: Flags, origin: string): (event: MonitorEvent) => Promise<void> {
+  return (event) => {
+    const time = new Date().toISOString();
+    const line =
+      flags.json === true
+        ? json({ time, origin, ...event }).replace(/\n */g, '')
+        : printable(`${time} ${origin} ${eventText(event)}`);
+    return write(context.stdout, `${line}\n`);
+  };
+}
+
+function eventText(told: MonitorEvent): string {
+  if (told.event === 'forgotten') return 'forgotten: the next run reads it from its beginning';
+  if (told.event === 'cleared') return `cleared ${told.kind}`;
+  if (told.event !== 'checked')
+    return `${told.event === 'alarm' ? 'ALARM' : told.event} ${told.kind}: ${told.message}`;
+  const { entries, unread, witnessed, subjects, commitments, alarms } = told;
+  const pruned = unread === 0 ? '' : `, ${unread} pruned and not read`;
+  const standing = alarms.length === 0 ? 'no alarm' : `alarms: ${alarms.join(', ')}`;
+  return `checked ${entries} entries (${witnessed} known as witnessed${pruned}), ${subjects} subjects, ${commitments} log.heads; ${standing}`;
+}
+
+function milliseconds(text: string): number {
+  const value = parseDuration(text) ?? 0;
+  if (value < 100 || value > 86_400_000) throw new InvalidArgumentError('Give 100ms to 1d, such as 5s.');
+  return value;
+}

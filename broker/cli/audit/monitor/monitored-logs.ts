@@ -1,0 +1,85 @@
+/** Which logs a monitor is to follow, with which keys, and where it reads each. */
+
+import type { Command } from 'commander';
+import { lastmile } from '../../../advice/command.ts';
+import { logsServing } from '../../../audit/tlog/heads/origins.ts';
+import type { MonitorOptions } from '../../../audit/tlog/monitor/log-monitor.ts';
+import { parseVerifierKey } from '../../../audit/tlog/note.ts';
+import type { PublishedLog } from '../../../audit/tlog/published.ts';
+import { publishedBy, publishedIn } from '../../input/log-entries.ts';
+import { givenOrigins, type OriginsFlags } from '../../input/origins.ts';
+import { givenTrust, type TrustFlags } from '../../input/witness-policy.ts';
+import { atControl, type ConnectionFlags } from '../../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
+
+export interface LogFlags extends ConnectionFlags, TrustFlags, OriginsFlags {
+  readonly broker: readonly string[];
+  readonly directory: readonly string[];
+}
+
+/** Opens a log for as long as `use` runs. */
+export type Source = (use: (log: PublishedLog) => Promise<void>) => Promise<void>;
+
+interface MonitoredLog extends Pick<MonitorOptions, 'origin' | 'keys' | 'witnessPolicy' | 'listed'> {
+  readonly source: Source;
+}
+
+/** @throws CliError with exit code 2, also when a log that serves now would go unwatched */
+export async function monitoredLogs(
+  context: CliContext,
+  flags: LogFlags,
+  command: Command,
+): Promise<MonitoredLog[]> {
+  const { verifierKeys = [], witnessPolicy } = await givenTrust(context, flags);
+  const list = await givenOrigins(context, flags);
+  if (list !== undefined) refuseGiven(command, ['verifierKey'], 'the list of origins has the keys');
+  const keys = (list?.logs.map(({ verifierKey }) => verifierKey) ?? verifierKeys).map(parseVerifierKey);
+  if (keys.length === 0)
+    throw new CliError(EXIT.usage, 'a monitor does not take the key of a log from its broker', {
+      advice: `give --origins, or --verifier-key; ${lastmile`audit verifier-key`} shows it`,
+    });
+  const origins = [...new Set(keys.map(({ name }) => name))];
+  if (flags.broker.length > 0) refuseGiven(command, ['as', 'control'], '--broker names the profile');
+  else if (flags.directory.length > 0) refuseConnection(command, 'with --directory no broker is asked');
+  const sources = sourcesOf(context, flags, origins);
+  const now = new Date().toISOString();
+  const needed =
+    list === undefined ? origins : logsServing(list, now, list.expires).map(({ origin }) => origin);
+  const unwatched = needed.filter((origin) => !sources.has(origin));
+  if (unwatched.length > 0 || sources.size === 0)
+    throw new CliError(EXIT.usage, `nothing says where to read ${unwatched.join(', ') || 'any log'}`, {
+      advice: 'give --broker ORIGIN=PROFILE or --directory ORIGIN=DIR for each log',
+    });
+  return [...sources].map(([origin, source]) => ({
+    origin,
+    source,
+    witnessPolicy,
+    keys: keys.filter(({ name }) => name === origin),
+    listed: list && { ...list.logs.find((log) => log.origin === origin), expires: list.expires },
+  }));
+}
+
+function sourcesOf(context: CliContext, flags: LogFlags, origins: readonly string[]): Map<string, Source> {
+  const sources = new Map<string, Source>();
+  const only = origins.length === 1 ? origins[0] : undefined;
+  const broker =
+    (connection: ConnectionFlags): Source =>
+    (use) =>
+      atControl(context, connection, (client) => use(publishedBy(client)));
+  const add = (given: string, sourceAt: (place: string) => Source): void => {
+    const named = origins.find((origin) => given.startsWith(`${origin}=`));
+    const origin = named ?? only;
+    if (origin === undefined)
+      throw new CliError(EXIT.usage, `\`${given}\` does not begin with ORIGIN=`, {
+        advice: `the origins are ${origins.join(', ')}`,
+      });
+    if (sources.has(origin)) throw new CliError(EXIT.usage, `${origin} is given twice`);
+    sources.set(origin, sourceAt(named === undefined ? given : given.slice(named.length + 1)));
+  };
+  for (const given of flags.broker) add(given, (profile) => broker({ ...flags, as: profile }));
+  for (const given of flags.directory)
+    add(given, (directory) => (use) => use(publishedIn(context, directory)));
+  if (sources.size === 0 && only !== undefined) sources.set(only, broker(flags));
+  return sources;
+}

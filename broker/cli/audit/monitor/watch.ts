@@ -1,0 +1,91 @@
+/** Checks one log again and again, tells of what changes, and keeps the monitor's state. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Alarm } from '../../../audit/tlog/monitor/alarms.ts';
+import type { LogMonitor, MonitorSummary } from '../../../audit/tlog/monitor/log-monitor.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
+import { CliError } from '../../shared/context.ts';
+import { StoreError } from './monitor-store.ts';
+import type { Source } from './monitored-logs.ts';
+
+export type MonitorEvent =
+  | ({ readonly event: 'alarm' | 'cleared' | 'acknowledged' } & Alarm)
+  | ({ readonly event: 'checked'; readonly alarms: readonly Alarm['kind'][] } & MonitorSummary)
+  | { readonly event: 'forgotten'; readonly checkpoint: string };
+
+interface WatchOptions {
+  readonly monitor: LogMonitor;
+  readonly source: Source;
+  readonly save: () => void;
+  readonly tell: (event: MonitorEvent) => Promise<void>;
+  readonly intervalMs: number;
+  readonly graceMs: number;
+  readonly once: boolean;
+}
+
+/** The monitor's own heartbeat. */
+const SUMMARY_EVERY_MS = 60_000;
+// The state is written whole: after every check for a few thousand subjects, every ten seconds for 50,000.
+const SAVE_PAUSE_MS_PER_SUBJECT = 0.2;
+
+/** Ends only with `once`, by the signal, or when the state cannot be kept. */
+export async function watch(options: WatchOptions, signal: AbortSignal): Promise<void> {
+  const { monitor, source, intervalMs, graceMs, once } = options;
+  const report = reporter(options);
+  let begunAt = Date.now();
+  const pause = async (ms: number): Promise<void> => {
+    // A timer may fire a millisecond early, and then the grace would not be over.
+    await sleep(Math.max(0, Math.min(ms, begunAt + ms - Date.now())) + 2, undefined, { signal });
+    begunAt = Date.now();
+  };
+  for (let hasConnected = false; ; await pause(intervalMs)) {
+    try {
+      await source(async (log) => {
+        hasConnected = true;
+        for (begunAt = Date.now(); !once; await pause(intervalMs)) {
+          await monitor.check(log);
+          await report();
+        }
+        await monitor.check(log);
+        if (!monitor.awaitsWitnesses) return;
+        await pause(graceMs);
+        await monitor.check(log);
+      });
+    } catch (error) {
+      if (error instanceof StoreError) throw error;
+      // A wrong profile at the start is the user's to mend; nothing that a source does later ends the watch.
+      if (!(error instanceof LastmileError || (error instanceof CliError && hasConnected))) throw error;
+      monitor.unreachable(error.message);
+    }
+    await report();
+    if (once) return;
+  }
+}
+
+function reporter({ monitor, save, tell }: WatchOptions): () => Promise<void> {
+  let told: readonly Alarm[] = [];
+  let summedAt = Number.NEGATIVE_INFINITY;
+  let saved = { entries: -1, at: Number.NEGATIVE_INFINITY };
+  return async () => {
+    const { alarms, summary } = monitor;
+    const now = performance.now();
+    const raised = without(alarms, told);
+    // Told before it is saved: a full disk must not swallow an alarm.
+    for (const alarm of raised) await tell({ event: 'alarm', ...alarm });
+    for (const alarm of without(told, alarms)) await tell({ event: 'cleared', ...alarm });
+    const isDue =
+      summary.entries !== saved.entries && now - saved.at >= summary.subjects * SAVE_PAUSE_MS_PER_SUBJECT;
+    if (isDue || raised.length > 0) {
+      save();
+      saved = { entries: summary.entries, at: now };
+    }
+    told = alarms;
+    if (now - summedAt < SUMMARY_EVERY_MS) return;
+    summedAt = now;
+    await tell({ event: 'checked', ...summary, alarms: alarms.map(({ kind }) => kind) });
+  };
+}
+
+function without(alarms: readonly Alarm[], others: readonly Alarm[]): Alarm[] {
+  return alarms.filter(({ kind }) => !others.some((other) => other.kind === kind));
+}

@@ -1,0 +1,47 @@
+/** The signed list of origins, as it is given on the command line. */
+
+import { type Command, Option } from 'commander';
+import { TlogError } from '../../audit/tlog/hash.ts';
+import { type OriginList, verifyOriginList } from '../../audit/tlog/heads/origins.ts';
+import { parseVerifierKey } from '../../audit/tlog/note.ts';
+import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { collect } from './arguments.ts';
+import { readWhole } from './files.ts';
+import { givenVerifierKeys } from './verifier-key.ts';
+
+const MAX_LIST_BYTES = 1024 * 1024;
+
+export interface OriginsFlags {
+  readonly origins?: string;
+  readonly originsKey: readonly string[];
+}
+
+export function withOrigins(command: Command): Command {
+  return command
+    .option('--origins <file>', 'the signed list of all logs and their keys')
+    .addOption(
+      new Option('--origins-key <vkey>', 'the key that signed that list, or @FILE')
+        .argParser(collect)
+        .default([], 'none'),
+    );
+}
+
+/** @throws CliError with exit code 2 when only one of the two is given, 4 when the list does not verify */
+export async function givenOrigins(
+  context: CliContext,
+  flags: OriginsFlags,
+): Promise<OriginList | undefined> {
+  const keys = await givenVerifierKeys(context, flags.originsKey);
+  if (flags.origins === undefined && keys === undefined) return undefined;
+  if (flags.origins === undefined || keys === undefined)
+    throw new CliError(EXIT.usage, '--origins and --origins-key go together');
+  try {
+    return verifyOriginList(
+      String(await readWhole(context, flags.origins, MAX_LIST_BYTES)),
+      keys.map(parseVerifierKey),
+    );
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(EXIT.unverified, `${flags.origins}: ${cause.message}`, { cause });
+  }
+}
