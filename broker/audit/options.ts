@@ -80,8 +80,6 @@ export interface AuditStatus {
   /** Why the last attempt to publish or to sign failed. */
   readonly publishFailure: string | undefined;
   readonly hasSigner: boolean;
-  /** Always false: no witness cosigns yet, so the log proves nothing against the holder of its key. */
-  readonly isWitnessed: false;
   readonly unpublishedBytes: number;
   readonly isSpaceLow: boolean;
   readonly refusalsCounted: number;

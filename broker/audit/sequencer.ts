@@ -184,7 +184,6 @@ export class Sequencer implements AuditLog {
       failure: this.failure?.message,
       publishFailure: this.#schedule.failure,
       hasSigner: this.#hasSigner,
-      isWitnessed: false,
       unpublishedBytes: this.#publisher.waitingBytes,
       isSpaceLow: this.#schedule.isSpaceLow,
       refusalsCounted: this.#refusals.openCount,

@@ -1,8 +1,8 @@
 import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
 import { IssuingFixture } from '../../test/fakes/issuing-fixture.ts';
 import { ParentCa, renewalPathOf } from '../../test/fakes/parent-ca.ts';
-import { RenewalInfo } from '../gateway/child/renewal-info.ts';
-import { StaticDocuments } from '../gateway/child/static-documents.ts';
+import { RenewalInfo } from '../gateway/child/publication/renewal-info.ts';
+import { StaticDocuments } from '../gateway/child/publication/static-documents.ts';
 
 const DAY = 86_400_000;
 const parent = await ParentCa.make();

@@ -27,6 +27,8 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   if (resolve('/', document.state) === resolve('/', document.audit.directory)) {
     findings.add(['audit', 'directory'], 'is the directory of `state` too; the log has one of its own');
   }
+  if (document.audit.public_tiles && document.listen.publication === undefined)
+    findings.add(['audit', 'public_tiles'], 'needs `listen.publication`, which serves them');
   checkTokens(document.tokens, findings);
   checkAttestation(document, findings);
   checkCourier(document, findings);

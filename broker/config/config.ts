@@ -7,6 +7,7 @@ import type { PinReference, TokenConfig } from '../../hsm-adapters/adapter.ts';
 import { parseYamlSource, type YamlPath, type YamlSource } from '../../policy/source/source.ts';
 import { formatSourceIssue, type SourceIssue } from '../../policy/source/source-issue.ts';
 import { readSource } from '../../policy/source/source-schema.ts';
+import { readWitnessPolicyFile, type WitnessPolicyFile } from '../audit/witness/policy-file.ts';
 import type { Destination } from '../courier/protocol.ts';
 import type { SinkConfig } from '../courier/sink-protocol.ts';
 import type { LogLevel } from '../telemetry/log.ts';
@@ -68,9 +69,16 @@ export interface LastmileConfig {
     readonly key: string;
     readonly checkpointIntervalMs: number;
     readonly headsIntervalMs: number;
+    readonly hasPublicTiles: boolean;
     readonly refusalWindowMs: number;
     readonly refusalQuotaBytesPerHour: number;
     readonly sinks: readonly SinkConfig[];
+  };
+  /** `audit.witnesses` with its policy read, which `loadConfig` does and `parseConfig` does not. */
+  readonly witnesses?: {
+    readonly policy: WitnessPolicyFile;
+    readonly caFile: string | undefined;
+    readonly timeoutMs: number;
   };
   readonly tokens: readonly TokenConfig[];
   readonly isolation: {
@@ -118,11 +126,23 @@ export const MAX_CONFIG_BYTES: number = 1024 * 1024;
  * @throws ConfigError
  */
 export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
-  const { config, source } = parse(bytes, resolve(path), path);
+  const { config, source, document } = parse(bytes, resolve(path), path);
   const findings = new Issues(source);
   lookAtPlaces(config.places, config, findings);
   findings.throwIfAny();
-  return config;
+  const { witnesses } = document.audit;
+  if (witnesses === undefined) return config;
+  const at = (file: string): string => resolve(config.directory, file);
+  try {
+    const policy = readWitnessPolicyFile(at(witnesses.policy));
+    return {
+      ...config,
+      witnesses: { policy, caFile: witnesses.ca && at(witnesses.ca), timeoutMs: witnesses.timeout },
+    };
+  } catch (cause) {
+    const message = `${witnesses.policy}: ${(cause as Error).message}`;
+    throw new ConfigError([source.issue(['audit', 'witnesses', 'policy'], message)], cause);
+  }
 }
 
 function readBytes(path: string): Uint8Array {
@@ -153,7 +173,7 @@ function parse(
   bytes: Uint8Array,
   file: string,
   shown: string,
-): { config: LastmileConfig; source: YamlSource } {
+): { config: LastmileConfig; source: YamlSource; document: ConfigDocument } {
   const parsed = parseYamlSource(bytes, { file: shown, maxBytes: MAX_CONFIG_BYTES });
   if (!parsed.ok) throw new ConfigError(parsed.issues);
   const { source } = parsed;
@@ -165,6 +185,7 @@ function parse(
   return {
     config: toConfig(read.value, source.value, file, createHash('sha256').update(bytes).digest('hex')),
     source,
+    document: read.value,
   };
 }
 
@@ -226,6 +247,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       key: audit.key,
       checkpointIntervalMs: audit.checkpoint_interval,
       headsIntervalMs: audit.heads_interval,
+      hasPublicTiles: audit.public_tiles,
       refusalWindowMs: audit.refusal_window,
       refusalQuotaBytesPerHour: audit.refusal_quota,
       sinks: audit.sinks.map((sink) => toSink(sink, at)),

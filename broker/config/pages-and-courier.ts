@@ -1,11 +1,73 @@
 /** The parts of lastmile.yaml about what people and receivers outside see: the approvers' pages, and who is told. */
 
 import { isAbsolute, resolve } from 'node:path';
+import { z } from 'zod';
 import { quoteSource } from '../../policy/source/source-issue.ts';
+import { NOTICE_TYPES } from '../courier/notice.ts';
 import type { Destination } from '../courier/protocol.ts';
 import type { FileFinding, Findings } from './files.ts';
+import { credential, path, program } from './places.ts';
 import type { ConfigDocument } from './schema.ts';
-import { isLoopback, type ListenAddress } from './values.ts';
+import { duration, isLoopback, type ListenAddress } from './values.ts';
+
+const secret = z
+  .strictObject({
+    file: path('webhook-secret').optional().describe('A file of mode 0400 or 0600.'),
+    credential: credential('webhook-credential')
+      .optional()
+      .describe('The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.'),
+  })
+  .describe(
+    'Where the secret for signatures is: one a line, `whsec_` and base64, or text of at least 24 bytes. Exactly one of the two.',
+  );
+
+export const destinationSchema = z.strictObject({
+  name: z
+    .string()
+    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
+    .describe('What the log calls it.'),
+  events: z
+    .array(z.enum(NOTICE_TYPES))
+    .min(1)
+    .max(NOTICE_TYPES.length)
+    .default([...NOTICE_TYPES])
+    .describe('What it is told.'),
+  webhook: z
+    .strictObject({
+      url: z
+        .string()
+        .min(1)
+        .max(2048)
+        .describe(
+          '`https://…`; `http://` for loopback addresses in development. Redirects are not followed.',
+        ),
+      secret,
+      ca: path('roots')
+        .optional()
+        .describe('PEM file with the roots that this receiver is trusted by, instead of the public ones.'),
+    })
+    .optional()
+    .describe('JSON by POST, signed (broker/courier/README.md). This or `hook`.'),
+  hook: program('hook')
+    .optional()
+    .describe(
+      'A program by its absolute path, and its arguments. No shell; JSON comes on standard input. This or `webhook`.',
+    ),
+  timeout: duration({ min: '100ms', max: '2m' }).prefault('10s').describe('For one attempt.'),
+});
+
+export const witnessesSchema = z
+  .strictObject({
+    policy: path('witness-policy').describe(
+      'A c2sp.org/tlog-policy file: the witnesses with their URLs, and the quorum. Read again at every reload.',
+    ),
+    ca: path('roots')
+      .optional()
+      .describe('PEM: the roots of their TLS certificates. Default: those of Node.'),
+    timeout: duration({ min: '100ms', max: '20s' }).prefault('5s').describe('For one request.'),
+  })
+  .optional()
+  .describe('Who cosigns checkpoints, so that not even the holder of the log’s key can rewrite it.');
 
 /** A listener for whoever shows no certificate: of the approvers' pages, or of what is published. */
 export interface HttpsListenerConfig {

@@ -39,6 +39,7 @@ const CARE: Readonly<Record<PlaceKind, Care>> = {
   'trust-bundle': { isNeeded: true, isMarked: true, isAlways: true },
   certificate: { isNeeded: true, isMarked: true, isAlways: true },
   'private-key': { isSecret: true, isNeeded: true, isMarked: true, isAlways: true },
+  'witness-policy': { isNeeded: true, isAlways: true },
   roots: { isNeeded: true, isAlways: true },
   jwks: { isNeeded: true, isMarked: true, isAlways: true },
   pin: { isSecret: true, isMarked: true, isAlways: true },

@@ -12,6 +12,7 @@ export type PlaceKind =
   /** lastmile.yaml itself. */
   | 'configuration'
   | 'policy'
+  | 'witness-policy'
   | 'trust-bundle'
   /** PEM, with intermediates; of the broker or of the pages. */
   | 'certificate'
@@ -49,6 +50,13 @@ export function leadsTo<T extends z.ZodType>(kind: PlaceKind, schema: T): T {
   placeKinds.add(schema, { kind });
   return schema;
 }
+
+export const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096));
+export const credential = (kind: PlaceKind) =>
+  leadsTo(kind, z.string().regex(/^[A-Za-z0-9._-]{1,255}$/, 'must be the name of a systemd credential'));
+/** A program by its absolute path, and its arguments. */
+export const program = (kind: PlaceKind) =>
+  leadsTo(kind, z.array(z.string().min(1).max(4096)).min(1).max(64));
 
 /** One path as one lastmile.yaml has it. */
 export interface Place {

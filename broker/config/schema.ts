@@ -9,18 +9,12 @@ import { z } from 'zod';
 import { isFirmwareCondition } from '../../hsm-adapters/firmware.ts';
 import { PROFILE_NAMES } from '../../hsm-adapters/profiles/profiles.ts';
 import { commandName } from '../advice/command.ts';
-import { NOTICE_TYPES } from '../courier/notice.ts';
 import { attestationSchema } from './attestation-schema.ts';
-import { leadsTo, type PlaceKind } from './places.ts';
+import { destinationSchema, witnessesSchema } from './pages-and-courier.ts';
+import { credential, leadsTo, path, program } from './places.ts';
 import { sinksSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
 import { duration, listenAddress, size } from './values.ts';
-
-const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096));
-const credential = (kind: PlaceKind) =>
-  leadsTo(kind, z.string().regex(/^[A-Za-z0-9._-]{1,255}$/, 'must be the name of a systemd credential'));
-/** A program by its absolute path, and its arguments. */
-const program = (kind: PlaceKind) => leadsTo(kind, z.array(z.string().min(1).max(4096)).min(1).max(64));
 
 const pin = z
   .strictObject({
@@ -159,52 +153,6 @@ const publication = z
     'Where verifiers who are no clients ask for public keys (JWKS) and their status, served by a process of its own. What is published, `keys` of the policy says. Without it nothing is.',
   );
 
-const secret = z
-  .strictObject({
-    file: path('webhook-secret').optional().describe('A file of mode 0400 or 0600.'),
-    credential: credential('webhook-credential')
-      .optional()
-      .describe('The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.'),
-  })
-  .describe(
-    'Where the secret for signatures is: one a line, `whsec_` and base64, or text of at least 24 bytes. Exactly one of the two.',
-  );
-
-const destination = z.strictObject({
-  name: z
-    .string()
-    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe('What the log calls it.'),
-  events: z
-    .array(z.enum(NOTICE_TYPES))
-    .min(1)
-    .max(NOTICE_TYPES.length)
-    .default([...NOTICE_TYPES])
-    .describe('What it is told.'),
-  webhook: z
-    .strictObject({
-      url: z
-        .string()
-        .min(1)
-        .max(2048)
-        .describe(
-          '`https://…`; `http://` for loopback addresses in development. Redirects are not followed.',
-        ),
-      secret,
-      ca: path('roots')
-        .optional()
-        .describe('PEM file with the roots that this receiver is trusted by, instead of the public ones.'),
-    })
-    .optional()
-    .describe('JSON by POST, signed (broker/courier/README.md). This or `hook`.'),
-  hook: program('hook')
-    .optional()
-    .describe(
-      'A program by its absolute path, and its arguments. No shell; JSON comes on standard input. This or `webhook`.',
-    ),
-  timeout: duration({ min: '100ms', max: '2m' }).prefault('10s').describe('For one attempt.'),
-});
-
 export const configSchema = z.strictObject({
   version: z.literal(1).describe('Of the format.'),
   profile: z
@@ -284,6 +232,13 @@ export const configSchema = z.strictObject({
         .describe(
           'How often an entry `log.heads` commits to the end of every chain. Also in an idle log: monitors take it as the heartbeat.',
         ),
+      public_tiles: z
+        .boolean()
+        .default(false)
+        .describe(
+          'Serves the checkpoint and the tiles of hashes to anybody, under `/log/` of `listen.publication`. They show how fast the log grows, and nothing of its entries.',
+        ),
+      witnesses: witnessesSchema,
       refusal_window: duration({ min: '1s', max: '1h' })
         .prefault('60s')
         .describe('Repeats of a refusal within this time become one entry.'),
@@ -298,7 +253,7 @@ export const configSchema = z.strictObject({
   courier: z
     .strictObject({
       destinations: z
-        .array(destination)
+        .array(destinationSchema)
         .min(1)
         .max(32)
         .describe('Who is told. Nobody else can be: the process that calls out knows no other address.'),

@@ -72,6 +72,10 @@ export interface CourierConfiguration {
   readonly longestRetryMs: number;
   /** Deliveries that may wait on disk, over all destinations. */
   readonly maxQueued: number;
+  /** `urls`: the submission prefixes, and no other is called. */
+  readonly witnesses?:
+    | { readonly urls: readonly string[]; readonly caFile: string | undefined; readonly timeoutMs: number }
+    | undefined;
   /** Certificates and secrets that its services read. */
   readonly serviceFiles?: readonly string[];
 }

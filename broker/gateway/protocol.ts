@@ -36,8 +36,10 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Vouched         | broker →  | 0          | –: the documents still hold; each is served for its `maxAgeSeconds` after this |
  * | Published       | ← gateway | 0          | –: nothing older than those documents is served any more |
  * | Answered        | ← gateway | count      | HTTP status: so many requests were answered so since the last such frame |
+ * | WantLogFile     | ← gateway | 0          | a `PUBLIC_LOG_PATH`; the next one comes after LogFile |
+ * | LogFile         | broker →  | HTTP status | the file |
  *
- * The last four are the publication gateway's, which of the others knows those about its listener alone: Configure,
+ * Those from Documents on are the publication gateway's, which of the others knows those about its listener alone: Configure,
  * Listening, ListenFailed, Refused, Certificates, Limits, Renewed, Accept, Drain.
  *
  * A message of SignStream is a Request of its own: the stream lives in the gateway, which keeps at most
@@ -73,6 +75,8 @@ export const EdgeFrame = {
   Limits: 27,
   RequestWithMetadata: 28,
   Attested: 29,
+  WantLogFile: 30,
+  LogFile: 31,
 } as const;
 
 /** How a gateway gets its connections. */
@@ -160,6 +164,25 @@ export interface PublicationConfiguration extends HttpsConfiguration {
 
 /** Of all documents together, as JSON. */
 export const MAX_DOCUMENTS_BYTES: number = 16 << 20;
+
+/** Where the publication gateway and the control gateway serve the log (c2sp.org/tlog-tiles). */
+export const LOG_PREFIX = '/log/';
+/** What strangers may have of it: no entry bundle. */
+export const PUBLIC_LOG_PATH: RegExp = /^(checkpoint|tile\/\d\/(x\d{3}\/){0,5}\d{3}(\.p\/\d{1,3})?)$/;
+
+export function logFileHeaders(
+  path: string,
+  bytes: number,
+  audience: 'public' | 'private',
+): Record<string, string> {
+  const isTile = path.startsWith('tile/');
+  return {
+    'content-type': isTile ? 'application/octet-stream' : 'text/plain; charset=utf-8',
+    'content-length': String(bytes),
+    'cache-control': isTile && audience === 'public' ? 'public, max-age=31536000, immutable' : 'no-store',
+    'x-content-type-options': 'nosniff',
+  };
+}
 
 /** What the publication gateway answers with: counted by these. */
 export const ANSWERS = ['200', '304', '400', '404', '405', '421', '503'] as const;

@@ -21,7 +21,7 @@ import { VERSION } from '../telemetry/version.ts';
 type Surroundings = Omit<CourierOptions, 'configuration'>;
 
 /** The keys of lastmile.yaml below which files are the courier's to read. */
-const FILE_KEYS = ['courier.', 'audit.sinks['];
+const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks['];
 
 /**
  * The courier reads its files before it drops its privileges, so only a new process can read them again. A trial process goes first:
@@ -147,7 +147,7 @@ export class CourierInForce implements ConfigPart {
 }
 
 function isNeeded(config: LastmileConfig): boolean {
-  return config.courier !== undefined || config.audit.sinks.length > 0;
+  return config.courier !== undefined || config.witnesses !== undefined || config.audit.sinks.length > 0;
 }
 
 /** When this changes, the process is replaced. */
@@ -158,6 +158,11 @@ function configurationOf(config: LastmileConfig): CourierConfiguration {
     sinks: {
       source: { origin: config.audit.origin, hostname: hostname(), version: VERSION },
       all: config.audit.sinks,
+    },
+    witnesses: config.witnesses && {
+      urls: config.witnesses.policy.witnesses.flatMap(({ url }) => url ?? []),
+      caFile: config.witnesses.caFile,
+      timeoutMs: config.witnesses.timeoutMs,
     },
     serviceFiles: filesOf(config).flatMap(({ yaml, path }) => (yaml[0] === 'courier' ? [] : [path])),
   };

@@ -19,6 +19,7 @@ const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
   // ConfigInForce, PolicyHolder, TlsInForce and CourierInForce follow these, and say themselves what they refuse.
   configuration: undefined,
   policy: undefined,
+  'witness-policy': undefined,
   'trust-bundle': undefined,
   certificate: undefined,
   'private-key': undefined,

@@ -75,7 +75,11 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
       });
     const finding = await findingOf(await open(remembered), rows);
     if (finding === undefined)
-      throw new AcceptError('the log is as it should be: there is nothing to accept');
+      throw new AcceptError(
+        config.witnesses === undefined
+          ? 'the log is as it should be: there is nothing to accept'
+          : 'the log agrees with the state: there is nothing to accept here. A witness that contradicts it will never cosign it again: restore a whole copy, or take that witness out of the witness policy, which goes on record',
+      );
 
     const kept = `${directory}.before-${now.toISOString().replaceAll(/[:.]/g, '-')}`;
     await cp(directory, kept, {

@@ -47,6 +47,7 @@ import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
 import { openSinks, SINKS_LIMIT_MS } from './audit/sinks.ts';
+import { LogWitnesses } from './audit/witnessing.ts';
 import { evidenceSources } from './config/evidence-sources.ts';
 import { followConfiguration, reloadAll } from './config/reloading.ts';
 import type { Core } from './core.ts';
@@ -245,7 +246,8 @@ export async function openCore(
     () => pool.pump(),
   );
   opened.defer(() => probe.close());
-  await signedLog.connectSigner(keys);
+  const witnessing = opened.use(await LogWitnesses.open({ config, signedLog, pagesAndCourier, log }));
+  await witnessing.start(() => signedLog.connectSigner(keys), prepared?.handedOverSize !== undefined);
   const { clock } = consumption;
   const base = { store, catalog, policy, freezes, audit, reader: audit.reader, clock, log };
   const { rotations, plans } = opened.use(
@@ -267,7 +269,8 @@ export async function openCore(
   });
   opened.defer(() => destructions.close());
   opened.adopt(setInterval(() => keys.proveAgain(), PROVE_AGAIN_MS).unref(), clearInterval);
-  const { certificates, publication } = openPublishing(opened, { ...base, config, signedLog, keyUse });
+  const publishing = openPublishing(opened, { ...base, config, configuration, signedLog, keyUse });
+  const { certificates, publication } = publishing;
   const attesting = opened.use(
     openAttesting({
       ...base,
@@ -290,6 +293,7 @@ export async function openCore(
     configuration,
     files: new FilesInForce({ config: () => configuration.current, tokens: tokens.all }),
     signedLog,
+    witnessing,
     state,
     catalog,
     minDecrypt,
@@ -333,6 +337,7 @@ export async function openCore(
   const report = new StatusReport(parts);
   const closing = workers.move();
   const writing = closing.use(opened.move());
+  closing.defer(() => witnessing.flush());
 
   return {
     get config() {

@@ -57,6 +57,7 @@ async function start(parts: Parts): Promise<Metrics | undefined> {
         signed: audit.status.checkpointSize,
         isWritable: audit.failure === undefined,
       }),
+      witnessing: () => parts.witnessing.status(),
       isServing: () => parts.notServing().length === 0,
       sinks: () => parts.sinks.status(),
       heads: () => audit.heads.status,

@@ -27,6 +27,7 @@ import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { RequestCounter } from '../telemetry/request-counter.ts';
 import type { SignatureVerifier } from '../verify/signature-verifier.ts';
+import type { LogWitnesses } from './audit/witnessing.ts';
 import type { Attesting } from './identity/attesting.ts';
 import type { KeysOnTokens, ProvenKeys } from './keys-on-tokens.ts';
 import type { PagesAndCourier } from './pages-and-courier.ts';
@@ -57,6 +58,7 @@ export interface Parts extends KeysOnTokens {
   readonly issuers: IssuersInForce;
   readonly files: FilesInForce;
   readonly signedLog: SignedLog;
+  readonly witnessing: LogWitnesses;
   readonly state: StateInStep;
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;

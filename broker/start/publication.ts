@@ -2,6 +2,7 @@
 
 import { treeRoot } from '../../hsm-adapters/processes/isolation.ts';
 import type { KeyUse } from '../api/workload/key-use.ts';
+import { WITNESSED } from '../audit/tlog/witness/cosignature.ts';
 import { systemClock } from '../audit/write/clock.ts';
 import { Certificates } from '../certificates/certificates.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -27,6 +28,7 @@ const CRLS_MS = 2_000;
 
 interface PublicationServiceOptions {
   readonly config: Pick<LastmileConfig, 'listen' | 'limits' | 'isolation' | 'policy'>;
+  readonly configuration: { readonly current: Pick<LastmileConfig, 'audit' | 'witnesses'> };
   readonly catalog: KeyCatalog;
   readonly certificates: Certificates;
   readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
@@ -131,6 +133,7 @@ export class PublicationService {
       log,
       onAnswered: (answer, count) => this.#answers.set(answer, (this.#answers.get(answer) ?? 0) + count),
       onRefused: refused,
+      readLogFile: (path) => this.#readLogFile(path),
     });
     try {
       const port = await gateway.start();
@@ -154,6 +157,16 @@ export class PublicationService {
       await gateway.stop();
       throw error;
     }
+  }
+
+  /** Where the log has witnesses, the public sees only what they have cosigned. */
+  async #readLogFile(path: string): Promise<Uint8Array | undefined> {
+    const { configuration, signedLog } = this.#options;
+    const { audit, witnesses } = configuration.current;
+    if (!audit.hasPublicTiles) return undefined;
+    return await signedLog.audit.reader.readPublished(
+      path === 'checkpoint' && witnesses !== undefined ? WITNESSED : path,
+    );
   }
 
   warnings(): readonly string[] {

@@ -23,6 +23,8 @@ export interface SignedLog {
    * the log is signed with that. Never rejects: the broker serves while the log is not signed.
    */
   connectSigner(keys: TokenKeys): Promise<void>;
+  /** `listener` is called whenever a new checkpoint is durable. */
+  onSigned(listener: () => void): void;
   /** To be awaited before the tokens are closed: the last checkpoint is signed by one of them. */
   close(): Promise<void>;
 }
@@ -60,6 +62,7 @@ export async function openSignedLog(options: {
   opening.use(lockDirectory(config.audit.directory));
   const stateFiles = new FileStorage(config.state);
   const rescued = await readIfPresent(stateFiles, RESCUED);
+  const listeners: (() => void)[] = [];
   const audit = await openAuditLog({
     storage: new FileStorage(config.audit.directory),
     origin,
@@ -73,7 +76,10 @@ export async function openSignedLog(options: {
       rememberSigned(() => signedTrees.flush());
       await replaceFile(join(config.state, RESCUED), entries);
     },
-    onSigned: (tree) => rememberSigned(() => signedTrees.signed(tree)),
+    onSigned: (tree) => {
+      rememberSigned(() => signedTrees.signed(tree));
+      for (const listener of listeners) listener();
+    },
     indexPath: join(config.state, 'audit-index.db'),
     onWarning: (message, error) => log('warn', message, { error: String(error) }),
     limits: {
@@ -90,6 +96,7 @@ export async function openSignedLog(options: {
   return {
     audit,
     signers,
+    onSigned: (listener) => void listeners.push(listener),
     // The log tries checkpoints again by itself, and a rotation its key list.
     connectSigner: (keys) =>
       signers

@@ -92,7 +92,7 @@ export class StatusReport {
           : `the rule ${rule} was to observe until ${end} and is enforced since: say so in the policy`,
       );
     }
-    found.push('log is not witnessed: it proves nothing against the holder of its key');
+    found.push(...this.#parts.witnessing.warnings());
     return found;
   }
 
@@ -132,6 +132,7 @@ export class StatusReport {
       logSize: audit.size,
       headsSize: audit.heads.status.newest?.leaf ?? 0,
       checkpointSize: Math.min(checkpointSize, treeSize),
+      ...this.#parts.witnessing.status(),
       auditFailure: audit.failure?.message ?? '',
       sinks: this.#parts.sinks.status(),
       processes: [

@@ -21,6 +21,10 @@ export interface MetricSources {
   readonly refusedHandshakes: () => Iterable<readonly [reason: string, count: number]>;
   readonly tokens: () => Iterable<TokenMetrics>;
   readonly log: () => { readonly entries: number; readonly signed: number; readonly isWritable: boolean };
+  readonly witnessing: () => {
+    readonly witnessedSize: number;
+    readonly witnesses: readonly { readonly name: string; readonly problem: string }[];
+  };
   readonly isServing: () => boolean;
   readonly sinks: () => readonly SinkMetrics[];
   readonly heads: () => { readonly subjects: number; readonly newest: { readonly leaf: number } | undefined };
@@ -185,6 +189,15 @@ export async function startMetrics({
   gauge('lastmile.log.signed', 'Entries under the newest signed checkpoint', () => [
     { value: sources.log().signed },
   ]);
+  gauge('lastmile.log.witnessed', 'Entries that a quorum of witnesses has cosigned', () => [
+    { value: sources.witnessing().witnessedSize },
+  ]);
+  gauge('lastmile.witness.problem', '1 while a witness needs attention', () =>
+    sources.witnessing().witnesses.map(({ name, problem }) => ({
+      value: Number(problem !== ''),
+      attributes: { witness: name },
+    })),
+  );
   gauge('lastmile.log.writable', '1 while entries can be written', () => [
     { value: Number(sources.log().isWritable) },
   ]);

@@ -17,7 +17,19 @@ export interface RoleCode {
 
 export const GATEWAY_CODE: RoleCode = {
   own: [
-    'broker/gateway/child/',
+    'broker/gateway/child/arrivals',
+    'broker/gateway/child/auditor-tiles',
+    'broker/gateway/child/calls',
+    'broker/gateway/child/gateway',
+    'broker/gateway/child/https-listener',
+    'broker/gateway/child/listener',
+    'broker/gateway/child/local-failures',
+    'broker/gateway/child/misnamed',
+    'broker/gateway/child/open-calls',
+    'broker/gateway/child/page-files',
+    'broker/gateway/child/pages',
+    'broker/gateway/child/strangers',
+    'broker/gateway/child/workload',
     'broker/gateway/protocol',
     'broker/gateway/refusal',
     // No module of it: what it serves to browsers.
@@ -55,9 +67,7 @@ export const GATEWAY_CODE: RoleCode = {
 export const PUBLICATION_CODE: RoleCode = {
   own: [
     'broker/gateway/child/https-listener',
-    'broker/gateway/child/publication',
-    'broker/gateway/child/renewal-info',
-    'broker/gateway/child/static-documents',
+    'broker/gateway/child/publication/',
     'broker/gateway/child/strangers',
     'broker/gateway/protocol',
     'broker/gateway/refusal',

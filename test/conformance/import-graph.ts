@@ -430,6 +430,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/gateway/child/': {
     local: [
+      'broker/gateway/child/',
       'broker/gateway/protocol.ts',
       'broker/gateway/refusal.ts',
       'broker/identity/identity.ts',
@@ -510,6 +511,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/config/': {
     local: [
+      // The witness policy is read with it, and comes into force with it.
+      'broker/audit/witness/policy-file.ts',
       // What it can say of issuers.
       'broker/identity/oidc/',
       // What lastmile.yaml can say of destinations.

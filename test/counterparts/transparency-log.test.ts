@@ -1,11 +1,13 @@
-import { createHash, createPublicKey, verify } from 'node:crypto';
 import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { ED25519_COSIGNATURE, formatKeyOfType, makeVerifierKey } from '../../broker/audit/tlog/note.ts';
 import { freePort } from '../fakes/free-port.ts';
 import { MAIN, type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { operator, workload } from '../fakes/instance-clients.ts';
+import { operator, untilStatus, workload } from '../fakes/instance-clients.ts';
+import { editYaml, reload } from '../fakes/instance-config.ts';
+import { witnessPolicyText } from '../fakes/witness.ts';
 import { Daemon } from '../with-tools/modules/daemon.ts';
 import { built, counterpart, GO, goInstall, HERE, must, type Need, type Ran, run } from './support.ts';
 
@@ -24,7 +26,10 @@ counterpart('the log, to programs that are not ours', [GO, SSH], () => {
       await goInstall(MODULE, place, ...programs, '.');
     });
     scratch = await mkdtemp(join(tmpdir(), 'lastmile-log-'));
-    instance = await startInstance();
+    instance = await startInstance({
+      prepare: async (directory) =>
+        void (await must('cp', ['-a', join(directory, 'audit'), join(directory, 'state'), scratch])),
+    });
   });
   afterAll(async () => {
     for (const daemon of daemons.toReversed()) await daemon.stop();
@@ -89,42 +94,32 @@ counterpart('the log, to programs that are not ours', [GO, SSH], () => {
     });
   });
 
-  test('is cosigned by litewitness, at first and as it grows, and not when it says that it shrank', async () => {
-    const { url, key } = await startWitness();
-    const { size: first, checkpoint } = await grow('third', 1);
-    await using auditor = await operator(instance, 'auditor');
-    const cosigned = await submit(url, 0, [], checkpoint);
-    expect(cosigned.status).toBe(200);
-    expectCosignature(cosigned.body, checkpoint, key);
+  test('is cosigned by litewitness through the courier, at first and as it grows', async () => {
+    const witness = await startWitness();
+    const logs = `log ${await readFile(file('vkeys'), 'utf8')}\n`;
+    await writeFile(file('policy'), logs + witnessPolicyText([witness]));
+    await using admin = await operator(instance);
+    await editYaml(instance, (yaml) => yaml.setIn(['audit', 'witnesses'], { policy: file('policy') }));
+    await reload(admin);
+    await untilStatus(admin, ({ witnessedSize }) => witnessedSize > 0);
+    const { leafIndex } = await grow('third', 30);
+    expect(await readFile(file('third.tlog-proof'), 'utf8')).toContain(`\n— ${WITNESS} `);
 
-    const grown = await grow('fourth', 30);
-    const { hashes } = await auditor.audit('GetProof', {
-      fromSize: first,
-      treeSize: grown.size,
-      proof: 'fromSize',
-    });
-    const proof = hashes.map((hash) => Buffer.from(hash).toString('base64'));
-    const again = await submit(url, first, proof, grown.checkpoint);
-    expect(again.status).toBe(200);
-    expectCosignature(again.body, grown.checkpoint, key);
-
-    const stale = await submit(url, first, proof, grown.checkpoint);
-    expect(stale).toMatchObject({ status: 409, body: `${grown.size}\n` });
-    const altered = await submit(
-      url,
-      grown.size,
-      [],
-      grown.checkpoint.replace(/\n\d+\n/, `\n${grown.size + 1}\n`),
+    // A receipt with a cosignature is the same receipt to the Go program.
+    const proof = ['-proof', file('third.tlog-proof'), '-entry', file('third.entry')];
+    expect(await verifier('-directory', file('third'), ...proof)).toMatchObject({ code: 0 });
+    const ours = [
+      'audit',
+      'verify',
+      '--directory',
+      join(instance.directory, 'audit'),
+      '--witness-policy',
+      file('policy'),
+      '--json',
+    ];
+    expect(JSON.parse(await must(process.execPath, [MAIN, ...ours])).witnessedSize).toBeGreaterThan(
+      leafIndex,
     );
-    expect(altered.status).toBe(403);
-
-    // A checkpoint with a cosignature is the same checkpoint, to the Go program and to ours.
-    await writeFile(file('fourth/checkpoint'), grown.checkpoint + again.body);
-    const said = await verifier('-directory', file('fourth'));
-    expect(said).toMatchObject({ code: 0, stdout: expect.stringContaining(`entries ${grown.size}\n`) });
-    const ours = ['audit', 'verify', '--directory', file('fourth'), '--verifier-key'];
-    const [vkey = ''] = (await readFile(file('vkeys'), 'utf8')).split('\n');
-    expect(await run(process.execPath, [MAIN, ...ours, vkey])).toMatchObject({ code: 0 });
   });
 
   test('is verified with either key alone while its key is being replaced', async () => {
@@ -139,7 +134,31 @@ counterpart('the log, to programs that are not ours', [GO, SSH], () => {
     }
   });
 
-  async function startWitness(): Promise<{ url: string; key: Buffer }> {
+  test('names litewitness until it has been given the next key', async () => {
+    await using admin = await operator(instance);
+    await untilStatus(admin, ({ witnesses }) => witnesses[0]!.problem.includes('next key'));
+    await witnessctl('add-key', '-key', (await admin.audit('GetCheckpoint', {})).verifierKeys[1]!);
+    await grow('sixth', 1);
+    await untilStatus(admin, ({ witnesses }) => witnesses[0]!.problem === '');
+  });
+
+  test('is stopped by litewitness when it was put back with its state', async () => {
+    await instance.end();
+    await must('sh', [
+      '-c',
+      'cd "$0" && rm -r audit state && mv "$1/audit" "$1/state" .',
+      instance.directory,
+      scratch,
+    ]);
+    await expect(instance.serveAgain().then(({ end }) => end())).rejects.toThrow('rolled back or forked');
+  });
+
+  async function witnessctl(verb: string, ...args: readonly string[]): Promise<void> {
+    const [origin = ''] = (await readFile(file('vkeys'), 'utf8')).split('+');
+    await must(join(tools, 'witnessctl'), [verb, '-db', file('witness.db'), '-origin', origin, ...args]);
+  }
+
+  async function startWitness(): Promise<{ name: string; url: string; vkey: string }> {
     const socket = file('agent.sock');
     const agent = await Daemon.start('ssh-agent', ['-D', '-a', socket], {
       isReady: async () => (await run('ssh-add', ['-l'], { env: { SSH_AUTH_SOCK: socket } })).code === 1,
@@ -148,16 +167,6 @@ counterpart('the log, to programs that are not ours', [GO, SSH], () => {
     await must('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', file('witness')]);
     await must('ssh-add', ['-q', file('witness')], { env: { SSH_AUTH_SOCK: socket } });
     const [vkey = ''] = (await readFile(file('vkeys'), 'utf8')).split('\n');
-    const origin = vkey.slice(0, vkey.indexOf('+'));
-    const witnessctl = (...args: readonly string[]): Promise<string> =>
-      must(join(tools, 'witnessctl'), [
-        args[0] ?? '',
-        '-db',
-        file('witness.db'),
-        '-origin',
-        origin,
-        ...args.slice(1),
-      ]);
     await witnessctl('add-log');
     await witnessctl('add-key', '-key', vkey);
     const fingerprint = (await must('ssh-keygen', ['-lf', file('witness.pub')])).split(' ')[1] ?? '';
@@ -171,34 +180,7 @@ counterpart('the log, to programs that are not ours', [GO, SSH], () => {
     daemons.push(witness);
     // The last 32 bytes of the blob (RFC 8709, section 4).
     const blob = Buffer.from((await readFile(file('witness.pub'), 'utf8')).split(' ')[1] ?? '', 'base64');
-    return { url, key: blob.subarray(-32) };
-  }
-
-  /** c2sp.org/tlog-witness, add-checkpoint. */
-  async function submit(
-    url: string,
-    old: number,
-    proof: readonly string[],
-    checkpoint: string,
-  ): Promise<{ status: number; body: string }> {
-    const body = [`old ${old}`, ...proof, '', checkpoint].join('\n');
-    const answer = await fetch(`${url}/add-checkpoint`, { method: 'POST', body });
-    return { status: answer.status, body: await answer.text() };
+    const key = makeVerifierKey(WITNESS, blob.subarray(-32), ED25519_COSIGNATURE);
+    return { name: WITNESS, url, vkey: formatKeyOfType(key, ED25519_COSIGNATURE) };
   }
 });
-
-/** c2sp.org/tlog-cosignature, cosignature/v1: key hash, time and Ed25519 signature over time and checkpoint. */
-function expectCosignature(line: string, checkpoint: string, key: Buffer): void {
-  const [, name, encoded = ''] = /^— (\S+) (\S+)\n$/.exec(line) ?? [];
-  expect(name).toBe(WITNESS);
-  const bytes = Buffer.from(encoded, 'base64');
-  const hash = createHash('sha256').update(`${WITNESS}\n\x04`).update(key).digest();
-  expect(bytes.subarray(0, 4)).toEqual(hash.subarray(0, 4));
-  const time = bytes.readBigUInt64BE(4);
-  expect(Math.abs(Number(time) - Date.now() / 1000)).toBeLessThan(60);
-  const text = checkpoint.slice(0, checkpoint.indexOf('\n\n') + 1);
-  const spki = Buffer.concat([Buffer.from('302a300506032b6570032100', 'hex'), key]);
-  const publicKey = createPublicKey({ key: spki, format: 'der', type: 'spki' });
-  const signed = Buffer.from(`cosignature/v1\ntime ${time}\n${text}`);
-  expect(verify(null, signed, publicKey, bytes.subarray(12))).toBe(true);
-}

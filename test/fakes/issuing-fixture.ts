@@ -2,7 +2,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { StaticDocuments } from '../../broker/gateway/child/static-documents.ts';
+import { StaticDocuments } from '../../broker/gateway/child/publication/static-documents.ts';
 import type { KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { KeyState } from '../../broker/keys/key-state.ts';
 import { distinctPublicKeys } from '../../broker/keys/public-keys.ts';

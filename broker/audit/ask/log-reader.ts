@@ -67,7 +67,7 @@ export class LogReader implements VersionUses {
     return this.#publisher.checkpoint;
   }
 
-  setCosigning(cosigning: Cosigning): void {
+  setCosigning(cosigning: Cosigning | undefined): void {
     this.#cosigning = cosigning;
   }
 

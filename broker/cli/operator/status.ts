@@ -47,6 +47,14 @@ function statusText(status: GetStatusResponse__Output): string {
       ['log', status.origin],
       ['log entries', `${status.logSize}, of them ${status.checkpointSize} under a signed checkpoint`],
       ['log heads', status.headsSize === 0 ? '' : `last committed at entry ${status.headsSize}`],
+      ['log witnessed', status.witnesses.length === 0 ? '' : `${status.witnessedSize} entries, by a quorum`],
+      ...status.witnesses.map(
+        ({ name, treeSize, cosignedAt }) =>
+          [
+            'witness',
+            `${name}: ${treeSize === 0 ? 'nothing cosigned since the start' : `${treeSize} entries, at ${cosignedAt}`}`,
+          ] as const,
+      ),
       ['log failure', status.auditFailure],
       ['clock', doubtText(status.clock)],
       ['software generation', `entry ${status.softwareGeneration}`],

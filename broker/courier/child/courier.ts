@@ -15,10 +15,12 @@ import { Queue } from './queue.ts';
 import { answerCall, type CourierService } from './service.ts';
 import { sinkService } from './sink-service.ts';
 import { postWebhook, readSecrets, type Secret } from './webhook.ts';
+import { openWitnesses } from './witnesses.ts';
 
 /**
  * The courier: the only process of Lastmile that sends notices. It knows its destinations and their secrets, notices, and
- * the entries that sinks get; no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken.
+ * the entries that sinks get; no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken,
+ * and what witnesses say.
  *
  * Its working directory is its queue: it becomes a user that owns that directory and may not pass through those above.
  */
@@ -29,6 +31,7 @@ let services: readonly CourierService[] = [];
 
 const SERVICES: readonly ((configuration: CourierConfiguration, isTrial: boolean) => CourierService)[] = [
   sinkService,
+  openWitnesses,
 ];
 
 const channel = connectToParent({

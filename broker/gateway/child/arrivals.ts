@@ -2,6 +2,7 @@
 
 import { subscribe } from 'node:diagnostics_channel';
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
+import { LOG_PREFIX } from '../protocol.ts';
 
 /** A client that has been answered and has not ended its request by then gets no more time for it. */
 const LINGER_MS = 1_000;
@@ -37,8 +38,12 @@ export class Arrivals {
     this.maxDeadlineMs = maxDeadlineMs;
   }
 
-  /** To be called once, before the first connection. */
-  follow(): void {
+  /**
+   * To be called once, before the first connection.
+   *
+   * @param onLogFile takes GET and HEAD below `LOG_PREFIX`, which grpc-js then does not see
+   */
+  follow(onLogFile?: (arrival: Arrival, path: string) => void): void {
     subscribe('http2.server.stream.created', (message) => {
       const { session } = (message as { readonly stream: ServerHttp2Stream }).stream;
       if (session === undefined || this.#followed.has(session as ServerHttp2Session)) return;
@@ -60,6 +65,7 @@ export class Arrivals {
         if (this.#current?.stream === stream) this.leave(stream);
         this.#current = undefined;
       });
+      if (onLogFile !== undefined) divertLogFiles(session as ServerHttp2Session, onLogFile);
     });
   }
 
@@ -87,6 +93,17 @@ export class Arrivals {
       stream.close();
     }
   }
+}
+
+/** Stands in for the session's listeners: grpc-js would answer 415 to what is not gRPC. */
+function divertLogFiles(session: ServerHttp2Session, take: (arrival: Arrival, path: string) => void): void {
+  const others = session.listeners('stream');
+  session.removeAllListeners('stream').on('stream', (stream, headers, ...rest) => {
+    const { ':method': method, ':path': path = '' } = headers;
+    if ((method === 'GET' || method === 'HEAD') && stream.endAfterHeaders && path.startsWith(LOG_PREFIX))
+      take({ stream, headerBytes: sizeOf(headers) }, path.slice(LOG_PREFIX.length));
+    else for (const other of others) other.call(session, stream, headers, ...rest);
+  });
 }
 
 /**

@@ -18,6 +18,7 @@ import {
   type TlsMaterial,
 } from '../protocol.ts';
 import { Arrivals } from './arrivals.ts';
+import { serveLogFile } from './auditor-tiles.ts';
 import { Calls } from './calls.ts';
 import { Listener } from './listener.ts';
 import { answerMisnamed, isMisnamed } from './misnamed.ts';
@@ -143,8 +144,12 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
     refused: refuse,
   });
   const arrivals = new Arrivals(configuration.maxDeadlineMs);
-  arrivals.follow();
   const calls = new Calls(configuration, channel, listener, arrivals);
+  arrivals.follow(
+    configuration.role === 'control'
+      ? (arrival, path) => serveLogFile(calls, listener, arrival, path)
+      : undefined,
+  );
   const methods = [
     ...METHODS.filter((method) => SERVICES[configuration.role].includes(method.service)),
     HEALTH_CHECK,

@@ -117,10 +117,16 @@ function deadlineOf({ callDeadline }: CallContext, maxDeadlineMs: number): numbe
   return performance.now() + Math.min(callDeadline - Date.now(), maxDeadlineMs);
 }
 
+/** What carries a unary call: gRPC, or plain HTTP for the files of the log. */
+export type UnaryTransport = Pick<
+  ServerInterceptingCallInterface,
+  'startRead' | 'sendMessage' | 'sendStatus'
+>;
+
 /** One request, one answer. */
 export class UnaryCall implements OpenCall {
   readonly #desk: Desk;
-  readonly #call: ServerInterceptingCallInterface;
+  readonly #call: UnaryTransport;
   readonly #context: CallContext;
   readonly #holding: Holding;
   /** From the headers on. */
@@ -132,7 +138,7 @@ export class UnaryCall implements OpenCall {
   #id: number | undefined;
   #answeredAt: number | undefined;
 
-  constructor(desk: Desk, call: ServerInterceptingCallInterface, context: CallContext) {
+  constructor(desk: Desk, call: UnaryTransport, context: CallContext) {
     this.#desk = desk;
     this.#call = call;
     this.#context = context;
@@ -146,7 +152,7 @@ export class UnaryCall implements OpenCall {
     );
   }
 
-  onReceiveMetadata(_metadata: Metadata): void {
+  onReceiveMetadata(): void {
     this.#desk.opened(this);
     const { connection, arrival, method } = this.#context;
     const { workload } = connection;

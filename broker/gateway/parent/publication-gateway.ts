@@ -1,6 +1,7 @@
 /**
- * The broker's side of the publication gateway: brings it documents, and takes nothing from it but counts. The broker
- * waits for it nowhere: one that does not take what it is brought is replaced, and the next begins with what is vouched for.
+ * The broker's side of the publication gateway: brings it documents, and takes nothing from it but counts and the names of
+ * tiles. The broker waits for it nowhere: one that does not take what it is brought is replaced,
+ * and the next begins with what is vouched for.
  */
 
 import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
@@ -25,6 +26,7 @@ import {
   ProtocolError,
 } from './listener-process.ts';
 import { bindSocket, type ListeningSocket } from './listening-sockets.ts';
+import { LogFileInlet, type ReadLogFile } from './log-file-inlet.ts';
 
 /** Of the documents in one frame, which may not be longer than `MAX_FRAME_BYTES`. */
 const PART_BYTES = 1 << 20;
@@ -43,6 +45,7 @@ interface PublicationGatewayOptions {
   /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
   readonly log: Log;
+  readonly readLogFile?: ReadLogFile | undefined;
   /** So many requests were answered so since the last call. */
   readonly onAnswered: (answer: Answer, count: number) => void;
   readonly onRefused: (reason: Refusal, count: number) => void;
@@ -60,6 +63,7 @@ export class PublicationGateway {
   /** What it serves. */
   #served: Buffer | undefined;
   #whenCurrent: (() => void)[] = [];
+  #logFiles: LogFileInlet | undefined;
   #outlet: CertificateOutlet | undefined;
   /** Ends the wait for the update that the process is taking now. */
   #updated: ((dropped: number | undefined) => void) | undefined;
@@ -73,7 +77,7 @@ export class PublicationGateway {
     this.#process = new ListenerProcess({
       role: 'publication-gateway',
       name: 'publication-gateway',
-      program: 'broker/gateway/child/publication',
+      program: 'broker/gateway/child/publication/publication',
       flags: publicationFlags(root),
       user,
       root,
@@ -188,7 +192,19 @@ export class PublicationGateway {
     return setTimeout(kill, TAKE_LIMIT_MS).unref();
   }
 
+  #openLogFiles(): LogFileInlet {
+    const inlet = new LogFileInlet(this.#options.readLogFile, (status, content) => {
+      if (this.#logFiles === inlet) this.#process.send(EdgeFrame.LogFile, status, content);
+    });
+    return inlet;
+  }
+
   #frame(type: number, id: number, payload: Buffer): void {
+    if (type === EdgeFrame.WantLogFile) {
+      this.#logFiles ??= this.#openLogFiles();
+      this.#logFiles.want(payload.toString('latin1'));
+      return;
+    }
     if (type === EdgeFrame.Updated) {
       if (this.#updated === undefined) throw new ProtocolError('took an update that it was not given');
       this.#updated(id);
@@ -210,6 +226,7 @@ export class PublicationGateway {
   }
 
   #exited(): void {
+    this.#logFiles = undefined;
     this.#outlet = undefined;
     this.#updated?.(undefined);
     clearTimeout(this.#taking?.limit);

@@ -160,6 +160,7 @@ import type { UnfreezeRequest as _lastmile_v1_UnfreezeRequest, UnfreezeRequest__
 import type { UnfreezeResponse as _lastmile_v1_UnfreezeResponse, UnfreezeResponse__Output as _lastmile_v1_UnfreezeResponse__Output } from './lastmile/v1/UnfreezeResponse.ts';
 import type { UpgradeBrokerRequest as _lastmile_v1_UpgradeBrokerRequest, UpgradeBrokerRequest__Output as _lastmile_v1_UpgradeBrokerRequest__Output } from './lastmile/v1/UpgradeBrokerRequest.ts';
 import type { UpgradeBrokerResponse as _lastmile_v1_UpgradeBrokerResponse, UpgradeBrokerResponse__Output as _lastmile_v1_UpgradeBrokerResponse__Output } from './lastmile/v1/UpgradeBrokerResponse.ts';
+import type { WitnessStatus as _lastmile_v1_WitnessStatus, WitnessStatus__Output as _lastmile_v1_WitnessStatus__Output } from './lastmile/v1/WitnessStatus.ts';
 import type { WrappedKey as _lastmile_v1_WrappedKey, WrappedKey__Output as _lastmile_v1_WrappedKey__Output } from './lastmile/v1/WrappedKey.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
@@ -328,6 +329,7 @@ export interface ProtoGrpcType {
       UnfreezeResponse: MessageTypeDefinition<_lastmile_v1_UnfreezeResponse, _lastmile_v1_UnfreezeResponse__Output>
       UpgradeBrokerRequest: MessageTypeDefinition<_lastmile_v1_UpgradeBrokerRequest, _lastmile_v1_UpgradeBrokerRequest__Output>
       UpgradeBrokerResponse: MessageTypeDefinition<_lastmile_v1_UpgradeBrokerResponse, _lastmile_v1_UpgradeBrokerResponse__Output>
+      WitnessStatus: MessageTypeDefinition<_lastmile_v1_WitnessStatus, _lastmile_v1_WitnessStatus__Output>
       WrappedKey: MessageTypeDefinition<_lastmile_v1_WrappedKey, _lastmile_v1_WrappedKey__Output>
     }
   }

@@ -23,6 +23,7 @@ interface Parts extends TokenSources {
   readonly policy: PolicyHolder;
   readonly sinks: Sinks;
   readonly pagesAndCourier: { readonly inForce: CourierInForce };
+  readonly witnessing: ConfigPart;
   readonly signedLog: { readonly audit: Sequencer };
   readonly refusedHandshakes: { windowMs: number };
   readonly generation: { readonly current: number };
@@ -36,6 +37,7 @@ export function followConfiguration(parts: Parts): void {
     parts.issuers,
     pagesAndCourier.inForce,
     sinkChanges(parts.sinks),
+    parts.witnessing,
     tokenChanges(parts),
     administratorChanges(parts),
   );

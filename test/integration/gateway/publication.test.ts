@@ -298,12 +298,13 @@ test.each<[string, number, number, string]>([
   ['asks for key use', 7, 1, 'x'],
   ['calls for a page', 14, 1, '{}'],
   ['counts what there is not', 20, 1, '/payments/jwks.json'],
+  ['asks for entries of the log', 30, 0, 'tile/entries/000'],
   ['has published what it was not given', 19, 0, ''],
 ])('one that was taken over and %s is ended', async (_what, type, id, text) => {
   const root = mkdtempSync(join(tmpdir(), 'lastmile-hostile-'));
-  mkdirSync(join(root, 'broker/gateway/child'), { recursive: true });
+  mkdirSync(join(root, 'broker/gateway/child/publication'), { recursive: true });
   writeFileSync(join(root, 'package.json'), '{"type":"module"}');
-  writeFileSync(join(root, 'broker/gateway/child/publication.ts'), INTRUDER(type, id, text));
+  writeFileSync(join(root, 'broker/gateway/child/publication/publication.ts'), INTRUDER(type, id, text));
   const lines: string[] = [];
   const taken = new PublicationGateway(
     await options({ root, user: undefined, log: (_level, message) => lines.push(message) }),
@@ -311,7 +312,7 @@ test.each<[string, number, number, string]>([
   await taken.start();
   await until('it is ended', () => lines.some((line) => line.startsWith('gateway ended')));
   expect(lines.find((line) => line.startsWith('gateway ended'))).toMatch(
-    /may not send|as nobody is|not given/,
+    /may not send|as nobody is|not given|not public/,
   );
   await taken.stop();
   rmSync(root, { recursive: true });

@@ -29,7 +29,7 @@ import type { Targets } from './programs/targets.ts';
 /** The program of each role. The control gateway serves the approvers' pages as well. */
 const PROGRAMS = {
   gateway: 'broker/gateway/child/gateway.ts',
-  'publication-gateway': 'broker/gateway/child/publication.ts',
+  'publication-gateway': 'broker/gateway/child/publication/publication.ts',
   verifier: 'broker/identity/attest/child/verifier.ts',
   fetcher: 'broker/identity/fetch/child/fetcher.ts',
   'workload-api': 'broker/identity/workload-api/child/client.ts',
@@ -72,7 +72,7 @@ async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
   for (const program of ['intrusions.ts', 'targets.ts'])
     install(program, `hsm-adapters/processes/${program}`, './');
   install('intruder.ts', PROGRAMS.gateway, '../../../hsm-adapters/processes/');
-  install('intruder.ts', PROGRAMS['publication-gateway'], '../../../hsm-adapters/processes/');
+  install('intruder.ts', PROGRAMS['publication-gateway'], '../../../../hsm-adapters/processes/');
   for (const program of [PROGRAMS.verifier, PROGRAMS.fetcher, PROGRAMS['workload-api']])
     install('intruder.ts', program, '../../../../hsm-adapters/processes/');
   install('intruder.ts', PROGRAMS.courier, '../../../hsm-adapters/processes/');

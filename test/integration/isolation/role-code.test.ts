@@ -110,7 +110,7 @@ describe.each([
   },
   {
     role: 'publication gateway',
-    program: 'broker/gateway/child/publication',
+    program: 'broker/gateway/child/publication/publication',
     flags: () => publicationFlags(root),
     served: [],
   },

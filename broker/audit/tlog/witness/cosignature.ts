@@ -8,7 +8,7 @@ export const WITNESSED = 'witnessed';
 
 type Note = ReturnType<typeof parseNote>;
 
-interface Cosignature {
+export interface Cosignature {
   /** By the witness's clock: RFC 3339, UTC. */
   readonly time: string;
   readonly line: Note['signatures'][number];

@@ -32,7 +32,7 @@ export function checkWitnesses(checkpoint: string, { witnesses, quorum }: Witnes
 }
 
 /** Whether the witnesses that `counts` picks are enough. Nobody is under `quorum none`. */
-function isQuorum(quorum: Quorum | undefined, counts: (witness: Witness) => boolean): boolean {
+export function isQuorum(quorum: Quorum | undefined, counts: (witness: Witness) => boolean): boolean {
   if (quorum === undefined) return false;
   if ('key' in quorum) return counts(quorum);
   return quorum.members.filter((member) => isQuorum(member, counts)).length >= quorum.threshold;

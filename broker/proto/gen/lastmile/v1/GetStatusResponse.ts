@@ -3,6 +3,7 @@
 import type { ProcessStatus as _lastmile_v1_ProcessStatus, ProcessStatus__Output as _lastmile_v1_ProcessStatus__Output } from '../../lastmile/v1/ProcessStatus.ts';
 import type { TokenStatus as _lastmile_v1_TokenStatus, TokenStatus__Output as _lastmile_v1_TokenStatus__Output } from '../../lastmile/v1/TokenStatus.ts';
 import type { FreezeRecord as _lastmile_v1_FreezeRecord, FreezeRecord__Output as _lastmile_v1_FreezeRecord__Output } from '../../lastmile/v1/FreezeRecord.ts';
+import type { WitnessStatus as _lastmile_v1_WitnessStatus, WitnessStatus__Output as _lastmile_v1_WitnessStatus__Output } from '../../lastmile/v1/WitnessStatus.ts';
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from '../../lastmile/v1/ClockStatus.ts';
 import type { PublicationStatus as _lastmile_v1_PublicationStatus, PublicationStatus__Output as _lastmile_v1_PublicationStatus__Output } from '../../lastmile/v1/PublicationStatus.ts';
 import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainStatus__Output as _lastmile_v1_TrustDomainStatus__Output } from '../../lastmile/v1/TrustDomainStatus.ts';
@@ -25,6 +26,8 @@ export interface GetStatusResponse {
   'freezes'?: (_lastmile_v1_FreezeRecord)[];
   'refusedHandshakes'?: ({[key: string]: number | string | Long});
   'softwareGeneration'?: (number | string | Long);
+  'witnessedSize'?: (number | string | Long);
+  'witnesses'?: (_lastmile_v1_WitnessStatus)[];
   'reads'?: ({[key: string]: number | string | Long});
   'clock'?: (_lastmile_v1_ClockStatus | null);
   'notServing'?: (string)[];
@@ -50,6 +53,8 @@ export interface GetStatusResponse__Output {
   'freezes': (_lastmile_v1_FreezeRecord__Output)[];
   'refusedHandshakes': ({[key: string]: number});
   'softwareGeneration': (number);
+  'witnessedSize': (number);
+  'witnesses': (_lastmile_v1_WitnessStatus__Output)[];
   'reads': ({[key: string]: number});
   'clock': (_lastmile_v1_ClockStatus__Output | null);
   'notServing': (string)[];

@@ -1,6 +1,6 @@
 /** When each live certificate should be renewed (RFC 9773), from what the broker has told of it. */
 
-import type { CertificateUpdate } from '../../proto/certificate-update.ts';
+import type { CertificateUpdate } from '../../../proto/certificate-update.ts';
 
 const MAX_CERTIFICATES = 1_000_000;
 /** Certificates that are checked for expiry with each update, and four more for each that it brings. */

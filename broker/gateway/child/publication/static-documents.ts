@@ -8,10 +8,10 @@
 
 import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { CertificateUpdate } from '../../proto/certificate-update.ts';
-import type { StaticDocument } from '../../proto/static-document.ts';
-import { type Answer, MAX_DOCUMENTS_BYTES } from '../protocol.ts';
-import { plain } from './https-listener.ts';
+import type { CertificateUpdate } from '../../../proto/certificate-update.ts';
+import type { StaticDocument } from '../../../proto/static-document.ts';
+import { type Answer, MAX_DOCUMENTS_BYTES } from '../../protocol.ts';
+import { plain } from '../https-listener.ts';
 import { RenewalInfo } from './renewal-info.ts';
 
 const PIECE_BYTES = 64 << 10;
@@ -125,14 +125,8 @@ export class StaticDocuments {
   /** @param authority the name and port that are ours */
   answer(request: IncomingMessage, response: ServerResponse, authority: string): Answer {
     const { method, url = '', headers } = request;
-    if (!isNamed(headers.host, authority))
-      return refuse(response, '421', 'this server is not known by that name');
-    if (method !== 'GET' && method !== 'HEAD') {
-      response.setHeader('allow', 'GET, HEAD');
-      return refuse(response, '405', 'GET or HEAD');
-    }
-    if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
-      return refuse(response, '400', 'a request for a document has no content');
+    const refused = refuseUnfit(request, response, authority);
+    if (refused !== undefined) return refused;
     const { document, vouchedAt, isComplete } = this.#find(url, response);
     if (isComplete && document === undefined) return refuse(response, '404', 'there is no such document');
     const age = Math.floor((this.#now() - vouchedAt) / 1000);
@@ -151,6 +145,23 @@ export class StaticDocuments {
     else send(response, document.body);
     return '200';
   }
+}
+
+/** Answers what is no request for a document of ours; undefined when it is one. */
+export function refuseUnfit(
+  { method, headers }: IncomingMessage,
+  response: ServerResponse,
+  authority: string,
+): Answer | undefined {
+  if (!isNamed(headers.host, authority))
+    return refuse(response, '421', 'this server is not known by that name');
+  if (method !== 'GET' && method !== 'HEAD') {
+    response.setHeader('allow', 'GET, HEAD');
+    return refuse(response, '405', 'GET or HEAD');
+  }
+  if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
+    return refuse(response, '400', 'a request for a document has no content');
+  return undefined;
 }
 
 /** Piece by piece: TLS holds a copy of its own of whatever it has been given and the reader has not taken. */
@@ -192,7 +203,7 @@ function prepare(
 }
 
 /** No cache keeps it: what is not there now may be published in a moment. */
-function refuse(response: ServerResponse, status: Answer, text: string): Answer {
+export function refuse(response: ServerResponse, status: Answer, text: string): Answer {
   response.setHeader('cache-control', 'no-store');
   plain(response, Number(status), text);
   return status;

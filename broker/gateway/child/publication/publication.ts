@@ -1,32 +1,39 @@
 /**
  * The publication gateway: serves to anybody, over HTTPS, the documents that the broker brings, and carries nothing back
- * but counts. It is a program of its own beside `gateway.ts`, so that it neither loads nor may read gRPC, protobuf and
- * the reading of certificates.
+ * but counts and the names of the log's tiles. It is a program of its own beside `../gateway.ts`, so that it neither loads
+ * nor may read gRPC, protobuf and the reading of certificates.
  */
 
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import {
   connectToParent,
   dropPermissions,
   dropPrivileges,
   readChildArguments,
-} from '../../../hsm-adapters/processes/child-side.ts';
-import type { CertificateUpdate } from '../../proto/certificate-update.ts';
+} from '../../../../hsm-adapters/processes/child-side.ts';
+import type { CertificateUpdate } from '../../../proto/certificate-update.ts';
 import {
   type Answer,
   EdgeFrame,
   type GatewayLimits,
   type Inherited,
+  LOG_PREFIX,
+  PUBLIC_LOG_PATH,
   type PublicationConfiguration,
   type Refusal,
   type TlsMaterial,
-} from '../protocol.ts';
-import { HttpsListener } from './https-listener.ts';
-import { StaticDocuments } from './static-documents.ts';
+} from '../../protocol.ts';
+import { HttpsListener } from '../https-listener.ts';
+import { PublicTiles } from './public-tiles.ts';
+import { refuseUnfit, StaticDocuments } from './static-documents.ts';
 
 const SWEEP_MS = 500;
 
 const { user } = readChildArguments();
 const documents = new StaticDocuments();
+const tiles: PublicTiles = new PublicTiles((path) =>
+  channel.send(EdgeFrame.WantLogFile, 0, Buffer.from(path)),
+);
 const answered = new Map<Answer, number>();
 const refused = new Map<Refusal, number>();
 const mayAccept = Promise.withResolvers<void>();
@@ -46,6 +53,9 @@ const channel = connectToParent({
           EdgeFrame.Updated,
           documents.update(JSON.parse(payload.toString('utf8')) as CertificateUpdate),
         );
+        return;
+      case EdgeFrame.LogFile:
+        tiles.take(id, payload);
         return;
       case EdgeFrame.Vouched:
         documents.vouched();
@@ -85,7 +95,7 @@ async function start(configuration: PublicationConfiguration & Inherited): Promi
   const opened = new HttpsListener(configuration, tls, {
     maxConnections,
     refused: (reason) => count(refused, reason),
-    request: (request, response) => count(answered, documents.answer(request, response, opened.authority)),
+    request: (request, response) => void answer(request, response, opened.authority),
   });
   listener = opened;
   const sayReady = (): void =>
@@ -108,6 +118,14 @@ async function start(configuration: PublicationConfiguration & Inherited): Promi
   opened.open();
   setInterval(tellCounts, SWEEP_MS).unref();
   if (!isWaiting) sayReady();
+}
+
+async function answer(request: IncomingMessage, response: ServerResponse, authority: string): Promise<void> {
+  const path = request.url?.startsWith(LOG_PREFIX) ? request.url.slice(LOG_PREFIX.length) : '';
+  const status = PUBLIC_LOG_PATH.test(path)
+    ? (refuseUnfit(request, response, authority) ?? (await tiles.answer(path, response)))
+    : documents.answer(request, response, authority);
+  count(answered, status);
 }
 
 function count<Name>(counts: Map<Name, number>, name: Name): void {

@@ -1,0 +1,42 @@
+/** Reads the witness policy by which a broker has its log cosigned. */
+
+import { hash } from 'node:crypto';
+import { readFileSync, statSync } from 'node:fs';
+import { MAX_WITNESS_POLICY_BYTES, parseWitnessPolicy, type WitnessPolicy } from '../tlog/witness/policy.ts';
+
+export interface WitnessPolicyFile extends WitnessPolicy {
+  readonly path: string;
+  /** Hex. */
+  readonly sha256: string;
+}
+
+/** The entry that lists the witnesses has to have room for all of them. */
+const MAX_NAME_BYTES = 128;
+
+/** @throws Error that says what is wrong, without the path */
+export function readWitnessPolicyFile(path: string): WitnessPolicyFile {
+  const stats = statSync(path);
+  if (!stats.isFile() || stats.size > MAX_WITNESS_POLICY_BYTES)
+    throw new Error('it is not a file of at most 64 KiB');
+  const bytes = readFileSync(path);
+  const policy = parseWitnessPolicy(bytes.toString('utf8'));
+  for (const { name, url } of policy.witnesses) {
+    if (Buffer.byteLength(name) > MAX_NAME_BYTES)
+      throw new Error(`the name of a witness has at most ${MAX_NAME_BYTES} bytes`);
+    if (url === undefined || !isSubmissionPrefix(url))
+      throw new Error(
+        `the witness ${name} needs an https:// URL (http:// on a loopback address) without user, query or fragment`,
+      );
+  }
+  if (policy.quorum === undefined) throw new Error('with `quorum none` nothing is ever witnessed');
+  return { ...policy, path, sha256: hash('sha256', bytes) };
+}
+
+/** Refusals are not signed, and can stop the broker: they must come from the witness itself. */
+function isSubmissionPrefix(text: string): boolean {
+  const url = URL.parse(text);
+  if (url === null || url.href !== url.origin + url.pathname) return false;
+  return (
+    url.protocol === 'https:' || (url.protocol === 'http:' && /^(127(\.\d+){3}|\[::1\])$/.test(url.hostname))
+  );
+}

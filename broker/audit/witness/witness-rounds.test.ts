@@ -1,0 +1,233 @@
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
+import { FakeClock } from '../../../test/fakes/fake-clock.ts';
+import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { makeLogSigner } from '../../../test/fakes/log-signer.ts';
+import { FakeWitness, witnessPolicyText } from '../../../test/fakes/witness.ts';
+import type { Sequencer } from '../sequencer.ts';
+import { parseTlogProof } from '../tlog/tlog-proof.ts';
+import { verifyLog } from '../tlog/verify/verify-log.ts';
+import { parseWitnessPolicy } from '../tlog/witness/policy.ts';
+import { checkWitnesses } from '../tlog/witness/quorum.ts';
+import { readIfPresent } from '../write/storage.ts';
+import type { AddCheckpoint } from './witness-client.ts';
+import { WitnessRecord } from './witness-record.ts';
+import { WitnessRounds } from './witness-rounds.ts';
+
+let fixture: AuditLogFixture;
+let clock: FakeClock;
+let a: FakeWitness;
+let b: FakeWitness;
+let c: FakeWitness;
+/** By name: what answers in a witness's place. */
+let instead: Record<string, AddCheckpoint>;
+let log: Sequencer;
+let rounds: WitnessRounds;
+
+const twoOfThree = () => parseWitnessPolicy(witnessPolicyText([a, b, c], 2));
+const never = () => new Promise<never>(() => undefined);
+const problems = () => rounds.status().map(({ problem }) => problem);
+const turn = () => new Promise(setImmediate);
+
+async function start(policy = twoOfThree()): Promise<void> {
+  log = await fixture.open();
+  rounds = new WitnessRounds({
+    policy: { ...policy, path: 'policy', sha256: policy.witnesses.map(({ name }) => name).join('') },
+    log,
+    record: await WitnessRecord.open(log),
+    storage: fixture.storage,
+    send: async (witness, request) =>
+      instead[witness.name]?.(witness, request) ??
+      [a, b, c].find(({ name }) => name === witness.name)!.addCheckpoint(request),
+    clock,
+    onWarning: () => undefined,
+  });
+  log.reader.setCosigning(rounds);
+}
+
+async function stop(): Promise<void> {
+  await rounds.close();
+  await log.close();
+}
+
+async function grow(count: number): Promise<void> {
+  await Promise.all(Array.from({ length: count }, () => log.append(draftOf('payments'))));
+  await log.publish();
+  clock.advance(200);
+}
+
+async function growAndSubmit(count: number): Promise<void> {
+  await grow(count);
+  await rounds.submit();
+  await turn();
+}
+
+async function witnessesOfReceipt(leafIndex = log.size - 1) {
+  return checkWitnesses(parseTlogProof((await log.reader.getReceipt(leafIndex))!).checkpoint, twoOfThree());
+}
+
+/** Another history under the same origin and key. */
+async function startAnew(): Promise<void> {
+  await stop();
+  fixture.storage = new FakeStorage();
+  await start();
+}
+
+beforeEach(async () => {
+  [fixture, clock, instead] = [new AuditLogFixture(), new FakeClock(), {}];
+  [a, b, c] = [new FakeWitness('a'), new FakeWitness('b'), new FakeWitness('c')];
+  await start();
+  await growAndSubmit(9);
+});
+afterEach(async () => {
+  await rounds.close();
+  await fixture.close();
+});
+
+describe('receipts', () => {
+  test('have a quorum while the third witness hangs, and many share one request', async () => {
+    instead['c'] = never;
+    const asked = vi.spyOn(a, 'addCheckpoint');
+    await grow(300);
+    for (const found of await Promise.all([20, 200, 300].map((leaf) => witnessesOfReceipt(leaf))))
+      expect(found).toMatchObject({ isWitnessed: true, missing: ['c'] });
+    expect(asked).toHaveBeenCalledTimes(1);
+  });
+
+  test('wait three seconds at most', async () => {
+    instead = { b: never, c: never };
+    await grow(1);
+    const receipt = witnessesOfReceipt();
+    await turn();
+    clock.advance(3000);
+    expect((await receipt).isWitnessed).toBe(false);
+  });
+
+  test('do not wait for a quorum that is away, and have it when it is back', async () => {
+    b.isDown = c.isDown = true;
+    await growAndSubmit(1);
+    expect((await witnessesOfReceipt()).isWitnessed).toBe(false);
+    expect(log.failure).toBeUndefined();
+    b.isDown = false;
+    clock.advance(5000);
+    await expect.poll(() => rounds.witnessed?.treeSize).toBe(log.size);
+  });
+
+  test('of earlier entries keep their cosignatures over a restart without witnesses', async () => {
+    await stop();
+    a.isDown = b.isDown = c.isDown = true;
+    await start();
+    await growAndSubmit(1);
+    expect((await witnessesOfReceipt(3)).isWitnessed).toBe(true);
+  });
+
+  test('never bear a retired key alone, and witnesses that lack the next key are named before', async () => {
+    const next = makeLogSigner(ORIGIN);
+    b.logKeys = c.logKeys = [fixture.signer.verifierKey];
+    log.setSigner(next);
+    await growAndSubmit(1);
+    expect((await witnessesOfReceipt(3)).isWitnessed).toBe(false);
+    log.setSigner(fixture.signer, next);
+    await growAndSubmit(1);
+    expect(rounds.lacksQuorum).toBe(false);
+    expect(problems().map((problem) => problem.includes('next key'))).toEqual([false, true, true]);
+  });
+});
+
+describe('a log that its witnesses contradict', () => {
+  test.each([
+    ['shorter', 4, "it has cosigned 10 entries, and this log's checkpoint has 5"],
+    ['as long', 9, "it has cosigned 10 entries that are not this log's"],
+    ['longer', 30, "it has cosigned 10 entries that are not this log's"],
+  ])('stops when it is %s', async (_, count, why) => {
+    await startAnew();
+    await growAndSubmit(count);
+    await expect(log.append(draftOf('payments'))).rejects.toMatchObject({
+      reason: 'AUDIT_INCONSISTENT',
+      message: expect.stringContaining(why),
+    });
+  });
+
+  test('stays stopped when they are cut off, until the policy drops them on record', async () => {
+    c.isDown = true;
+    await startAnew();
+    await growAndSubmit(1);
+    await stop();
+    a.isDown = b.isDown = true;
+    await start();
+    await growAndSubmit(1);
+    expect(log.failure?.reason).toBe('AUDIT_INCONSISTENT');
+    await stop();
+    await start(parseWitnessPolicy(witnessPolicyText([c])));
+    await growAndSubmit(1);
+    expect(log.failure).toBeUndefined();
+    const recorded = await log.reader.query({ operation: 'log.witnesses' });
+    expect(recorded.map(({ entry }) => `${entry.decision} ${entry.detail?.['witnesses']}`)).toEqual([
+      'allow c',
+      'deny a,b,c',
+    ]);
+  });
+
+  test('goes on when a quorum has outvoted the one who does', async () => {
+    instead['c'] = async () => ({ status: 409, body: '999999\n' });
+    await growAndSubmit(1);
+    b.isDown = true;
+    await growAndSubmit(1);
+    expect(log.failure).toBeUndefined();
+    expect(problems()[2]).toContain('rolled back or forked');
+  });
+});
+
+test.each<[string, (checkpoint: string) => [number, string]]>([
+  ['no line', () => [200, '']],
+  ["another witness's line", (checkpoint) => [200, a.cosign(checkpoint)]],
+  ['a line for an older tree', () => [200, b.cosign(rounds.witnessed!.note)]],
+  ['a text of its own', (checkpoint) => [200, `\n${b.cosign(`${checkpoint}\n${a.cosign(checkpoint)}`)}`]],
+  ['a size that is none', () => [409, '\u001b[2J']],
+  ['conflicts without end', () => [409, '3\n']],
+])('an answer with %s neither counts nor stops the log', async (_, answer) => {
+  c.isDown = true;
+  instead['b'] = async (_witness, request) => {
+    const [status, body] = answer(request.slice(request.indexOf('\n\n') + 2));
+    return { status, body };
+  };
+  await growAndSubmit(1);
+  expect([rounds.lacksQuorum, rounds.witnessed?.treeSize, log.failure]).toEqual([true, 10, undefined]);
+  expect(problems()[1]).toMatch(/^does not cosign: [ -~]+$/);
+});
+
+describe('verifying the files by a witness policy', () => {
+  const verify = (replaced: Record<string, string | undefined> = {}) =>
+    verifyLog({
+      read: async (path) => {
+        if (!(path in replaced)) return await readIfPresent(fixture.storage, path);
+        return replaced[path] === undefined ? undefined : Buffer.from(replaced[path]);
+      },
+      verifierKeys: [fixture.signer.verifierKey],
+      witnessPolicy: twoOfThree(),
+    });
+
+  test('says how far the witnesses vouch', async () => {
+    await grow(4);
+    const report = await verify();
+    expect(report).toMatchObject({ verdict: 'sound', witnessed: true, witnessedSize: 10 });
+    expect(report.findings.map(({ message }) => message).join()).toContain(
+      'the last 5 entries are newer than the witnessed',
+    );
+  });
+
+  test('fails without cosignatures, and with those of another origin or history', async () => {
+    const { note } = rounds.witnessed!;
+    const foreign = (await log.reader.getCheckpoint())!.note.replace(ORIGIN, 'other');
+    const refused = { verdict: 'changed', witnessed: false };
+    expect(await verify({ witnessed: undefined })).toMatchObject(refused);
+    expect(await verify({ witnessed: foreign + a.cosign(foreign) + b.cosign(foreign) })).toMatchObject(
+      refused,
+    );
+    await startAnew();
+    await grow(2);
+    expect(await verify({ witnessed: note })).toMatchObject({ verdict: 'incomplete', witnessed: false });
+    await grow(20);
+    expect(await verify({ witnessed: note })).toMatchObject(refused);
+  });
+});

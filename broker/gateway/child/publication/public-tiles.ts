@@ -1,0 +1,80 @@
+/**
+ * The log's checkpoint and tiles of hashes (c2sp.org/tlog-tiles) for anybody. A long log has too many to be brought in
+ * ahead, and this process may read no file: it asks the broker for them, one at a time, and keeps the most recent.
+ */
+
+import type { ServerResponse } from 'node:http';
+import { type Answer, logFileHeaders } from '../../protocol.ts';
+import { refuse } from './static-documents.ts';
+
+/** Of 8 KiB at most. */
+const MAX_CACHED = 2048;
+const MAX_WAITING = 256;
+/** Kept so long here, so that a log which is no longer public stops being served. */
+const TILE_MS = 60_000;
+const CHECKPOINT_MS = 250;
+
+type Content = Buffer | '404' | '503';
+
+export class PublicTiles {
+  readonly #ask: (path: string) => void;
+  /** Oldest first. */
+  readonly #cached = new Map<string, { readonly content: Buffer; readonly until: number }>();
+  /** By path; the broker has been asked for the first. */
+  readonly #wanted = new Map<string, PromiseWithResolvers<Content>>();
+  #waiting = 0;
+
+  constructor(ask: (path: string) => void) {
+    this.#ask = ask;
+  }
+
+  /** @param path matches `PUBLIC_LOG_PATH` */
+  async answer(path: string, response: ServerResponse): Promise<Answer> {
+    const content = await this.read(path);
+    if (content === '404') return refuse(response, content, 'there is no such document');
+    if (content === '503')
+      return refuse(response.setHeader('retry-after', '1'), content, 'the log cannot be read now');
+    response
+      .writeHead(200, {
+        ...logFileHeaders(path, content.length, 'public'),
+        'access-control-allow-origin': '*',
+      })
+      .end(content);
+    return '200';
+  }
+
+  async read(path: string): Promise<Content> {
+    const cached = this.#cached.get(path);
+    if (cached !== undefined && performance.now() < cached.until) return cached.content;
+    if (this.#waiting >= MAX_WAITING) return '503';
+    const wanted = this.#wanted.get(path) ?? Promise.withResolvers();
+    if (this.#wanted.size === 0) this.#ask(path);
+    this.#wanted.set(path, wanted);
+    this.#waiting += 1;
+    const content = await wanted.promise;
+    this.#waiting -= 1;
+    return content;
+  }
+
+  /** A LogFile frame. */
+  take(status: number, payload: Buffer): void {
+    const [first, second] = this.#wanted;
+    if (first === undefined) throw new Error('a file of the log that nobody asked for');
+    const [path, { resolve }] = first;
+    this.#wanted.delete(path);
+    if (second !== undefined) this.#ask(second[0]);
+    resolve(status === 200 ? this.#keep(path, payload) : status === 404 ? '404' : '503');
+  }
+
+  #keep(path: string, payload: Buffer): Buffer {
+    // A copy: the payload is a slice of all that the pipe brought at once.
+    const content = Buffer.alloc(payload.length, payload);
+    this.#cached.delete(path);
+    this.#cached.set(path, {
+      content,
+      until: performance.now() + (path === 'checkpoint' ? CHECKPOINT_MS : TILE_MS),
+    });
+    if (this.#cached.size > MAX_CACHED) this.#cached.delete(this.#cached.keys().next().value!);
+    return content;
+  }
+}
