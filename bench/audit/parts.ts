@@ -3,6 +3,7 @@
 import type { Row } from '../targets.ts';
 import { generatedLog } from './generated-log.ts';
 import { monitorRows } from './monitor.ts';
+import { indexRows, queryRows } from './questions.ts';
 import { LARGEST, type Sized } from './size.ts';
 
 export const AUDIT_PARTS: Readonly<
@@ -10,6 +11,8 @@ export const AUDIT_PARTS: Readonly<
 > = {
   'audit-generate': generationRows,
   'audit-monitor': monitorRows,
+  'audit-index': indexRows,
+  'audit-query': queryRows,
 };
 
 /** Runs first, and so is the one that makes the log. */

@@ -487,6 +487,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/client/',
       // A ciphertext names its key and its version.
       'broker/keys/ciphertext.ts',
+      // A signature is looked up in the form in which it was logged.
+      'broker/keys/algorithms.ts',
       // What it has written in place is durable, as the broker's own files are.
       FILES,
       'broker/audit/tlog/',

@@ -13,7 +13,7 @@ import { UseSums } from './use-sums.ts';
 const OWN: OwnDatabase = { applicationId: 0x4c4d6978, tables: ['state', 'heads', 'bundles', 'terms'] };
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS state (id INTEGER PRIMARY KEY CHECK (id = 1), size INTEGER NOT NULL, last_hash TEXT NOT NULL);
-  -- Empty: an earlier build, after a roll-back, cannot open an index without a table that it wants to drop.
+  -- Empty: an earlier build, after a roll-back, cannot open an index without the tables that it wants to drop.
   CREATE TABLE IF NOT EXISTS heads (unused);
   CREATE TABLE IF NOT EXISTS bundles (unused);
   CREATE TABLE IF NOT EXISTS uses (

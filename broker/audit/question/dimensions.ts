@@ -5,6 +5,7 @@ import { BOUNDS } from '../entry/entry-format.ts';
 
 /** A piece of `attested`. A copy of a log may hold anything, so nothing is taken to be there. */
 interface Evidence {
+  readonly kind?: unknown;
   readonly issuer?: unknown;
   readonly sub?: unknown;
   readonly digest?: unknown;
@@ -42,7 +43,8 @@ export type Field =
   | 'peer'
   | 'approver'
   | 'approval'
-  | 'vote';
+  | 'vote'
+  | 'artifact';
 
 /** README.md in this folder says what each means. */
 export const FIELDS: Readonly<Record<Field, Source>> = {
@@ -70,6 +72,7 @@ export const FIELDS: Readonly<Record<Field, Source>> = {
   approver: source(({ kind, detail }) => (kind === 'approval' ? detail?.['approver'] : undefined)),
   approval: source((entry) => approvalOf(entry)?.id ?? approvalOf(entry)),
   vote: source((entry) => approvalOf(entry)?.votes),
+  artifact: source(artifactsOf),
 };
 
 /** `input.sha256` and `output.sha256`, base64url. */
@@ -121,6 +124,16 @@ function tokensOf({ attempts, kind, subject, detail }: EntryDraft): unknown {
       : undefined;
   if (attempts.length === 1) return attempts[0]?.token;
   return attempts.slice(-BOUNDS.attempts).map((attempt) => attempt?.token);
+}
+
+/** What is signed in a DSSE envelope is its encoding: the payload and the subjects of a statement are among the facts. */
+function artifactsOf({ inputs }: EntryDraft): unknown {
+  const typed = inputs?.['typed'] as
+    | { type?: unknown; facts?: { sha256?: unknown; subjects?: unknown } }
+    | undefined;
+  if (typed?.type !== 'dsse') return undefined;
+  const subjects = Array.isArray(typed.facts?.subjects) ? typed.facts.subjects : [];
+  return [typed.facts?.sha256, ...subjects.flatMap((subject) => Object.values(subject?.digest ?? {}))];
 }
 
 /** Entries about an approval have its id here; those that used one have a record. */

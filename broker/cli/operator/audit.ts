@@ -9,6 +9,7 @@ import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import { describeWitnessing, type Witnessing } from '../../audit/tlog/witness/quorum.ts';
 import type { LoggedEntry__Output } from '../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import { addAuditEvidence } from '../audit/evidence.ts';
+import { addAuditFind } from '../audit/find/find.ts';
 import { addAuditMonitor } from '../audit/monitor/monitor.ts';
 import { addAuditOrigins } from '../audit/monitor/origins.ts';
 import type { Entry } from '../audit/query/entry-table.ts';
@@ -46,14 +47,15 @@ export function addAudit(program: Command, context: CliContext): void {
     .summary('read and verify the log')
     .description('The log. For auditors.');
   addAuditQuery(audit, context);
+  addAuditFind(audit, context);
   addAuditTail(audit, context);
-  addAuditReindex(audit, context);
   addShow(audit, context);
   addAuditEvidence(audit, context);
   addAuditVerify(audit, context);
   addCheckpoint(audit, context);
   addAuditMonitor(audit, context);
   addAuditOrigins(audit, context);
+  addAuditReindex(audit, context);
   addAuditVerifierKey(audit, context);
   addAuditRotateKey(audit, context);
   addAuditAccept(audit, context);

@@ -43,6 +43,7 @@ const OPTIONS: Readonly<Record<Field | DigestDimension, Row>> = {
   approver: ['--approver <id>', 'their votes, and what was done with them'],
   approval: ['--approval <id>', 'about this approval, or using it'],
   vote: ['--vote <leaf>', 'done with this vote'],
+  artifact: ['--artifact <digest>', 'the payload of a DSSE envelope, or a subject of its statement', asHex],
   input: ['--input-digest <sha256>', 'of this message or ciphertext; hex or base64', asLogged],
   output: ['--output-digest <sha256>', 'that made this signature or ciphertext', asLogged],
 };

@@ -9,6 +9,7 @@ import { type LogFlags, withLog, withLogOptions } from './asked-log.ts';
 export function addAuditReindex(audit: Command, context: CliContext): void {
   const command = audit
     .command('reindex')
+    .summary('rebuild the index of questions')
     .description(
       "Rebuilds the index of questions from the log: the broker's, while it serves and answers (for operators), or that of a copy.",
     )

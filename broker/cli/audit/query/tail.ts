@@ -37,6 +37,7 @@ const PAUSE_MS = 500;
 export function addAuditTail(audit: Command, context: CliContext): void {
   const command = audit
     .command('tail')
+    .summary('follow the log')
     .description(
       'Prints the last entries and then each new one, until interrupted. None is skipped or repeated, also across a restart of the broker; only the records of tails themselves are left out. --json prints JSON lines.',
     )

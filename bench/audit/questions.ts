@@ -1,0 +1,156 @@
+/** What the index of questions costs to build and to keep up, and how long its answers take. */
+
+import { mkdtempDisposableSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { LogIndex } from '../../broker/audit/ask/log-index.ts';
+import type { Filter } from '../../broker/audit/question/filter.ts';
+import { countAll, firstEntries, type Questions } from '../../broker/audit/question/questions.ts';
+import { BLOCK_ROWS } from '../../broker/audit/search/block.ts';
+import { openCopy } from '../../broker/audit/search/copy.ts';
+import { entryAt } from '../../broker/audit/search/search-index.ts';
+import { TILE_WIDTH } from '../../broker/audit/tlog/tile.ts';
+import { rowOf } from '../../broker/audit/write/batch.ts';
+import { FileStorage } from '../../broker/audit/write/file-storage.ts';
+import { readIfPresent } from '../../broker/audit/write/storage.ts';
+import { FULL_PATH_KEYS } from '../bench-instance.ts';
+import { FullPath } from '../full-path.ts';
+import { median, rate } from '../statistics.ts';
+import type { Row } from '../targets.ts';
+import { generatedLog } from './generated-log.ts';
+import { LARGEST, type Sized, sizeName } from './size.ts';
+import { keyOfWorkload, useNumber, WORKLOADS, workloadName } from './traffic.ts';
+
+const ROUNDS = 9;
+
+async function elapsedMs(work: () => unknown): Promise<number> {
+  const begun = performance.now();
+  await work();
+  return performance.now() - begun;
+}
+
+function fail(message: string, cause?: unknown): never {
+  throw new Error(message, { cause });
+}
+
+export async function indexRows(signal: AbortSignal, sized: Sized): Promise<readonly Row[]> {
+  using scratch = mkdtempDisposableSync(join(tmpdir(), 'lastmile-bench-index-'));
+  const { directory, size } = await generatedLog(sized(LARGEST), signal);
+  const entries = size - (size % BLOCK_ROWS);
+  const path = join(scratch.path, 'rebuilt');
+  let [parseMs, rebuildMs] = [0, 0];
+  {
+    const storage = new FileStorage(directory);
+    const read = (name: string) => readIfPresent(storage, name);
+    using copy = await openCopy({ read, list: (name) => storage.list(name) }, entries, path, fail);
+    // Block by block, and each goes first in turn: the one that does reads from the disk, the other from its cache.
+    for (let first = 0; first < entries; first += BLOCK_ROWS) {
+      signal.throwIfAborted();
+      const parse = async () => {
+        for (let leaf = first; leaf < first + BLOCK_ROWS; )
+          for (const bytes of await copy.source.readBundle(leaf / TILE_WIDTH)) entryAt(leaf++, bytes!);
+      };
+      const isParseFirst = first % (2 * BLOCK_ROWS) === 0;
+      if (isParseFirst) parseMs += await elapsedMs(parse);
+      rebuildMs += await elapsedMs(() => copy.index.rebuild(copy.source, first, () => true));
+      if (!isParseFirst) parseMs += await elapsedMs(parse);
+    }
+  }
+  const servingUs = await servingUsPerEntry(join(scratch.path, 'serving'), Math.min(entries, 1_000_000));
+  return [
+    { measure: 'index_rebuild_per_s', value: (entries * 1000) / rebuildMs, unit: '1/s' },
+    { measure: 'index_vs_parse', value: parseMs / rebuildMs, unit: 'ratio' },
+    { measure: 'index_bytes_per_entry', value: statSync(path).size / entries, unit: 'B' },
+    { measure: 'index_us_per_entry', value: servingUs, unit: 'µs' },
+    {
+      measure: 'index_share_of_signing',
+      value: (servingUs * (await streamedPerSecond())) / 1e6,
+      unit: 'ratio',
+    },
+  ];
+}
+
+/** All that the broker's event loop spends on its index, for drafts as the writer hands them over. */
+async function servingUsPerEntry(path: string, entries: number): Promise<number> {
+  const index = new LogIndex(path, fail);
+  const batch = BLOCK_ROWS / 2;
+  let ms = 0;
+  for (let first = 0; first < entries; first += batch) {
+    const rows = Array.from({ length: batch }, (_, i) => {
+      const leaf = first + i;
+      const fields = useNumber(leaf, 1);
+      const time = new Date(leaf).toISOString();
+      return { ...rowOf({ ...fields, v: 1, leaf, time, salt: '', seq: 0, prev: '' }, ''), fields };
+    });
+    ms += await elapsedMs(() => index.add(rows));
+  }
+  index.close();
+  return (ms * 1000) / index.size;
+}
+
+async function streamedPerSecond(): Promise<number> {
+  const path = await FullPath.open();
+  try {
+    const run = () => path.run(FULL_PATH_KEYS[0], { mode: 'stream', inFlight: 256 }, 2);
+    await run();
+    return rate(await run());
+  } finally {
+    await path.close();
+  }
+}
+
+export async function queryRows(signal: AbortSignal, sized: Sized): Promise<readonly Row[]> {
+  const [few, many] = [sized(LARGEST / 10), sized(LARGEST)];
+  const [small, large] = [await generatedLog(few, signal), await generatedLog(many, signal)];
+  await using opened = new AsyncDisposableStack();
+  const [ofSmall, ofLarge] = [await small.open(), await large.open()].map((log) =>
+    opened.adopt(log, () => log.close()).reader.questions({ signal }),
+  ) as [Questions, Questions];
+  const ratios: number[] = [];
+  const times: number[] = [];
+  for (const [i, filter] of typicalFilters(small.from).entries()) {
+    const smallMs = await medianMs(() => firstPage(ofSmall, filter));
+    times.push(await medianMs(() => firstPage(ofLarge, typicalFilters(large.from)[i]!)));
+    ratios.push(times[i]! / smallMs);
+  }
+  const output = [0, 1, 2].flatMap((n) => useNumber(n, 1).output?.sha256 ?? []);
+  const name = sizeName(many);
+  return [
+    { measure: `query_first_page_ms_${name}`, value: Math.max(...times), unit: 'ms' },
+    { measure: `query_first_page_vs_${sizeName(few)}`, value: Math.max(...ratios), unit: 'ratio' },
+    {
+      measure: `query_digest_ms_${name}`,
+      value: await medianMs(() => firstPage(ofLarge, { output })),
+      unit: 'ms',
+    },
+    {
+      measure: `query_count_ms_${name}`,
+      value: await elapsedMs(() => countAll(ofLarge, {}, ['workload', 'key', 'operation', 'rule'])),
+      unit: 'ms',
+    },
+  ];
+}
+
+/** Everything; a busy and a quiet workload; a key's refusals; the log's first two weeks; one credential of long ago. */
+function typicalFilters(from: number): readonly Filter[] {
+  return [
+    {},
+    { workload: workloadName(0) },
+    { workload: workloadName(WORKLOADS - 1) },
+    { key: keyOfWorkload(0), decision: 'deny' },
+    { key: keyOfWorkload(0), until: new Date(from + 14 * 86_400_000).toISOString() },
+    { credential: useNumber(0, 1).credential },
+  ];
+}
+
+async function firstPage(log: Questions, filter: Filter): Promise<void> {
+  const { entries } = await firstEntries(log, filter, { withTotal: true });
+  if (entries.length === 0) fail(`nothing was found for ${JSON.stringify(filter)}: the log is too small`);
+}
+
+/** The first round, which compiles and reads from the disk, is the slowest and so does not count. */
+async function medianMs(work: () => Promise<void>): Promise<number> {
+  const times: number[] = [];
+  for (let round = 0; round < ROUNDS; round++) times.push(await elapsedMs(work));
+  return median(times);
+}

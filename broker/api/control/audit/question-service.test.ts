@@ -1,0 +1,73 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { callerOf, callFor, KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
+import { ALICE, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import type { Sequencer } from '../../../audit/sequencer.ts';
+import { codec } from '../../../proto/codec.ts';
+import { operatorHandlers } from '../../operator-service.ts';
+
+let fixture: KeyUseFixture;
+let logged: AuditLogFixture;
+let log: Sequencer;
+
+beforeEach(async () => {
+  fixture = new KeyUseFixture();
+  fixture.policy = policyOf(OPERATORS_POLICY);
+  logged = new AuditLogFixture();
+  log = await logged.open();
+  for (const key of ['ours/k', 'theirs/k']) await log.append(draftOf('a', { key }));
+});
+afterEach(() => Promise.all([fixture.close(), logged.close()]));
+
+async function ask(method: string, request: object, call = callFor(60_000)): Promise<object> {
+  const handlers = operatorHandlers({ ...operatorServicesOf(fixture), audit: log, reader: log.reader });
+  const bytes = codec(`lastmile.v1.${method}Request`).encode(request);
+  return codec(`lastmile.v1.${method}Response`).decode(
+    await handlers.get(`/lastmile.v1.Audit/${method}`)!(callerOf(ALICE), call, bytes),
+  );
+}
+const where = (dimension: string, ...values: string[]) => ({ conditions: [{ dimension, values }] });
+
+it.each([
+  ['Query', { entries: [{ leafIndex: 1 }], total: 1, scoped: true }],
+  ['Count', { groups: [{ values: ['ours/k'] }], total: 1, scoped: true }],
+  ['Tail', { entries: [{ leafIndex: 1 }] }],
+])('%s keeps to the scope of the role, and is on record with its filter', async (method, answer) => {
+  fixture.policy = policyOf(
+    OPERATORS_POLICY.replace('[Admin.*, Audit.*]', '[Audit.*], scope: { keys: ["ours/*"] }'),
+  );
+  expect(await ask(method, { filter: where('operation', 'sign'), by: ['key'] })).toMatchObject(answer);
+  expect(await log.reader.query({ workload: ALICE })).toMatchObject([
+    { entry: { operation: `Audit.${method}`, detail: { filter: '{"operation":["sign"]}' } } },
+  ]);
+});
+
+it.each([
+  [{ filter: where('colour', 'red') }, 'no dimension'],
+  [{ by: ['__proto__'] }, 'no dimension'],
+  [{ by: ['key', 'key'] }, 'each once'],
+  [{ filter: { noneOf: [where('key', 'ours/*')] } }, 'no pattern'],
+  [{ filter: where('peer', '10.0.0.1:443') }, 'without a port'],
+  [{ filter: { anyOf: Array(600).fill({}) } }, 'at most 512'],
+  [{ before: 2 ** 60 }, '2^53'],
+])('a count that could only mislead is refused (%#)', async (request, why) => {
+  await expect(ask('Count', request)).rejects.toThrow(why);
+});
+
+it('a tail is not woken by its own record, and hands out nothing after a wait', async () => {
+  const fromLeaf = log.size;
+  const looks = vi.spyOn(log.reader, 'questions');
+  const waiting = ask('Tail', { fromLeaf });
+  await vi.waitFor(() => expect(looks).toHaveBeenCalled(), 30_000);
+  const { leafIndex } = await log.append(draftOf('b'));
+  expect(await waiting).toMatchObject({ entries: [], continueFrom: leafIndex });
+  expect(await ask('Tail', { fromLeaf })).toMatchObject({ entries: [{ leafIndex }] });
+});
+
+it('a tail does not hold up a broker that is ending, and refuses to go on in a shorter log', async () => {
+  const call = callFor(3_600_000);
+  const waiting = ask('Tail', { fromLeaf: log.size }, call);
+  call.hurry();
+  expect(await waiting).toMatchObject({ entries: [] });
+  await expect(ask('Tail', { fromLeaf: 99 })).rejects.toThrow('an older copy');
+});

@@ -1,0 +1,103 @@
+/** `lastmile audit find`: was this made here, by whom, when, under which rule, with which evidence and software. */
+
+import type { Command } from 'commander';
+import { lastmile } from '../../../advice/command.ts';
+import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { type Coverage, firstEntries, type Questions } from '../../../audit/question/questions.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { json, write } from '../../shared/output.ts';
+import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
+import { type Format, formatOption } from '../query/entry-records.ts';
+import { givenFilter, withFilterOptions } from '../query/filter-options.ts';
+import { findingRows, findingText, type Generations, WORDS } from './findings-text.ts';
+import { type Finding, lookUp, VERDICTS } from './lookup.ts';
+import { readSought, type SoughtFlags } from './sought.ts';
+
+interface Flags extends LogFlags, SoughtFlags {
+  readonly format: Format;
+}
+
+export function addAuditFind(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('find')
+    .summary('who had a signature made, or a file signed')
+    .description(
+      'Says whether signatures were made, or files signed, through this broker: by whom, when, under which rule, with which evidence and software. With filters, only such entries count. Exit code 4 when one was not, 5 when the log cannot tell.',
+    )
+    .option(
+      '--signature <files...>',
+      'raw or DER, as bytes, hex or base64; a JWS, DSSE envelope, certificate or CRL',
+    )
+    .option('--file <files...>', 'what was signed or named in an in-toto statement; or a ciphertext')
+    .option('--digest <digests...>', 'the same by its SHA-256, in hex or base64')
+    .option('--digests <files...>', 'many of those, as sha256sum writes them; - is standard input')
+    .addOption(formatOption())
+    .addHelpText(
+      'after',
+      '\nExamples:\n  lastmile audit find --signature README.sig\n  lastmile audit find --file README.md --key payments/jwt\n',
+    )
+    .action(async (flags: Flags) => {
+      const within = givenFilter(command);
+      const sought = await readSought(context, flags);
+      const { findings, generations, ...coverage } = await askLog(context, flags, command, async (log) => {
+        const found = await lookUp(log, sought, within);
+        return { ...found, generations: await generationsOf(log, found.findings) };
+      });
+      if (flags.json === true) await write(context.stdout, json({ findings, generations, ...coverage }));
+      else {
+        await write(context.stdout, findingsText(findings, generations, flags));
+        await write(context.stderr, summaryText(findings, coverage));
+      }
+      requireMade(findings, coverage);
+    });
+  withFilterOptions(withLogOptions(command, context));
+}
+
+async function generationsOf(log: Questions, findings: readonly Finding[]): Promise<Generations> {
+  const generations: Record<number, Entry['detail']> = {};
+  for (const from of new Set(
+    findings.flatMap(({ entries }) => entries.flatMap(({ generation }) => generation ?? [])),
+  )) {
+    const { entries } = await firstEntries(log, { kind: 'software-generation' }, { from, before: from + 1 });
+    generations[from] = entries[0]?.entry.detail;
+  }
+  return generations;
+}
+
+function findingsText(
+  findings: readonly Finding[],
+  generations: Generations,
+  { format, digests }: Flags,
+): string {
+  if (format === 'jsonl') return findings.map((finding) => json(finding, 0)).join('');
+  if (format === 'csv') return findingRows(findings, format);
+  if (findings.length === 1 && digests === undefined) return findingText(findings[0]!, generations);
+  // What needs attention comes last, where a long table ends on the screen.
+  return findingRows(
+    findings.toSorted((a, b) => VERDICTS.indexOf(a.verdict) - VERDICTS.indexOf(b.verdict)),
+    format,
+  );
+}
+
+function summaryText(findings: readonly Finding[], coverage: Coverage): string {
+  const groups = Map.groupBy(findings, ({ verdict }) => verdict);
+  const counts = [...groups].map(([verdict, { length }]) => `${length} ${WORDS[verdict].toLowerCase()}`);
+  return `${counts.join(', ')}, in a log of ${coverage.logSize} entries\n${coverageText(coverage)}`;
+}
+
+/** Absence from a part of the log says nothing of the rest. @throws CliError */
+function requireMade(findings: readonly Finding[], { scoped, prunedBefore }: Coverage): void {
+  const open = findings.filter(({ verdict }) => verdict !== 'made');
+  if (open.length === 0) return;
+  const isWholeLog = !scoped && prunedBefore === 0;
+  const isCertain = open.some(
+    ({ verdict }) => verdict === 'other-content' || (verdict === 'not-found' && isWholeLog),
+  );
+  throw new CliError(
+    isCertain ? EXIT.unverified : EXIT.incomplete,
+    `${open.length} of ${findings.length} not on record as made here`,
+    {
+      advice: `each broker has its own log: ask the others too. Attempts whose answer was lost left no digest of a signature: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
+    },
+  );
+}

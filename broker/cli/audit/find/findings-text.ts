@@ -1,0 +1,109 @@
+/** What `audit find` has found, for people and for spreadsheets. */
+
+import { lastmile } from '../../../advice/command.ts';
+import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { evidenceOf, valuesOf } from '../../../audit/question/dimensions.ts';
+import { csvRecord, fields, printable, table } from '../../shared/output.ts';
+import type { Finding, Verdict } from './lookup.ts';
+
+/** `detail` of `software-generation` entries, by leaf index. */
+export type Generations = Readonly<Record<number, Entry['detail']>>;
+
+export const WORDS: Readonly<Record<Verdict, string>> = {
+  made: 'made here',
+  'other-content': 'OTHER CONTENT',
+  attempted: 'ATTEMPTED',
+  'not-found': 'NOT FOUND',
+};
+
+const SENTENCES: Readonly<Record<Verdict, string>> = {
+  made: '',
+  'other-content': ': its signature was made here, but not over what the file says',
+  attempted: ': a token may have signed this content, and the broker released no signature',
+  'not-found': '',
+};
+
+const COLUMNS = [
+  'verdict',
+  'name',
+  'entries',
+  'leaf',
+  'time',
+  'workload',
+  'key',
+  'version',
+  'rule',
+  'failed',
+];
+
+/** A row for each entry that is shown, and one for what has none. */
+export function findingRows(findings: readonly Finding[], format: 'table' | 'csv'): string {
+  const rows = findings.flatMap(({ verdict, name, count, entries }) =>
+    (entries.length === 0 ? [undefined] : entries).map((entry) => {
+      const { leaf, time, subject, key, version, rule, reason } = entry ?? {};
+      const cells = [leaf, time, subject, key, version, rule, reason].map((cell) => cell ?? '');
+      return [format === 'csv' ? verdict : WORDS[verdict], name, count, ...cells];
+    }),
+  );
+  if (format === 'csv') return [COLUMNS, ...rows].map(csvRecord).join('');
+  return table(
+    COLUMNS.map((name) => name.toUpperCase()),
+    rows,
+  );
+}
+
+export function findingText({ name, verdict, count, entries }: Finding, generations: Generations): string {
+  const cut =
+    count > entries.length ? ` (${count} entries; the first of each workload, key and outcome follows)` : '';
+  const head = `${printable(name)}: ${WORDS[verdict]}${SENTENCES[verdict]}${cut}\n`;
+  return [head, ...entries.map((entry) => entryText(entry, generations))].join('\n');
+}
+
+function entryText(entry: Entry, generations: Generations): string {
+  const evidence = evidenceOf(entry) ?? [];
+  const software = generations[entry.generation ?? -1];
+  const tokens = (software?.['tokens'] ?? []) as readonly Readonly<Record<string, string>>[];
+  const build =
+    software && `Lastmile ${software['version']}, build ${software['build']}, Node ${software['node']}`;
+  return fields([
+    ['when', entry.time],
+    ['by', entry.subject],
+    ['on behalf of', valuesOf(entry, 'onBehalfOf')],
+    ['from', entry.peer],
+    ['operation', [entry.operation, entry.algorithm].filter(Boolean).join(', ')],
+    ['failed', entry.reason && `${entry.reason}; key used: ${entry.performed}`],
+    ['key', `${entry.key}, version ${entry.version}`],
+    ['rule', valuesOf(entry, 'rule').join(', ')],
+    ['policy', entry.policy],
+    [
+      'approval',
+      valuesOf(entry, 'approval').map(
+        (id) => `${id}, votes in entries ${valuesOf(entry, 'vote').join(', ')}`,
+      ),
+    ],
+    [entry.attested === undefined ? 'X.509-SVID' : 'credential', entry.credential],
+    [
+      'evidence',
+      evidence.flatMap(({ kind, issuer, sub, digest, claims = {} }) => [
+        `${kind} from ${issuer}: ${sub}`,
+        `  digest ${digest}`,
+        ...Object.entries(claims).map(([claim, value]) => `  ${claim}=${value}`),
+      ]),
+    ],
+    ['request signed', entry.proof && 'yes, by the workload'],
+    [
+      'token',
+      valuesOf(entry, 'token').map((serial) => {
+        const { mode, firmware, module } = tokens.find((token) => token['serial'] === serial) ?? {};
+        return module === undefined ? serial : `${serial}: ${mode}, firmware ${firmware}, module ${module}`;
+      }),
+    ],
+    [
+      'software',
+      entry.generation === undefined
+        ? ''
+        : `${build ?? 'not in the part of the log that you see'} (entry ${entry.generation})`,
+    ],
+    ['entry', `${entry.leaf}; ${lastmile`audit show ${String(entry.leaf)}`} proves it`],
+  ]);
+}

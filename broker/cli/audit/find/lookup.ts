@@ -1,0 +1,81 @@
+/** Looks digests up in a log, and judges for each thing whether it was made there. */
+
+import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { valuesOf } from '../../../audit/question/dimensions.ts';
+import type { Filter } from '../../../audit/question/filter.ts';
+import { allPages, type Coverage, type Questions } from '../../../audit/question/questions.ts';
+import type { Sought } from './sought.ts';
+
+/** Of the verdicts that several entries give, the first in this list holds. */
+export const VERDICTS = ['made', 'other-content', 'attempted', 'not-found'] as const;
+export type Verdict = (typeof VERDICTS)[number];
+
+export interface Finding {
+  readonly name: string;
+  verdict: Verdict;
+  /** Entries that are about it. */
+  count: number;
+  /** The first of each workload, key and outcome: a thief's one use does not hide behind a thousand others. */
+  readonly entries: Entry[];
+}
+
+const SEARCHED = ['input', 'output', 'artifact'] as const;
+/** Of up to 16 values each, and within what one request may carry. */
+const AT_A_TIME = 2000;
+
+/** @param sought at least one; the findings are in its order */
+export async function lookUp(
+  log: Questions,
+  sought: readonly Sought[],
+  within: Filter,
+): Promise<Coverage & { readonly findings: readonly Finding[] }> {
+  const all = sought.map((item) => {
+    const finding: Finding = { name: item.name, verdict: 'not-found', count: 0, entries: [] };
+    return { item, finding };
+  });
+  let coverage: Coverage | undefined;
+  for (let at = 0; at < all.length; at += AT_A_TIME) {
+    const batch = all.slice(at, at + AT_A_TIME);
+    const byDigest = new Map<string | undefined, typeof batch>();
+    for (const one of batch)
+      for (const digest of SEARCHED.flatMap((name) => one.item[name]))
+        byDigest.getOrInsert(digest, []).push(one);
+    const anyOf = SEARCHED.map((name) => ({ [name]: batch.flatMap(({ item }) => item[name]) }));
+    for await (const { entries, logSize, prunedBefore, scoped } of allPages(
+      log,
+      { allOf: [within], anyOf },
+      { oldestFirst: true },
+    )) {
+      coverage = { logSize, prunedBefore, scoped };
+      for (const { entry } of entries) {
+        const digests = [entry.input?.sha256, entry.output?.sha256, ...valuesOf(entry, 'artifact')];
+        for (const { item, finding } of new Set(digests.flatMap((digest) => byDigest.get(digest) ?? [])))
+          note(finding, verdictOf(item, entry), entry);
+      }
+    }
+  }
+  return { ...coverage!, findings: all.map(({ finding }) => finding) };
+}
+
+function verdictOf(sought: Sought, entry: Entry): Verdict {
+  const { kind, operation, input, output, performed } = entry;
+  if (kind !== 'key-use') return 'not-found';
+  if (sought.output.includes(output?.sha256 ?? '')) {
+    const isOther =
+      sought.isSignature && sought.input.length > 0 && !sought.input.includes(input?.sha256 ?? '');
+    return isOther ? 'other-content' : 'made';
+  }
+  // From here on it is what went in. Who has a ciphertext decrypted has not made it.
+  if (!operation.startsWith('sign')) return 'not-found';
+  if (output?.sha256 !== undefined) return sought.isSignature ? 'not-found' : 'made';
+  return performed === 'yes' || performed === 'unknown' ? 'attempted' : 'not-found';
+}
+
+function note(finding: Finding, verdict: Verdict, entry: Entry): void {
+  if (verdict === 'not-found') return;
+  if (VERDICTS.indexOf(verdict) < VERDICTS.indexOf(finding.verdict)) finding.verdict = verdict;
+  finding.count++;
+  const isAlike = ({ subject, key, reason }: Entry) =>
+    subject === entry.subject && key === entry.key && reason === entry.reason;
+  if (!finding.entries.some(isAlike)) finding.entries.push(entry);
+}

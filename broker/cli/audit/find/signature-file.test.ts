@@ -1,0 +1,58 @@
+import { generateKeyPairSync, randomBytes, sign, verify, X509Certificate } from 'node:crypto';
+import { rootCertificates } from 'node:tls';
+import fc from 'fast-check';
+import { expect, it } from 'vitest';
+import { ecdsaToDer, FACTS, sha256Text } from '../../../keys/algorithms.ts';
+import { describeSignature } from '../../../keyuse/operations/signature-check.ts';
+import { signaturesIn } from './signature-file.ts';
+
+const encodings = (bytes: Buffer): Buffer[] => [
+  bytes,
+  ...(['hex', 'base64', 'base64url'] as const).map((name) =>
+    Buffer.from(bytes.toString(name).replace(/.{1,64}/g, '$&\r\n')),
+  ),
+];
+
+it.each([
+  ['ES256', 'P-256'],
+  ['ES384', 'P-384'],
+  ['ES512', 'P-521'],
+] as const)(
+  '%s has the digest of its entry with either s, raw or DER, in every encoding',
+  (algorithm, namedCurve) => {
+    const { privateKey: key } = generateKeyPairSync('ec', { namedCurve });
+    const raw = sign('sha256', Buffer.from('a'), { key, dsaEncoding: 'ieee-p1363' });
+    const { order, bytes } = FACTS[algorithm].curve!;
+    const otherS = (order - BigInt(`0x${raw.toString('hex', bytes)}`)).toString(16).padStart(2 * bytes, '0');
+    const twin = Buffer.concat([raw.subarray(0, bytes), Buffer.from(otherS, 'hex')]);
+    for (const file of [raw, twin, ecdsaToDer(raw), ecdsaToDer(twin)].flatMap(encodings))
+      expect(signaturesIn(file)[0]!.digests).toContain(describeSignature(algorithm, raw).sha256);
+  },
+);
+
+it.each([64, 256])('a signature of %d bytes is also taken as it is, whatever it begins with', (length) => {
+  for (const start of ['{', '0', '\n']) {
+    const signature = randomBytes(length).fill(start, 0, 1).fill(0xff, 32, 40);
+    for (const file of encodings(signature))
+      expect(signaturesIn(file)[0]!.digests).toContain(sha256Text(signature));
+  }
+});
+
+it('a certificate has its signature and what that is over, in PEM and in DER', () => {
+  const root = rootCertificates
+    .map((pem) => new X509Certificate(pem))
+    .find(({ subject }) => subject.includes('ISRG Root X1'))!;
+  const signature = root.raw.subarray(-512);
+  for (const file of [root.raw, Buffer.from(`subject=x\n${root}${rootCertificates[0]}`)]) {
+    const [found] = signaturesIn(file);
+    expect(found!.digests).toEqual([sha256Text(signature)]);
+    expect(verify('sha256', found!.content!, root.publicKey, signature)).toBe(true);
+  }
+});
+
+it('anything else has none, and nothing makes it throw', () => {
+  for (const text of ['', 'abcd', '{"payload":', '{"payload":1}', '# A file, '.repeat(20)])
+    expect(signaturesIn(Buffer.from(text))).toEqual([]);
+  const derLike = fc.array(fc.constantFrom(0, 1, 2, 3, 0x30, 0x80, 0x82, 0x84, 0xff));
+  fc.assert(fc.property(derLike, (bytes) => Array.isArray(signaturesIn(Buffer.from([0x30, ...bytes])))));
+});

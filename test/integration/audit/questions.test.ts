@@ -1,0 +1,186 @@
+/** What auditors type to ask the log, against a broker and against its directory. */
+
+import { hash } from 'node:crypto';
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { BILLING, operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const people = new FakeIssuer('people');
+/** More than a block of the index. */
+const SIGNED = 4200;
+const RELEASES = '--operation sign --key payments/jwt --decision allow';
+let instance: RunningInstance;
+
+const path = (name: string): string => join(instance.directory, name);
+const type = (line: string, stdin = '') =>
+  typeIn(instance.directory, line.split(' '), stdin, { LASTMILE_INSTANCE: instance.directory });
+async function done(line: string, stdin = ''): Promise<string> {
+  const { code, out, err } = await type(line, stdin);
+  expect(code, err).toBe(0);
+  return out;
+}
+const records = (text: string) =>
+  text
+    .trimEnd()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+
+beforeAll(async () => {
+  instance = await startInstance({
+    prepare: async (directory) => {
+      await editYaml({ directory }, (yaml) => yaml.set('attestation', attestationOf(directory, [people])));
+      await endPolicyWith(
+        directory,
+        `  - {id: alice, workloads: ["${people.spiffeId}"], keys: [payments/jwt], operations: [sign]}\n`,
+      );
+    },
+  });
+  const request = (text: string) =>
+    ({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from(text) }) as const;
+  await using delegate = await workload(instance, 'payments', {
+    onBehalfOf: { from: 'callback', get: () => people.mint() },
+  });
+  await delegate.sign(request('release 0'));
+  await using client = await workload(instance, 'payments', { deadlineMs: 60_000 });
+  let next = 1;
+  await Promise.all(
+    Array.from({ length: 32 }, async () => {
+      while (next < SIGNED) await client.sign(request(`release ${next++}`));
+    }),
+  );
+});
+afterAll(() => instance?.stop());
+
+it('a page says how many there are and how to go on, and an export has each once', async () => {
+  const first = await type(`audit query ${RELEASES} --limit 2`);
+  expect(first.err).toContain(`2 of ${SIGNED} entries`);
+  const second = await done(`audit query ${RELEASES} --json ${/--before \d+/.exec(first.err)}`);
+  expect(JSON.parse(second)).toMatchObject({ total: SIGNED - 2, isTotalExact: true, scoped: false });
+  const all = records(await done(`audit query ${RELEASES} --all --oldest-first --format jsonl`));
+  expect([all.length, new Set(all.map(({ leaf }) => leaf)).size]).toEqual([SIGNED, SIGNED]);
+  expect((await type('audit query --rule nobody')).err).toMatch(/^0 entries and no more/);
+});
+
+it('an entry is found by each value that its CSV record has', async () => {
+  const [head, row] = (await done(`audit query ${RELEASES} --subject ${people.spiffeId} --format csv`))
+    .split('\r\n')
+    .map((line) => line.split(','));
+  const cell = (name: string) => row![head!.indexOf(name)]!.split(' ').at(-1);
+  const names = [
+    'workload',
+    'kind',
+    'algorithm',
+    'performed',
+    'rule',
+    'policy',
+    'token',
+    'generation',
+    'credential',
+    'evidence',
+    'issuer',
+    'peer',
+  ];
+  const filters = `${names.map((name) => `--${name} ${cell(name)}`).join(' ')} --key-version 1 --input-digest ${hash('sha256', 'release 0')} --output-digest ${cell('output')}`;
+  expect(await done(`audit query ${filters} --count`)).toBe('1\n');
+  const [group] = records(await done(`audit query ${filters} --count-by claim:people:sub --format jsonl`));
+  expect(
+    await done(`audit query ${RELEASES} --issuer people --claim sub=${group['claim:people:sub']} --count`),
+  ).toBe('1\n');
+  expect(await done(`audit query ${RELEASES} --issuer people --claim sub=mallory --count`)).toBe('0\n');
+});
+
+it('counts are the same after a rebuild, and of a copy with or without an index', async () => {
+  const question = `audit query ${RELEASES} --count-by workload,key,operation,rule`;
+  const counts = await done(question);
+  expect(counts).toMatch(new RegExp(`${PAYMENTS} +payments/jwt +sign +\\S+ +${SIGNED} .*\n.* alice +1 `));
+  await done('audit reindex');
+  expect(await done(question)).toBe(counts);
+  await instance.end();
+  cpSync(path('audit'), path('copy'), { recursive: true });
+  instance = await instance.serveAgain();
+  expect(await done(question)).toBe(counts);
+  expect(await done(`${question} --directory copy`)).toBe(counts);
+  await done('audit reindex --directory copy --index copy.index');
+  rmSync(path('copy/tile/entries/003'));
+  expect(await done(`${question} --directory copy --index copy.index`)).toBe(counts);
+  expect(await type(`${question} --directory copy`)).toMatchObject({ code: 5, out: '' });
+  expect(await type(`${question} --directory copy --index policy.yaml`)).toMatchObject({ code: 2, out: '' });
+});
+
+it('find tells of a signature, raw or DER, and of what was signed', async () => {
+  await done('sign payments/jwt --as payments --out raw.sig', 'a');
+  await done('sign payments/jwt --as payments --der --out der.sig', 'a');
+  expect(await done('audit find --signature raw.sig der.sig')).toMatch(
+    /made here +raw.sig.*\nmade here +der.sig/,
+  );
+  expect(await done('audit find --file -', 'release 0')).toMatch(
+    /by: +spiffe.*on behalf of.*rule: .*alice.*evidence: .*oidc from people.*firmware.*software: +Lastmile/s,
+  );
+  expect(await type(`audit find --signature raw.sig --workload ${BILLING}`)).toMatchObject({
+    code: 4,
+    out: 'raw.sig: NOT FOUND\n',
+  });
+});
+
+it('find knows JWTs, envelopes and the artifacts of statements, and a signature that was moved', async () => {
+  const artifact = hash('sha256', 'an image');
+  const statement = {
+    _type: 'https://in-toto.io/Statement/v1',
+    subject: [{ name: 'api', digest: { sha256: artifact } }],
+    predicateType: 'https://slsa.dev/provenance/v1',
+    predicate: {},
+  };
+  await done('sign-dsse payments/statements --as payments --out api.dsse', JSON.stringify(statement));
+  await done(
+    'sign-jwt payments/statements --as payments --lifetime 5m --out a.jwt',
+    '{"aud":"https://bank.example"}',
+  );
+  await done(`audit find --signature api.dsse a.jwt --digest sha256:${artifact}`);
+  writeFileSync(path('forged.jwt'), readFileSync(path('a.jwt'), 'utf8').replace(/\..*\./, '.e30.'));
+  expect(await type('audit find --signature forged.jwt')).toMatchObject({
+    code: 4,
+    out: expect.stringContaining('OTHER CONTENT'),
+  });
+});
+
+it('find answers for a whole release store, and takes no list that it cannot read whole', async () => {
+  const sums = Array.from(
+    { length: SIGNED + 1 },
+    (_, n) => `${hash('sha256', `release ${n}`)} *=app ${n}.tgz\r\n`,
+  ).join('');
+  const { code, out, err } = await type('audit find --digests - --format csv', sums);
+  expect(code).toBe(4);
+  expect(err).toContain(`${SIGNED} made here, 1 not found`);
+  expect(out).toContain(`\r\nnot-found,'=app ${SIGNED}.tgz,0,`);
+  await done('audit find --digests -', `# signed\nSHA256 (app) = ${hash('sha256', 'release 1')}`);
+  expect(await type('audit find --digests -', '\nabc  app')).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('-:2'),
+  });
+  expect(await type('audit find --digests -', '')).toMatchObject({ code: 2 });
+});
+
+it('tail has each entry once across a restart', async () => {
+  await editYaml(instance, (yaml) => yaml.setIn(['listen', 'control'], `127.0.0.1:${instance.controlPort}`));
+  await done('sign payments/jwt --as payments --out t.sig', 'earlier');
+  const tail = done(`audit tail ${RELEASES} --last 1 --limit 3 --json`);
+  {
+    await using admin = await operator(instance);
+    await expect
+      .poll(async () => (await admin.audit('Query', { operation: 'Audit.Tail' })).total, { timeout: 30_000 })
+      .toBeGreaterThan(1);
+  }
+  await done('sign payments/jwt --as payments --out t.sig', 'while it waits');
+  await instance.end('SIGKILL');
+  instance = await instance.serveAgain();
+  await done('sign payments/jwt --as payments --out t.sig', 'after the crash');
+  expect(records(await tail).map(({ input }) => input.sha256)).toEqual(
+    ['earlier', 'while it waits', 'after the crash'].map((text) => hash('sha256', text, 'base64url')),
+  );
+});
