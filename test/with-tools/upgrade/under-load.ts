@@ -1,6 +1,6 @@
 /** An instance that is upgraded while a patient client signs, and what has to hold afterwards whatever happened. */
 
-import { readFileSync, statSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { Builds } from '../../fakes/builds.ts';
@@ -12,6 +12,7 @@ import {
   keepPorts,
   Load,
   publicKeyOf,
+  readIfThere,
   verifyAudit,
   wholeLog,
 } from '../../fault/broker/harness.ts';
@@ -41,12 +42,16 @@ export async function startUnderLoad(settings: InstanceSettings = {}) {
           (pid) =>
             pid > 0 && isRunning(pid) && readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('\0serve\0'),
         ),
-    /** The processes that the kernel knows to have the lock of state.db. */
+    /** The brokers that the kernel knows to have the lock of state.db. */
     writers: (): number[] => {
       const { ino } = statSync(join(first.directory, 'state/state.db'));
-      return [
-        ...readFileSync('/proc/locks', 'utf8').matchAll(new RegExp(`WRITE (\\d+) \\S+:${ino} `, 'g')),
-      ].map(([, pid]) => Number(pid));
+      const held = new RegExp(`^lock:.* WRITE \\d+ \\S+:${ino} `, 'm');
+      // Not /proc/locks: it repeats and skips lines when any process of the machine takes a lock between two reads of it.
+      return [own.instance.pid, ...own.brokers()].filter((pid) =>
+        readdirSync(`/proc/${pid}/fdinfo`).some((fd) =>
+          held.test(readIfThere(`/proc/${pid}/fdinfo/${fd}`) ?? ''),
+        ),
+      );
     },
     /** No request fails during `trouble`, and afterwards one broker serves with both tokens. */
     async survives<T>(trouble: () => Promise<T>): Promise<T> {
