@@ -53,6 +53,8 @@ export interface KeyUseQuestion {
   readonly circumstances?: Circumstances | undefined;
   /** Set by the policy itself while it asks a subject's own rules: `spiffeId` is the subject then, and this is the caller. */
   readonly actor?: string | undefined;
+  /** Ids of allow rules that hold for nobody at present. A deny rule among them denies all the same. */
+  readonly frozenRules?: ReadonlySet<string> | undefined;
 }
 
 /** What a condition can compute with. Frozen by whoever makes it; plain prototypes only. */
@@ -257,6 +259,10 @@ export interface PolicySet extends ApprovalPolicy {
    * For reads (`GetPublicKey`, `ListKeys`), which are allowed where any use is. With a `subject`: what both may do.
    */
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];
+  /** Ids of the rules, allow and deny, that `decide` considers for this question, whatever its circumstances. */
+  concerning(question: KeyUseQuestion): string[];
+  /** Every allow rule by its id, with its `dormant-after` in milliseconds. */
+  readonly allowRules: ReadonlyMap<string, { readonly dormantAfterMs?: number | undefined }>;
   /** The allow rules that name this workload, in the order of the file. */
   ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[];
   /** False: an allow rule of typed signing names the key, so that nobody signs with it what is not understood. */

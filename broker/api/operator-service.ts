@@ -1,6 +1,7 @@
 /** Puts the methods of Admin and Audit together. */
 
 import { type AskedLog, serveQuestions } from './control/audit/question-service.ts';
+import { type ReviewServices, serveReviews } from './control/audit/review-service.ts';
 import { type AuditServices, serveAudit } from './control/audit-service.ts';
 import { type BrokerControl, serveBroker } from './control/broker-service.ts';
 import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
@@ -27,6 +28,7 @@ export interface OperatorServices
     KeyServices,
     TokenServices,
     WorkerServices,
+    ReviewServices,
     FreezeServices,
     AuditServices {
   readonly reader: AuditServices['reader'] & AskedLog;
@@ -69,6 +71,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveWorkers(methods, services);
   serveReadmission(methods, services);
   serveFreezes(methods, services);
+  serveReviews(methods, services);
   servePolicies(methods, services.policies, services);
   serveConfiguration(methods, services.configuration);
   serveClock(methods, services.clock);

@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../failure/failure.ts';
 import type { StateWriter } from '../state/writes.ts';
-import type { VoteSignature } from './act/act.ts';
+import type { Act, VoteSignature } from './act/act.ts';
 import type { ApprovalBefore, Approvals, ApprovalUse, AskedApprovals, Petition } from './act/petition.ts';
 import { ApprovalLists } from './approval-lists.ts';
 import { Asking } from './asking.ts';
@@ -183,6 +183,13 @@ export class ApprovalService implements Approvals, AskedApprovals {
     { all = false, limit = 100 }: { readonly all?: boolean; readonly limit?: number } = {},
   ): Promise<readonly ApprovalView[]> {
     return this.#lists.list(approver, all, limit);
+  }
+
+  /** The open approvals that people have agreed to: their requesters need ask nobody. */
+  granted(): { readonly id: string; readonly act: Act }[] {
+    return [...this.#open.values()]
+      .filter(({ isApproved }) => isApproved)
+      .map(({ row, act }) => ({ id: row.id, act }));
   }
 
   /** For an approver who may vote on it, or for who asked. */

@@ -49,6 +49,16 @@ function isInUse({ state }: KeyVersion, step: Step): boolean {
   return isReading(step) ? reads : makes;
 }
 
+/** Whether purpose and state of a version let it do an operation. For a re-encryption: the half that seals. */
+export function isAbleTo(version: KeyVersion, operation: Operation): boolean {
+  const step = { operation: operation === 're-encrypt' ? 'encrypt' : operation } as const;
+  return version.purpose === PURPOSE_OF[operation] && isInUse(version, step) && !onlyDecrypts(version, step);
+}
+
+function onlyDecrypts({ decryptOnly }: KeyVersion, step: Step): boolean {
+  return decryptOnly && PURPOSE_OF[step.operation] === 'encrypt' && !isOpening(step);
+}
+
 /**
  * What an operator has done to the version since its use was permitted. Whoever named none gets the one that has its place, when
  * they ask again; but a request that is for its first version stays with it.
@@ -125,7 +135,7 @@ export function fittingAlgorithm(
     void object(new Refused(use, new Failure(reason, text), decision));
   const { state, purpose, algorithms } = version;
   if (!isInUse(version, use)) object(new Refused(use, unusable(state), decision));
-  if (version.decryptOnly && PURPOSE_OF[operation] === 'encrypt' && !isOpening(use))
+  if (onlyDecrypts(version, use))
     refuse('KEY_UNUSABLE', 'the key only decrypts: how often it was used elsewhere is unknown');
   if (purpose !== PURPOSE_OF[operation]) return refuse('REQUEST_INVALID', `the key is for ${purpose}`);
   // A ciphertext names its algorithm itself, and whether that is one of the key's is looked at when it is read.

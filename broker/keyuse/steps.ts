@@ -265,7 +265,12 @@ export class Steps {
       key,
       algorithm: currentName(algorithm),
       circumstances,
+      frozenRules: this.frozenRules,
     });
+  }
+
+  get frozenRules(): ReadonlySet<string> {
+    return this.#options.freezes.rules;
   }
 
   /**
@@ -339,6 +344,8 @@ export class Steps {
     const identity = standing.objection(caller);
     if (identity !== undefined) return identity;
     if (key !== '' && freezes.isFrozen('key', key)) return keyFrozen();
+    if (freezes.rules.size > 0 && rulesOf(permitted, consumed).some((rule) => freezes.rules.has(rule)))
+      return denied();
     const state =
       stateObjection(permitted, catalog, stage) ??
       minDecrypt.objection(permitted.version) ??
@@ -673,6 +680,14 @@ const TYPED_FACTS_BYTES = 2048;
 const endWith: Objecting = (refused) => {
   throw refused;
 };
+
+/** The rules that a use rests on. Where it is not known which alternative was paid for, those of all. */
+function rulesOf({ decision }: Permitted, { allowance }: Consumed): string[] {
+  const allowances = allowance === undefined ? decision.alternatives : [allowance];
+  return (
+    allowances?.flatMap(({ rule, rules }) => (rules ? [rules.actor, rules.subject] : rule)) ?? [decision.rule]
+  );
+}
 
 function keyFrozen(): Failure {
   return new Failure('KEY_UNUSABLE', 'the key is frozen: ask your security team');

@@ -110,6 +110,8 @@ const AUDIT = [
   'CountUses',
   'GetEntry',
   'GetEvidence',
+  'GetAccess',
+  'RecordRelint',
   'GetCheckpoint',
   'GetProof',
   'ReadTile',

@@ -23,6 +23,7 @@ import { KeyCatalog } from '../keys/key-catalog.ts';
 import { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import { isOnToken, severalKeysIn } from '../keys/public-keys.ts';
 import { PROVE_AGAIN_MS } from '../keys/token-keys.ts';
+import { DormantRules } from '../policy-in-force/dormant-rules.ts';
 import { PolicyHistory } from '../policy-in-force/history.ts';
 import { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import { ApprovalRows } from '../state/approval-rows.ts';
@@ -268,6 +269,7 @@ export async function openCore(
     terms: (key) => policy.current.keyTerms(key),
   });
   opened.defer(() => destructions.close());
+  opened.use(new DormantRules(base));
   opened.adopt(setInterval(() => keys.proveAgain(), PROVE_AGAIN_MS).unref(), clearInterval);
   const publishing = openPublishing(opened, { ...base, config, configuration, signedLog, keyUse });
   const { certificates, publication } = publishing;

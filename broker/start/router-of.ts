@@ -80,6 +80,8 @@ export function routerOf(
           diff: (content, name) => parts.configuration.diff(content, name),
         }),
         approvals: () => approvals,
+        grantedApprovals: () => approvals.granted(),
+        administrators: () => parts.configuration.current.administrators,
         clock: consumption.clock,
         control: parts.control,
       }),

@@ -1,4 +1,4 @@
-/** The freezes in force: of workloads, keys, tokens, trust domains, credentials, approvers, issuers and subjects. */
+/** The freezes in force: of workloads, keys, tokens, trust domains, credentials, approvers, issuers, subjects and rules. */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { Failure } from '../failure/failure.ts';
@@ -14,6 +14,7 @@ export const FREEZE_KINDS = [
   'approver',
   'issuer',
   'subject',
+  'rule',
 ] as const;
 export type FreezeKind = (typeof FREEZE_KINDS)[number];
 
@@ -27,12 +28,23 @@ export class Freezes {
   readonly #store: FreezeStore;
   readonly #writes: RestrictionWrites;
   readonly #rows = new Map<string, FreezeRow>();
+  readonly #rules = new Set<string>();
 
   /** @param rows what the store has */
   constructor(store: FreezeStore, writes: RestrictionWrites, rows: readonly FreezeRow[]) {
     this.#store = store;
     this.#writes = writes;
-    for (const row of rows) this.#rows.set(subjectOf(row), row);
+    for (const row of rows) this.#hold(row);
+  }
+
+  #hold(row: FreezeRow): void {
+    this.#rows.set(subjectOf(row), row);
+    if (row.kind === 'rule') this.#rules.add(row.subject);
+  }
+
+  /** Ids of the frozen rules. */
+  get rules(): ReadonlySet<string> {
+    return this.#rules;
   }
 
   static async open(store: FreezeStore, writes: RestrictionWrites): Promise<Freezes> {
@@ -72,7 +84,7 @@ export class Freezes {
    */
   async put(row: FreezeRow): Promise<void> {
     const subject = subjectOf(row);
-    this.#rows.set(subject, row);
+    this.#hold(row);
     try {
       await this.#writes.forbid(`freeze ${subject}`, () => this.#store.put(row));
     } catch (cause) {
@@ -103,8 +115,9 @@ export class Freezes {
     }
     // The store was asked, and others were heard meanwhile: a freeze that was put since is not the one that was lifted.
     if (this.#rows.get(subject) !== row) return false;
-    if (newer === undefined) this.#rows.delete(subject);
-    else this.#rows.set(subject, newer);
+    this.#rows.delete(subject);
+    if (row.kind === 'rule') this.#rules.delete(row.subject);
+    if (newer !== undefined) this.#hold(newer);
     return newer === undefined;
   }
 

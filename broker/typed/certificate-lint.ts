@@ -18,7 +18,7 @@ interface Contents {
   readonly subject: readonly { readonly type: string; readonly value: string }[];
   readonly names: RequestedNames;
   /** Undefined: the key that signs, which is not known yet. */
-  readonly key: SubjectKey | undefined;
+  readonly key: Pick<SubjectKey, 'type'> | undefined;
 }
 
 const MAX_BACKDATE_SECONDS = 3600;
@@ -79,7 +79,7 @@ function checkUsage(profile: CertificateProfile): void {
   extendedKeyUsages(profile);
 }
 
-function checkKey({ keyUsage }: CertificateProfile, key: SubjectKey | undefined): void {
+function checkKey({ keyUsage }: CertificateProfile, key: Contents['key']): void {
   if (key === undefined) return;
   const cannot = (name: (typeof keyUsage)[number], types: string): void => {
     if (keyUsage.includes(name)) throw invalid(`the profile is for ${name}, which ${types} keys do not do`);

@@ -96,7 +96,9 @@ function matchesAny(patterns: readonly Pattern[], segments: readonly string[]): 
 }
 
 function ruleJson(rule: LoadedRule): Json {
-  const { id, effect, workloads, keys, operations, algorithms, dynamic, index: _place, ...rest } = rule;
+  const { id, effect, workloads, keys, operations, algorithms, dynamic, ...others } = rule;
+  // A dormant rule is frozen, and a freeze is looked at whenever an approval is used.
+  const { index: _place, dormantAfterMs: _frozen, ...rest } = others;
   rest satisfies Record<string, never>;
   return {
     id,

@@ -27,7 +27,14 @@ import { DEFAULT_WEIGHT } from '../schema/schema.ts';
 import { OPERATION_ALGORITHMS, roleMethodMatches } from '../schema/vocabulary.ts';
 import { PolicyError } from '../source/source-issue.ts';
 import { authorityOf } from './authority.ts';
-import { byRank, concerns, type DecidingRule, KNOWN_ALGORITHMS, verdictOf } from './deciding-rule.ts';
+import {
+  byRank,
+  concerns,
+  type DecidingRule,
+  isFrozen,
+  KNOWN_ALGORITHMS,
+  verdictOf,
+} from './deciding-rule.ts';
 import { intersection, subjectsQuestion } from './delegation.ts';
 import { decideNow, makePlan, type Plan } from './plan.ts';
 import { RequestView, RuleAtMoment } from './rule-at-moment.ts';
@@ -74,6 +81,7 @@ interface PairRules {
 class CompiledPolicy implements PolicySet {
   readonly hash: string;
   readonly ruleCount: number;
+  readonly allowRules: PolicySet['allowRules'];
   readonly observing: PolicySet['observing'];
   readonly certificateProfiles: PolicySet['certificateProfiles'];
   readonly publications: PolicySet['publications'];
@@ -119,6 +127,9 @@ class CompiledPolicy implements PolicySet {
       dynamic: rule.dynamic === undefined ? undefined : new RuleAtMoment(rule.dynamic),
       decision: Object.freeze({ effect: rule.effect, rule: rule.id, policyHash: hash }),
     }));
+    this.allowRules = new Map(
+      loaded.rules.filter(({ effect }) => effect === 'allow').map((rule) => [rule.id, rule]),
+    );
     // A role without a scope shows more than one with: it goes first.
     this.#roles = loaded.roles.toSorted(
       (a, b) => Number(a.scope !== undefined) - Number(b.scope !== undefined) || compareText(a.id, b.id),
@@ -157,13 +168,26 @@ class CompiledPolicy implements PolicySet {
   }
 
   #decideAlone(question: KeyUseQuestion): Decision {
-    const { operation } = question;
+    const { operation, frozenRules = NOBODY } = question;
     if (operation === 'random' && question.key !== '') return this.#defaultDeny;
     const pair = this.#pair(question.spiffeId, question.key);
     if (pair === undefined) return this.#defaultDeny;
-    const plan = this.#plan(pair, operation, currentName(question.algorithm));
+    const plan =
+      frozenRules.size > 0 && pair.rules.some((rule) => isFrozen(rule, question))
+        ? makePlan(this.#concerning(question), this.#defaultDeny)
+        : this.#plan(pair, operation, currentName(question.algorithm));
     if (plan.decision !== undefined) return plan.decision;
     return decideNow(plan, new RequestView(question, this.maxClockDoubtMs), this.#defaultDeny);
+  }
+
+  concerning(question: KeyUseQuestion): string[] {
+    return this.#concerning(question).map(({ id }) => id);
+  }
+
+  #concerning(question: KeyUseQuestion): DecidingRule[] {
+    const algorithm = currentName(question.algorithm);
+    const rules = this.#pair(question.spiffeId, question.key)?.rules ?? [];
+    return rules.filter((rule) => concerns(rule, question.operation, algorithm) && !isFrozen(rule, question));
   }
 
   explain(question: KeyUseQuestion): ExplainedDecision {

@@ -4,7 +4,7 @@
  */
 
 import { ALGORITHMS, currentName } from '../../hsm-adapters/algorithms.ts';
-import type { Decision, Operation, RuleVerdict } from '../decision.ts';
+import type { Decision, KeyUseQuestion, Operation, RuleVerdict } from '../decision.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { matchesPattern, spiffeIdSegments } from '../rule/pattern.ts';
@@ -38,6 +38,11 @@ export function byRank(a: DecidingRule, b: DecidingRule): number {
 /** By operation and algorithm alone: workload and key are looked up. */
 export function concerns(rule: DecidingRule, operation: Operation, algorithm: string): boolean {
   return rule.operations.includes(operation) && algorithmHolds(rule, algorithm);
+}
+
+/** A freeze only takes away: it never lifts a deny rule, which a later policy may have given the same id. */
+export function isFrozen({ id, effect }: DecidingRule, { frozenRules }: KeyUseQuestion): boolean {
+  return effect === 'allow' && frozenRules?.has(id) === true;
 }
 
 /** Of a deny rule that concerns the request. */
@@ -76,6 +81,7 @@ export function verdictOf(rule: DecidingRule, view: RequestView): RuleVerdict {
         : `algorithm ${question.algorithm} is not among`;
     missing.push(`${asked} ${rule.algorithms?.join(', ')}`);
   }
+  if (isFrozen(rule, question)) missing.push('the rule is frozen');
   const { dynamic } = rule;
   if (missing.length > 0 || dynamic === undefined) {
     return { rule: rule.id, effect: rule.effect, matched: missing.length === 0, missing };

@@ -17,7 +17,7 @@ import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { loadIdentityTerms } from './load-identity.ts';
 import type { People } from './load-quorum.ts';
-import { loadInstant, loadSchedule } from './load-schedule.ts';
+import { loadDormancy, loadInstant, loadSchedule } from './load-schedule.ts';
 
 /** Plain data: it crosses threads. Expressions are texts that compile. */
 export interface LoadedRule {
@@ -29,6 +29,8 @@ export interface LoadedRule {
   readonly operations: readonly Operation[];
   /** Undefined: every one. */
   readonly algorithms: readonly string[] | undefined;
+  /** No decision looks at it: the broker freezes the rule when it was not used for so long. */
+  readonly dormantAfterMs?: number | undefined;
   /** Undefined: nothing but the above. Most rules. */
   readonly dynamic: DynamicParts | undefined;
 }
@@ -100,6 +102,7 @@ export function loadRule(rule: RuleDocument, index: number, context: RuleContext
     keys: loadPatterns(rule.keys ?? [], parseKeyPattern, [...path, 'keys'], report),
     operations: OPERATIONS.filter((operation) => rule.operations.includes(operation)),
     algorithms: rule.algorithms === undefined ? undefined : [...new Set(rule.algorithms.map(currentName))],
+    dormantAfterMs: loadDormancy(rule, [...path, 'dormant-after'], report),
   };
   return { ...loaded, dynamic: loadDynamicParts(rule, path, loaded, context) };
 }

@@ -1,5 +1,6 @@
 /** When a rule is open, as people write it. */
 
+import { parseDuration } from '../names/duration.ts';
 import { parseInstant } from '../names/instant.ts';
 import { type CalendarDates, CalendarDatesError, parseCalendarDates } from '../rule/calendar-dates.ts';
 import { isTimeZone, parseDays, parseTimeOfDay, type Schedule, type Window } from '../rule/windows.ts';
@@ -101,4 +102,18 @@ export function loadWindow(
     dates,
     except,
   };
+}
+
+/** `dormant-after` in milliseconds. */
+export function loadDormancy(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
+  if (rule['dormant-after'] === undefined) return undefined;
+  const milliseconds = parseDuration(rule['dormant-after']) ?? 0;
+  if (rule.effect === 'deny') report.refuseName(path, 'a deny rule has no `dormant-after`');
+  else if (rule.operations.includes('verify'))
+    report.refuseName(
+      path,
+      '`verify` leaves no entries, so it would look dormant while it is used: give it a rule of its own',
+    );
+  else if (milliseconds < 3_600_000) report.refuse(path, '`dormant-after` is too short', 'at least 1h');
+  return milliseconds;
 }

@@ -177,6 +177,11 @@ export const rule = z.strictObject({
     .optional()
     .describe('Not before this moment (RFC 3339), such as `2026-12-01T00:00:00Z`.'),
   'not-after': instant.optional().describe('Not at this moment (RFC 3339) or later.'),
+  'dormant-after': duration
+    .optional()
+    .describe(
+      'The broker freezes the rule when it has allowed nothing for so long, at least `1h`. An operator unfreezes it.',
+    ),
   when: z
     .string()
     .min(1)

@@ -136,6 +136,8 @@ const AUDIT_METHODS = [
   'Audit.CountUses',
   'Audit.GetEntry',
   'Audit.GetEvidence',
+  'Audit.GetAccess',
+  'Audit.RecordRelint',
   'Audit.GetCheckpoint',
   'Audit.GetProof',
   'Audit.ReadTile',

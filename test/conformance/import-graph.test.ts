@@ -45,6 +45,8 @@ describe('the import graph', () => {
     expect(starters.map(({ from }) => from).sort()).toEqual([
       // In an approver's own terminal, with what that has.
       'broker/cli/approver/approver-signature.ts',
+      // Likewise, in an auditor's.
+      'broker/cli/audit/review/linters.ts',
       // The courier was started so itself, and may not look at its descriptors.
       'broker/courier/child/hook.ts',
       // As a workload, to show that openssl agrees.

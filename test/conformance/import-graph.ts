@@ -506,6 +506,21 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: ['commander', 'zod'],
     builtins: any,
   },
+  // A past certificate is judged by the checks that issuing makes, and not by a second set.
+  'broker/cli/audit/review/': {
+    local: [
+      'broker/cli/',
+      'broker/client/',
+      'broker/audit/question/',
+      ENTRY,
+      'broker/typed/relint.ts',
+      'broker/identity/x509/pem.ts',
+      'policy/',
+      ...CONTRACT,
+    ],
+    packages: ['commander', 'zod'],
+    builtins: any,
+  },
   'broker/init/': {
     local: [FILES, 'policy/names/', ...CONTRACT],
     packages: ['@peculiar/x509', 'reflect-metadata'],

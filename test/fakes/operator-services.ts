@@ -45,6 +45,8 @@ export function operatorServicesOf(
     policy: () => fixture.policy,
     lifecycle: new KeyLifecycle(fixture.catalog, fixture.keys),
     rotations: NO_ROTATIONS,
+    administrators: () => [],
+    grantedApprovals: () => [],
     trustDomains: () => ['example.org'],
     issuers: () => ['github'],
     evidence: { read: () => Promise.reject(new Error('not asked here')) },

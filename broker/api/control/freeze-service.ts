@@ -116,6 +116,10 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
       if (servedId(services, subject).segments.length === 0)
         throw invalid("a subject is the whole SPIFFE ID that the subject's token maps to");
       return subject;
+    case 'rule':
+      if (!services.policy().allowRules.has(subject))
+        throw invalid('the policy in force has no allow rule of that id');
+      return subject;
     default:
       return kind satisfies never;
   }

@@ -46,8 +46,8 @@ export interface OperatorMethods {
     run: (note: Note) => T | Promise<T>,
     more?: { key?: string; kind?: 'freeze' | 'unfreeze' | 'token' },
   ): Promise<{ readonly value: T; readonly leafIndex: number }>;
-  /** Puts a look into the log on record, to be awaited before anything of it is answered. */
-  look(permission: Permission, detail: Detail): Promise<void>;
+  /** Puts a look into the log on record, to be awaited before anything of it is answered. Resolves to its leaf index. */
+  look(permission: Permission, detail: Detail): Promise<number>;
   /** LogPosition of the contract: where an entry is. */
   position(leafIndex: number): object;
 }
@@ -103,8 +103,8 @@ export function operatorMethods(
     return await recordedChange(services.audit, { ...entryOf(permission), ...more, detail }, run);
   }
 
-  async function look(permission: Permission, detail: Detail): Promise<void> {
-    await services.audit.append({ ...entryOf(permission), performed: 'yes', detail });
+  async function look(permission: Permission, detail: Detail): Promise<number> {
+    return (await services.audit.append({ ...entryOf(permission), performed: 'yes', detail })).leafIndex;
   }
 
   function serve<In>(

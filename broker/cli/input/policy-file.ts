@@ -1,21 +1,32 @@
 /** Compiles a policy file for commands that decide without a broker. */
 
 import { createHash } from 'node:crypto';
-import { compilePolicy } from '../../../policy/decide/compile.ts';
+import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
-import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import {
+  type LoadedPolicy,
+  loadPolicy,
+  MAX_POLICY_BYTES,
+  type PolicyOptions,
+} from '../../../policy/load/load.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { readWhole } from './files.ts';
 
 /** A policy file that decides, without a broker. @throws CliError with every mistake in it */
 export async function policyOf(context: CliContext, file: string): Promise<PolicySet> {
-  const bytes = await readWhole(context, file, MAX_POLICY_BYTES);
-  const hash = `sha256:${createHash('sha256').update(bytes).digest('hex')}`;
-  try {
-    return compilePolicy(bytes, { file, hash });
-  } catch (error) {
-    if (!(error instanceof PolicyError)) throw error;
-    throw new CliError(EXIT.failed, `the policy is refused whole:\n${error.message}`, { cause: error });
-  }
+  const { loaded, hash } = loadedPolicy(await readWhole(context, file, MAX_POLICY_BYTES), { file });
+  return compileLoadedPolicy(loaded, hash);
+}
+
+/** The same before it is compiled. @throws CliError with every mistake in it */
+export function loadedPolicy(
+  bytes: Uint8Array,
+  options: PolicyOptions,
+): { readonly loaded: LoadedPolicy; readonly hash: string } {
+  const loaded = loadPolicy(bytes, options);
+  if (loaded.issues.length === 0)
+    return { loaded, hash: `sha256:${createHash('sha256').update(bytes).digest('hex')}` };
+  const cause = new PolicyError(loaded.issues);
+  throw new CliError(EXIT.failed, `the policy is refused whole:\n${cause.message}`, { cause });
 }

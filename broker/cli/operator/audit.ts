@@ -16,6 +16,8 @@ import type { Entry } from '../audit/query/entry-table.ts';
 import { addAuditQuery } from '../audit/query/query.ts';
 import { addAuditReindex } from '../audit/query/reindex.ts';
 import { addAuditTail } from '../audit/query/tail.ts';
+import { addAccessReview } from '../audit/review/access-review.ts';
+import { addRelint } from '../audit/review/relint.ts';
 import { count } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { namedVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
@@ -56,6 +58,8 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditMonitor(audit, context);
   addAuditOrigins(audit, context);
   addAuditReindex(audit, context);
+  addAccessReview(audit, context);
+  addRelint(audit, context);
   addAuditVerifierKey(audit, context);
   addAuditRotateKey(audit, context);
   addAuditAccept(audit, context);

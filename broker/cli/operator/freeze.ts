@@ -11,21 +11,31 @@ interface Flags extends ConnectionFlags {
   readonly reason: string;
 }
 
-const KINDS = ['workload', 'key', 'token', 'trust-domain', 'credential', 'approver', 'issuer', 'subject'];
+const KINDS = [
+  'workload',
+  'key',
+  'token',
+  'trust-domain',
+  'credential',
+  'approver',
+  'issuer',
+  'subject',
+  'rule',
+];
 
 function kindArgument(): Argument {
   return new Argument('<kind>', 'what it is').choices(KINDS);
 }
 
 const SUBJECT =
-  'SPIFFE ID, key name, token name, trust domain, the SHA-256 in hex of a certificate, credential or piece of evidence, the id of an approver, or the name of an issuer';
+  'SPIFFE ID, key name, token name, trust domain, the SHA-256 in hex of a certificate, credential or piece of evidence, the id of an approver or of an allow rule, or the name of an issuer';
 
 export function addFreeze(program: Command, context: CliContext): void {
   const freeze = program
     .command('freeze')
     .summary('the kill switch')
     .description(
-      'Refuses a workload, key, token, trust domain, credential, approver, issuer of evidence, or subject on whose behalf workloads act, from now on: the next request, queued work and open streams; what an approver has agreed to counts no more. For operators.',
+      'Refuses a workload, key, token, trust domain, credential, approver, issuer of evidence, or subject on whose behalf workloads act, from now on: the next request, queued work and open streams; what an approver has agreed to counts no more. A frozen rule allows nothing, and other rules hold as before. For operators.',
     )
     .addArgument(kindArgument())
     .argument('<subject...>', SUBJECT)

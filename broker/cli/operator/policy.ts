@@ -8,6 +8,7 @@ import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { type ExplainedRequest, explainRequest, explainText } from '../../../policy/replay/explained.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import type { PolicyFinding__Output } from '../../proto/gen/lastmile/v1/PolicyFinding.ts';
+import { addBlastRadius } from '../audit/review/blast-radius.ts';
 import { collect, count } from '../input/arguments.ts';
 import { readWhole } from '../input/files.ts';
 import { policyOf } from '../input/policy-file.ts';
@@ -51,6 +52,7 @@ export function addPolicy(program: Command, context: CliContext): void {
   addPolicyComparisons(policy, context);
   addExplain(policy, context);
   addPolicyReplays(policy, context);
+  addBlastRadius(policy, context);
   addPolicyVersions(policy, context);
   addReload(policy, context);
 }

@@ -46,6 +46,7 @@ export class Foresight {
     const use: Use = { caller, call, operation, key, algorithm, circumstances };
     const { considered, policyHash } = this.#policy().explain({
       ...question,
+      frozenRules: this.#steps.frozenRules,
       algorithm: this.#steps.withOnlyAlgorithm(use, version).algorithm,
     });
     let rule = '';

@@ -6,6 +6,8 @@ import type { CountRequest as _lastmile_v1_CountRequest, CountRequest__Output as
 import type { CountResponse as _lastmile_v1_CountResponse, CountResponse__Output as _lastmile_v1_CountResponse__Output } from '../../lastmile/v1/CountResponse.ts';
 import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from '../../lastmile/v1/CountUsesRequest.ts';
 import type { CountUsesResponse as _lastmile_v1_CountUsesResponse, CountUsesResponse__Output as _lastmile_v1_CountUsesResponse__Output } from '../../lastmile/v1/CountUsesResponse.ts';
+import type { GetAccessRequest as _lastmile_v1_GetAccessRequest, GetAccessRequest__Output as _lastmile_v1_GetAccessRequest__Output } from '../../lastmile/v1/GetAccessRequest.ts';
+import type { GetAccessResponse as _lastmile_v1_GetAccessResponse, GetAccessResponse__Output as _lastmile_v1_GetAccessResponse__Output } from '../../lastmile/v1/GetAccessResponse.ts';
 import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetCheckpointRequest__Output as _lastmile_v1_GetCheckpointRequest__Output } from '../../lastmile/v1/GetCheckpointRequest.ts';
 import type { GetCheckpointResponse as _lastmile_v1_GetCheckpointResponse, GetCheckpointResponse__Output as _lastmile_v1_GetCheckpointResponse__Output } from '../../lastmile/v1/GetCheckpointResponse.ts';
 import type { GetEntryRequest as _lastmile_v1_GetEntryRequest, GetEntryRequest__Output as _lastmile_v1_GetEntryRequest__Output } from '../../lastmile/v1/GetEntryRequest.ts';
@@ -18,6 +20,8 @@ import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as
 import type { QueryResponse as _lastmile_v1_QueryResponse, QueryResponse__Output as _lastmile_v1_QueryResponse__Output } from '../../lastmile/v1/QueryResponse.ts';
 import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__Output as _lastmile_v1_ReadTileRequest__Output } from '../../lastmile/v1/ReadTileRequest.ts';
 import type { ReadTileResponse as _lastmile_v1_ReadTileResponse, ReadTileResponse__Output as _lastmile_v1_ReadTileResponse__Output } from '../../lastmile/v1/ReadTileResponse.ts';
+import type { RecordRelintRequest as _lastmile_v1_RecordRelintRequest, RecordRelintRequest__Output as _lastmile_v1_RecordRelintRequest__Output } from '../../lastmile/v1/RecordRelintRequest.ts';
+import type { RecordRelintResponse as _lastmile_v1_RecordRelintResponse, RecordRelintResponse__Output as _lastmile_v1_RecordRelintResponse__Output } from '../../lastmile/v1/RecordRelintResponse.ts';
 import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from '../../lastmile/v1/TailRequest.ts';
 import type { TailResponse as _lastmile_v1_TailResponse, TailResponse__Output as _lastmile_v1_TailResponse__Output } from '../../lastmile/v1/TailResponse.ts';
 
@@ -39,6 +43,15 @@ export interface AuditClient extends grpc.Client {
   countUses(argument: _lastmile_v1_CountUsesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
   countUses(argument: _lastmile_v1_CountUsesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
   countUses(argument: _lastmile_v1_CountUsesRequest, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  
+  GetAccess(argument: _lastmile_v1_GetAccessRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
+  GetAccess(argument: _lastmile_v1_GetAccessRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
+  GetAccess(argument: _lastmile_v1_GetAccessRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
+  GetAccess(argument: _lastmile_v1_GetAccessRequest, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
+  getAccess(argument: _lastmile_v1_GetAccessRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
+  getAccess(argument: _lastmile_v1_GetAccessRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
+  getAccess(argument: _lastmile_v1_GetAccessRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
+  getAccess(argument: _lastmile_v1_GetAccessRequest, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
   
   GetCheckpoint(argument: _lastmile_v1_GetCheckpointRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetCheckpointResponse__Output>): grpc.ClientUnaryCall;
   GetCheckpoint(argument: _lastmile_v1_GetCheckpointRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetCheckpointResponse__Output>): grpc.ClientUnaryCall;
@@ -94,6 +107,15 @@ export interface AuditClient extends grpc.Client {
   readTile(argument: _lastmile_v1_ReadTileRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadTileResponse__Output>): grpc.ClientUnaryCall;
   readTile(argument: _lastmile_v1_ReadTileRequest, callback: grpc.requestCallback<_lastmile_v1_ReadTileResponse__Output>): grpc.ClientUnaryCall;
   
+  RecordRelint(argument: _lastmile_v1_RecordRelintRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
+  RecordRelint(argument: _lastmile_v1_RecordRelintRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
+  RecordRelint(argument: _lastmile_v1_RecordRelintRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
+  RecordRelint(argument: _lastmile_v1_RecordRelintRequest, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
+  recordRelint(argument: _lastmile_v1_RecordRelintRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
+  recordRelint(argument: _lastmile_v1_RecordRelintRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
+  recordRelint(argument: _lastmile_v1_RecordRelintRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
+  recordRelint(argument: _lastmile_v1_RecordRelintRequest, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
+  
   Tail(argument: _lastmile_v1_TailRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
   Tail(argument: _lastmile_v1_TailRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
   Tail(argument: _lastmile_v1_TailRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TailResponse__Output>): grpc.ClientUnaryCall;
@@ -110,6 +132,8 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
   
   CountUses: grpc.handleUnaryCall<_lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse>;
   
+  GetAccess: grpc.handleUnaryCall<_lastmile_v1_GetAccessRequest__Output, _lastmile_v1_GetAccessResponse>;
+  
   GetCheckpoint: grpc.handleUnaryCall<_lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse>;
   
   GetEntry: grpc.handleUnaryCall<_lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse>;
@@ -122,6 +146,8 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
   
   ReadTile: grpc.handleUnaryCall<_lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse>;
   
+  RecordRelint: grpc.handleUnaryCall<_lastmile_v1_RecordRelintRequest__Output, _lastmile_v1_RecordRelintResponse>;
+  
   Tail: grpc.handleUnaryCall<_lastmile_v1_TailRequest__Output, _lastmile_v1_TailResponse>;
   
 }
@@ -129,11 +155,13 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
 export interface AuditDefinition extends grpc.ServiceDefinition {
   Count: MethodDefinition<_lastmile_v1_CountRequest, _lastmile_v1_CountResponse, _lastmile_v1_CountRequest__Output, _lastmile_v1_CountResponse__Output>
   CountUses: MethodDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse__Output>
+  GetAccess: MethodDefinition<_lastmile_v1_GetAccessRequest, _lastmile_v1_GetAccessResponse, _lastmile_v1_GetAccessRequest__Output, _lastmile_v1_GetAccessResponse__Output>
   GetCheckpoint: MethodDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse__Output>
   GetEntry: MethodDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryResponse, _lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse__Output>
   GetEvidence: MethodDefinition<_lastmile_v1_GetEvidenceRequest, _lastmile_v1_GetEvidenceResponse, _lastmile_v1_GetEvidenceRequest__Output, _lastmile_v1_GetEvidenceResponse__Output>
   GetProof: MethodDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofResponse, _lastmile_v1_GetProofRequest__Output, _lastmile_v1_GetProofResponse__Output>
   Query: MethodDefinition<_lastmile_v1_QueryRequest, _lastmile_v1_QueryResponse, _lastmile_v1_QueryRequest__Output, _lastmile_v1_QueryResponse__Output>
   ReadTile: MethodDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse__Output>
+  RecordRelint: MethodDefinition<_lastmile_v1_RecordRelintRequest, _lastmile_v1_RecordRelintResponse, _lastmile_v1_RecordRelintRequest__Output, _lastmile_v1_RecordRelintResponse__Output>
   Tail: MethodDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailResponse, _lastmile_v1_TailRequest__Output, _lastmile_v1_TailResponse__Output>
 }

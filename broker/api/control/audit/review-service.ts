@@ -1,0 +1,91 @@
+/** Audit's methods for reviews. The broker hands out facts; spelling a policy out takes long, and is the caller's work. */
+
+import { OPERATIONS } from '../../../../policy/decision.ts';
+import type { ApprovalService } from '../../../approvals/approval-service.ts';
+import { canonicalize } from '../../../audit/entry/canonical.ts';
+import type { EntryValue } from '../../../audit/entry/entry.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { KeyCatalog } from '../../../keys/key-catalog.ts';
+import { isAbleTo } from '../../../keyuse/key-fitness.ts';
+import type { RecordRelintRequest__Output } from '../../../proto/gen/lastmile/v1/RecordRelintRequest.ts';
+import type { Freezes } from '../../../state/freezes.ts';
+import type { OperatorClock } from '../clock-service.ts';
+import type { OperatorMethods } from '../operator-methods.ts';
+import type { PolicyVersions } from '../policy-service.ts';
+
+export interface ReviewServices {
+  readonly catalog: KeyCatalog;
+  readonly freezes: Freezes;
+  readonly policies: () => PolicyVersions;
+  readonly administrators: () => readonly string[];
+  readonly grantedApprovals: ApprovalService['granted'];
+  readonly clock: OperatorClock;
+}
+
+const MAX_SUMMARY_BYTES = 16_384;
+
+export function serveReviews({ serve, look }: OperatorMethods, services: ReviewServices): void {
+  serve('Audit', 'GetAccess', async (_request, permission) => {
+    if (permission.decision.scope !== undefined)
+      throw new Failure(
+        'POLICY_DENIED',
+        'your role sees part of the log: the whole policy and all keys are not for it',
+      );
+    await look(permission, {});
+    const policy = await services.policies().read('');
+    if (policy === undefined)
+      throw new Failure(
+        'CONFLICT',
+        'the policy in force is no longer among the kept policies: bring their directory back from a copy',
+      );
+    return {
+      policy,
+      administrators: services.administrators(),
+      abilities: abilitiesIn(services.catalog),
+      frozen: services.freezes.list(),
+      granted: services
+        .grantedApprovals()
+        .map(({ id, act }) => ({ ...act, id, anyContent: act.content.kind === 'any' })),
+      now: new Date(services.clock.now()).toISOString(),
+    };
+  });
+  serve<RecordRelintRequest__Output>('Audit', 'RecordRelint', async ({ summary }, permission) => ({
+    // Below a name of its own: those who replay the log believe what stands at the top of `detail`.
+    leafIndex: await look(permission, { relint: parseSummary(summary) }),
+  }));
+}
+
+function abilitiesIn(catalog: KeyCatalog): object[] {
+  return catalog.names().flatMap((key) =>
+    OPERATIONS.flatMap((operation) => {
+      const able = catalog.versions(key).filter((version) => isAbleTo(version, operation));
+      const algorithms = [...new Set(able.flatMap((version) => version.algorithms))];
+      return able.length === 0
+        ? []
+        : { key, operation, algorithms, rawSigning: able.some(({ rawSigning }) => rawSigning) };
+    }),
+  );
+}
+
+function parseSummary(text: string): EntryValue {
+  const refusal = 'summary is a JSON object of at most 16 KiB and 32 brackets, without nulls and fractions';
+  if (Buffer.byteLength(text) > MAX_SUMMARY_BYTES || !text.startsWith('{'))
+    throw new Failure('REQUEST_INVALID', refusal);
+  let brackets = 0;
+  try {
+    const summary = JSON.parse(text, (_name, value: unknown) => {
+      // Every verifier has to be able to read the entry, also one whose parser recurses.
+      if (
+        value === null ||
+        (typeof value === 'number' && !Number.isSafeInteger(value)) ||
+        (typeof value === 'object' && ++brackets > 32)
+      )
+        throw new RangeError('not a value of an entry');
+      return value;
+    }) as EntryValue;
+    canonicalize(summary);
+    return summary;
+  } catch (cause) {
+    throw new Failure('REQUEST_INVALID', refusal, { cause });
+  }
+}

@@ -1,0 +1,169 @@
+/** `lastmile audit access-review`: who could use which keys, against who did. */
+
+import type { Command } from 'commander';
+import { OPERATIONS } from '../../../../policy/decision.ts';
+import { reviewAccess, type SeenAccess, type Usage } from '../../../../policy/review/access-review.ts';
+import { type KeyAbility, Permissions } from '../../../../policy/review/permissions.ts';
+import { OPERATION_ALGORITHMS } from '../../../../policy/schema/vocabulary.ts';
+import { commandName } from '../../../advice/command.ts';
+import type { Dimension } from '../../../audit/question/dimensions.ts';
+import type { Filter } from '../../../audit/question/filter.ts';
+import { countAll, type Questions } from '../../../audit/question/questions.ts';
+import { moment } from '../../input/moment.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { fields, json, write } from '../../shared/output.ts';
+import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
+import { type Access, reviewedPolicy, section } from './reviewed-policy.ts';
+
+interface Flags extends LogFlags {
+  readonly since?: string;
+  readonly policy?: string;
+}
+
+const USES: Filter = { kind: 'key-use', decision: 'allow', operation: OPERATIONS };
+
+export function addAccessReview(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('access-review')
+    .description(
+      'Who could use which keys, by the policy, against who did, by the log: unused permissions first. For those who may read the whole log.',
+    )
+    .option(
+      '--since <time>',
+      'what counts as used: RFC 3339 with its offset, or how long ago; default 90d',
+      moment,
+    )
+    .option('--policy <file>', 'this policy instead of the one in force; needed with --directory')
+    .addHelpText('after', '\nExample:\n  lastmile audit access-review --since 90d\n')
+    .action(async (flags: Flags, asGiven: Command) => {
+      const report = await askLog(context, flags, asGiven, async (log, client) =>
+        review(context, flags, log, await client?.audit('GetAccess', {})),
+      );
+      await write(context.stdout, flags.json === true ? json(report) : reviewText(report));
+    });
+  withLogOptions(command, context);
+}
+
+async function review(context: CliContext, flags: Flags, log: Questions, access: Access | undefined) {
+  const { since = moment('90d') } = flags;
+  const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
+  const { groups: subjects, total: _entries, ...coverage } = await countAll(log, {}, ['workload']);
+  /** For each group, its count in the period and its last time ever. */
+  const activity = async (filter: Filter, by: readonly Dimension[]) => {
+    const range = { before: coverage.logSize };
+    const recent = await countAll(log, { ...filter, since }, by, range);
+    const counts = new Map(recent.groups.map(({ values, count }) => [values.join('\n'), count]));
+    const { groups } = await countAll(log, filter, by, range);
+    return groups.map(({ values, lastAt }) => ({
+      values,
+      uses: counts.get(values.join('\n')) ?? 0,
+      lastUsed: lastAt,
+    }));
+  };
+  // A use on behalf of a subject needs the permissions of both.
+  const usage = (await activity(USES, ['key', 'operation', 'workload', 'onBehalfOf'])).flatMap(
+    ({ values: [key = '', operation = '', ...who], ...used }) =>
+      who.filter(Boolean).map((workload) => ({ workload, key, operation, ...used })),
+  );
+  const seen: SeenAccess = {
+    workloads: [...subjects.flatMap(({ values }) => values), ...usage.map(({ workload }) => workload)].filter(
+      (id) => id.startsWith('spiffe://'),
+    ),
+    usage,
+    rules: new Map((await activity(USES, ['rule'])).map(({ values: [rule = ''], ...used }) => [rule, used])),
+  };
+  const acts = await activity({ kind: ['method', 'freeze', 'unfreeze', 'token'], decision: 'allow' }, [
+    'rule',
+    'workload',
+  ]);
+  const permissions = new Permissions(loaded, access?.abilities ?? (await abilitiesSeen(log)));
+  return {
+    policy: hash,
+    since,
+    logBegins: subjects.map(({ firstAt }) => firstAt).sort()[0] ?? '',
+    ...coverage,
+    keysFrom: access === undefined ? 'log' : 'catalog',
+    frozenRules: (access?.frozen ?? []).filter(({ kind }) => kind === 'rule').map(({ subject }) => subject),
+    ...reviewAccess(permissions, seen, access === undefined ? Date.now() : Date.parse(access.now)),
+    roles: loaded.roles.map(({ id, members }) => ({
+      role: id,
+      members: members.map(({ text }) => text),
+      active: acts
+        .filter(({ values: [role], uses }) => role === id && uses > 0)
+        .map(({ values: [, member] }) => member),
+    })),
+  };
+}
+
+/** Of a copy, which has no catalog: every key that was proven or used, for all that its algorithms do where entries name them. */
+async function abilitiesSeen(log: Questions): Promise<KeyAbility[]> {
+  const { groups } = await countAll(
+    log,
+    { kind: ['key-use', 'key-proof'], decision: 'allow', not: { key: '' } },
+    ['key', 'algorithm', 'operation'],
+  );
+  return [...Map.groupBy(groups, ({ values: [key = ''] }) => key)].flatMap(([key, own]) => {
+    const named = own.flatMap(({ values: [, algorithm] }) => algorithm || []);
+    const rawSigning = own.some(({ values: [, , operation] }) => operation === 'sign');
+    return OPERATIONS.map((operation) => {
+      const algorithms = OPERATION_ALGORITHMS[operation].filter(
+        (name) => named.length === 0 || named.includes(name),
+      );
+      return { key, operation, algorithms, rawSigning };
+    });
+  });
+}
+
+function reviewText(report: Awaited<ReturnType<typeof review>>): string {
+  const { unusedRules, unused, used, unrecorded, since, logBegins } = report;
+  const head = ['WORKLOAD', 'OPERATION', 'KEY', 'USES', 'LAST USED'];
+  const last = (time: string): string => time || (report.prunedBefore > 0 ? 'not in the log' : 'never');
+  const named = (rule: string): string => (report.frozenRules.includes(rule) ? `${rule} (frozen)` : rule);
+  const cells = ({ workload, operation, key, uses, lastUsed }: Usage) => [
+    workload,
+    operation,
+    key || '-',
+    uses,
+    last(lastUsed),
+  ];
+  const withRules = (row: (typeof used)[number]) => [...cells(row), row.rules.map(named).join(', ')];
+  return [
+    fields([
+      ['policy', report.policy],
+      ['since', logBegins > since ? `${logBegins}, where the log begins (asked for: ${since})` : since],
+      [
+        'permissions',
+        `${unused.length} unused, ${used.length} used, ${unrecorded.length} of verify, which leaves no entries`,
+      ],
+      [
+        'keys',
+        report.keysFrom === 'log'
+          ? 'those that the log names, whatever their state'
+          : 'those that can be used now',
+      ],
+    ]),
+    coverageText(report),
+    section('Unused rules', ['RULE', 'LAST USED', 'NOTE'], unusedRules, (one) => [
+      named(one.rule),
+      last(one.lastUsed),
+      one.isEmergency ? 'for emergencies' : '',
+    ]),
+    unusedRules.length === 0
+      ? ''
+      : `${commandName('freeze')} suspends a rule until it is unfrozen; \`dormant-after\` in a rule has the broker do that.\n`,
+    section('Unused permissions', [...head, 'RULES'], unused, withRules),
+    section(
+      'Wildcards, which also admit workloads that are in no list here',
+      ['RULE', 'PATTERN', 'KNOWN WORKLOADS'],
+      report.wildcards,
+      (one) => [named(one.rule), one.pattern, one.known],
+    ),
+    section('Used, and not possible any more', head, report.withdrawn, cells),
+    section('Used permissions', [...head, 'RULES'], used, withRules),
+    section('Roles', ['ROLE', 'MEMBERS', 'CHANGED SOMETHING OR READ THE LOG'], report.roles, (one) => [
+      one.role,
+      one.members.join(', '),
+      one.active.join(', ') || 'nobody',
+    ]),
+  ].join('');
+}

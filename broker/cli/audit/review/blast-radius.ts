@@ -1,0 +1,153 @@
+/** `lastmile policy blast-radius`: what workloads could do in the next hour if they were taken over. */
+
+import type { Command } from 'commander';
+import { formatDuration } from '../../../../policy/names/duration.ts';
+import type { SpiffeId } from '../../../../policy/names/spiffe-id.ts';
+import { type Period, reachOf } from '../../../../policy/review/blast-radius.ts';
+import { Permissions } from '../../../../policy/review/permissions.ts';
+import { matchesPattern, spiffeIdSegments } from '../../../../policy/rule/pattern.ts';
+import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import { seconds } from '../../input/arguments.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { json, printable, write } from '../../shared/output.ts';
+import { type Access, reviewedPolicy, section } from './reviewed-policy.ts';
+
+interface Flags extends ConnectionFlags {
+  /** Seconds. */
+  readonly within?: number;
+  readonly policy?: string;
+}
+
+const MAX_SECONDS = 7 * 86_400;
+/** What cannot be taken back comes first: a plaintext or a data key is lost for good. */
+const GRAVEST_FIRST = [
+  'decrypt',
+  'generate-data-key',
+  'sign',
+  'sign-certificate',
+  'sign-jwt',
+  'sign-dsse',
+  'mac',
+];
+
+export function addBlastRadius(policy: Command, context: CliContext): void {
+  const command = policy
+    .command('blast-radius')
+    .description(
+      'The most that the thief of a workload could do in the next hour: by the rules, the keys that exist, freezes, and approvals that are given already. For auditors who may read the whole log.',
+    )
+    .argument('<workload...>', 'SPIFFE ID')
+    .option('--within <duration>', 'another time than 1h, up to 7d', seconds)
+    .option('--policy <file>', 'under this policy instead of the one in force')
+    .addHelpText(
+      'after',
+      '\nExample:\n  lastmile policy blast-radius spiffe://example.org/ns/payments/sa/api\n',
+    )
+    .action(async (names: readonly string[], flags: Flags) => {
+      const { within = 3600 } = flags;
+      if (within > MAX_SECONDS) throw new CliError(EXIT.usage, '--within is at most 7d');
+      const ids = names.map(workloadId);
+      const access = await atControl(context, flags, (client) => client.audit('GetAccess', {}));
+      const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
+      const permissions = new Permissions(loaded, access.abilities);
+      const period = { from: Date.parse(access.now), to: Date.parse(access.now) + within * 1000 };
+      const workloads = ids.map((id) => radiusOf(id, permissions, access, period));
+      const report = { policy: hash, from: access.now, to: new Date(period.to).toISOString(), workloads };
+      const text = `${report.from} to ${report.to}, policy ${hash}\n${workloads.map(radiusText).join('')}\nBounds take counters to be untouched, and the lines of one rule may share a limit.\n`;
+      await write(context.stdout, flags.json === true ? json(report) : text);
+    });
+  withConnection(command, context);
+}
+
+function workloadId(text: string): SpiffeId {
+  const id = spiffeIdOrUndefined(text);
+  if (id === undefined || id.segments.length === 0)
+    throw new CliError(EXIT.usage, `${printable(text)} is not the SPIFFE ID of one workload`);
+  return id;
+}
+
+function radiusOf(id: SpiffeId, permissions: Permissions, access: Access, period: Period) {
+  const rank = (operation: string): number => [...GRAVEST_FIRST, operation].indexOf(operation);
+  const reaches = [...permissions.of(id.id)]
+    .map((permission) => {
+      const reach = reachOf(permission, period);
+      const named: Record<string, string> = {
+        workload: id.id,
+        'trust-domain': id.trustDomain,
+        key: reach.key,
+        rule: reach.rule,
+      };
+      const frozen = access.frozen.find(({ kind, subject }) => named[kind] === subject);
+      const closed = reach.openMs === 0 ? 'closed for all of the time' : '';
+      return { ...reach, stoppedBy: frozen === undefined ? closed : `the ${frozen.kind} is frozen` };
+    })
+    .sort((a, b) => rank(a.operation) - rank(b.operation));
+  const {
+    alone = [],
+    withApprovers = [],
+    stopped = [],
+  } = Object.groupBy(reaches, ({ stoppedBy, quorum }) => {
+    if (stoppedBy !== '') return 'stopped';
+    return quorum === '' ? 'alone' : 'withApprovers';
+  });
+  const roles = permissions.loaded.roles
+    .filter(({ members }) => members.some((pattern) => matchesPattern(pattern, spiffeIdSegments(id))))
+    .map(({ id: role, methods }) => ({ role, methods }));
+  const approved = access.granted.filter(({ requester }) => requester === id.id);
+  return { workload: id.id, roles, alone, approved, withApprovers, stopped };
+}
+
+function radiusText({
+  workload,
+  roles,
+  alone,
+  approved,
+  withApprovers,
+  stopped,
+}: ReturnType<typeof radiusOf>): string {
+  const head = ['OPERATION', 'KEY', 'AT MOST', 'OPEN', 'RULE', 'ONLY WITH'];
+  const cells = ({
+    operation,
+    key,
+    maxCalls,
+    maxBytes,
+    openMs,
+    rule,
+    quorum,
+    terms,
+  }: (typeof alone)[number]) => [
+    operation,
+    key || '-',
+    [maxCalls && `${maxCalls} calls`, maxBytes && `${maxBytes} bytes`].filter(Boolean).join(', ') ||
+      'no limit',
+    formatDuration(Math.ceil(openMs / 60_000) * 60_000),
+    rule,
+    [quorum, ...terms].filter(Boolean).join('; '),
+  ];
+  const sections = [
+    section('By its roles', ['ROLE', 'METHODS'], roles, ({ role, methods }) => [role, methods.join(', ')]),
+    section('Without asking anybody', head, alone, cells),
+    section(
+      'Approved already',
+      ['OPERATION', 'KEY', 'AT MOST', 'CONTENT', 'UNTIL', 'APPROVAL'],
+      approved,
+      (one) => [
+        one.operation,
+        one.key || '-',
+        `${one.uses} uses`,
+        one.anyContent ? 'any' : 'as shown',
+        one.notAfter,
+        one.id,
+      ],
+    ),
+    section('If approvers agree', head, withApprovers, cells),
+    section('Not in this time', ['OPERATION', 'KEY', 'RULE', 'WHY'], stopped, (one) => [
+      one.operation,
+      one.key || '-',
+      one.rule,
+      one.stoppedBy,
+    ]),
+  ];
+  return `\n${workload}\n${sections.join('') || 'nothing: it has no role, and no rule gives it a key that exists\n'}`;
+}

@@ -1,0 +1,48 @@
+/** Certificates in files and directories, by the digest under which the log knows them. */
+
+import { X509Certificate } from 'node:crypto';
+import { readdir, stat } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { pemCertificates } from '../../../identity/x509/pem.ts';
+import { signedDigest } from '../../../typed/relint.ts';
+import { readWhole } from '../../input/files.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { printable } from '../../shared/output.ts';
+
+const MAX_FILE_BYTES = 256 * 1024 * 1024;
+
+/** DER by `input.sha256`. PEM of other things, such as the keys that lie beside certificates, is passed over. @throws CliError */
+export async function certificatesIn(
+  context: CliContext,
+  paths: readonly string[],
+): Promise<Map<string, Uint8Array>> {
+  const found = new Map<string, Uint8Array>();
+  for (const path of paths) {
+    for (const file of await filesOf(resolve(context.cwd, path))) {
+      const content = await readWhole(context, file, MAX_FILE_BYTES);
+      const all = content.includes('-----BEGIN ')
+        ? pemCertificates([content.toString('latin1')]).blocks
+        : [content];
+      try {
+        for (const { raw } of all.map((one) => new X509Certificate(one))) found.set(signedDigest(raw), raw);
+      } catch (cause) {
+        throw new CliError(EXIT.usage, `${printable(file)} is no certificate in PEM or DER`, { cause });
+      }
+    }
+  }
+  return found;
+}
+
+async function filesOf(path: string): Promise<string[]> {
+  try {
+    if (!(await stat(path)).isDirectory()) return [path];
+    const names = await readdir(path, { recursive: true });
+    return names.filter((name) => /\.(pem|crt|cer|der)$/i.test(name)).map((name) => join(path, name));
+  } catch (cause) {
+    throw new CliError(
+      EXIT.usage,
+      `cannot read ${printable(path)}: ${(cause as NodeJS.ErrnoException).code}`,
+      { cause },
+    );
+  }
+}

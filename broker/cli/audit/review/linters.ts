@@ -1,0 +1,133 @@
+/** zlint and pkilint, where they are installed: what they are, and what they find in a certificate. */
+
+import { execFile } from 'node:child_process';
+import { hash } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { delimiter, isAbsolute, join, resolve } from 'node:path';
+import { z } from 'zod';
+import { readWhole } from '../../input/files.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { printable } from '../../shared/output.ts';
+
+export interface LinterFlags {
+  readonly zlintSources: string;
+  readonly zlintConfig?: string;
+}
+
+export interface Linter {
+  /** For the entry. `sha256` is of the program: one that was built from source calls its version `dev-unknown`. */
+  readonly about: {
+    readonly name: string;
+    readonly version: string;
+    readonly sha256: string;
+    readonly arguments: readonly string[];
+    readonly configuration?: string;
+  };
+  /** Errors and warnings, as `severity name`. @throws CliError when it gives no verdict */
+  lint(der: Uint8Array): Promise<string[]>;
+}
+
+const MAX_CONFIGURATION_BYTES = 7168;
+const TIMEOUT_MS = 60_000;
+const PKILINT_VERSION = "from importlib.metadata import version; print(version('pkilint'))";
+
+const ZLINT = z
+  .record(z.string(), z.object({ result: z.string() }))
+  .refine((results) => Object.keys(results).length > 0)
+  .transform((results) =>
+    Object.entries(results).flatMap(([name, { result }]) =>
+      ['pass', 'NA', 'NE', 'info'].includes(result) ? [] : `${result} ${name}`,
+    ),
+  );
+const PKILINT = z
+  .object({
+    results: z.array(
+      z.object({ finding_descriptions: z.array(z.object({ severity: z.string(), code: z.string() })) }),
+    ),
+  })
+  .transform(({ results }) =>
+    results
+      .flatMap((one) => one.finding_descriptions)
+      .map(({ severity, code }) => `${severity.toLowerCase()} ${code}`),
+  );
+
+/** Those on the PATH. @throws CliError */
+export async function installedLinters(
+  context: CliContext,
+  { zlintSources, zlintConfig }: LinterFlags,
+): Promise<Linter[]> {
+  // Not the working directory, which may be the store of certificates that somebody else filled.
+  const folders = (context.env['PATH'] ?? '').split(delimiter).filter(isAbsolute);
+  const find = (name: string) => folders.map((folder) => join(folder, name)).find((path) => existsSync(path));
+  const linters: Linter[] = [];
+  const zlint = find('zlint');
+  if (zlint !== undefined) {
+    const { stdout: version } = await run(zlint, ['-version']);
+    const args = ['-format', 'der', '-includeSources', zlintSources];
+    const file = zlintConfig === undefined ? undefined : resolve(context.cwd, zlintConfig);
+    const configured = file && {
+      arguments: [...args, '-config', file],
+      configuration: String(await readWhole(context, file, MAX_CONFIGURATION_BYTES)),
+    };
+    linters.push(await linter(zlint, { name: 'zlint', version, arguments: args, ...configured }, ZLINT));
+  } else if (zlintConfig !== undefined)
+    throw new CliError(EXIT.usage, '--zlint-config is given, and zlint is not on the PATH');
+  const pkilint = find('lint_pkix_cert');
+  if (pkilint !== undefined) {
+    // It has no option for its version: the Python that it runs on knows.
+    const [, python] = /^#!(\S*python\S*)/.exec(await readFile(pkilint, 'latin1')) ?? [];
+    const version = python === undefined ? '' : (await run(python, ['-c', PKILINT_VERSION])).stdout;
+    const args = ['lint', '-s', 'WARNING', '-f', 'JSON', '-'];
+    linters.push(await linter(pkilint, { name: 'pkilint', version, arguments: args }, PKILINT));
+  }
+  return linters;
+}
+
+async function linter(
+  program: string,
+  about: Omit<Linter['about'], 'sha256'>,
+  findings: z.ZodType<string[]>,
+): Promise<Linter> {
+  return {
+    about: {
+      ...about,
+      version: about.version.trim().slice(0, 128) || 'unknown',
+      sha256: hash('sha256', await readFile(program)),
+    },
+    async lint(der) {
+      const { stdout, stderr } = await run(program, about.arguments, der);
+      try {
+        return findings.parse(JSON.parse(stdout));
+      } catch (cause) {
+        throw new CliError(
+          EXIT.failed,
+          `${about.name} gave no verdict: ${printable(stderr.trim().slice(-500))}`,
+          { cause },
+        );
+      }
+    },
+  };
+}
+
+/** Any exit code will do: pkilint's is the number of its findings. */
+function run(
+  program: string,
+  args: readonly string[],
+  input?: Uint8Array,
+): Promise<{ stdout: string; stderr: string }> {
+  return new Promise((done, failed) => {
+    // Python imports from its working directory.
+    const child = execFile(program, args, { cwd: '/', timeout: TIMEOUT_MS }, (cause, stdout, stderr) => {
+      if (cause === null || typeof cause.code === 'number') done({ stdout, stderr });
+      else
+        failed(
+          new CliError(EXIT.failed, `${program} does not run to its end: ${cause.code ?? cause.signal}`, {
+            cause,
+          }),
+        );
+    });
+    // One that ends without reading is judged by its output.
+    child.stdin?.on('error', () => undefined).end(input);
+  });
+}

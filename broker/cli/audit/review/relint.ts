@@ -1,0 +1,140 @@
+/** `lastmile audit relint`: which JWTs, certificates and DSSE envelopes of a period would not be signed today. */
+
+import { hash as digest } from 'node:crypto';
+import type { Command } from 'commander';
+import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
+import { timeless } from '../../../../policy/review/timeless.ts';
+import { commandName } from '../../../advice/command.ts';
+import type { Questions } from '../../../audit/question/questions.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { collect } from '../../input/arguments.ts';
+import { moment, requireRange } from '../../input/moment.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { fields, json, write } from '../../shared/output.ts';
+import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
+import { installedLinters, type LinterFlags } from './linters.ts';
+import type { Finding } from './relinting.ts';
+import { reviewedPolicy, section } from './reviewed-policy.ts';
+
+interface Flags extends LogFlags, LinterFlags {
+  readonly since: string;
+  readonly until?: string;
+  readonly policy?: string;
+  readonly certificates: readonly string[];
+}
+
+export function addRelint(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('relint')
+    .description(
+      "Holds the JWTs, certificates and DSSE envelopes of a period against today's rules and profiles, and certificates against zlint and pkilint. A broker puts the run on record. Exit code 4 with findings, 5 when something could not be checked.",
+    )
+    .requiredOption('--since <time>', 'RFC 3339 with its offset, or how long ago: 12h, 90d', moment)
+    .option('--until <time>', 'likewise', moment)
+    .option(
+      '--policy <file>',
+      'this policy instead of the one in force; needed with --directory, and for a role with a scope',
+    )
+    .option(
+      '--certificates <path>',
+      'a file or directory with the issued certificates, for the linters that are on the PATH; may be repeated',
+      collect,
+      [],
+    )
+    .option(
+      '--zlint-sources <list>',
+      "zlint's -includeSources; add CABF_BR for a public CA",
+      'RFC5280,RFC5480,RFC5891',
+    )
+    .option('--zlint-config <file>', "zlint's -config")
+    .addHelpText('after', '\nExample:\n  lastmile audit relint --since 90d --certificates issued/\n')
+    .action(async (flags: Flags, asGiven: Command) => {
+      requireRange(flags);
+      if (
+        flags.certificates.length === 0 &&
+        ['zlintSources', 'zlintConfig'].some((name) => asGiven.getOptionValueSource(name) === 'cli')
+      )
+        throw new CliError(
+          EXIT.usage,
+          'zlint needs the certificates, of which the log has digests: give them with --certificates',
+        );
+      const report = await askLog(context, flags, asGiven, (log, client) => run(context, flags, log, client));
+      await write(context.stdout, flags.json === true ? json(report) : reportText(report));
+      if (report.withFindings > 0)
+        throw new CliError(
+          EXIT.unverified,
+          `${report.withFindings} of ${report.signatures} signatures have findings`,
+        );
+      if (report.unchecked.length > 0)
+        throw new CliError(EXIT.incomplete, 'nothing was found, and not everything could be checked');
+    });
+  withLogOptions(command, context);
+}
+
+async function run(context: CliContext, flags: Flags, log: Questions, client: ControlClient | undefined) {
+  // They bring the ASN.1 libraries, which would slow down the start of every other command.
+  const [{ relint }, { certificatesIn }] = await Promise.all([
+    import('./relinting.ts'),
+    import('./certificate-files.ts'),
+  ]);
+  const access = flags.policy === undefined ? await client?.audit('GetAccess', {}) : undefined;
+  const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
+  const linters = flags.certificates.length === 0 ? [] : await installedLinters(context, flags);
+  if (flags.certificates.length > 0 && linters.length === 0)
+    throw new CliError(
+      EXIT.usage,
+      "--certificates is for linters, and neither zlint nor pkilint's lint_pkix_cert is on the PATH",
+    );
+  const now = Date.now();
+  const period = { since: flags.since, until: flags.until };
+  const policy = compileLoadedPolicy(timeless(loaded, now), hash);
+  const files = await certificatesIn(context, flags.certificates);
+  const { findings, unchecked, ...counts } = await relint(log, period, { policy, linters, files, now });
+  const summary = {
+    ...period,
+    policy: hash,
+    linters: linters.map(({ about }) => about),
+    ...counts,
+    notChecked: new Set(unchecked.flatMap(({ entries }) => entries)).size,
+    findingsSha256: digest('sha256', JSON.stringify(findings)),
+  };
+  const recorded = await client?.audit('RecordRelint', { summary: JSON.stringify(summary) });
+  return { ...summary, findings, unchecked, leafIndex: recorded?.leafIndex };
+}
+
+function reportText(report: Awaited<ReturnType<typeof run>>): string {
+  const head = ['COUNT', 'UNEXPIRED', 'OPERATION', 'KEY', 'WORKLOAD', 'FIRST ENTRY', 'BY', 'WHAT'];
+  const cells = ({ entries, unexpired, operation, key, workload, by, what }: Finding) => [
+    entries.length,
+    unexpired,
+    operation,
+    key,
+    workload,
+    entries[0]!,
+    by,
+    what,
+  ];
+  const linters = report.linters.map(({ name, version }) => `${name} (${version})`).join(', ');
+  return [
+    fields([
+      ['policy', report.policy],
+      [
+        'signatures',
+        `${report.signatures}: ${report.withFindings} with findings, ${report.notChecked} not checked whole`,
+      ],
+      [
+        'linters',
+        linters === ''
+          ? 'none ran: they need --certificates'
+          : `${linters} on ${report.linted} of ${report.certificates} certificates`,
+      ],
+      ['on record', report.leafIndex === undefined ? 'no: this is a copy' : `entry ${report.leafIndex}`],
+    ]),
+    coverageText(report),
+    section('Findings', head, report.findings, cells),
+    report.findings.some(({ serials }) => serials.length > 0)
+      ? `--json has the serial numbers for ${commandName('certificates revoke')}.\n`
+      : '',
+    section('Not checked', head, report.unchecked, cells),
+  ].join('');
+}

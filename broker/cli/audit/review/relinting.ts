@@ -1,0 +1,145 @@
+/** Holds the typed signatures of a period against a policy, its profiles and linters, and groups what is found. */
+
+import { availableParallelism } from 'node:os';
+import { type PolicySet, TYPED_OPERATIONS } from '../../../../policy/decision.ts';
+import { readRecordedEntry } from '../../../../policy/replay/recorded-entry.ts';
+import { whyDenied } from '../../../../policy/replay/replay-player.ts';
+import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { allPages, type Coverage, type Questions } from '../../../audit/question/questions.ts';
+import { profileGaps } from '../../../typed/relint.ts';
+import type { Linter } from './linters.ts';
+
+/** Signatures of one workload, key and operation of which the same is said. */
+export interface Finding {
+  /** `rules`, `profile`, or the name of a linter. */
+  readonly by: string;
+  readonly what: string;
+  readonly workload: string;
+  readonly key: string;
+  readonly operation: string;
+  /** Leaf indexes. */
+  readonly entries: number[];
+  /** How many of them have not expired, and of certificates their serial numbers. */
+  unexpired: number;
+  readonly serials: string[];
+}
+
+interface Relinted extends Coverage {
+  readonly signatures: number;
+  readonly withFindings: number;
+  readonly certificates: number;
+  readonly linted: number;
+  readonly findings: readonly Finding[];
+  /** What could not be judged, and why. */
+  readonly unchecked: readonly Finding[];
+}
+
+interface Standards {
+  readonly policy: PolicySet;
+  readonly linters: readonly Linter[];
+  /** DER by `input.sha256`. */
+  readonly files: ReadonlyMap<string, Uint8Array>;
+  /** Milliseconds of the Unix epoch. */
+  readonly now: number;
+}
+
+type Remark = Pick<Finding, 'by' | 'what'>;
+
+const UNRECORDED = 'the content was too large for its entry';
+const NO_FILE = 'the certificate is not among the files';
+
+/** Also attempts whose outcome nobody knows: the token may have signed. @throws CliError when a linter gives no verdict */
+export async function relint(
+  log: Questions,
+  period: { readonly since: string; readonly until?: string | undefined },
+  standards: Standards,
+): Promise<Relinted> {
+  const filter = {
+    ...period,
+    kind: 'key-use',
+    decision: 'allow',
+    operation: TYPED_OPERATIONS,
+    performed: ['yes', 'unknown'],
+  };
+  const groups = new Map<string, Finding>();
+  const counts = { signatures: 0, withFindings: 0, certificates: 0, linted: 0 };
+  let coverage: Coverage | undefined;
+  const judge = async (entry: Entry): Promise<void> => {
+    const remarks = againstPolicy(entry, standards.policy);
+    if (entry.operation === 'sign-certificate') {
+      const der = standards.files.get(entry.input?.sha256 ?? '');
+      counts.certificates++;
+      if (der !== undefined) counts.linted++;
+      for (const { about, lint } of standards.linters)
+        for (const what of new Set(der === undefined ? [NO_FILE] : await lint(der)))
+          remarks.push({ by: about.name, what });
+    }
+    counts.signatures++;
+    if (!remarks.every(isUnchecked)) counts.withFindings++;
+    for (const remark of remarks) note(groups, remark, entry, standards.now);
+  };
+  for await (const { entries, logSize, prunedBefore, scoped } of allPages(log, filter, {
+    oldestFirst: true,
+  })) {
+    coverage ??= { logSize, prunedBefore, scoped };
+    // Linters are processes: as many run at a time as there are processors.
+    const waiting = entries.values();
+    await Promise.all(
+      Array.from({ length: availableParallelism() }, async () => {
+        for (const { entry } of waiting) await judge(entry);
+      }),
+    );
+  }
+  for (const { entries, serials } of groups.values()) {
+    entries.sort((a, b) => a - b);
+    serials.sort();
+  }
+  const all = [...groups.values()].sort((a, b) => b.unexpired - a.unexpired || a.entries[0]! - b.entries[0]!);
+  return {
+    ...coverage!,
+    ...counts,
+    findings: all.filter((one) => !isUnchecked(one)),
+    unchecked: all.filter(isUnchecked),
+  };
+}
+
+function isUnchecked({ what }: Remark): boolean {
+  return what === UNRECORDED || what === NO_FILE;
+}
+
+function againstPolicy(entry: Entry, policy: PolicySet): Remark[] {
+  // A request that was made again is no new decision, but its entry may be the only one with the signature.
+  const recorded = readRecordedEntry({ ...entry, repeats: undefined });
+  if (recorded.kind !== 'request') return [{ by: 'rules', what: UNRECORDED }];
+  const { question, isAsked } = recorded.request;
+  const typed = question.circumstances?.typed;
+  const { effect, alternatives } = policy.decide(question);
+  const remarks: Remark[] = [];
+  if (effect === 'deny') {
+    const mightHold =
+      typed === undefined &&
+      policy.usableOperations(question.spiffeId, question.key).includes(question.operation);
+    remarks.push({ by: 'rules', what: mightHold ? UNRECORDED : whyDenied(policy.explain(question)) });
+  } else if (!isAsked && alternatives?.every(({ quorum }) => quorum !== undefined)) {
+    remarks.push({ by: 'rules', what: 'it would need approvals, and had none' });
+  }
+  if (question.operation !== 'sign-certificate') return remarks;
+  const gaps =
+    typed === undefined
+      ? [UNRECORDED]
+      : profileGaps(policy.certificateProfile(String(typed.facts['profile'])), typed.facts);
+  return [...remarks, ...[...new Set(gaps)].map((what) => ({ by: 'profile', what }))];
+}
+
+function note(groups: Map<string, Finding>, remark: Remark, entry: Entry, now: number): void {
+  const kind = { ...remark, workload: entry.subject, key: entry.key ?? '', operation: entry.operation };
+  const id = JSON.stringify(kind);
+  const group = groups.get(id) ?? { ...kind, entries: [], unexpired: 0, serials: [] };
+  groups.set(id, group);
+  group.entries.push(entry.leaf);
+  // What has no expiry, as a DSSE envelope, is NaN here and never expires.
+  if (Number(entry.inputs?.['expires']) <= now) return;
+  group.unexpired++;
+  const { serial } = (entry.detail?.['certificate'] ?? {}) as { readonly serial?: string };
+  if (serial !== undefined) group.serials.push(serial);
+}

@@ -1,0 +1,38 @@
+/** What the reviews share: the policy that they go by, and how they print a list. */
+
+import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
+import type { GetAccessResponse__Output } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
+import { readWhole } from '../../input/files.ts';
+import { loadedPolicy } from '../../input/policy-file.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { table } from '../../shared/output.ts';
+
+export type Access = GetAccessResponse__Output;
+
+/** That of `--policy`, or else the one in force. @throws CliError */
+export async function reviewedPolicy(
+  context: CliContext,
+  file: string | undefined,
+  access: Access | undefined,
+): Promise<ReturnType<typeof loadedPolicy>> {
+  const administrators = access?.administrators;
+  if (file !== undefined)
+    return loadedPolicy(await readWhole(context, file, MAX_POLICY_BYTES), { file, administrators });
+  if (access === undefined)
+    throw new CliError(EXIT.usage, 'a copy of the log does not have the policy: give it with --policy');
+  return loadedPolicy(access.policy, { file: 'the policy in force', administrators, isInForce: true });
+}
+
+const SHOWN = 50;
+
+/** Empty without rows. */
+export function section<Row>(
+  title: string,
+  head: readonly string[],
+  rows: readonly Row[],
+  cells: (row: Row) => readonly (string | number)[],
+): string {
+  if (rows.length === 0) return '';
+  const more = rows.length > SHOWN ? `and ${rows.length - SHOWN} more: --json has all\n` : '';
+  return `\n${title} (${rows.length}):\n${table(head, rows.slice(0, SHOWN).map(cells))}${more}`;
+}

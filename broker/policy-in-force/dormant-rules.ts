@@ -1,0 +1,128 @@
+/**
+ * Freezes rules that have allowed nothing for their `dormant-after`. The log is the only record of that, so a restart or a
+ * restored state does not begin the time anew.
+ */
+
+import type { PolicySet } from '../../policy/decision.ts';
+import { formatDuration } from '../../policy/names/duration.ts';
+import type { AuditLog } from '../audit/entry/entry.ts';
+import { allEntries, firstEntries, type Questions } from '../audit/question/questions.ts';
+import { recordedChange } from '../failure/recorded-change.ts';
+import type { Freezes } from '../state/freezes.ts';
+import type { Log } from '../telemetry/log.ts';
+
+interface DormantRulesOptions {
+  readonly policy: { readonly current: Pick<PolicySet, 'allowRules' | 'maxClockDoubtMs'> };
+  readonly freezes: Freezes;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly reader: { questions(options: { signal: AbortSignal }): Questions };
+  readonly clock: { now(): number; doubtMs(): number };
+  readonly log: Log;
+}
+
+const LOOK_EVERY_MS = 60_000;
+const DAY_MS = 86_400_000;
+const OWN = { subject: 'lastmile', decision: 'allow' } as const;
+/** Written daily for an unused rule. Its `since` carries the time of the last use beyond the retention of that use's entry. */
+const IDLE = { kind: 'policy', operation: 'rule.idle' } as const;
+
+export class DormantRules implements AsyncDisposable {
+  readonly #options: DormantRulesOptions;
+  readonly #ended = new AbortController();
+  readonly #timer = setInterval(() => void this.look(), LOOK_EVERY_MS).unref();
+  /** Nothing is due for a rule before this moment. By the rule of one policy: the next policy's are looked at anew. */
+  readonly #restsUntil = new WeakMap<object, number>();
+  #looking: Promise<void> | undefined;
+
+  constructor(options: DormantRulesOptions) {
+    this.#options = options;
+  }
+
+  /** Never rejects: what fails is in the operator's log, and is tried again. */
+  look(): Promise<void> {
+    this.#looking ??= this.#lookAtAll().finally(() => {
+      this.#looking = undefined;
+    });
+    return this.#looking;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    clearInterval(this.#timer);
+    this.#ended.abort();
+    await this.#looking;
+  }
+
+  async #lookAtAll(): Promise<void> {
+    const { policy, clock, log } = this.#options;
+    for (const [id, rule] of policy.current.allowRules) {
+      if (rule.dormantAfterMs === undefined || clock.now() < (this.#restsUntil.get(rule) ?? 0)) continue;
+      try {
+        if (this.#mayAct(id, rule)) await this.#lookAt(id, rule, rule.dormantAfterMs);
+      } catch (error) {
+        if (this.#ended.signal.aborted) return;
+        log('warn', 'whether a rule is dormant cannot be settled', { rule: id, error: String(error) });
+      }
+    }
+  }
+
+  /** Not by a clock in doubt: one that has jumped ahead would freeze every rule at once. */
+  #mayAct(id: string, rule: object): boolean {
+    const { policy, clock, freezes } = this.#options;
+    const { allowRules, maxClockDoubtMs } = policy.current;
+    return (
+      !this.#ended.signal.aborted &&
+      allowRules.get(id) === rule &&
+      !freezes.rules.has(id) &&
+      clock.doubtMs() <= maxClockDoubtMs
+    );
+  }
+
+  async #lookAt(id: string, rule: object, dormantAfterMs: number): Promise<void> {
+    const { audit, clock, freezes, log } = this.#options;
+    const signs = await this.#signs(id);
+    if (!this.#mayAct(id, rule)) return;
+    const now = clock.now();
+    const idleSince = signs.idleSince || now;
+    const since = new Date(idleSince).toISOString();
+    if (now - idleSince >= dormantAfterMs) {
+      const why = `dormant: not used since ${since}, and dormant-after is ${formatDuration(dormantAfterMs)}`;
+      const detail = { what: 'rule', whom: id, why };
+      await recordedChange(audit, { ...OWN, kind: 'freeze', operation: 'rule.dormant', detail }, () =>
+        freezes.put({
+          kind: 'rule',
+          subject: id,
+          reason: why,
+          by: OWN.subject,
+          since: new Date(now).toISOString(),
+        }),
+      );
+      log('warn', 'a dormant rule is frozen', { rule: id, since });
+    } else if (now - signs.notedAt >= DAY_MS) {
+      await audit.append({ ...OWN, ...IDLE, rule: id, detail: { since } });
+    } else {
+      this.#restsUntil.set(rule, Math.min(idleSince + dormantAfterMs, signs.notedAt + DAY_MS));
+    }
+  }
+
+  /** Since when the rule is unused, and when the log said so last: milliseconds of the Unix epoch, 0 where it says nothing. */
+  async #signs(rule: string): Promise<{ readonly idleSince: number; readonly notedAt: number }> {
+    const log = this.#options.reader.questions({ signal: this.#ended.signal });
+    const [note] = (await firstEntries(log, { ...IDLE, rule }, { limit: 1 })).entries;
+    const noted = note === undefined ? undefined : String(note.entry.detail?.['since']);
+    let latest = 0;
+    // By time and not by leaf index: a use may have come between the question for a note and its entry.
+    for await (const { entry } of allEntries(log, { kind: 'unfreeze', since: noted })) {
+      const { what, whom } = entry.detail ?? {};
+      if (what === 'rule' && whom === rule) latest = Math.max(latest, Date.parse(entry.time));
+    }
+    const [use] = (
+      await firstEntries(log, { kind: 'key-use', decision: 'allow', rule, since: noted }, { limit: 1 })
+    ).entries;
+    const orLater = (...times: (string | undefined)[]): number =>
+      Math.max(latest, ...times.map((time) => (time === undefined ? 0 : Date.parse(time))));
+    return {
+      idleSince: orLater(use?.entry.time, noted),
+      notedAt: orLater(use?.entry.time, note?.entry.time),
+    };
+  }
+}

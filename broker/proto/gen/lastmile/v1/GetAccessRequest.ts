@@ -1,0 +1,8 @@
+// Original file: broker/proto/lastmile/v1/audit.proto
+
+
+export interface GetAccessRequest {
+}
+
+export interface GetAccessRequest__Output {
+}

@@ -1,0 +1,10 @@
+// Original file: broker/proto/lastmile/v1/audit.proto
+
+
+export interface RecordRelintRequest {
+  'summary'?: (string);
+}
+
+export interface RecordRelintRequest__Output {
+  'summary': (string);
+}

@@ -1,0 +1,51 @@
+import { expect, it } from 'vitest';
+import type { CertificateProfile } from './certificate-profile.ts';
+import { profileGaps } from './relint.ts';
+import { certificateRequest } from './sign-certificate.ts';
+
+const PROFILE: CertificateProfile = {
+  id: 'root',
+  issuer: 'self',
+  subject: { CN: '*' },
+  names: { dns: ['*.example.org'] },
+  validity: { max: 3600 },
+  keyUsage: ['keyCertSign'],
+  extKeyUsage: ['serverAuth'],
+  ca: { pathLength: 1 },
+};
+const names = { dns: ['a.example.org'], uri: [], email: [], ip: [] };
+const applicant = {
+  kind: 'public-key',
+  spki: new Uint8Array(),
+  subject: [{ type: 'CN', value: 'Root' }],
+  names,
+} as const;
+const { facts } = certificateRequest(
+  { key: 'ca', version: 0, algorithm: '', profile: 'root', applicant, lifetimeSeconds: 0 },
+  PROFILE,
+  0,
+);
+
+it('a certificate fits the profile that made it, however that spells its purposes', () => {
+  expect(profileGaps(PROFILE, facts)).toEqual([]);
+  expect(profileGaps({ ...PROFILE, extKeyUsage: ['1.3.6.1.5.5.7.3.1'] }, facts)).toEqual([]);
+});
+
+it.each<[Partial<CertificateProfile>, string]>([
+  [{ subject: { CN: 'Other' } }, 'this CN'],
+  [{ subject: { O: 'Example', CN: '*' } }, 'lacks an attribute'],
+  [{ names: { dns: ['b.example.org'] } }, 'DNS name'],
+  [{ validity: { max: 3599 } }, 'at most 3599 seconds'],
+  [{ keyUsage: ['keyCertSign', 'cRLSign'] }, 'keyUsage'],
+  [{ extKeyUsage: [] }, 'extKeyUsage'],
+  [{ ca: { pathLength: 0 } }, 'shorter path'],
+])('not one with %j', (change, words) => {
+  expect(profileGaps({ ...PROFILE, ...change }, facts)).toEqual([expect.stringContaining(words)]);
+});
+
+it('nor one that is gone, or wants a proof of possession that nobody gave', () => {
+  expect(profileGaps(undefined, facts)).toEqual(['the profile is gone']);
+  expect(profileGaps(PROFILE, { ...facts, possession: 'none' })).toEqual([
+    expect.stringContaining('possession'),
+  ]);
+});

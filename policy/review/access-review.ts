@@ -1,0 +1,124 @@
+/** Who could, by a policy, against who did, by a log. */
+
+import type { LoadedRule } from '../load/load-rule.ts';
+import { PatternIndex } from '../rule/pattern-index.ts';
+import type { Permissions } from './permissions.ts';
+
+/** Allowed uses of one kind. `uses` is of the period; `lastUsed` (RFC 3339) is of the whole log, and empty for never. */
+export interface Usage {
+  readonly workload: string;
+  readonly key: string;
+  readonly operation: string;
+  readonly uses: number;
+  readonly lastUsed: string;
+}
+
+type Activity = Pick<Usage, 'uses' | 'lastUsed'>;
+type Granted = Usage & { readonly rules: string[] };
+
+export interface SeenAccess {
+  /** Everybody that the log names, refused ones too. */
+  readonly workloads: readonly string[];
+  readonly usage: readonly Usage[];
+  readonly rules: ReadonlyMap<string, Activity>;
+}
+
+interface AccessReview {
+  /** Allow rules that decided no use in the period. Not those with `verify`, of which the log knows nothing. */
+  readonly unusedRules: readonly {
+    readonly rule: string;
+    readonly lastUsed: string;
+    readonly isEmergency: boolean;
+  }[];
+  /** The longest unused first. */
+  readonly unused: readonly Granted[];
+  /** Wildcards also admit identities that no list here has: `known` is how many that the log or the policy names. */
+  readonly wildcards: readonly { readonly rule: string; readonly pattern: string; readonly known: number }[];
+  /** Done in the period, and not possible today. */
+  readonly withdrawn: readonly Usage[];
+  readonly used: readonly Granted[];
+  /** `verify` needs no token and leaves no entries. */
+  readonly unrecorded: readonly Granted[];
+}
+
+const NEVER: Activity = { uses: 0, lastUsed: '' };
+
+/** @param now milliseconds of the Unix epoch: rules that have ended by then grant nothing */
+export function reviewAccess(permissions: Permissions, seen: SeenAccess, now: number): AccessReview {
+  const grants = ({ effect, dynamic }: LoadedRule): boolean =>
+    effect === 'allow' &&
+    Math.max(dynamic?.schedule.notAfter ?? Number.POSITIVE_INFINITY, dynamic?.observeUntil ?? 0) > now;
+  const rules = permissions.loaded.rules.filter(grants);
+  const named = rules.flatMap(({ workloads }) =>
+    workloads.filter(({ exact }) => exact).map(({ text }) => text),
+  );
+  const workloads = [...new Set([...seen.workloads, ...named])].sort();
+  const usage = Map.groupBy(seen.usage, idOf);
+  const granted = new Map<string, Granted>();
+  for (const workload of workloads) {
+    for (const { key, operation, rule } of permissions.of(workload)) {
+      if (!grants(rule)) continue;
+      const id = idOf({ workload, key, operation });
+      const row = granted.get(id) ?? { workload, key, operation, ...sum(usage.get(id) ?? []), rules: [] };
+      row.rules.push(rule.id);
+      granted.set(id, row);
+    }
+  }
+  const {
+    unused = [],
+    used = [],
+    unrecorded = [],
+  } = Object.groupBy(granted.values(), ({ operation, uses }) => {
+    if (operation === 'verify') return 'unrecorded';
+    return uses === 0 ? 'unused' : 'used';
+  });
+  return {
+    unusedRules: rules
+      .filter(
+        ({ id, operations }) => (seen.rules.get(id) ?? NEVER).uses === 0 && !operations.includes('verify'),
+      )
+      .map(({ id, dynamic }) => ({
+        rule: id,
+        lastUsed: (seen.rules.get(id) ?? NEVER).lastUsed,
+        isEmergency: dynamic?.quorum?.emergency === true,
+      }))
+      .sort(byLastUse),
+    unused: unused.sort(byLastUse),
+    wildcards: wildcardsOf(rules, workloads),
+    withdrawn: [...usage]
+      .filter(([id]) => !granted.has(id))
+      .map(([, rows]) => ({ ...rows[0]!, ...sum(rows) }))
+      .filter(({ uses }) => uses > 0),
+    used: used.sort((a, b) => b.uses - a.uses),
+    unrecorded,
+  };
+}
+
+function wildcardsOf(rules: readonly LoadedRule[], workloads: readonly string[]): AccessReview['wildcards'] {
+  const index = new PatternIndex();
+  const rows: { rule: string; pattern: string; known: number }[] = [];
+  for (const rule of rules) {
+    for (const pattern of rule.workloads.filter(({ exact }) => !exact)) {
+      index.add(pattern, rows.length);
+      rows.push({ rule: rule.id, pattern: pattern.text, known: 0 });
+    }
+  }
+  for (const workload of workloads)
+    for (const i of index.find(workload.split('/').slice(2))) rows[i]!.known++;
+  return rows.sort((a, b) => a.known - b.known);
+}
+
+function idOf({ workload, key, operation }: Omit<Usage, keyof Activity>): string {
+  return `${workload} ${key} ${operation}`;
+}
+
+function sum(rows: readonly Activity[]): Activity {
+  return rows.reduce(
+    (a, b) => ({ uses: a.uses + b.uses, lastUsed: (byLastUse(a, b) > 0 ? a : b).lastUsed }),
+    NEVER,
+  );
+}
+
+function byLastUse(a: { readonly lastUsed: string }, b: { readonly lastUsed: string }): number {
+  return a.lastUsed < b.lastUsed ? -1 : Number(a.lastUsed > b.lastUsed);
+}

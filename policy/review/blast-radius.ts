@@ -1,0 +1,127 @@
+/** What the thief of a workload's identity could do in a stretch of time: an upper bound, never an estimate. */
+
+import { burstOf, EXACT_UP_TO } from '../counting/smooth-window.ts';
+import type { Limit, Operation } from '../decision.ts';
+import type { DynamicParts, LoadedRule } from '../load/load-rule.ts';
+import { formatDuration } from '../names/duration.ts';
+import { quorumWords } from '../rule/quorum-words.ts';
+import { isOpenAtInstant } from '../rule/windows.ts';
+import type { Permission } from './permissions.ts';
+
+/** Milliseconds of the Unix epoch; `to` is outside. */
+export interface Period {
+  readonly from: number;
+  readonly to: number;
+}
+
+interface Reach {
+  readonly key: string;
+  readonly operation: Operation;
+  readonly rule: string;
+  /** How much of the period the rule is open, and no deny rule closes it by time alone. */
+  readonly openMs: number;
+  /** Absent: no limit. Counters are taken to be untouched at the start. */
+  readonly maxCalls?: number | undefined;
+  readonly maxBytes?: number | undefined;
+  /** Who has to agree, in words; empty: nobody. */
+  readonly quorum: string;
+  /** What else a request has to meet, in words. The bounds take it that the thief meets all of it. */
+  readonly terms: readonly string[];
+}
+
+const MINUTE_MS = 60_000;
+
+export function reachOf({ key, operation, rule, denies }: Permission, period: Period): Reach {
+  const open = openPieces(rule, denies, period);
+  const spanMs = (open.at(-1)?.to ?? 0) - (open[0]?.from ?? 0);
+  const isObserved = (rule.dynamic?.observeUntil ?? 0) > period.from;
+  const enforced = isObserved ? undefined : rule.dynamic;
+  const most = (unit: Limit['unit']): number | undefined => {
+    // A limit by subject has a counter for each subject whose token the thief finds.
+    const limits = (enforced?.limits ?? []).filter((limit) => limit.unit === unit && limit.by !== 'subject');
+    if (open.length === 0) return 0;
+    return limits.length === 0 ? undefined : Math.min(...limits.map((limit) => mostWithin(limit, spanMs)));
+  };
+  const conditional = new Set(denies.flat().filter(({ dynamic }) => dynamic?.when !== undefined));
+  return {
+    key,
+    operation,
+    rule: rule.id,
+    openMs: open.reduce((sum, { from, to }) => sum + to - from, 0),
+    maxCalls: most('calls'),
+    maxBytes: most('bytes'),
+    quorum: enforced?.quorum === undefined ? '' : quorumWords(enforced.quorum),
+    terms: [
+      ...(isObserved ? ['the rule only observes, and refuses nothing'] : []),
+      ...(enforced === undefined ? [] : termsOf(enforced, operation, spanMs)),
+      ...[...conditional].map(({ id }) => `unless ${id} denies it`),
+    ],
+  };
+}
+
+function openPieces({ dynamic }: LoadedRule, denies: Permission['denies'], period: Period): Period[] {
+  const parts = [dynamic, ...denies.flat().map((deny) => deny.dynamic)].filter((part) => part !== undefined);
+  const edges = parts.flatMap(({ schedule, observeUntil }) => [
+    schedule.notBefore ?? 0,
+    schedule.notAfter ?? 0,
+    observeUntil ?? 0,
+  ]);
+  // Windows open and close on whole minutes.
+  if (parts.some(({ schedule }) => schedule.windows.length > 0))
+    for (let at = period.from - (period.from % MINUTE_MS); at < period.to; at += MINUTE_MS) edges.push(at);
+  const starts = [period.from, ...edges.filter((at) => period.from < at && at < period.to)].sort(
+    (a, b) => a - b,
+  );
+  const allows = (at: number): boolean =>
+    dynamic === undefined || at < (dynamic.observeUntil ?? 0) || isOpenAtInstant(dynamic.schedule, at);
+  const closes = ({ dynamic: deny }: LoadedRule, at: number): boolean =>
+    deny === undefined || (deny.when === undefined && isOpenAtInstant(deny.schedule, at));
+  return starts
+    .map((from, i) => ({ from, to: starts[i + 1] ?? period.to }))
+    .filter(({ from }) => allows(from) && denies.some((rules) => !rules.some((deny) => closes(deny, from))));
+}
+
+/** By what `SmoothWindow` and `FixedWindow` promise. */
+function mostWithin(limit: Limit, spanMs: number): number {
+  const { max, perMs, window } = limit;
+  if (perMs === undefined) return max;
+  const windows = Math.ceil(spanMs / perMs);
+  // A fixed window that began earlier may end at any moment.
+  if (window === 'fixed') return max * (windows + 1);
+  const smooth = windows * (max <= EXACT_UP_TO ? max : Math.ceil(max * 1.05));
+  const burst = burstOf(limit);
+  return burst === undefined ? smooth : Math.min(smooth, burst + Math.floor((max * spanMs) / perMs));
+}
+
+const CONSTRAINED: { readonly [operation in Operation]?: keyof DynamicParts['typed'] } = {
+  'sign-jwt': 'jwt',
+  'sign-certificate': 'certificate',
+  'sign-dsse': 'dsse',
+};
+
+function termsOf(
+  { evidence, identity, typed, when, guards, limits }: DynamicParts,
+  operation: Operation,
+  spanMs: number,
+): string[] {
+  const type = CONSTRAINED[operation];
+  const shown = identity?.evidence;
+  const terms = [
+    evidence.length > 0 && `evidence ${evidence.join(' and ')}`,
+    shown?.issuers && `evidence from ${shown.issuers.join(' or ')}`,
+    shown?.strength && `evidence that is ${shown.strength}`,
+    shown?.maxAgeMs && `evidence at most ${formatDuration(shown.maxAgeMs)} old`,
+    shown?.refusesBearer && 'no bearer token',
+    identity?.needsProof && "a proof by the workload's key",
+    identity?.subjects && `on behalf of ${identity.subjects.map(({ text }) => text).join(' or ')}`,
+    ...Object.entries((type && typed[type]) ?? {}).map(([name, value]) =>
+      typeof value === 'number' ? `valid for ${formatDuration(value)} at most` : value && `${name} ${value}`,
+    ),
+    when && `when ${when}`,
+    ...guards.map(({ kind, expression }) => `${kind} ${expression}`),
+    ...limits.map(
+      (limit) => limit.by === 'subject' && `${mostWithin(limit, spanMs)} ${limit.unit} for each subject`,
+    ),
+  ];
+  return terms.filter((term) => typeof term === 'string');
+}

@@ -1,0 +1,76 @@
+/** Spells a policy out for the keys that exist: which workload may do what with which of them, and by which rules. */
+
+import { compileLoadedPolicy } from '../decide/compile.ts';
+import type { Operation, PolicySet } from '../decision.ts';
+import type { LoadedPolicy } from '../load/load.ts';
+import type { LoadedRule } from '../load/load-rule.ts';
+import { matchesPattern } from '../rule/pattern.ts';
+
+/** An operation that some version of a key can do now. */
+export interface KeyAbility {
+  readonly key: string;
+  readonly operation: string;
+  readonly algorithms: readonly string[];
+  /** Its catalog entry lets it sign bare bytes, whatever rules of typed signing say. */
+  readonly rawSigning: boolean;
+}
+
+/** One allow rule's grant of one operation on one key; the key is empty for `random`. */
+export interface Permission {
+  readonly key: string;
+  readonly operation: Operation;
+  readonly rule: LoadedRule;
+  /** For each algorithm that the rule allows, the deny rules that may match at some time or for some request. */
+  readonly denies: readonly (readonly LoadedRule[])[];
+}
+
+const RANDOM: KeyAbility = { key: '', operation: 'random', algorithms: [''], rawSigning: false };
+const ANY_IDENTITY = { now: 0, clockDoubtMs: 0, evidence: [] };
+
+/** Which rules concern a request is asked of the compiled policy, so that a review cannot differ from a decision. */
+export class Permissions {
+  readonly loaded: LoadedPolicy;
+  readonly #policy: PolicySet;
+  readonly #abilities: readonly KeyAbility[];
+  readonly #rules: ReadonlyMap<string, LoadedRule>;
+  readonly #named = new Map<LoadedRule, readonly KeyAbility[]>();
+
+  /** @throws PolicyError */
+  constructor(loaded: LoadedPolicy, abilities: readonly KeyAbility[]) {
+    this.loaded = loaded;
+    this.#policy = compileLoadedPolicy(loaded, '');
+    this.#rules = new Map(loaded.rules.map((rule) => [rule.id, rule]));
+    this.#abilities = abilities.filter(
+      ({ key, operation, rawSigning }) =>
+        operation !== 'sign' || rawSigning || this.#policy.takesRawSigning(key),
+    );
+  }
+
+  /** Without those that a deny rule takes away for good. */
+  *of(spiffeId: string): Generator<Permission> {
+    for (const { id } of this.#policy.ownRules(spiffeId, ANY_IDENTITY)) {
+      const rule = this.#rules.get(id)!;
+      for (const { key, algorithms, ...ability } of this.#namedBy(rule)) {
+        const operation = rule.operations.find((name) => name === ability.operation);
+        if (operation === undefined) continue;
+        const denies = algorithms
+          .map((algorithm) => this.#policy.concerning({ spiffeId, key, operation, algorithm }))
+          .filter((ids) => ids.includes(id))
+          .map((ids) => ids.map((other) => this.#rules.get(other)!).filter(({ effect }) => effect === 'deny'))
+          .filter((rules) => rules.every(({ dynamic }) => dynamic !== undefined));
+        if (denies.length > 0) yield { key, operation, rule, denies };
+      }
+    }
+  }
+
+  #namedBy(rule: LoadedRule): readonly KeyAbility[] {
+    if (rule.operations.includes('random')) return [RANDOM];
+    const named =
+      this.#named.get(rule) ??
+      this.#abilities.filter(({ key }) =>
+        rule.keys.some((pattern) => matchesPattern(pattern, key.split('/'))),
+      );
+    this.#named.set(rule, named);
+    return named;
+  }
+}

@@ -1,0 +1,166 @@
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+import { compileLoadedPolicy } from '../decide/compile.ts';
+import type { KeyUseQuestion } from '../decision.ts';
+import { loadPolicy } from '../load/load.ts';
+import { PolicyPlayer } from '../replay/replay-player.ts';
+import { reviewAccess } from './access-review.ts';
+import { reachOf } from './blast-radius.ts';
+import { Permissions } from './permissions.ts';
+import { timeless } from './timeless.ts';
+
+const API = 'spiffe://example.org/api';
+const IDLE = 'spiffe://example.org/idle';
+const NOON = Date.parse('2026-03-02T12:00:00Z');
+const MINUTE = 60_000;
+const HOUR = { from: NOON, to: NOON + 60 * MINUTE };
+const ABILITIES = ['a', 'b'].flatMap((key) =>
+  ['sign', 'verify', 'sign-jwt'].map((operation) => ({
+    key,
+    operation,
+    algorithms: ['RS256', 'PS256'],
+    rawSigning: key === 'b',
+  })),
+);
+
+const policyOf = (...rules: object[]) =>
+  loadPolicy(
+    Buffer.from(
+      JSON.stringify({
+        version: 1,
+        rules: rules.map((more, i) => ({
+          id: `r${i}`,
+          workloads: [API],
+          keys: ['a'],
+          operations: ['sign'],
+          ...more,
+        })),
+      }),
+    ),
+    {},
+  );
+const reaches = (...rules: object[]) =>
+  [...new Permissions(policyOf(...rules), ABILITIES).of(API)].map((one) => reachOf(one, HOUR));
+const between = (from: string, to: string) => ({ windows: [{ from, to, zone: 'UTC' }] });
+const asked = (now: number): KeyUseQuestion => ({
+  spiffeId: API,
+  key: 'a',
+  operation: 'sign',
+  algorithm: 'RS256',
+  circumstances: {
+    now,
+    clockDoubtMs: 0,
+    bytes: 1,
+    content: 'message',
+    version: 0,
+    evidence: [],
+    peerAddress: '',
+  },
+});
+
+describe('the blast radius', () => {
+  it('has no key that is denied for good, and keeps one of which an algorithm is left', () => {
+    expect(reaches({ keys: ['*'] }, { effect: 'deny' })).toMatchObject([{ key: 'b', maxCalls: undefined }]);
+    expect(reaches({}, { effect: 'deny', algorithms: ['RS256'] })).toMatchObject([{ key: 'a' }]);
+  });
+
+  it('has bare signing with a typed key only where the catalog allows it', () => {
+    expect(
+      reaches({ keys: ['*'], operations: ['sign', 'sign-jwt'] }).map(
+        ({ key, operation }) => `${operation} ${key}`,
+      ),
+    ).toEqual(['sign-jwt a', 'sign b', 'sign-jwt b']);
+  });
+
+  it('counts the open time alone, and does not rely on a deny rule with a condition', () => {
+    const rule = { ...between('12:30', '18:00'), limits: [{ max: 10, per: '1m', by: 'key' }] };
+    const deny = { effect: 'deny', ...between('12:50', '14:00') };
+    expect(reaches(rule, deny)).toMatchObject([{ openMs: 20 * MINUTE, maxCalls: 200, terms: [] }]);
+    expect(reaches(rule, { ...deny, when: 'request.bytes > 9' })).toMatchObject([
+      { maxCalls: 300, terms: ['unless r1 denies it'] },
+    ]);
+    expect(reaches(between('13:00', '14:00'))).toMatchObject([{ openMs: 0, maxCalls: 0 }]);
+  });
+
+  it('takes no limit from a rule that only observes, or that counts by subject', () => {
+    const limits = [{ max: 1, per: '1d', by: 'key' }];
+    expect(
+      reaches({ ...between('13:00', '14:00'), limits, mode: 'observe', until: '2026-03-02T12:10:00Z' }),
+    ).toMatchObject([{ openMs: 10 * MINUTE, maxCalls: undefined }]);
+    expect(reaches({ limits: [{ ...limits[0], by: 'subject' }] })).toMatchObject([
+      { maxCalls: undefined, terms: ['1 calls for each subject'] },
+    ]);
+  });
+
+  it('is never exceeded by a thief who takes all that the policy gives', () => {
+    const limit = fc.record({
+      max: fc.integer({ min: 5, max: 120 }),
+      per: fc.constantFrom('7m', '30m', '1h', '1d'),
+      by: fc.constant('key'),
+    });
+    const shape = fc.constantFrom({}, { window: 'fixed' }, { burst: 3 }, { per: 'life' });
+    fc.assert(
+      fc.property(limit, shape, fc.integer({ min: 10, max: 59 }), (some, more, minute) => {
+        const rules = [
+          { limits: [{ ...some, ...more }] },
+          { effect: 'deny', ...between(`12:${minute}`, '13:00') },
+        ];
+        const player = new PolicyPlayer(compileLoadedPolicy(policyOf(...rules), ''));
+        player.play(asked(NOON - 5 * MINUTE));
+        let taken = 0;
+        for (let now = HOUR.from; now < HOUR.to; now += 20_000)
+          while (player.play(asked(now)).effect === 'allow') taken++;
+        expect(taken).toBeGreaterThan(0);
+        expect(taken).toBeLessThanOrEqual(reaches(...rules)[0]!.maxCalls!);
+      }),
+    );
+  });
+});
+
+it('an access review tells unused from used, unrecorded and withdrawn', () => {
+  const policy = policyOf(
+    { workloads: ['spiffe://example.org/*'] },
+    { workloads: [IDLE], keys: ['b'] },
+    { operations: ['verify'] },
+    { keys: ['b'], 'not-after': '2026-03-02T00:00:00Z' },
+  );
+  const use = { workload: API, key: 'a', operation: 'sign', uses: 2, lastUsed: '2026-03-01' };
+  const usage = [use, use, { ...use, key: 'b' }, { ...use, workload: IDLE, uses: 0, lastUsed: '2025-01-01' }];
+  expect(
+    reviewAccess(
+      new Permissions(policy, ABILITIES),
+      { workloads: [API], usage, rules: new Map([['r0', use]]) },
+      NOON,
+    ),
+  ).toMatchObject({
+    unusedRules: [{ rule: 'r1', lastUsed: '' }],
+    unused: [
+      { workload: IDLE, key: 'b', lastUsed: '' },
+      { workload: IDLE, key: 'a', lastUsed: '2025-01-01' },
+    ],
+    used: [{ workload: API, key: 'a', uses: 4, rules: ['r0'] }],
+    withdrawn: [{ workload: API, key: 'b' }],
+    unrecorded: [{ operation: 'verify' }],
+    wildcards: [{ rule: 'r0', known: 2 }],
+  });
+});
+
+it.each([
+  [
+    'allow',
+    'a rule that began since',
+    [{ 'not-before': '2026-03-02T00:00:00Z', ...between('01:00', '02:00') }],
+  ],
+  ['deny', 'a rule that has ended', [{ 'not-after': '2026-03-02T00:00:00Z' }]],
+  ['deny', 'a deny rule that began since', [{}, { effect: 'deny', 'not-before': '2026-03-02T00:00:00Z' }]],
+  ['allow', 'a deny rule about the time of day', [{ effect: 'deny', ...between('11:00', '13:00') }, {}]],
+  [
+    'deny',
+    'a rule that only observes',
+    [{ when: 'request.bytes > 9', mode: 'observe', until: '2026-03-03T00:00:00Z' }],
+  ],
+])("yesterday's signature gets %s from %s", (effect, _what, rules) => {
+  expect(
+    compileLoadedPolicy(timeless(policyOf(...rules), NOON), '').decide(asked(NOON - 1440 * MINUTE)).effect,
+  ).toBe(effect);
+});

@@ -1,0 +1,127 @@
+/** Access review, blast radius and relint against a whole broker. The real linters are in test/counterparts/slow. */
+
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { RunningInstance } from '../../fakes/instance.ts';
+import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { startReviewed } from '../../fakes/reviewed-instance.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+let instance: RunningInstance;
+beforeAll(async () => {
+  instance = await startReviewed();
+});
+afterAll(() => instance?.stop());
+
+const path = (name: string): string => join(instance.directory, name);
+const type = (line: string) => {
+  const at = line.includes('--directory') ? [] : ['--instance', instance.directory];
+  return typeIn(instance.directory, [...line.split(' '), ...at], '', { PATH: path('bin') });
+};
+async function report(line: string, code = 0) {
+  const ended = await type(`${line} --json`);
+  expect(ended.code, ended.err).toBe(code);
+  return JSON.parse(ended.out);
+}
+
+it('the access review puts what nobody used first, of a broker and of its files', async () => {
+  const expected = {
+    unusedRules: [{ rule: 'forgotten' }, { rule: 'releases' }],
+    used: [
+      { workload: PAYMENTS, key: 'r/jwt', uses: 2 },
+      { key: 'r/ca', uses: 1 },
+    ],
+  };
+  expect(await report('audit access-review')).toMatchObject({
+    ...expected,
+    unused: [{ key: 'r/box', operation: 'decrypt' }, { key: 'r/release' }],
+  });
+  expect((await type('audit access-review')).out).toMatch(
+    /Unused rules.*Unused permissions.*Used permissions/s,
+  );
+  await report('audit checkpoint');
+  expect(await report('audit access-review --directory audit --policy policy.yaml')).toMatchObject(expected);
+});
+
+it('the blast radius has limits, approvals that are given, and frozen rules', async () => {
+  await using client = await workload(instance, 'payments');
+  const { metadata } = await refusal(
+    client.sign({ key: 'r/release', algorithm: 'ES256', message: Buffer.from('a') }),
+  );
+  await report(`approvals approve ${metadata['approval']} --as ann --jws-key approvers/ann.pem --yes`);
+  await report('freeze rule certifies --reason test');
+  expect((await type('freeze rule certifeis --reason test')).code).toBe(1);
+  expect((await report(`policy blast-radius ${PAYMENTS}`)).workloads).toMatchObject([
+    {
+      alone: [
+        { operation: 'decrypt', key: 'r/box' },
+        { key: 'r/jwt', maxCalls: 600, terms: ['valid for 2h at most'] },
+      ],
+      approved: [{ key: 'r/release', uses: 5, anyContent: true }],
+      withApprovers: [{ key: 'r/release' }],
+      stopped: [{ key: 'r/ca', stoppedBy: 'the rule is frozen' }],
+    },
+  ]);
+  expect((await type(`policy blast-radius ${PAYMENTS} spiffe://example.org/nobody`)).out).toMatch(
+    /no limit.*600 calls.*nobody\nnothing/s,
+  );
+});
+
+it('relint finds what a stricter policy would not sign, and a role sees its own part alone', async () => {
+  expect(await report('audit relint --since 1h')).toMatchObject({ signatures: 3, findings: [] });
+  writeFileSync(
+    path('strict.yaml'),
+    readFileSync(path('policy.yaml'), 'utf8')
+      .replace('maxLifetime: 2h', 'maxLifetime: 1h')
+      .replace('max: 30d', 'max: 7d'),
+  );
+  const line = 'audit relint --since 1h --policy strict.yaml';
+  const jwt = {
+    by: 'rules',
+    key: 'r/jwt',
+    unexpired: 1,
+    what: expect.stringContaining('lifetime is over 1h'),
+  };
+  expect((await report(line, 4)).findings).toMatchObject([
+    jwt,
+    { by: 'profile', serials: [expect.any(String)] },
+  ]);
+  expect((await type(line)).out).toContain('3: 2 with findings');
+  expect(await report(`${line} --as ann`, 4)).toMatchObject({ scoped: true, findings: [jwt] });
+  expect((await type('audit access-review --as ann')).err).toContain('your role sees part of the log');
+});
+
+it('a linter is on record; none, one without a verdict and a missing certificate are no clean result', async () => {
+  const line = 'audit relint --since 1h --certificates';
+  expect((await type(`${line} issued`)).code).toBe(2);
+  mkdirSync(path('bin'));
+  const install = (verdict: string) =>
+    writeFileSync(path('bin/zlint'), `#!/bin/sh\n[ "$1" = -version ] && echo 3.0 || echo '${verdict}'`, {
+      mode: 0o755,
+    });
+  install('{}');
+  expect(await type(`${line} issued`)).toMatchObject({ code: 1, err: expect.stringContaining('no verdict') });
+  install('{"e_one":{"result":"error"},"e_two":{"result":"pass"}}');
+  expect(await report(`${line} bin`, 5)).toMatchObject({ linted: 0, notChecked: 1 });
+  writeFileSync(path('zlint.toml'), '[e_one]');
+  expect((await report(`${line} issued --zlint-config zlint.toml`, 4)).findings).toMatchObject([
+    { by: 'zlint', what: 'error e_one' },
+  ]);
+  await using admin = await operator(instance);
+  const [entry] = await entries(admin, { operation: 'Audit.RecordRelint' });
+  expect(entry).toMatchObject({
+    detail: { relint: { withFindings: 1, linters: [{ version: '3.0', configuration: '[e_one]' }] } },
+  });
+  for (const summary of ['{"a":0.5}', '[]', `{"a":${'['.repeat(99)}${']'.repeat(99)}}`])
+    expect((await refusal(admin.audit('RecordRelint', { summary }))).reason).toBe('REQUEST_INVALID');
+});
+
+it('content that was too large for its entry is said to be unchecked', async () => {
+  await using client = await workload(instance, 'payments');
+  await client.signJwt({ key: 'r/jwt', claims: { long: 'x'.repeat(3000) }, lifetimeSeconds: 60 });
+  expect(await report('audit relint --since 1h', 5)).toMatchObject({
+    findings: [],
+    unchecked: [{ key: 'r/jwt' }],
+  });
+});
