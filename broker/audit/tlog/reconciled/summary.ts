@@ -1,0 +1,77 @@
+/** What the entries of a log or a bundle say about reconciliation, for `audit verify`. */
+
+import {
+  AROUND,
+  BETWEEN,
+  describeFinding,
+  FINDING_OPERATION,
+  FINDINGS,
+  type FindingKind,
+  RECORD_OPERATION,
+} from './record.ts';
+
+/** Both operations begin so. */
+const MARK = Buffer.from(`"operation":"${RECORD_OPERATION}`);
+const SHOWN_FINDINGS = 20;
+
+/** Repeats the broker's word: the token's count is not in the log, so nobody can count again from it. */
+export class ReconciliationSummary {
+  /** Entries of findings, acknowledged or not. */
+  findings = 0;
+  readonly #shown: string[] = [];
+  /** By serial: what its newest record says. */
+  readonly #tokens = new Map<string, string>();
+  #workersUntil: string | undefined;
+
+  /** Takes any entry, oldest first; what is not JSON is the verifier's to report. */
+  addBytes(entry: Uint8Array): void {
+    const bytes = Buffer.from(entry.buffer, entry.byteOffset, entry.length);
+    if (!bytes.includes(MARK)) return;
+    try {
+      this.add(JSON.parse(bytes.toString()));
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+    }
+  }
+
+  /** Takes any parsed entry, oldest first. */
+  add(entry: unknown): void {
+    const { kind, operation, time, leaf, key, version, detail } = membersOf(entry);
+    if (kind !== 'token') return;
+    const { token, name, source, since, until, problem, finding, count } = membersOf(detail);
+    if (operation === RECORD_OPERATION) {
+      this.#workersUntil = text(time);
+      const state =
+        until === undefined
+          ? `not observable on token ${text(name)}`
+          : `token ${text(name)} was compared with its ${text(source)} from ${text(since)} to ${text(until)}`;
+      this.#tokens.set(text(token), problem === undefined ? state : `${state}; ${text(problem)}`);
+    } else if (operation === FINDING_OPERATION) {
+      this.findings += 1;
+      if (!Object.hasOwn(FINDINGS, text(finding))) return;
+      const id = key === undefined ? '' : `${text(key)}#${text(version)}`;
+      const what = describeFinding(finding as FindingKind, Number(text(count)), text(name), id);
+      if (this.#shown.push(`finding: ${what} (entry ${text(leaf)})`) > SHOWN_FINDINGS) this.#shown.shift();
+    }
+  }
+
+  /** Text from the log is in them: escape it for a terminal. */
+  lines(): readonly string[] {
+    const tokens = this.#tokens.size === 0 ? ['not observable'] : [...this.#tokens.values()];
+    const more = this.findings - this.#shown.length;
+    return [
+      `${BETWEEN}: ${this.#workersUntil === undefined ? 'no comparison on record' : `last compared ${this.#workersUntil}`}`,
+      ...tokens.map((state) => `${AROUND}: ${state}`),
+      ...this.#shown,
+      ...(more === 0 ? [] : [`${more} more findings of reconciliation are not shown`]),
+    ];
+  }
+}
+
+function membersOf(value: unknown): Readonly<Record<string, unknown>> {
+  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
+}
+
+function text(value: unknown): string {
+  return typeof value === 'string' || typeof value === 'number' ? String(value) : '?';
+}
