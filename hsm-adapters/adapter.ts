@@ -112,6 +112,8 @@ export interface OperationContext {
   readonly deadline: number;
   /** Aborted when the caller has gone: work not yet started is not done. */
   readonly signal?: CancelSignal | undefined;
+  /** A proof, a canary or a signature of the log's key: reconciliation expects no `key-use` entry for it. */
+  readonly isOwn?: true;
 }
 
 export interface SignOperation {

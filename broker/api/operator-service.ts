@@ -1,6 +1,8 @@
 /** Puts the methods of Admin and Audit together. */
 
+import type { Reconciler } from '../noticing/reconciler.ts';
 import { type AskedLog, serveQuestions } from './control/audit/question-service.ts';
+import { serveReconciliation } from './control/audit/reconciliation-service.ts';
 import { type ReviewServices, serveReviews } from './control/audit/review-service.ts';
 import { type AuditServices, serveAudit } from './control/audit-service.ts';
 import { type BrokerControl, serveBroker } from './control/broker-service.ts';
@@ -42,6 +44,7 @@ export interface OperatorServices
   readonly policies: () => PolicyVersions;
   readonly configuration: () => OperatorConfiguration;
   readonly clock: OperatorClock;
+  readonly reconciler?: Reconciler | undefined;
   /** Absent where no service runs, as in `lastmile init`. */
   readonly control?: BrokerControl | undefined;
 }
@@ -70,6 +73,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveTokens(methods, services);
   serveWorkers(methods, services);
   serveReadmission(methods, services);
+  if (services.reconciler !== undefined) serveReconciliation(methods, services.reconciler);
   serveFreezes(methods, services);
   serveReviews(methods, services);
   servePolicies(methods, services.policies, services);

@@ -50,6 +50,8 @@ export class Sequencer implements AuditLog {
   /** What is in it, and what proves that. */
   readonly reader: LogReader;
   readonly heads: LogHeads;
+  /** Hears of each entry when it has got its place, before it is durable. */
+  onPlaced: ((draft: EntryDraft) => void) | undefined;
   readonly #clock: Clock;
   readonly #limits: AuditLimits;
   readonly #warn: (message: string, error: unknown) => void;
@@ -296,6 +298,7 @@ export class Sequencer implements AuditLog {
       };
       try {
         bytes = this.#builder.add(draft, this.#clock.now(), resolve, reject);
+        this.onPlaced?.(draft);
       } catch (cause) {
         reject(new AuditError('AUDIT_UNAVAILABLE', 'the entry cannot be written', cause));
       }

@@ -11,6 +11,7 @@ import { quoteSource } from '../../policy/source/source-issue.ts';
 import { checkAttestation } from './attestation.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { checkCourier } from './pages-and-courier.ts';
+import { checkReconciliation } from './reconciliation.ts';
 import type { ConfigDocument } from './schema.ts';
 import { checkSinks } from './sinks.ts';
 import { checkTrustDomains } from './trust-domains.ts';
@@ -30,6 +31,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   if (document.audit.public_tiles && document.listen.publication === undefined)
     findings.add(['audit', 'public_tiles'], 'needs `listen.publication`, which serves them');
   checkTokens(document.tokens, findings);
+  checkReconciliation(document, findings);
   checkAttestation(document, findings);
   checkCourier(document, findings);
   checkSinks(document.audit.sinks, findings);

@@ -18,6 +18,7 @@ import type { FileFinding, Findings } from './files.ts';
 import { type HttpsListenerConfig, toDestination, toHttpsListener } from './pages-and-courier.ts';
 import { lookAtPlaces } from './place-checks.ts';
 import { type Place, placesOf } from './places.ts';
+import { type ReconciliationConfig, toReconciliation } from './reconciliation.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
 import { toSink } from './sinks.ts';
 import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
@@ -81,6 +82,7 @@ export interface LastmileConfig {
     readonly timeoutMs: number;
   };
   readonly tokens: readonly TokenConfig[];
+  readonly reconciliation: ReconciliationConfig;
   readonly isolation: {
     /** `users`: refuse to start where it cannot be. */
     readonly mode: 'users' | 'shared' | 'auto';
@@ -267,6 +269,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       groups: token.groups,
       hangLimitMs: token.hang_limit,
     })),
+    reconciliation: toReconciliation(document, at),
     isolation: {
       mode: isolation.mode ?? (document.profile === 'production' ? 'users' : 'auto'),
       uidBase: isolation.uid_base,

@@ -37,6 +37,7 @@ tokens:
   - { name: a, module: HERE/module/a.so, label: a, pin: { file: pin/a }, directory: token/a, environment: { CONF: ../../variable/a.conf } }
   - { name: b, module: HERE/module/b.so, label: b, pin: { credential: pin-b } }
   - { name: c, module: HERE/module/c.so, label: c, pin: { command: [HERE/command/pin, c] } }
+reconciliation: { tokens: [{ name: a, log: hsm/a.log }] }
 telemetry: { metrics_file: metrics/lastmile.prom }
 `;
 
@@ -96,7 +97,7 @@ const own = (): readonly Place[] =>
 describe('A12: production', () => {
   test('takes a configuration all of whose places are the broker’s own', () => {
     expect(load()).toEqual([]);
-    expect(own().map(({ key }) => key)).toHaveLength(21);
+    expect(own().map(({ key }) => key)).toHaveLength(22);
   });
 
   test.each([0o777, 0o775, 0o757])('refuses a directory of mode %o above each place', (mode) => {

@@ -51,6 +51,7 @@ const CARE: Readonly<Record<PlaceKind, Care>> = {
   module: {},
   'module-variable': { isDirectory: true, mayBeWorkers: true },
   'token-directory': { isDirectory: true, mayBeWorkers: true },
+  'token-log': {},
   'state-directory': { isDirectory: true },
   'log-directory': { isDirectory: true },
   // Nothing that is read back, and written so that its directory's owner gains nothing: see telemetry/metrics.ts.

@@ -54,6 +54,9 @@ const NO_PATHS = [
   'tokens[].require.firmware',
   'tokens[].groups[]',
   'tokens[].hang_limit',
+  'reconciliation.interval',
+  'reconciliation.tokens[].name',
+  'reconciliation.tokens[].delay',
   'limits.max_deadline',
   'telemetry.interval',
 ];
@@ -100,6 +103,7 @@ describe('F4, A12: every text of lastmile.yaml', () => {
       'tokens[].next_pin.command': 'pin-command',
       'tokens[].directory': 'token-directory',
       'tokens[].environment': 'module-variable',
+      'reconciliation.tokens[].log': 'token-log',
       'telemetry.metrics_file': 'metrics',
     });
   });

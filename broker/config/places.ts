@@ -36,6 +36,8 @@ export type PlaceKind =
   /** What a variable of a module's environment leads to: often its configuration. */
   | 'module-variable'
   | 'token-directory'
+  /** An HSM's own log of uses. No worker may be able to change it: it is what shows a worker's misdeeds. */
+  | 'token-log'
   | 'state-directory'
   | 'log-directory'
   /** Written for others to read. */

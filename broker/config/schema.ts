@@ -9,9 +9,10 @@ import { z } from 'zod';
 import { isFirmwareCondition } from '../../hsm-adapters/firmware.ts';
 import { PROFILE_NAMES } from '../../hsm-adapters/profiles/profiles.ts';
 import { commandName } from '../advice/command.ts';
-import { attestationSchema } from './attestation-schema.ts';
+import { attestationSchema } from './attestation.ts';
 import { destinationSchema, witnessesSchema } from './pages-and-courier.ts';
 import { credential, leadsTo, path, program } from './places.ts';
+import { reconciliationSchema } from './reconciliation.ts';
 import { sinksSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
 import { duration, listenAddress, size } from './values.ts';
@@ -266,6 +267,7 @@ export const configSchema = z.strictObject({
       'Tells others that approvals wait for them, were given or refused, and that emergency access was used.',
     ),
   tokens: z.array(token).min(1).max(64).describe('The HSM tokens that hold keys. One worker process each.'),
+  reconciliation: reconciliationSchema,
   isolation: z
     .strictObject({
       mode: z

@@ -11,6 +11,7 @@ export const NOTICE_TYPES = [
   'emergency.used',
   'rotation.stopped',
   'rotation.late',
+  'reconciliation.finding',
 ] as const;
 export type NoticeType = (typeof NOTICE_TYPES)[number];
 

@@ -35,6 +35,7 @@ const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
   module: 'worker',
   'module-variable': 'worker',
   'token-directory': undefined,
+  'token-log': undefined,
   'state-directory': undefined,
   'log-directory': undefined,
   metrics: undefined,

@@ -61,7 +61,7 @@ export async function makeProof(
 ): Promise<Uint8Array> {
   if (key.purpose === 'sign') return new Uint8Array();
   const ref = 0xffff_fffe;
-  const context = { deadline: performance.now() + PROOF_MS };
+  const context = { deadline: performance.now() + PROOF_MS, isOwn: true } as const;
   await token.administration.bind(ref, { ckaId: attributes.ckaId, kind: kindOf(key) });
   try {
     if (key.purpose === 'mac') {
@@ -103,7 +103,7 @@ export async function prove(
   object: TokenObject,
   { origin, encryptions }: Proving,
 ): Promise<string | undefined> {
-  const context = { deadline: performance.now() + PROOF_MS };
+  const context = { deadline: performance.now() + PROOF_MS, isOwn: true } as const;
   if (version.purpose === 'sign') {
     const algorithm = version.algorithms[0] as SignatureAlgorithm;
     const challenge = Buffer.concat([

@@ -212,7 +212,7 @@ export class LogSigners {
           throw new Failure('TOKEN_UNREACHABLE', 'the token with the key of the log cannot be reached');
         return binding.token.sign(
           { object: binding.object, algorithm: 'Ed25519', data },
-          { deadline: performance.now() + SIGN_MS },
+          { deadline: performance.now() + SIGN_MS, isOwn: true },
         );
       },
     };

@@ -47,6 +47,7 @@ import { RequestCounter } from '../telemetry/request-counter.ts';
 import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
+import { openReconciling } from './audit/reconciling.ts';
 import { openSinks, SINKS_LIMIT_MS } from './audit/sinks.ts';
 import { LogWitnesses } from './audit/witnessing.ts';
 import { evidenceSources } from './config/evidence-sources.ts';
@@ -132,6 +133,7 @@ export async function openCore(
   const users = await processUsers(config);
   const freezes = await Freezes.open(asPort(new FreezeRows(store)), writes);
   let isClosing = false;
+  const firstLeaf = audit.size;
   const adopted = await prepared?.adoptTokens(audit);
   const tokens =
     adopted?.tokens ?? (await ConfiguredTokens.open({ config, users, store, writes, audit, log }));
@@ -196,6 +198,8 @@ export async function openCore(
   await state.settle(encryptions);
   await tls.record.open(audit);
   const { configuration, generation } = followGenerations({ config, audit, policy, tls, tokens, log });
+  const counting = { ...onTokens, configuration, audit, catalog, pagesAndCourier, firstLeaf, log };
+  const reconciling = opened.use(openReconciling({ ...counting, isSuccessor: adopted !== undefined }));
   const consumers = opened.adopt(
     await KeyConsumers.open({
       store: asPort(new ConsumerRows(store)),
@@ -249,6 +253,7 @@ export async function openCore(
   opened.defer(() => probe.close());
   const witnessing = opened.use(await LogWitnesses.open({ config, signedLog, pagesAndCourier, log }));
   await witnessing.start(() => signedLog.connectSigner(keys), prepared?.handedOverSize !== undefined);
+  void reconciling.reconciler.schedule();
   const { clock } = consumption;
   const base = { store, catalog, policy, freezes, audit, reader: audit.reader, clock, log };
   const { rotations, plans } = opened.use(
@@ -307,6 +312,7 @@ export async function openCore(
     attesting,
     rotations,
     plans,
+    reconciling,
     destructions,
     consumers,
     pagesAndCourier,
@@ -372,6 +378,7 @@ export async function openCore(
     listensThrough: (gateways) => report.gatewaysAre(gateways),
     consumers,
     attesting,
+    reconciling,
     closePool: () => pool.close(),
     store,
     tokens,

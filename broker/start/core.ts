@@ -13,7 +13,9 @@ import type { Parts } from './parts.ts';
 import type { Writer } from './upgrade/relay.ts';
 
 /** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
-export interface Core extends Listenable, Pick<Parts, 'tokens' | 'consumers' | 'issuers' | 'attesting'> {
+export interface Core
+  extends Listenable,
+    Pick<Parts, 'tokens' | 'consumers' | 'issuers' | 'attesting' | 'reconciling'> {
   /** `config` is its `current`. */
   readonly configuration: ConfigInForce;
   readonly administration: KeyAdministration;

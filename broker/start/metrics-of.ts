@@ -1,6 +1,7 @@
 /** Joins each metric to the part of the broker that it is read from. */
 
 import { TOKEN_STATES } from '../../hsm-adapters/adapter.ts';
+import { problemsOf } from '../noticing/warnings.ts';
 import { shortages } from '../status/token-warnings.ts';
 import { type Metrics, startMetrics } from '../telemetry/metrics.ts';
 import type { Parts } from './parts.ts';
@@ -61,6 +62,13 @@ async function start(parts: Parts): Promise<Metrics | undefined> {
       isServing: () => parts.notServing().length === 0,
       sinks: () => parts.sinks.status(),
       heads: () => audit.heads.status,
+      reconciliation: () => {
+        const { reconciler } = parts.reconciling;
+        return {
+          findings: reconciler.accounts.flatMap(({ findings }) => findings).length,
+          problems: problemsOf(reconciler).length,
+        };
+      },
       keys: () => shortages({ catalog, keys }),
       emergencyUses: () => parts.approvals.emergencyUses,
       publicationAnswers: () => parts.publication.answers,

@@ -27,6 +27,7 @@ import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { RequestCounter } from '../telemetry/request-counter.ts';
 import type { SignatureVerifier } from '../verify/signature-verifier.ts';
+import type { Reconciling } from './audit/reconciling.ts';
 import type { LogWitnesses } from './audit/witnessing.ts';
 import type { Attesting } from './identity/attesting.ts';
 import type { KeysOnTokens, ProvenKeys } from './keys-on-tokens.ts';
@@ -69,6 +70,7 @@ export interface Parts extends KeysOnTokens {
   readonly attesting: Attesting;
   readonly rotations: Rotations;
   readonly plans: RotationPlans;
+  readonly reconciling: Reconciling;
   readonly destructions: Destructions;
   readonly minDecrypt: MinDecryptVersions;
   readonly consumers: KeyConsumers;

@@ -68,6 +68,7 @@ export function routerOf(
         logKeyName: config.audit.key,
         verifierKeys: () => signedLog.signers.verifierKeys(),
         status: () => report.status(),
+        reconciler: parts.reconciling.reconciler,
         unblockToken: (name) => tokens.unblock(name),
         acceptToken: (name, serial) => tokens.accept(name, serial),
         drainToken: (name, check) => tokens.drain(name, check),

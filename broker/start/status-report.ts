@@ -54,6 +54,7 @@ export class StatusReport {
       found.push('processes not isolated: start the broker as root, and each gets a user of its own');
     }
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
+    found.push(...this.#parts.reconciling.warnings());
     const held = (custody: Custody): string =>
       tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
     const [software, unknown] = [held('software'), held('unknown')];

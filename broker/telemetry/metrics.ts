@@ -28,6 +28,7 @@ export interface MetricSources {
   readonly isServing: () => boolean;
   readonly sinks: () => readonly SinkMetrics[];
   readonly heads: () => { readonly subjects: number; readonly newest: { readonly leaf: number } | undefined };
+  readonly reconciliation: () => { readonly findings: number; readonly problems: number };
   /** Versions that no token can use now, and those with fewer replicas to use than they were made with. */
   readonly keys: () => { readonly unusable: number; readonly short: number };
   /** Of the publication gateway, by HTTP status. */
@@ -158,6 +159,12 @@ export async function startMetrics({
       [...errors].map(([error, value]) => ({ value, attributes: { token: name, error } })),
     ),
   );
+  gauge('lastmile.reconciliation.findings', 'Findings of reconciliation that nobody has acknowledged', () => [
+    { value: sources.reconciliation().findings },
+  ]);
+  gauge('lastmile.reconciliation.problems', 'Counts of uses that cannot be compared in full', () => [
+    { value: sources.reconciliation().problems },
+  ]);
   // The SDK goes on with the last value of attributes that are no longer told: every state is told, each time.
   gauge('lastmile.token.state', '1 for the state that a token is in, 0 for all others', () =>
     [...sources.tokens()].flatMap(({ name, state: now, states }) =>

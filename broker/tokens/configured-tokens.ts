@@ -4,6 +4,7 @@ import type { TokenAdapter, TokenConfig } from '../../hsm-adapters/adapter.ts';
 import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
 import { pinSource } from '../../hsm-adapters/supervisor/pin-source.ts';
 import { createTokenAdapter } from '../../hsm-adapters/supervisor/token-supervisor.ts';
+import { UseMeter } from '../../hsm-adapters/supervisor/use-meter.ts';
 import { workerSpec } from '../../hsm-adapters/supervisor/worker-start.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { systemClock } from '../audit/write/clock.ts';
@@ -54,6 +55,8 @@ export class ConfiguredTokens {
   /** Always the same array, which changes when a token is added or removed: copy it to go through it across an `await`. */
   readonly all: readonly SwappingToken[] = this.#all;
   readonly workers: TokenWorkers;
+  /** What all their workers were asked to do with keys. */
+  readonly meter = new UseMeter();
   /** By name; of removed tokens too. */
   readonly #users = new Map<string, ProcessUsers['workers'][number]>();
   #onState: ((token: TokenAdapter) => void) | undefined;
@@ -122,6 +125,7 @@ export class ConfiguredTokens {
           this.#options.viaLedger?.(config.name, this.ledgerOf(config.name)) ?? this.ledgerOf(config.name),
         // The user id stays with the token, whose files belong to it; the groups are those of the settings.
         user: user && { ...user, groups: users.roles.worker(0, config.groups)?.groups ?? [] },
+        meter: this.meter,
         pipelining: PIPELINING + 2,
         log: (line) => log('warn', line, { token: config.name }),
       }),

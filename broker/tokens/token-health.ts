@@ -51,6 +51,8 @@ const MAX_ERROR_NAMES = 64;
  * that serve gets the next operation. Times are `performance.now()`.
  */
 export class TokenHealth {
+  /** For the moment in which its own count of uses is read: work goes to other tokens, or waits. */
+  isPaused = false;
   #serviceMs = 0;
   #answers = 0;
   #givenAt = Number.NEGATIVE_INFINITY;
@@ -92,6 +94,7 @@ export class TokenHealth {
 
   /** Whether one more operation may be given to it. */
   admits(now: number): boolean {
+    if (this.isPaused) return false;
     const circuit = this.circuit(now);
     return circuit === 'closed' || (circuit === 'half-open' && this.#trialsOut === 0);
   }

@@ -43,6 +43,8 @@ export const luna: Profile = {
   },
   omits: [],
   crossedUsages: false,
+  // CKA_USAGE_COUNT. A key has it once CKA_USAGE_LIMIT is set on it ("Object Usage Count" in the SDK's guide).
+  usageCounter: 0x8000_0101,
   libraryParameters: undefined,
   tokenDirectory: undefined,
   sessions: {

@@ -66,6 +66,8 @@ export interface Profile {
   readonly crossedUsages: boolean;
   /** Each C_FindObjectsInit reads every object: many keys are found from one listing, not one by one. */
   readonly searchReadsAll?: true;
+  /** The vendor's attribute, a CK_ULONG, in which a key counts its uses: what reconciliation reads. */
+  readonly usageCounter?: number;
   /** The environment variable whose value is handed to C_Initialize as library parameters; undefined: none is. */
   readonly libraryParameters: string | undefined;
   /**

@@ -30,9 +30,11 @@ import type { KeyPurpose, KeySpec } from '../algorithms.ts';
  * | Failed      | ← worker  | JSON `WorkerFailure` |
  * | Gone        | ← worker  | JSON `WorkerFailure`: the whole token failed; the worker exits after it |
  * | Load        | ← worker  | u32 sessions open · u32 sessions lent · u32 queued: at most twice a second, when changed |
+ * | Count       | broker →  | JSON `{ counters?: CounterQuery }` |
+ * | Counted     | ← worker  | JSON `WorkerCounts`: one for each Count, in their order, behind the answers that it counts |
  * | Stop        | broker →  | –: finish what runs, C_Finalize only with nothing in flight, exit 0 |
  *
- * Every request is answered exactly once by Done, DoneJson or Failed with its id.
+ * Every other request is answered exactly once by Done, DoneJson or Failed with its id.
  */
 export const WorkerFrame = {
   Start: 1,
@@ -51,6 +53,8 @@ export const WorkerFrame = {
   Gone: 14,
   Load: 15,
   Stop: 16,
+  Count: 17,
+  Counted: 18,
 } as const;
 
 export interface WorkerStart {
@@ -72,6 +76,19 @@ export interface WorkerStart {
 export const PIN_RECEIPTS = ['unsent', 'begun', 'changed', 'refused'] as const;
 export type PinReceipt = (typeof PIN_RECEIPTS)[number];
 export const RECEIPT_BYTES = 32;
+
+/** Usage counters to read from the token: a vendor's attribute of each of these objects. */
+export interface CounterQuery {
+  readonly attribute: number;
+  readonly ckaIds: readonly string[];
+}
+
+/** Both by CKA_ID in hex. */
+export interface WorkerCounts {
+  /** C_Sign, C_Encrypt and C_Decrypt that went well since the last Counted; objects without any are left out. */
+  readonly calls: Readonly<Record<string, number>>;
+  readonly counters: Readonly<Record<string, number>>;
+}
 
 export interface WorkerFailure {
   readonly reason: AdapterReason;

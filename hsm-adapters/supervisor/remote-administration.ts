@@ -3,6 +3,7 @@
 import type { TokenAdministration } from '../adapter.ts';
 import type { AdministrationRequest } from '../protocol/worker-frames.ts';
 import type { Decode } from './request-table.ts';
+import type { WorkerMeter } from './use-meter.ts';
 import {
   readChanges,
   readNothing,
@@ -21,15 +22,21 @@ export type Administer = <T>(request: AdministrationRequest, decode: Decode<T>) 
 export function remoteAdministration(
   administer: Administer,
   reportLost: (error: unknown) => void,
+  meter: () => WorkerMeter | undefined,
 ): TokenAdministration {
   return {
     bind: (ref, query, publicKey) =>
       administer(
         { op: 'bind', ref, query, publicKey: publicKey === undefined ? undefined : base64(publicKey) },
-        readObjectAttributes,
+        (payload) => {
+          const attributes = readObjectAttributes(payload);
+          meter()?.bound(ref, query.ckaId ?? attributes.ckaId);
+          return attributes;
+        },
       ),
     narrow: (query, purpose) => administer({ op: 'narrow', query, purpose }, readChanges),
     release: (ref) => {
+      meter()?.released(ref);
       administer({ op: 'release', ref }, readNothing).catch(reportLost);
     },
     generate: (object) => administer({ op: 'generate', object }, readObjectAttributes),

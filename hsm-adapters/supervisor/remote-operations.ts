@@ -13,6 +13,7 @@ import { ALGORITHMS } from '../algorithms.ts';
 import { type FrameChannel, FrameError } from '../processes/frame-channel.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 import type { RequestTable } from './request-table.ts';
+import type { WorkerMeter } from './use-meter.ts';
 import { detach, readEncryptResult } from './worker-messages.ts';
 
 /** The channel for one more operation, or why there is none. */
@@ -23,6 +24,8 @@ type Admit = () => FrameChannel | AdapterError;
  * hottest path of a supervisor, so no operation makes a header of its own. Owns nothing but that header.
  */
 export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' | 'decrypt' | 'random'> {
+  /** Of the worker that is logged in, where uses are counted. */
+  meter: WorkerMeter | undefined;
   readonly #requests: RequestTable;
   readonly #hangLimitMs: number;
   readonly #admit: Admit;
@@ -39,13 +42,15 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
   sign(operation: SignOperation, context: OperationContext): Promise<Uint8Array> {
     const channel = this.#admit();
     if (channel instanceof AdapterError) return Promise.reject(channel);
-    return this.#requests.operation<Uint8Array>(context, this.#hangLimitMs, readSignature, (id, left) => {
+    const send = (id: number, left: number): void => {
       const header = this.#header;
       header.writeUInt32BE(operation.object, 0);
       header[4] = ALGORITHMS.indexOf(operation.algorithm);
       header.writeUInt32BE(left, 5);
       channel.send(WorkerFrame.Sign, id, header.subarray(0, 9), operation.data);
-    });
+    };
+    const metered = this.meter?.object(operation.object);
+    return this.#requests.operation<Uint8Array>(context, this.#hangLimitMs, readSignature, send, metered);
   }
 
   encrypt(
@@ -58,13 +63,14 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
     if (channel instanceof AdapterError) return Promise.reject(channel);
     const length = plaintext.byteLength;
     const decode = (payload: Buffer) => readEncryptResult(payload, length);
-    return this.#requests.operation(context, this.#hangLimitMs, decode, (id, left) => {
+    const send = (id: number, left: number): void => {
       const header = this.#header;
       header.writeUInt32BE(object, 0);
       header.writeUInt32BE(left, 4);
       header.writeUInt32BE(associatedData.byteLength, 8);
       channel.send(WorkerFrame.Encrypt, id, header.subarray(0, 12), associatedData, plaintext);
-    });
+    };
+    return this.#requests.operation(context, this.#hangLimitMs, decode, send, this.meter?.object(object));
   }
 
   decrypt(operation: DecryptOperation, context: OperationContext): Promise<Uint8Array> {
@@ -74,7 +80,7 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
     if (iv.byteLength > 0xff) {
       return Promise.reject(new AdapterError('REQUEST_INVALID', 'the IV is too long', { performed: 'no' }));
     }
-    return this.#requests.operation<Uint8Array>(context, this.#hangLimitMs, detach, (id, left) => {
+    const send = (id: number, left: number): void => {
       const header = this.#header;
       header.writeUInt32BE(object, 0);
       header[4] = ALGORITHMS.indexOf(algorithm);
@@ -84,7 +90,10 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
       header.writeUInt32BE(associatedData.byteLength, 12);
       const [before, after] = [header.subarray(0, 12), header.subarray(12, 16)];
       channel.send(WorkerFrame.Decrypt, id, before, iv, after, associatedData, sealed);
-    });
+    };
+    const metered = this.meter?.object(object);
+    // Two calls at most: after a rejection the worker may open a ciphertext that it knows to be good.
+    return this.#requests.operation<Uint8Array>(context, this.#hangLimitMs, detach, send, metered, 2);
   }
 
   random(bytes: number, context: OperationContext): Promise<Uint8Array> {

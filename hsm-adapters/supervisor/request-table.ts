@@ -10,6 +10,7 @@ import {
 import type { Timers } from '../processes/child-process.ts';
 import { FrameError } from '../processes/frame-channel.ts';
 import { type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
+import type { MeteredObject } from './use-meter.ts';
 
 /** Turns the payload of Done or DoneJson into the result. A throw ends the worker. */
 export type Decode<T> = (payload: Buffer) => T;
@@ -29,6 +30,9 @@ interface Pending {
   isAborted: boolean;
   /** The caller has its answer; the worker still owes one. */
   isSettled: boolean;
+  /** Of a request that uses a key: where it is counted, and how many calls it can make at most. */
+  readonly metered: MeteredObject | undefined;
+  readonly calls: number;
 }
 
 interface RequestTableEvents {
@@ -80,6 +84,8 @@ export class RequestTable {
     hangLimitMs: number,
     decode: Decode<T>,
     send: (id: number, millisecondsLeft: number) => void,
+    metered?: MeteredObject,
+    calls = 1,
   ): Promise<T> {
     const { deadline, signal } = context;
     const now = this.#timers.now();
@@ -102,6 +108,8 @@ export class RequestTable {
         onAbort: undefined,
         isAborted: false,
         isSettled: false,
+        metered,
+        calls,
       };
       try {
         send(id, workerMilliseconds(left));
@@ -112,6 +120,7 @@ export class RequestTable {
       }
       this.#pending.set(id, pending);
       this.#operations += 1;
+      metered?.asked(calls, context.isOwn === true);
       if (signal !== undefined) {
         pending.onAbort = () => this.#abort(id, pending);
         signal.addEventListener('abort', pending.onAbort, { once: true });
@@ -137,6 +146,8 @@ export class RequestTable {
         onAbort: undefined,
         isAborted: false,
         isSettled: false,
+        metered: undefined,
+        calls: 0,
       });
       this.#administrations += 1;
       this.#administrationUntil = hangsAt;
@@ -152,6 +163,7 @@ export class RequestTable {
     if (pending === undefined || pending.answer !== type)
       throw new FrameError('token worker: an answer to no question');
     const result = pending.decode(payload);
+    pending.metered?.done(pending.calls);
     this.#remove(id, pending);
     if (pending.isSettled) return;
     if (pending.isAborted) this.#rejectWith(pending, failed('CANCELLED', 'unknown'));
@@ -164,6 +176,8 @@ export class RequestTable {
   failed(id: number, failure: WorkerFailure): void {
     const pending = this.#pending.get(id);
     if (pending === undefined) throw new FrameError('token worker: an answer to no question');
+    // A token may count a call that it refused.
+    pending.metered?.failed(pending.calls, failure.performed !== 'no' || failure.ckr !== undefined);
     this.#remove(id, pending);
     if (pending.isSettled) return;
     const { reason, performed, message, ckr } = failure;
@@ -186,6 +200,7 @@ export class RequestTable {
     this.#cancelTimer = undefined;
     this.#timerAt = Number.POSITIVE_INFINITY;
     for (const pending of all) {
+      pending.metered?.failed(pending.calls, true);
       if (pending.isSettled) continue;
       const reason = pending.isAborted ? 'CANCELLED' : 'TOKEN_UNREACHABLE';
       this.#rejectWith(pending, new AdapterError(reason, message, { performed: 'unknown' }));

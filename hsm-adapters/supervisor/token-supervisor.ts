@@ -38,6 +38,7 @@ import { RemoteOperations } from './remote-operations.ts';
 import { type Decode, RequestTable } from './request-table.ts';
 import { obstaclesTo } from './token-files.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
+import { type UseMeter, WorkerMeter } from './use-meter.ts';
 import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
 import { type PinOrder, startMessage, workerSpec } from './worker-start.ts';
 
@@ -69,6 +70,8 @@ interface TokenAdapterOptions extends Pick<ChildSpec, 'beforeStart'> {
   readonly objection?: ((found: TokenInfo) => string | undefined) | undefined;
   /** The worker is to change the PIN to `config.nextPin`, and to note in this file how far it came (`pin-receipt.ts`). */
   readonly pinReceipt?: string | undefined;
+  /** Where the uses of keys are counted. */
+  readonly meter?: UseMeter | undefined;
   readonly startWorker?: ((spec: ChildSpec, handlers: ChildHandlers) => WorkerProcess) | undefined;
 }
 
@@ -112,6 +115,7 @@ class TokenSupervisor implements PinChanger {
   readonly #requests: RequestTable;
   readonly #operations: RemoteOperations;
   readonly #status: TokenStatus;
+  readonly #meter: UseMeter | undefined;
   #channel: FrameChannel | undefined;
   /** The worker of which the ledger was asked whether it may log in: once in its life. */
   #admitting: FrameChannel | undefined;
@@ -137,6 +141,7 @@ class TokenSupervisor implements PinChanger {
     }
     this.#config = config;
     this.#user = user;
+    this.#meter = options.meter;
     this.#objection = options.objection;
     this.#log = (line) => log(`token \`${config.name}\`: ${line}`);
     this.#timers = options.timers ?? systemTimers;
@@ -158,6 +163,7 @@ class TokenSupervisor implements PinChanger {
         // Without a worker that serves, references are void anyway.
         if (!(error instanceof AdapterError)) this.#log(`release failed: ${String(error)}`);
       },
+      () => this.#operations.meter,
     );
     const startWorker =
       options.startWorker ??
@@ -360,6 +366,7 @@ class TokenSupervisor implements PinChanger {
   async #stopWorker(): Promise<void> {
     await this.#worker.stop({
       farewell: (channel) => {
+        void this.#operations.meter?.count();
         channel.send(WorkerFrame.Stop, 0);
         channel.flush();
       },
@@ -426,6 +433,10 @@ class TokenSupervisor implements PinChanger {
         break;
       case WorkerFrame.Failed:
         this.#wentWrong(id, readFailure(payload));
+        break;
+      case WorkerFrame.Counted:
+        if (this.#operations.meter === undefined) throw new FrameError('token worker: Counted out of turn');
+        this.#operations.meter.counted(payload);
         break;
       case WorkerFrame.Load:
         // Only for whoever looks at the worker itself: the table here counts what this side needs.
@@ -500,6 +511,11 @@ class TokenSupervisor implements PinChanger {
     switch (outcome) {
       case 'accepted':
         this.#loginGeneration += 1;
+        this.#operations.meter =
+          this.#meter &&
+          new WorkerMeter(this.#meter.of(info.serial), (query) =>
+            this.#channel?.send(WorkerFrame.Count, 0, query),
+          );
         this.#probation = 0;
         this.#inFlightLimit = this.capacity * this.#pipelining;
         this.#serve(false);
@@ -540,6 +556,8 @@ class TokenSupervisor implements PinChanger {
     // Of a directory that the process cannot start in, the system says that the program is not there.
     if (error !== undefined && 'syscall' in error) this.#lookForObstacles();
     const hasRun = this.#channel !== undefined;
+    this.#operations.meter?.ended();
+    this.#operations.meter = undefined;
     this.#channel = undefined;
     this.#cancelStartLimit?.();
     this.#cancelStartLimit = undefined;

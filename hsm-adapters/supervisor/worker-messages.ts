@@ -13,7 +13,7 @@ import { CUSTODIES, TOKEN_MODES } from '../adapter.ts';
 import type { Algorithm, KeySpec } from '../algorithms.ts';
 import { ALGORITHMS } from '../algorithms.ts';
 import { FrameError } from '../processes/frame-channel.ts';
-import type { WorkerFailure } from '../protocol/worker-frames.ts';
+import type { WorkerCounts, WorkerFailure } from '../protocol/worker-frames.ts';
 
 /**
  * Reads what a token worker says. The worker runs a vendor's code and may have been taken over: every shape and
@@ -102,6 +102,16 @@ export function readFailure(payload: Buffer): WorkerFailure {
     message: text(json, 'message'),
     ckr: ckrOf(json),
   };
+}
+
+export function readCounted(payload: Buffer): Record<keyof WorkerCounts, ReadonlyMap<string, number>> {
+  const json = parse(payload);
+  const counts = (name: keyof WorkerCounts, most: number): ReadonlyMap<string, number> => {
+    const all = Object.entries(object(json[name], name));
+    return new Map(all.map(([ckaId, count]) => [ckaId, integer({ count }, 'count', 0, most)]));
+  };
+  // Bounded so that their sums stay numbers that an entry can hold.
+  return { calls: counts('calls', 2 ** 32), counters: counts('counters', 2 ** 48) };
 }
 
 function isReason(value: string): value is AdapterReason {

@@ -315,6 +315,18 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: [],
   },
+  // Holds what tokens and their workers have counted against the log: neither knows of it.
+  'broker/noticing/': {
+    local: [
+      'broker/audit/',
+      'broker/keys/',
+      'broker/config/reconciliation.ts',
+      'hsm-adapters/supervisor/use-meter.ts',
+      ...CONTRACT,
+    ],
+    packages: [],
+    builtins: any,
+  },
   // Chooses keys by what tokens and the log know of them, and gives their rotations turns: above all three.
   'broker/bulk/': {
     local: [
@@ -402,6 +414,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/identity/proof/proofs.ts',
       'broker/identity/credential/',
       'broker/bulk/',
+      'broker/noticing/',
       'broker/keyuse/',
       'broker/consumption/repeat/',
       'broker/keys/',

@@ -1,3 +1,4 @@
+import { ifError } from 'node:assert';
 import { readFileSync } from 'node:fs';
 import { CKA, CKK, CKM, CKO, CKU } from '../../hsm-adapters/pkcs11/cryptoki/constants.ts';
 import {
@@ -38,6 +39,8 @@ export type ForeignObject =
       readonly narrow?: boolean;
     }
   | { readonly make: 'certificate'; readonly ckaId: string; readonly der: string }
+  /** No object: an ECDSA signature with a key that is there. */
+  | { readonly make: 'signature'; readonly ckaId: string }
   /** Another public key object under the same CKA_ID. */
   | { readonly make: 'stale-public'; readonly ckaId: string };
 
@@ -72,6 +75,12 @@ function perform(order: ForeignObject): string {
       const spki = readPublicKey(cryptoki, session, order.type, publicKey);
       if (order.dropPublic === true) cryptoki.destroyObject(session, publicKey);
       return Buffer.from(spki).toString('base64');
+    }
+    case 'signature': {
+      const wanted = [{ type: CKA.CLASS, value: CKO.PRIVATE_KEY }, ...identity.slice(0, 2)];
+      cryptoki.signInit(session, mechanism(CKM.ECDSA), cryptoki.findObjects(session, wanted, 1)[0]!);
+      cryptoki.sign(session, Buffer.alloc(32, 1), Buffer.alloc(132), (error) => ifError(error), 'inline');
+      return '';
     }
     case 'hmac':
       cryptoki.createObject(session, [

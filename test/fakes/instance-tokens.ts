@@ -9,7 +9,7 @@ import type { ForeignObject, ForeignRequest } from './foreign-object-program.ts'
 /** The SoftHSM tokens of a whole instance, as somebody with a shell on the machine has them. */
 
 const INIT = fileURLToPath(entryUrl('hsm-adapters/pkcs11/doctor/token-init'));
-const MODULE = '/usr/lib/softhsm/libsofthsm2.so';
+export const MODULE = '/usr/lib/softhsm/libsofthsm2.so';
 
 export interface TokenPlace {
   /** Of the instance. */
@@ -83,11 +83,15 @@ const FOREIGN = fileURLToPath(new URL('./foreign-object-program.ts', import.meta
  *
  * @returns SubjectPublicKeyInfo of a key pair, DER; empty for others
  */
-export async function placeForeign(place: TokenPlace, object: ForeignObject): Promise<Buffer> {
+export async function placeForeign(
+  place: TokenPlace,
+  object: ForeignObject,
+  module: string = MODULE,
+): Promise<Buffer> {
   const directory = join(place.directory, 'tokens', place.token);
   const { uid, gid } = await stat(directory);
   const request: ForeignRequest = {
-    module: MODULE,
+    module,
     label: `lastmile-${place.token}`,
     pinFile: join(place.directory, 'secrets', `token-${place.token}.pin`),
     ...(process.getuid?.() === 0 ? { user: { uid, gid, groups: [] } } : {}),

@@ -165,5 +165,6 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
   const leftOut = Object.entries(report.leftOut).map(
     ([kind, count]) => `${count} more findings of the kind ${kind} are not shown\n`,
   );
-  return summary + findings.join('') + leftOut.join('');
+  const reconciled = report.reconciliation.lines.map((line) => `${printable(line)}\n`);
+  return summary + reconciled.join('') + findings.join('') + leftOut.join('');
 }

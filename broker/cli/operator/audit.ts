@@ -16,6 +16,7 @@ import type { Entry } from '../audit/query/entry-table.ts';
 import { addAuditQuery } from '../audit/query/query.ts';
 import { addAuditReindex } from '../audit/query/reindex.ts';
 import { addAuditTail } from '../audit/query/tail.ts';
+import { addAuditReconcile } from '../audit/reconcile/reconcile.ts';
 import { addAccessReview } from '../audit/review/access-review.ts';
 import { addRelint } from '../audit/review/relint.ts';
 import { count } from '../input/arguments.ts';
@@ -61,6 +62,7 @@ export function addAudit(program: Command, context: CliContext): void {
   addAccessReview(audit, context);
   addRelint(audit, context);
   addAuditVerifierKey(audit, context);
+  addAuditReconcile(audit, context);
   addAuditRotateKey(audit, context);
   addAuditAccept(audit, context);
 }

@@ -5,6 +5,8 @@ import type { AcceptClockRequest as _lastmile_v1_AcceptClockRequest, AcceptClock
 import type { AcceptClockResponse as _lastmile_v1_AcceptClockResponse, AcceptClockResponse__Output as _lastmile_v1_AcceptClockResponse__Output } from './lastmile/v1/AcceptClockResponse.ts';
 import type { AcceptTokenRequest as _lastmile_v1_AcceptTokenRequest, AcceptTokenRequest__Output as _lastmile_v1_AcceptTokenRequest__Output } from './lastmile/v1/AcceptTokenRequest.ts';
 import type { AcceptTokenResponse as _lastmile_v1_AcceptTokenResponse, AcceptTokenResponse__Output as _lastmile_v1_AcceptTokenResponse__Output } from './lastmile/v1/AcceptTokenResponse.ts';
+import type { AcknowledgeFindingsRequest as _lastmile_v1_AcknowledgeFindingsRequest, AcknowledgeFindingsRequest__Output as _lastmile_v1_AcknowledgeFindingsRequest__Output } from './lastmile/v1/AcknowledgeFindingsRequest.ts';
+import type { AcknowledgeFindingsResponse as _lastmile_v1_AcknowledgeFindingsResponse, AcknowledgeFindingsResponse__Output as _lastmile_v1_AcknowledgeFindingsResponse__Output } from './lastmile/v1/AcknowledgeFindingsResponse.ts';
 import type { ActivateKeyVersionRequest as _lastmile_v1_ActivateKeyVersionRequest, ActivateKeyVersionRequest__Output as _lastmile_v1_ActivateKeyVersionRequest__Output } from './lastmile/v1/ActivateKeyVersionRequest.ts';
 import type { ActivateKeyVersionResponse as _lastmile_v1_ActivateKeyVersionResponse, ActivateKeyVersionResponse__Output as _lastmile_v1_ActivateKeyVersionResponse__Output } from './lastmile/v1/ActivateKeyVersionResponse.ts';
 import type { ActivatePolicyRequest as _lastmile_v1_ActivatePolicyRequest, ActivatePolicyRequest__Output as _lastmile_v1_ActivatePolicyRequest__Output } from './lastmile/v1/ActivatePolicyRequest.ts';
@@ -109,6 +111,7 @@ import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTo
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from './lastmile/v1/ReadmitTokenResponse.ts';
 import type { RebuildAuditIndexRequest as _lastmile_v1_RebuildAuditIndexRequest, RebuildAuditIndexRequest__Output as _lastmile_v1_RebuildAuditIndexRequest__Output } from './lastmile/v1/RebuildAuditIndexRequest.ts';
 import type { RebuildAuditIndexResponse as _lastmile_v1_RebuildAuditIndexResponse, RebuildAuditIndexResponse__Output as _lastmile_v1_RebuildAuditIndexResponse__Output } from './lastmile/v1/RebuildAuditIndexResponse.ts';
+import type { ReconciliationFinding as _lastmile_v1_ReconciliationFinding, ReconciliationFinding__Output as _lastmile_v1_ReconciliationFinding__Output } from './lastmile/v1/ReconciliationFinding.ts';
 import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from './lastmile/v1/ReleaseLoginsRequest.ts';
 import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from './lastmile/v1/ReleaseLoginsResponse.ts';
 import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequest, ReloadConfigurationRequest__Output as _lastmile_v1_ReloadConfigurationRequest__Output } from './lastmile/v1/ReloadConfigurationRequest.ts';
@@ -174,6 +177,8 @@ export interface ProtoGrpcType {
       AcceptClockResponse: MessageTypeDefinition<_lastmile_v1_AcceptClockResponse, _lastmile_v1_AcceptClockResponse__Output>
       AcceptTokenRequest: MessageTypeDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenRequest__Output>
       AcceptTokenResponse: MessageTypeDefinition<_lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenResponse__Output>
+      AcknowledgeFindingsRequest: MessageTypeDefinition<_lastmile_v1_AcknowledgeFindingsRequest, _lastmile_v1_AcknowledgeFindingsRequest__Output>
+      AcknowledgeFindingsResponse: MessageTypeDefinition<_lastmile_v1_AcknowledgeFindingsResponse, _lastmile_v1_AcknowledgeFindingsResponse__Output>
       ActivateKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_ActivateKeyVersionRequest, _lastmile_v1_ActivateKeyVersionRequest__Output>
       ActivateKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_ActivateKeyVersionResponse, _lastmile_v1_ActivateKeyVersionResponse__Output>
       ActivatePolicyRequest: MessageTypeDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyRequest__Output>
@@ -278,6 +283,7 @@ export interface ProtoGrpcType {
       ReadmitTokenResponse: MessageTypeDefinition<_lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenResponse__Output>
       RebuildAuditIndexRequest: MessageTypeDefinition<_lastmile_v1_RebuildAuditIndexRequest, _lastmile_v1_RebuildAuditIndexRequest__Output>
       RebuildAuditIndexResponse: MessageTypeDefinition<_lastmile_v1_RebuildAuditIndexResponse, _lastmile_v1_RebuildAuditIndexResponse__Output>
+      ReconciliationFinding: MessageTypeDefinition<_lastmile_v1_ReconciliationFinding, _lastmile_v1_ReconciliationFinding__Output>
       ReleaseLoginsRequest: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsRequest__Output>
       ReleaseLoginsResponse: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsResponse__Output>
       ReloadConfigurationRequest: MessageTypeDefinition<_lastmile_v1_ReloadConfigurationRequest, _lastmile_v1_ReloadConfigurationRequest__Output>

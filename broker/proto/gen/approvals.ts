@@ -15,6 +15,7 @@ import type { GetAttachmentResponse as _lastmile_v1_GetAttachmentResponse, GetAt
 import type { ListApprovalsRequest as _lastmile_v1_ListApprovalsRequest, ListApprovalsRequest__Output as _lastmile_v1_ListApprovalsRequest__Output } from './lastmile/v1/ListApprovalsRequest.ts';
 import type { ListApprovalsResponse as _lastmile_v1_ListApprovalsResponse, ListApprovalsResponse__Output as _lastmile_v1_ListApprovalsResponse__Output } from './lastmile/v1/ListApprovalsResponse.ts';
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
+import type { ReconciliationFinding as _lastmile_v1_ReconciliationFinding, ReconciliationFinding__Output as _lastmile_v1_ReconciliationFinding__Output } from './lastmile/v1/ReconciliationFinding.ts';
 import type { RejectRequest as _lastmile_v1_RejectRequest, RejectRequest__Output as _lastmile_v1_RejectRequest__Output } from './lastmile/v1/RejectRequest.ts';
 import type { RejectResponse as _lastmile_v1_RejectResponse, RejectResponse__Output as _lastmile_v1_RejectResponse__Output } from './lastmile/v1/RejectResponse.ts';
 import type { WatchRequest as _lastmile_v1_WatchRequest, WatchRequest__Output as _lastmile_v1_WatchRequest__Output } from './lastmile/v1/WatchRequest.ts';
@@ -44,6 +45,7 @@ export interface ProtoGrpcType {
       ListApprovalsRequest: MessageTypeDefinition<_lastmile_v1_ListApprovalsRequest, _lastmile_v1_ListApprovalsRequest__Output>
       ListApprovalsResponse: MessageTypeDefinition<_lastmile_v1_ListApprovalsResponse, _lastmile_v1_ListApprovalsResponse__Output>
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
+      ReconciliationFinding: MessageTypeDefinition<_lastmile_v1_ReconciliationFinding, _lastmile_v1_ReconciliationFinding__Output>
       RejectRequest: MessageTypeDefinition<_lastmile_v1_RejectRequest, _lastmile_v1_RejectRequest__Output>
       RejectResponse: MessageTypeDefinition<_lastmile_v1_RejectResponse, _lastmile_v1_RejectResponse__Output>
       WatchRequest: MessageTypeDefinition<_lastmile_v1_WatchRequest, _lastmile_v1_WatchRequest__Output>

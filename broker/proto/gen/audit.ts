@@ -19,11 +19,17 @@ import type { GetEvidenceRequest as _lastmile_v1_GetEvidenceRequest, GetEvidence
 import type { GetEvidenceResponse as _lastmile_v1_GetEvidenceResponse, GetEvidenceResponse__Output as _lastmile_v1_GetEvidenceResponse__Output } from './lastmile/v1/GetEvidenceResponse.ts';
 import type { GetProofRequest as _lastmile_v1_GetProofRequest, GetProofRequest__Output as _lastmile_v1_GetProofRequest__Output } from './lastmile/v1/GetProofRequest.ts';
 import type { GetProofResponse as _lastmile_v1_GetProofResponse, GetProofResponse__Output as _lastmile_v1_GetProofResponse__Output } from './lastmile/v1/GetProofResponse.ts';
+import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
 import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from './lastmile/v1/LoggedEntry.ts';
 import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as _lastmile_v1_QueryRequest__Output } from './lastmile/v1/QueryRequest.ts';
 import type { QueryResponse as _lastmile_v1_QueryResponse, QueryResponse__Output as _lastmile_v1_QueryResponse__Output } from './lastmile/v1/QueryResponse.ts';
 import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__Output as _lastmile_v1_ReadTileRequest__Output } from './lastmile/v1/ReadTileRequest.ts';
 import type { ReadTileResponse as _lastmile_v1_ReadTileResponse, ReadTileResponse__Output as _lastmile_v1_ReadTileResponse__Output } from './lastmile/v1/ReadTileResponse.ts';
+import type { ReconcileRequest as _lastmile_v1_ReconcileRequest, ReconcileRequest__Output as _lastmile_v1_ReconcileRequest__Output } from './lastmile/v1/ReconcileRequest.ts';
+import type { ReconcileResponse as _lastmile_v1_ReconcileResponse, ReconcileResponse__Output as _lastmile_v1_ReconcileResponse__Output } from './lastmile/v1/ReconcileResponse.ts';
+import type { ReconciledKey as _lastmile_v1_ReconciledKey, ReconciledKey__Output as _lastmile_v1_ReconciledKey__Output } from './lastmile/v1/ReconciledKey.ts';
+import type { ReconciledToken as _lastmile_v1_ReconciledToken, ReconciledToken__Output as _lastmile_v1_ReconciledToken__Output } from './lastmile/v1/ReconciledToken.ts';
+import type { ReconciliationFinding as _lastmile_v1_ReconciliationFinding, ReconciliationFinding__Output as _lastmile_v1_ReconciliationFinding__Output } from './lastmile/v1/ReconciliationFinding.ts';
 import type { RecordRelintRequest as _lastmile_v1_RecordRelintRequest, RecordRelintRequest__Output as _lastmile_v1_RecordRelintRequest__Output } from './lastmile/v1/RecordRelintRequest.ts';
 import type { RecordRelintResponse as _lastmile_v1_RecordRelintResponse, RecordRelintResponse__Output as _lastmile_v1_RecordRelintResponse__Output } from './lastmile/v1/RecordRelintResponse.ts';
 import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from './lastmile/v1/TailRequest.ts';
@@ -55,11 +61,17 @@ export interface ProtoGrpcType {
       GetEvidenceResponse: MessageTypeDefinition<_lastmile_v1_GetEvidenceResponse, _lastmile_v1_GetEvidenceResponse__Output>
       GetProofRequest: MessageTypeDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofRequest__Output>
       GetProofResponse: MessageTypeDefinition<_lastmile_v1_GetProofResponse, _lastmile_v1_GetProofResponse__Output>
+      LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
       LoggedEntry: MessageTypeDefinition<_lastmile_v1_LoggedEntry, _lastmile_v1_LoggedEntry__Output>
       QueryRequest: MessageTypeDefinition<_lastmile_v1_QueryRequest, _lastmile_v1_QueryRequest__Output>
       QueryResponse: MessageTypeDefinition<_lastmile_v1_QueryResponse, _lastmile_v1_QueryResponse__Output>
       ReadTileRequest: MessageTypeDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileRequest__Output>
       ReadTileResponse: MessageTypeDefinition<_lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileResponse__Output>
+      ReconcileRequest: MessageTypeDefinition<_lastmile_v1_ReconcileRequest, _lastmile_v1_ReconcileRequest__Output>
+      ReconcileResponse: MessageTypeDefinition<_lastmile_v1_ReconcileResponse, _lastmile_v1_ReconcileResponse__Output>
+      ReconciledKey: MessageTypeDefinition<_lastmile_v1_ReconciledKey, _lastmile_v1_ReconciledKey__Output>
+      ReconciledToken: MessageTypeDefinition<_lastmile_v1_ReconciledToken, _lastmile_v1_ReconciledToken__Output>
+      ReconciliationFinding: MessageTypeDefinition<_lastmile_v1_ReconciliationFinding, _lastmile_v1_ReconciliationFinding__Output>
       RecordRelintRequest: MessageTypeDefinition<_lastmile_v1_RecordRelintRequest, _lastmile_v1_RecordRelintRequest__Output>
       RecordRelintResponse: MessageTypeDefinition<_lastmile_v1_RecordRelintResponse, _lastmile_v1_RecordRelintResponse__Output>
       TailRequest: MessageTypeDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailRequest__Output>

@@ -46,12 +46,14 @@ export async function handOver(
     return going;
   };
   let peer: Peer | undefined;
+  let takeTokensBack: (() => void) | undefined;
   try {
     await requireRoom(core);
     const checkPins = core.tokens.workers.pins.checkForUpgrade();
     await core.store.copyTo(stateCopy).catch((cause: unknown) => {
       throw new Error(`the state cannot be copied to ${stateCopy}: ${messageOf(cause)}`, { cause });
     });
+    takeTokensBack = core.reconciling.reconciler.shareTokens();
     peer = link.startPeer(upgrade.program);
     peer.send('offer', {
       ...upgrade,
@@ -67,6 +69,7 @@ export async function handOver(
     await untilHolding(peer, core, checkPins);
   } catch (error) {
     await peer?.end(LEAVE_MS);
+    takeTokensBack?.();
     return fail(serving, messageOf(error));
   }
 

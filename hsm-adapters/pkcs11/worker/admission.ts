@@ -18,6 +18,7 @@ import {
 } from '../cryptoki/mechanisms.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
+import { type CallCounter, CallCounters } from './call-counters.ts';
 import {
   DecryptRequest,
   EncryptRequest,
@@ -47,6 +48,7 @@ export interface BoundObject {
   knownGood: Sealed | undefined;
   /** Where its calls run. */
   readonly placement: CallPlacement;
+  readonly counter: CallCounter;
 }
 
 export interface Sealed {
@@ -87,6 +89,7 @@ export class Admission {
   readonly replies: Replies;
   readonly trouble: Trouble;
   readonly random: TokenRandom;
+  readonly counters = new CallCounters();
   readonly #objects = new Map<number, BoundObject>();
   /** Requests whose session has not come yet: what Cancel can still stop. */
   readonly #waiting = new Map<number, RunningRequest>();
@@ -107,10 +110,12 @@ export class Admission {
     this.random = parts.random;
   }
 
-  bind(ref: number, object: Omit<BoundObject, 'knownGood' | 'placement'>): void {
+  /** `ckaId`: what its calls are counted under. */
+  bind(ref: number, object: Omit<BoundObject, 'knownGood' | 'placement' | 'counter'>, ckaId = ''): void {
     const computesHere = this.profile.transport.kind === 'in process';
     const placement = computesHere ? new MeasuredPlacement(() => performance.now()) : ON_THREADS;
-    this.#objects.set(ref, { ...object, knownGood: undefined, placement });
+    const counter = this.counters.of(ckaId, object.handle);
+    this.#objects.set(ref, { ...object, knownGood: undefined, placement, counter });
   }
 
   bound(ref: number): BoundObject | undefined {

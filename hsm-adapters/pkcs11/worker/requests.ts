@@ -1,7 +1,7 @@
 /** Decodes the payloads of the requests that a token worker is sent. */
 
 import { FrameError } from '../../processes/frame-channel.ts';
-import type { AdministrationRequest, WorkerStart } from '../../protocol/worker-frames.ts';
+import type { AdministrationRequest, CounterQuery, WorkerStart } from '../../protocol/worker-frames.ts';
 import type { Administration } from '../objects/administration.ts';
 import type { Admission } from './admission.ts';
 
@@ -74,6 +74,10 @@ function decodeJson(payload: Buffer): Readonly<Record<string, unknown>> {
   return value as Readonly<Record<string, unknown>>;
 }
 
+export function decodeCount(payload: Buffer): CounterQuery | undefined {
+  return decodeJson(payload)['counters'] as CounterQuery | undefined;
+}
+
 export function decodeStart(payload: Buffer): WorkerStart {
   const { token, module, profile, serial, label, known, pin, sessions, change } = decodeJson(payload);
   const text = (value: unknown): value is string => typeof value === 'string' && value !== '';
@@ -128,7 +132,11 @@ export function administer(
       const given = request.publicKey === undefined ? undefined : bytes(request.publicKey);
       const { handle, attributes } = administration.find(request.query, given);
       const { spec, usages, permitted } = attributes;
-      admission.bind(request.ref, { handle, spec, usages, permitted });
+      admission.bind(
+        request.ref,
+        { handle, spec, usages, permitted },
+        request.query.ckaId ?? attributes.ckaId,
+      );
       return attributes;
     }
     case 'narrow':

@@ -95,6 +95,7 @@ export class SignRequest extends RunningRequest {
     const room = bytes <= output.length ? output : Buffer.allocUnsafeSlow(bytes);
     cryptoki.signInit(handle, this.#row.mechanism, this.#object.handle);
     const signed: Settled = (error, length) => {
+      if (error === undefined) this.#object.counter.calls += 1;
       if (error !== undefined) this.failed(session, error);
       else if (length !== bytes)
         this.failed(session, new CryptokiError(`a signature of ${length} bytes, not ${bytes}`));
@@ -145,6 +146,7 @@ export class EncryptRequest extends RunningRequest {
     // The mechanism points into `iv` and the associated data: both are held by this request until it ends.
     cryptoki.encryptInit(handle, gcmMechanism(iv, this.#associatedData), this.#object.handle);
     const encrypted: Settled = (error, length) => {
+      if (error === undefined) this.#object.counter.calls += 1;
       if (error !== undefined) this.failed(session, error);
       else if (length !== bytes)
         this.failed(session, new CryptokiError(`a ciphertext of ${length} bytes, not ${bytes}`));
@@ -217,7 +219,10 @@ export class DecryptRequest extends RunningRequest {
         handle,
         message.sealed,
         room,
-        (error, length) => done(error, room.subarray(0, length)),
+        (error, length) => {
+          if (error === undefined) this.#object.counter.calls += 1;
+          done(error, room.subarray(0, length));
+        },
         where,
       ),
     );

@@ -27,6 +27,7 @@ import type { WorkerSession } from '../sessions/worker-session.ts';
 import { Admission } from './admission.ts';
 import {
   administer,
+  decodeCount,
   decodeDecrypt,
   decodeEncrypt,
   decodeRandom,
@@ -121,6 +122,9 @@ function serve(serving: Serving, type: number, id: number, payload: Buffer): voi
       break;
     case WorkerFrame.Administer:
       answerAdministration(serving, id, payload);
+      break;
+    case WorkerFrame.Count:
+      answerCount(serving, payload);
       break;
     case WorkerFrame.Stop:
       stop(serving);
@@ -219,6 +223,12 @@ function answerAdministration(serving: Serving, id: number, payload: Buffer): vo
     if (error instanceof FrameError) throw error;
     channel.send(WorkerFrame.Failed, id, encodeJson(failureOf(error)));
   }
+}
+
+function answerCount({ admission, cryptoki, anchor }: Serving, payload: Buffer): void {
+  const query = decodeCount(payload);
+  const counters = query === undefined ? {} : admission.counters.readFromToken(cryptoki, anchor, query);
+  channel.send(WorkerFrame.Counted, 0, encodeJson({ calls: admission.counters.report(), counters }));
 }
 
 /** A failure that may be the token's end: a token that no longer answers, or fails again and again, is gone. */

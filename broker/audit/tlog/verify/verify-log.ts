@@ -7,6 +7,7 @@ import { keyListIn, namesAny, TrustedKeys } from '../key-list.ts';
 import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey } from '../note.ts';
 import { treeRoot } from '../proof.ts';
 import { MissingError, type PublishedLog, requireTile } from '../published.ts';
+import { ReconciliationSummary } from '../reconciled/summary.ts';
 import { nodesFromTiles, tileWidth } from '../tile.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
 import { type Held, LogWalk } from './log-walk.ts';
@@ -62,6 +63,8 @@ export interface LogReport extends WitnessReport {
   /** By all that was found, however little of it `findings` has room for. */
   readonly verdict: Verdict;
   readonly isSound: boolean;
+  /** What the entries say of uses that the log does not have. No part of the verdict, which is about the log itself. */
+  readonly reconciliation: { readonly findings: number; readonly lines: readonly string[] };
   /** For people: of each kind the first ones. */
   readonly findings: readonly Finding[];
   /** How many more there were of each kind. */
@@ -114,6 +117,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
         `no checkpoint is given that the earlier key ${key.name}+${Buffer.from(key.noteKeyId).toString('hex')} signed: what the log was before is not shown`,
       );
   const lists: { readonly leafIndex: number; readonly list: string }[] = [];
+  const reconciled = new ReconciliationSummary();
   const walk = new LogWalk({
     log,
     findings,
@@ -122,6 +126,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     onEntry: (leafIndex, entry) => {
       const list = keyListIn(entry);
       if (list !== undefined) lists.push({ leafIndex, list });
+      reconciled.addBytes(entry);
       onEntry?.(leafIndex, entry);
     },
   });
@@ -189,6 +194,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
       .map(({ name, held }) => ({ name, treeSize: held.head.treeSize })),
     ...witnessReport,
     verdict,
+    reconciliation: { findings: reconciled.findings, lines: reconciled.lines() },
     isSound: verdict === 'sound',
     findings: findings.shown,
     leftOut: findings.leftOut,

@@ -6,6 +6,8 @@ import type { AcceptClockRequest as _lastmile_v1_AcceptClockRequest, AcceptClock
 import type { AcceptClockResponse as _lastmile_v1_AcceptClockResponse, AcceptClockResponse__Output as _lastmile_v1_AcceptClockResponse__Output } from '../../lastmile/v1/AcceptClockResponse.ts';
 import type { AcceptTokenRequest as _lastmile_v1_AcceptTokenRequest, AcceptTokenRequest__Output as _lastmile_v1_AcceptTokenRequest__Output } from '../../lastmile/v1/AcceptTokenRequest.ts';
 import type { AcceptTokenResponse as _lastmile_v1_AcceptTokenResponse, AcceptTokenResponse__Output as _lastmile_v1_AcceptTokenResponse__Output } from '../../lastmile/v1/AcceptTokenResponse.ts';
+import type { AcknowledgeFindingsRequest as _lastmile_v1_AcknowledgeFindingsRequest, AcknowledgeFindingsRequest__Output as _lastmile_v1_AcknowledgeFindingsRequest__Output } from '../../lastmile/v1/AcknowledgeFindingsRequest.ts';
+import type { AcknowledgeFindingsResponse as _lastmile_v1_AcknowledgeFindingsResponse, AcknowledgeFindingsResponse__Output as _lastmile_v1_AcknowledgeFindingsResponse__Output } from '../../lastmile/v1/AcknowledgeFindingsResponse.ts';
 import type { ActivateKeyVersionRequest as _lastmile_v1_ActivateKeyVersionRequest, ActivateKeyVersionRequest__Output as _lastmile_v1_ActivateKeyVersionRequest__Output } from '../../lastmile/v1/ActivateKeyVersionRequest.ts';
 import type { ActivateKeyVersionResponse as _lastmile_v1_ActivateKeyVersionResponse, ActivateKeyVersionResponse__Output as _lastmile_v1_ActivateKeyVersionResponse__Output } from '../../lastmile/v1/ActivateKeyVersionResponse.ts';
 import type { ActivatePolicyRequest as _lastmile_v1_ActivatePolicyRequest, ActivatePolicyRequest__Output as _lastmile_v1_ActivatePolicyRequest__Output } from '../../lastmile/v1/ActivatePolicyRequest.ts';
@@ -149,6 +151,15 @@ export interface AdminClient extends grpc.Client {
   acceptToken(argument: _lastmile_v1_AcceptTokenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcceptTokenResponse__Output>): grpc.ClientUnaryCall;
   acceptToken(argument: _lastmile_v1_AcceptTokenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptTokenResponse__Output>): grpc.ClientUnaryCall;
   acceptToken(argument: _lastmile_v1_AcceptTokenRequest, callback: grpc.requestCallback<_lastmile_v1_AcceptTokenResponse__Output>): grpc.ClientUnaryCall;
+  
+  AcknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
+  AcknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
+  AcknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
+  AcknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
+  acknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
+  acknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
+  acknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
+  acknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
   
   ActivateKeyVersion(argument: _lastmile_v1_ActivateKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ActivateKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   ActivateKeyVersion(argument: _lastmile_v1_ActivateKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ActivateKeyVersionResponse__Output>): grpc.ClientUnaryCall;
@@ -715,6 +726,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   AcceptToken: grpc.handleUnaryCall<_lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse>;
   
+  AcknowledgeFindings: grpc.handleUnaryCall<_lastmile_v1_AcknowledgeFindingsRequest__Output, _lastmile_v1_AcknowledgeFindingsResponse>;
+  
   ActivateKeyVersion: grpc.handleUnaryCall<_lastmile_v1_ActivateKeyVersionRequest__Output, _lastmile_v1_ActivateKeyVersionResponse>;
   
   ActivatePolicy: grpc.handleUnaryCall<_lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse>;
@@ -844,6 +857,7 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
 export interface AdminDefinition extends grpc.ServiceDefinition {
   AcceptClock: MethodDefinition<_lastmile_v1_AcceptClockRequest, _lastmile_v1_AcceptClockResponse, _lastmile_v1_AcceptClockRequest__Output, _lastmile_v1_AcceptClockResponse__Output>
   AcceptToken: MethodDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse__Output>
+  AcknowledgeFindings: MethodDefinition<_lastmile_v1_AcknowledgeFindingsRequest, _lastmile_v1_AcknowledgeFindingsResponse, _lastmile_v1_AcknowledgeFindingsRequest__Output, _lastmile_v1_AcknowledgeFindingsResponse__Output>
   ActivateKeyVersion: MethodDefinition<_lastmile_v1_ActivateKeyVersionRequest, _lastmile_v1_ActivateKeyVersionResponse, _lastmile_v1_ActivateKeyVersionRequest__Output, _lastmile_v1_ActivateKeyVersionResponse__Output>
   ActivatePolicy: MethodDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse__Output>
   BindKeyVersion: MethodDefinition<_lastmile_v1_BindKeyVersionRequest, _lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionRequest__Output, _lastmile_v1_BindKeyVersionResponse__Output>

@@ -20,6 +20,8 @@ import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as
 import type { QueryResponse as _lastmile_v1_QueryResponse, QueryResponse__Output as _lastmile_v1_QueryResponse__Output } from '../../lastmile/v1/QueryResponse.ts';
 import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__Output as _lastmile_v1_ReadTileRequest__Output } from '../../lastmile/v1/ReadTileRequest.ts';
 import type { ReadTileResponse as _lastmile_v1_ReadTileResponse, ReadTileResponse__Output as _lastmile_v1_ReadTileResponse__Output } from '../../lastmile/v1/ReadTileResponse.ts';
+import type { ReconcileRequest as _lastmile_v1_ReconcileRequest, ReconcileRequest__Output as _lastmile_v1_ReconcileRequest__Output } from '../../lastmile/v1/ReconcileRequest.ts';
+import type { ReconcileResponse as _lastmile_v1_ReconcileResponse, ReconcileResponse__Output as _lastmile_v1_ReconcileResponse__Output } from '../../lastmile/v1/ReconcileResponse.ts';
 import type { RecordRelintRequest as _lastmile_v1_RecordRelintRequest, RecordRelintRequest__Output as _lastmile_v1_RecordRelintRequest__Output } from '../../lastmile/v1/RecordRelintRequest.ts';
 import type { RecordRelintResponse as _lastmile_v1_RecordRelintResponse, RecordRelintResponse__Output as _lastmile_v1_RecordRelintResponse__Output } from '../../lastmile/v1/RecordRelintResponse.ts';
 import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from '../../lastmile/v1/TailRequest.ts';
@@ -107,6 +109,15 @@ export interface AuditClient extends grpc.Client {
   readTile(argument: _lastmile_v1_ReadTileRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReadTileResponse__Output>): grpc.ClientUnaryCall;
   readTile(argument: _lastmile_v1_ReadTileRequest, callback: grpc.requestCallback<_lastmile_v1_ReadTileResponse__Output>): grpc.ClientUnaryCall;
   
+  Reconcile(argument: _lastmile_v1_ReconcileRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReconcileResponse__Output>): grpc.ClientUnaryCall;
+  Reconcile(argument: _lastmile_v1_ReconcileRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReconcileResponse__Output>): grpc.ClientUnaryCall;
+  Reconcile(argument: _lastmile_v1_ReconcileRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReconcileResponse__Output>): grpc.ClientUnaryCall;
+  Reconcile(argument: _lastmile_v1_ReconcileRequest, callback: grpc.requestCallback<_lastmile_v1_ReconcileResponse__Output>): grpc.ClientUnaryCall;
+  reconcile(argument: _lastmile_v1_ReconcileRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReconcileResponse__Output>): grpc.ClientUnaryCall;
+  reconcile(argument: _lastmile_v1_ReconcileRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReconcileResponse__Output>): grpc.ClientUnaryCall;
+  reconcile(argument: _lastmile_v1_ReconcileRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReconcileResponse__Output>): grpc.ClientUnaryCall;
+  reconcile(argument: _lastmile_v1_ReconcileRequest, callback: grpc.requestCallback<_lastmile_v1_ReconcileResponse__Output>): grpc.ClientUnaryCall;
+  
   RecordRelint(argument: _lastmile_v1_RecordRelintRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
   RecordRelint(argument: _lastmile_v1_RecordRelintRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
   RecordRelint(argument: _lastmile_v1_RecordRelintRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordRelintResponse__Output>): grpc.ClientUnaryCall;
@@ -146,6 +157,8 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
   
   ReadTile: grpc.handleUnaryCall<_lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse>;
   
+  Reconcile: grpc.handleUnaryCall<_lastmile_v1_ReconcileRequest__Output, _lastmile_v1_ReconcileResponse>;
+  
   RecordRelint: grpc.handleUnaryCall<_lastmile_v1_RecordRelintRequest__Output, _lastmile_v1_RecordRelintResponse>;
   
   Tail: grpc.handleUnaryCall<_lastmile_v1_TailRequest__Output, _lastmile_v1_TailResponse>;
@@ -162,6 +175,7 @@ export interface AuditDefinition extends grpc.ServiceDefinition {
   GetProof: MethodDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofResponse, _lastmile_v1_GetProofRequest__Output, _lastmile_v1_GetProofResponse__Output>
   Query: MethodDefinition<_lastmile_v1_QueryRequest, _lastmile_v1_QueryResponse, _lastmile_v1_QueryRequest__Output, _lastmile_v1_QueryResponse__Output>
   ReadTile: MethodDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse__Output>
+  Reconcile: MethodDefinition<_lastmile_v1_ReconcileRequest, _lastmile_v1_ReconcileResponse, _lastmile_v1_ReconcileRequest__Output, _lastmile_v1_ReconcileResponse__Output>
   RecordRelint: MethodDefinition<_lastmile_v1_RecordRelintRequest, _lastmile_v1_RecordRelintResponse, _lastmile_v1_RecordRelintRequest__Output, _lastmile_v1_RecordRelintResponse__Output>
   Tail: MethodDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailResponse, _lastmile_v1_TailRequest__Output, _lastmile_v1_TailResponse__Output>
 }

@@ -1,0 +1,61 @@
+/** The methods of reconciliation: an auditor has it done now, an operator closes its findings. */
+
+import { Failure } from '../../../failure/failure.ts';
+import type { Reconciler } from '../../../noticing/reconciler.ts';
+import type { Finding } from '../../../noticing/records.ts';
+import { findingText, problemsOf } from '../../../noticing/warnings.ts';
+import type { AcknowledgeFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/AcknowledgeFindingsRequest.ts';
+import { bounded, type OperatorMethods, type Permission, requireReason } from '../operator-methods.ts';
+
+export function serveReconciliation(
+  { serve, look, change, position }: OperatorMethods,
+  reconciler: Reconciler,
+): void {
+  serve('Audit', 'Reconcile', async (_request, permission) => {
+    requireNoScope(permission);
+    await look(permission, {});
+    await reconciler.reconcile();
+    const { accounts } = reconciler;
+    return {
+      tokens: accounts.map((account) => {
+        const { name, serial, source = '', since = '', until = '' } = account;
+        return { name, serial, source, since, until, keys: account.totals() };
+      }),
+      findings: accounts.flatMap(({ findings }) => findings.map(describe)),
+      problems: problemsOf(reconciler),
+    };
+  });
+
+  serve<AcknowledgeFindingsRequest__Output>(
+    'Admin',
+    'AcknowledgeFindings',
+    async ({ token, reason }, permission) => {
+      requireNoScope(permission);
+      requireReason(reason);
+      const accounts = reconciler.accounts.filter(({ name, serial }) => token === name || token === serial);
+      if (accounts.length === 0)
+        throw new Failure('REQUEST_INVALID', 'there is no token of that name or serial');
+      const { value, leafIndex } = await change(permission, { token, why: bounded(reason) }, async (note) => {
+        const findings = await reconciler.acknowledge(accounts);
+        note({ findings: findings.length });
+        return findings;
+      });
+      return { findings: value.map(describe), log: position(leafIndex) };
+    },
+  );
+}
+
+/** Counts are sums over all workloads, and name every key. */
+function requireNoScope({ decision, method }: Permission): void {
+  if (decision.scope !== undefined)
+    throw new Failure(
+      'POLICY_DENIED',
+      `${method} tells of all keys and workloads: it needs a role without a scope`,
+    );
+}
+
+/** ReconciliationFinding of common.proto. */
+function describe(finding: Finding): object {
+  const { kind, token, key, ckaId, count } = finding;
+  return { kind, token, key: key?.id ?? ckaId, count, text: findingText(finding) };
+}

@@ -1,0 +1,88 @@
+/** `lastmile audit reconcile` and `audit acknowledge`: uses of keys that the log does not have. */
+
+import type { Command } from 'commander';
+import { lastmile } from '../../../advice/command.ts';
+import { AROUND, BETWEEN, FINDINGS, type FindingKind } from '../../../audit/tlog/reconciled/record.ts';
+import type { ReconcileResponse__Output } from '../../../proto/gen/lastmile/v1/ReconcileResponse.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { json, printable, table, write } from '../../shared/output.ts';
+
+export function addAuditReconcile(audit: Command, context: CliContext): void {
+  const reconcile = audit
+    .command('reconcile')
+    .description(
+      'Compares the log now with the workers’ counters, and with the tokens’ own counts where they have any. Exit code 4 while a finding is open, 5 when a count that should be there cannot be compared in full. For auditors without a scope.',
+    )
+    .addHelpText('after', '\nExample:\n  lastmile audit reconcile\n')
+    .action(async (flags: ConnectionFlags) => {
+      const answer = await atControl(context, flags, (client) => client.audit('Reconcile', {}));
+      await write(context.stdout, flags.json === true ? json(answer) : reportText(answer));
+      const [first] = answer.findings;
+      if (first !== undefined)
+        throw new CliError(EXIT.unverified, 'the counts do not agree with the log', {
+          advice: `call the security team; once it is explained, an operator runs ${lastmile`audit acknowledge ${first.token} --reason '…'`}`,
+        });
+      if (answer.problems.length > 0)
+        throw new CliError(EXIT.incomplete, 'nothing was found, and not everything could be compared');
+    });
+  withConnection(reconcile, context);
+
+  const acknowledge = audit
+    .command('acknowledge')
+    .description(
+      'Closes the open findings of reconciliation on a token, and stops waiting for calls that its own count lacks. The findings stay in the log. For operators.',
+    )
+    .argument('<token>', 'its name or serial')
+    .requiredOption('--reason <text>', 'what explains them; goes into the log')
+    .addHelpText('after', '\nExample:\n  lastmile audit acknowledge a --reason "key ceremony, CHG-12"\n')
+    .action(async (token: string, flags: ConnectionFlags & { readonly reason: string }) => {
+      const answer = await atControl(context, flags, (client) =>
+        client.admin('AcknowledgeFindings', { token, reason: flags.reason }),
+      );
+      const closed = answer.findings.map(({ text }) => `acknowledged: ${text}`);
+      const text = lines([
+        ...(closed.length === 0 ? ['no finding was open'] : closed),
+        `log entry ${answer.log?.leafIndex}`,
+      ]);
+      await write(context.stdout, flags.json === true ? json(answer) : text);
+    });
+  withConnection(acknowledge, context);
+}
+
+function reportText({ tokens, findings, problems }: ReconcileResponse__Output): string {
+  const counts = table(
+    ['TOKEN', 'KEY', 'ENTRIES', 'OWN', 'WORKER', 'UNREPORTED', 'BY TOKEN', 'EXCUSED'],
+    tokens.flatMap(({ name, until, keys }) =>
+      keys.map(({ key, entries, own, worker, unreported, token, excused }) => [
+        name,
+        key,
+        entries,
+        own,
+        worker,
+        unreported,
+        ...(until === '' ? ['-', '-'] : [token, excused]),
+      ]),
+    ),
+  );
+  const open = (comparison: string, name?: string): string =>
+    findings.some(
+      ({ kind, token }) => FINDINGS[kind as FindingKind]?.[0] === comparison && token === (name ?? token),
+    )
+      ? 'FINDINGS'
+      : 'no open finding';
+  return `Calls since the broker started (OWN: proofs, canaries and checkpoints):\n${counts}\n${lines([
+    `${BETWEEN}: ${open(BETWEEN)}`,
+    ...tokens.map(({ name, source, since, until }) =>
+      until === ''
+        ? `${AROUND}: not observable on token ${name}`
+        : `${AROUND}: ${open(AROUND, name)} on token ${name}, by its ${source} from ${since} to ${until}`,
+    ),
+    ...problems.map((problem) => `warning: ${problem}`),
+    ...findings.map(({ text }) => `finding: ${text}`),
+  ])}`;
+}
+
+function lines(texts: readonly string[]): string {
+  return texts.map((text) => `${printable(text)}\n`).join('');
+}

@@ -1,0 +1,86 @@
+/** Joins reconciliation to the tokens, the log, the configuration and the courier. */
+
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Notice } from '../../courier/notice.ts';
+import type { ConfigInForce } from '../../in-force/config-in-force.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { Reconciler } from '../../noticing/reconciler.ts';
+import { findingText, reconciliationWarnings } from '../../noticing/warnings.ts';
+import type { Log } from '../../telemetry/log.ts';
+import type { ConfiguredTokens } from '../../tokens/configured-tokens.ts';
+import type { TokenPool } from '../../tokens/token-pool.ts';
+
+/** Beyond a request's deadline: for the check of its result, and a stalled event loop. */
+const ENTRY_MS = 60_000;
+
+export interface Reconciling extends AsyncDisposable {
+  readonly reconciler: Reconciler;
+  warnings(): readonly string[];
+}
+
+/** Before the first key use. The caller schedules the reconciler once the keys are proven. */
+export function openReconciling(parts: {
+  readonly configuration: ConfigInForce;
+  readonly audit: Sequencer;
+  readonly catalog: KeyCatalog;
+  readonly tokens: ConfiguredTokens;
+  readonly pool: TokenPool;
+  readonly firstLeaf: number;
+  readonly isSuccessor: boolean;
+  readonly keys: { settled(): Promise<void> };
+  readonly pagesAndCourier: { tell(type: Notice['type'], data: Notice['data']): void };
+  readonly log: Log;
+}): Reconciling {
+  const { configuration, audit, tokens, pool, keys, pagesAndCourier, log } = parts;
+  const pause = (token: TokenAdapter) => () => {
+    const health = pool.health(token);
+    health.isPaused = true;
+    return () => {
+      health.isPaused = false;
+      pool.pump();
+    };
+  };
+  const reconciler = new Reconciler({
+    ...parts,
+    meter: tokens.meter,
+    logKey: configuration.current.audit.key,
+    tokens: () =>
+      tokens.all.map((token) => ({ name: token.name, serial: token.knownSerial, pause: pause(token) })),
+    settings: () => ({
+      ...configuration.current.reconciliation,
+      entryGraceMs: configuration.current.limits.maxDeadlineMs + ENTRY_MS,
+    }),
+    onFindings: (findings) => {
+      // One notice for a token and kind, however many keys it is about.
+      for (const alike of Map.groupBy(findings, ({ serial, kind }) => `${serial} ${kind}`).values()) {
+        const { token, kind: finding } = alike[0]!;
+        const count = alike.reduce((sum, one) => sum + one.count, 0);
+        const data = { token, finding, keys: alike.filter(({ ckaId }) => ckaId !== '').length, count };
+        log(finding === 'undecided' ? 'warn' : 'error', findingText(alike[0]!), data);
+        pagesAndCourier.tell('reconciliation.finding', {
+          origin: audit.origin,
+          logSize: audit.size,
+          ...data,
+        });
+      }
+    },
+  });
+  audit.onPlaced = (entry) => reconciler.entered(entry);
+  configuration.follow(
+    ({ reconciliation }) => reconciliation,
+    () => void reconciler.schedule(),
+  );
+  return {
+    reconciler,
+    [Symbol.asyncDispose]: () => reconciler.close(keys.settled()),
+    warnings: () => {
+      const counted = new Set(configuration.current.reconciliation.tokens.map(({ name }) => name));
+      const unobserved = tokens.all.filter(({ name }) => !counted.has(name));
+      return reconciliationWarnings(
+        reconciler,
+        unobserved.map(({ name }) => name),
+      );
+    },
+  };
+}

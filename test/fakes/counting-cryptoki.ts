@@ -1,0 +1,97 @@
+/** SoftHSM with a log and usage counters, as an HSM has them: counting-cryptoki.c says how. */
+
+import { execFile, execFileSync } from 'node:child_process';
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import type { ControlClient } from '../../broker/client/control-client.ts';
+import { editYaml } from './instance-config.ts';
+import { MODULE, placeForeign, type TokenPlace } from './instance-tokens.ts';
+
+export const CKA_USAGE_COUNT = 0x8000_0101;
+
+export class CountingCryptoki {
+  readonly #directory = mkdtempSync(join(tmpdir(), 'lastmile-counting-'));
+  readonly module: string = join(this.#directory, 'counting.so');
+  /** Of all tokens behind it. */
+  readonly log: string = join(this.#directory, 'hsm.log');
+  readonly #unasked = join(this.#directory, 'orders', 'unasked');
+
+  /** @throws when there is no C compiler */
+  constructor() {
+    const source = fileURLToPath(new URL('counting-cryptoki.c', import.meta.url));
+    const paths = [`-DTARGET="${MODULE}"`, `-DLOG="${this.log}"`, `-DUNASKED="${this.#unasked}"`];
+    execFileSync('gcc', [
+      '-shared',
+      '-fPIC',
+      '-Wall',
+      '-Werror',
+      ...paths,
+      '-o',
+      this.module,
+      source,
+      '-ldl',
+    ]);
+    writeFileSync(this.log, '');
+    mkdirSync(join(this.#directory, 'orders'));
+    // Workers drop to users of their own.
+    for (const path of [this.#directory, this.module]) chmodSync(path, 0o755);
+    chmodSync(join(this.#directory, 'orders'), 0o777);
+    chmodSync(this.log, 0o666);
+  }
+
+  /** Puts it in front of both tokens of an instance, and has their log read every second. */
+  async install(directory: string): Promise<void> {
+    await editYaml({ directory }, (yaml) => {
+      for (const i of [0, 1]) yaml.setIn(['tokens', i, 'module'], this.module);
+      yaml.set('reconciliation', {
+        interval: '1s',
+        tokens: ['a', 'b'].map((name) => ({ name, log: this.log })),
+      });
+    });
+  }
+
+  /** One ECDSA signature by somebody who has the PIN. Needs nothing but SoftHSM. */
+  async signAround(place: TokenPlace, ckaId: string): Promise<void> {
+    await placeForeign(place, { make: 'signature', ckaId }, this.module);
+  }
+
+  /** The same with OpenSC's `pkcs11-tool`. */
+  async signWithTool({ directory, token }: TokenPlace, ckaId: string): Promise<void> {
+    const cwd = join(directory, 'tokens', token);
+    const { uid, gid } = statSync(cwd);
+    const pin = readFileSync(join(directory, 'secrets', `token-${token}.pin`), 'utf8').trim();
+    const signing = promisify(execFile)(
+      'pkcs11-tool',
+      [
+        '--module',
+        this.module,
+        `--token-label=lastmile-${token}`,
+        `--pin=${pin}`,
+        '--sign',
+        '--mechanism=ECDSA',
+        `--id=${ckaId}`,
+      ],
+      { cwd, uid, gid, env: { PATH: process.env['PATH'], SOFTHSM2_CONF: 'softhsm2.conf' } },
+    );
+    signing.child.stdin?.end(Buffer.alloc(32, 1));
+    await signing;
+  }
+
+  /** The worker that makes the next ECDSA signature makes a second one, and tells nobody. */
+  signUnasked(): void {
+    writeFileSync(this.#unasked, '');
+  }
+
+  remove(): void {
+    rmSync(this.#directory, { recursive: true, force: true });
+  }
+}
+
+/** Of the first version of a key. The tokens' counts have been read when this resolves: a use from now on is found. */
+export async function ckaIdOf(auditor: ControlClient, key: string): Promise<string> {
+  const { tokens } = await auditor.audit('Reconcile', {});
+  return tokens.flatMap(({ keys }) => keys).find((one) => one.key === `${key}#1`)!.ckaId;
+}
