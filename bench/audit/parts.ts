@@ -1,6 +1,7 @@
 /** The benches of the audit log, by the names that `--only` takes. */
 
 import type { Row } from '../targets.ts';
+import { bundleRows } from './bundle.ts';
 import { generatedLog } from './generated-log.ts';
 import { monitorRows } from './monitor.ts';
 import { indexRows, queryRows } from './questions.ts';
@@ -13,6 +14,7 @@ export const AUDIT_PARTS: Readonly<
   'audit-monitor': monitorRows,
   'audit-index': indexRows,
   'audit-query': queryRows,
+  'audit-bundle': bundleRows,
 };
 
 /** Runs first, and so is the one that makes the log. */

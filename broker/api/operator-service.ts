@@ -1,6 +1,7 @@
 /** Puts the methods of Admin and Audit together. */
 
 import type { Reconciler } from '../noticing/reconciler.ts';
+import { serveExport } from './control/audit/export-service.ts';
 import { type AskedLog, serveQuestions } from './control/audit/question-service.ts';
 import { serveReconciliation } from './control/audit/reconciliation-service.ts';
 import { type ReviewServices, serveReviews } from './control/audit/review-service.ts';
@@ -23,6 +24,7 @@ import { type PolicyVersions, servePolicies } from './control/policy-service.ts'
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
 import { serveWorkers, type WorkerServices } from './control/worker-service.ts';
 import type { Handler } from './wire/handler.ts';
+import type { TrailSource } from './wire/trail-page.ts';
 
 /** What all of Admin and Audit needs; each area says what of it. */
 export interface OperatorServices
@@ -32,6 +34,7 @@ export interface OperatorServices
     WorkerServices,
     ReviewServices,
     FreezeServices,
+    TrailSource,
     AuditServices {
   readonly reader: AuditServices['reader'] & AskedLog;
   readonly destructions: DestructionServices['destructions'];
@@ -81,6 +84,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);
   serveQuestions(methods, services.reader);
+  serveExport(methods, services);
   serveAudit(methods, services);
   return handlers;
 }

@@ -125,6 +125,8 @@ describe('help', () => {
       'audit tail',
       'audit show',
       'audit evidence',
+      'audit bundle',
+      'audit mine',
       'audit verify',
       'audit checkpoint',
       'audit monitor',

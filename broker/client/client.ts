@@ -12,6 +12,7 @@ import { readJwk } from './jwk.ts';
 import { type WatchedKeys, type WatchOptions, watchKeys } from './key-watch.ts';
 import { type Identity, ownIdentity } from './own-identity.ts';
 import { SignStream } from './sign-stream.ts';
+import type { TrailPage, TrailQuestion } from './trail.ts';
 import type { SvidState } from './transport/connection.ts';
 import { invalidRequest, LastmileError } from './transport/errors.ts';
 import type { EvidenceSource } from './transport/identity-options.ts';
@@ -30,6 +31,7 @@ import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts'
 export type { Performed } from '../proto/reasons.ts';
 export type { WatchedKey, WatchedKeys, WatchedVersion, WatchOptions } from './key-watch.ts';
 export type { AppraisedEvidence, Identity } from './own-identity.ts';
+export type { TrailPage, TrailQuestion } from './trail.ts';
 export type { SvidState } from './transport/connection.ts';
 // biome-ignore lint/performance/noBarrelFile: `lastmile-client` is the package's one public door.
 export { type GrpcCode, LastmileError, type LastmileReason } from './transport/errors.ts';
@@ -238,6 +240,7 @@ const SIGN_JWT = method('SignJwt');
 const SIGN_CERTIFICATE = method('SignCertificate');
 const SIGN_DSSE = method('SignDsse');
 const GET_RECEIPT = method('GetReceipt');
+const GET_TRAIL = method('GetTrail');
 
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 const DEFAULT_MAX_IN_FLIGHT = 256;
@@ -416,6 +419,11 @@ export class LastmileClient implements AsyncDisposable {
   async getReceipt(leafIndex: number, options: CallOptions = {}): Promise<Receipt> {
     const { receipt, entry, leafHash } = await this.#transport.unary(GET_RECEIPT, { leafIndex }, options);
     return { receipt, entry: bytes(entry), leafHash: bytes(leafHash) };
+  }
+
+  /** A page of the caller's own entries with their proofs, unverified. */
+  getTrail(question: TrailQuestion, options: CallOptions = {}): Promise<TrailPage> {
+    return this.#transport.unary(GET_TRAIL, question, options);
   }
 
   /** A JWT (RFC 7519) of these claims: the broker writes header, `iat`, `exp` and `jti`, and its rules read the rest. */

@@ -4,6 +4,7 @@ import { approvalsHandlers } from '../api/control/approvals-service.ts';
 import { operatorHandlers } from '../api/operator-service.ts';
 import { Router } from '../api/wire/router.ts';
 import { keyUseHandlers } from '../api/workload/key-use-service.ts';
+import { ownTrailHandler } from '../api/workload/own-trail.ts';
 import { Proofs } from '../identity/proof/proofs.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { reloadAll } from './config/reloading.ts';
@@ -26,12 +27,16 @@ export function routerOf(
 ): Router {
   const { config, log, signedLog, policy, keyUse, approvals, consumption, tokens, encryptions, pool } = parts;
   const { audit } = signedLog;
+  const trails = { exported: () => audit, verifierKeys: () => signedLog.signers.verifierKeys() };
   return new Router({
-    keyUse: keyUseHandlers(keyUse, audit.reader, {
-      profileOf: (id) => policy.current.certificateProfile(id),
-      notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
-      now: () => consumption.clock.now(),
-    }),
+    keyUse: {
+      ...keyUseHandlers(keyUse, audit.reader, {
+        profileOf: (id) => policy.current.certificateProfile(id),
+        notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
+        now: () => consumption.clock.now(),
+      }),
+      GetTrail: ownTrailHandler({ ...trails, standing: keyUse.standing, audit }),
+    },
     attestation: parts.attesting.handlers,
     credentials: parts.attesting.credentials,
     log,
@@ -66,7 +71,7 @@ export function routerOf(
         heads: audit.heads,
         generation: () => parts.generation.current,
         logKeyName: config.audit.key,
-        verifierKeys: () => signedLog.signers.verifierKeys(),
+        ...trails,
         status: () => report.status(),
         reconciler: parts.reconciling.reconciler,
         unblockToken: (name) => tokens.unblock(name),

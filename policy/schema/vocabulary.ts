@@ -140,6 +140,7 @@ const AUDIT_METHODS = [
   'Audit.GetAccess',
   'Audit.RecordRelint',
   'Audit.Reconcile',
+  'Audit.Export',
   'Audit.GetCheckpoint',
   'Audit.GetProof',
   'Audit.ReadTile',

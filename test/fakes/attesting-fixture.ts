@@ -87,11 +87,14 @@ export class AttestingFixture extends KeyUseFixture {
       clock: { now: () => Date.now(), doubtMs: () => 0 },
     });
     this.#router = new Router({
-      keyUse: keyUseHandlers(this.keyUse, {
-        origin: this.log.origin,
-        getEntry: async () => Buffer.from(JSON.stringify(this.log.uses.at(-1))),
-        getReceipt: async () => 'of the last use',
-      }),
+      keyUse: {
+        GetTrail: () => Promise.reject(new Error('not asked here')),
+        ...keyUseHandlers(this.keyUse, {
+          origin: this.log.origin,
+          getEntry: async () => Buffer.from(JSON.stringify(this.log.uses.at(-1))),
+          getReceipt: async () => 'of the last use',
+        }),
+      },
       attestation: this.attesting.handlers,
       credentials: this.attesting.credentials,
       prove: new Proofs(() => BROKER).prove,

@@ -72,6 +72,9 @@ export function operatorServicesOf(
     workers: () => {
       throw new Error('not asked here');
     },
+    exported: () => {
+      throw new Error('not asked here');
+    },
     plans: () => {
       throw new Error('not asked here');
     },

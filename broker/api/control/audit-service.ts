@@ -17,8 +17,9 @@ import type { GetEntryRequest__Output } from '../../proto/gen/lastmile/v1/GetEnt
 import type { GetEvidenceRequest__Output } from '../../proto/gen/lastmile/v1/GetEvidenceRequest.ts';
 import type { GetProofRequest__Output } from '../../proto/gen/lastmile/v1/GetProofRequest.ts';
 import type { ReadTileRequest__Output } from '../../proto/gen/lastmile/v1/ReadTileRequest.ts';
+import { whileWanted } from '../wire/while-wanted.ts';
 import { instant } from './filter-values.ts';
-import { bounded, type OperatorMethods, whileWanted } from './operator-methods.ts';
+import { bounded, type OperatorMethods } from './operator-methods.ts';
 
 /** The log as auditors read it. */
 interface PublishedLog {

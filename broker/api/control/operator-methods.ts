@@ -3,7 +3,7 @@
 import type { MethodDecision, PolicySet } from '../../../policy/decision.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
-import { brokerEnding, Failure } from '../../failure/failure.ts';
+import { Failure } from '../../failure/failure.ts';
 import { type Note, recordedChange } from '../../failure/recorded-change.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { AdminMethod, AuditMethod } from '../../proto/methods.ts';
@@ -146,23 +146,4 @@ export function requireReason(reason: string): void {
 
 export function operatorOf({ caller }: Permission): string {
   return caller.identity.spiffeId.id;
-}
-
-/** Hands `work` a signal that ends it when its caller has gone, or waits no longer. */
-export async function whileWanted<T>(call: Call, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
-  const controller = new AbortController();
-  const cancel = (): void => controller.abort(new Failure('CANCELLED', 'the caller went away'));
-  const cancelWait = call.atAnswerTime(() =>
-    controller.abort(
-      call.isHurried ? brokerEnding() : new Failure('DEADLINE_EXCEEDED', 'the deadline passed'),
-    ),
-  );
-  if (call.aborted) cancel();
-  call.addEventListener('abort', cancel);
-  try {
-    return await work(controller.signal);
-  } finally {
-    cancelWait();
-    call.removeEventListener('abort', cancel);
-  }
 }

@@ -55,7 +55,14 @@ const LEFT_TO_OTHERS = 32 << 20;
 const LITTLE = 1 << 20;
 
 /** Answered without a key, and without a rule: who asks for nothing else is answered no faster than who is refused. */
-const FREE: ReadonlySet<string> = new Set(['Check', 'ListKeys', 'WatchKeys', 'GetPublicKey', 'GetIdentity']);
+const FREE: ReadonlySet<string> = new Set([
+  'Check',
+  'ListKeys',
+  'WatchKeys',
+  'GetPublicKey',
+  'GetIdentity',
+  'GetTrail',
+]);
 /** Whoever has waited so long for news floods nobody: thousands of replicas are told in time. */
 const PATIENT_MS = 10_000;
 

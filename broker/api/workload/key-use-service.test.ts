@@ -47,7 +47,7 @@ const decode = (name: string, bytes: Uint8Array): Reply =>
   codec<object, Record<string, unknown>>(`lastmile.v1.${name}`).decode(bytes);
 
 async function ask(
-  method: Exclude<KeyUseMethod, 'SignStream'>,
+  method: Exclude<KeyUseMethod, 'SignStream' | 'GetTrail'>,
   request: object,
   caller = callerOf(),
 ): Promise<Reply> {

@@ -40,7 +40,7 @@ export function keyUseHandlers(
   keyUse: KeyUse,
   receipts: ReceiptSource,
   typed: TypedSources = { profileOf: () => undefined, notBeforeOf: () => 'none', now: Date.now },
-): KeyUseHandlers {
+): Omit<KeyUseHandlers, 'GetTrail'> {
   const log = (leafIndex: number): object => ({ origin: receipts.origin, leafIndex });
   const onceSign = keyUse.once('Sign');
   const onceVerify = keyUse.once('Verify');

@@ -10,7 +10,7 @@ import { TlogError } from '../tlog/hash.ts';
 import { KEY_LIST_OPERATION, keyListIn } from '../tlog/key-list.ts';
 import { consistencyProof, inclusionProof } from '../tlog/proof.ts';
 import { MissingError } from '../tlog/published.ts';
-import { nodesFromTiles, TILE_WIDTH } from '../tlog/tile.ts';
+import { nodesFromTiles, type ReadNode, TILE_WIDTH } from '../tlog/tile.ts';
 import { formatTlogProof } from '../tlog/tlog-proof.ts';
 import { WITNESSED } from '../tlog/witness/cosignature.ts';
 import { rowOf } from '../write/batch.ts';
@@ -136,7 +136,7 @@ export class LogReader implements VersionUses {
       treeSize === 0 ? (this.#publisher.checkpoint?.treeSize ?? this.#publisher.treeSize) : treeSize;
     if (size > this.#publisher.treeSize) throw new TlogError('the log has no published tree of that size');
     if ('leafIndex' in of) return { hashes: await this.#prove(of.leafIndex, size), treeSize: size };
-    return { hashes: await reading(consistencyProof(of.fromSize, size, this.#nodes())), treeSize: size };
+    return { hashes: await reading(consistencyProof(of.fromSize, size, this.nodes())), treeSize: size };
   }
 
   /** A tile, an entry bundle, `checkpoint`, `witnessed` or `treehead` by its path; undefined when there is no such file. */
@@ -223,11 +223,12 @@ export class LogReader implements VersionUses {
   }
 
   async #prove(leafIndex: number, treeSize: number): Promise<Uint8Array[]> {
-    return await reading(inclusionProof(leafIndex, treeSize, this.#nodes()));
+    return await reading(inclusionProof(leafIndex, treeSize, this.nodes()));
   }
 
-  #nodes() {
-    return nodesFromTiles((level, index) => this.#publisher.readTile(level, index));
+  /** The published tree, for a series of proofs. It keeps the tiles that it reads. */
+  nodes(): ReadNode {
+    return nodesFromTiles((level, index) => reading(this.#publisher.readTile(level, index)));
   }
 }
 

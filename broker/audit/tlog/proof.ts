@@ -4,7 +4,7 @@ import { EMPTY_ROOT, equalHashes, HASH_BYTES, isCount, nodeHash, splitPoint, Tlo
 import type { ReadNode } from './tile.ts';
 
 /** Merkle tree hash of leaves `start` (a multiple of the subtree's span) to `end`. */
-async function rangeHash(start: number, end: number, read: ReadNode): Promise<Uint8Array> {
+export async function rangeHash(start: number, end: number, read: ReadNode): Promise<Uint8Array> {
   const count = end - start;
   const level = Math.log2(count);
   if (Number.isInteger(level) && 2 ** level === count) return await read(level, start / count);

@@ -103,6 +103,6 @@ export function nodesFromTiles(readTile: ReadTile): ReadNode {
     const tile = tiles.get(key) ?? readTile(tileLevel, tileIndex);
     tiles.set(key, tile);
     const offset = first - tileIndex * TILE_WIDTH;
-    return combine(splitTile(await tile, offset + span).slice(offset));
+    return combine(splitTile((await tile).subarray(offset * HASH_BYTES), span));
   };
 }

@@ -12,10 +12,11 @@ import { ByteSource } from './byte-source.ts';
 /** @param file a path, or `-` or undefined for standard input */
 export function openInput(context: CliContext, file: string | undefined): ByteSource {
   if (file === undefined || file === '-') return new ByteSource(context.stdin);
-  return new ByteSource(readable(context, file));
+  return new ByteSource(readChunks(context, file));
 }
 
-async function* readable(context: CliContext, file: string): AsyncGenerator<Uint8Array> {
+/** A file of any size. @throws CliError with exit code 2 */
+export async function* readChunks(context: CliContext, file: string): AsyncGenerator<Uint8Array> {
   try {
     for await (const chunk of createReadStream(resolve(context.cwd, file))) yield chunk as Buffer;
   } catch (cause) {

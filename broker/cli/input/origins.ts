@@ -19,27 +19,27 @@ export interface OriginsFlags {
 export function withOrigins(command: Command): Command {
   return command
     .option('--origins <file>', 'the signed list of all logs and their keys')
-    .addOption(
-      new Option('--origins-key <vkey>', 'the key that signed that list, or @FILE')
-        .argParser(collect)
-        .default([], 'none'),
-    );
+    .addOption(originsKeyOption());
+}
+
+export function originsKeyOption(): Option {
+  return new Option('--origins-key <vkey>', 'the key that signed the list of origins, or @FILE')
+    .argParser(collect)
+    .default([], 'none');
 }
 
 /** @throws CliError with exit code 2 when only one of the two is given, 4 when the list does not verify */
 export async function givenOrigins(
   context: CliContext,
   flags: OriginsFlags,
-): Promise<OriginList | undefined> {
+): Promise<(OriginList & { readonly note: string }) | undefined> {
   const keys = await givenVerifierKeys(context, flags.originsKey);
   if (flags.origins === undefined && keys === undefined) return undefined;
   if (flags.origins === undefined || keys === undefined)
     throw new CliError(EXIT.usage, '--origins and --origins-key go together');
+  const note = String(await readWhole(context, flags.origins, MAX_LIST_BYTES));
   try {
-    return verifyOriginList(
-      String(await readWhole(context, flags.origins, MAX_LIST_BYTES)),
-      keys.map(parseVerifierKey),
-    );
+    return { ...verifyOriginList(note, keys.map(parseVerifierKey)), note };
   } catch (cause) {
     if (!(cause instanceof TlogError)) throw cause;
     throw new CliError(EXIT.unverified, `${flags.origins}: ${cause.message}`, { cause });

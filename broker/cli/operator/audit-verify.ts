@@ -8,9 +8,11 @@ import {
   type VerifyLogOptions,
   verifyLog,
 } from '../../audit/tlog/verify/verify-log.ts';
+import { type BundleFlags, verifyBundleCommand } from '../audit/bundle/verify.ts';
 import { collect } from '../input/arguments.ts';
 import { readWhole } from '../input/files.ts';
 import { publishedBy, publishedIn } from '../input/log-entries.ts';
+import { originsKeyOption } from '../input/origins.ts';
 import {
   earlierKeyOption,
   givenVerifierKeys,
@@ -18,15 +20,15 @@ import {
   newestCheckpoint,
   verifierKeyOption,
 } from '../input/verifier-key.ts';
-import { givenTrust, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
+import { givenTrust, witnessPolicyOption } from '../input/witness-policy.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
-import { refuseConnection } from '../shared/dropped.ts';
+import { refuseConnection, refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
 
 const MAX_CHECKPOINT_BYTES = 1024 * 1024;
 
-interface Flags extends ConnectionFlags, TrustFlags {
+interface Flags extends ConnectionFlags, BundleFlags {
   readonly directory?: string;
   readonly earlierKey: readonly string[];
   readonly checkpoint: readonly string[];
@@ -45,6 +47,7 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
     .description(
       'Recomputes the whole log from its entries: tiles, signed checkpoint, and that no entry of any subject is missing. With --directory it needs no broker, and the log may grow meanwhile. Exit code 4 when something is not as it should be, 5 when nothing is wrong and something is missing, as from a copy that was not made to its end.',
     )
+    .argument('[bundle]', 'verify this bundle instead, offline, and say what it proves and what it does not')
     .option('--directory <dir>', 'a copy of the log, or the directory of the broker')
     .addOption(
       verifierKeyOption(
@@ -52,6 +55,7 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
       ),
     )
     .addOption(witnessPolicyOption())
+    .addOption(originsKeyOption())
     .addOption(earlierKeyOption())
     .addOption(
       new Option(
@@ -63,9 +67,11 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
     )
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile audit verify\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey --checkpoint kept/checkpoint.2026-11-01\n',
+      '\nExamples:\n  lastmile audit verify\n  lastmile audit verify payments.bundle --verifier-key @log.vkey\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey --checkpoint kept/checkpoint.2026-11-01\n',
     )
-    .action(async (flags: Flags, asGiven: Command) => {
+    .action(async (bundle: string | undefined, flags: Flags, asGiven: Command) => {
+      if (bundle !== undefined) return await verifyBundleCommand(context, bundle, flags, asGiven);
+      refuseGiven(asGiven, ['originsKey'], 'that is for a bundle');
       if (flags.directory !== undefined) refuseConnection(asGiven, 'with --directory no broker is asked');
       const verification =
         flags.directory === undefined

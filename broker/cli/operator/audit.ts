@@ -8,6 +8,9 @@ import { parseNote } from '../../audit/tlog/note.ts';
 import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import { describeWitnessing, type Witnessing } from '../../audit/tlog/witness/quorum.ts';
 import type { LoggedEntry__Output } from '../../proto/gen/lastmile/v1/LoggedEntry.ts';
+import { auditUse, keptPolicy, requireCovered, useLines } from '../audit/approvals/audit-approvals.ts';
+import { addAuditBundle } from '../audit/bundle/bundle.ts';
+import { addAuditMine } from '../audit/bundle/mine.ts';
 import { addAuditEvidence } from '../audit/evidence.ts';
 import { addAuditFind } from '../audit/find/find.ts';
 import { addAuditMonitor } from '../audit/monitor/monitor.ts';
@@ -29,7 +32,6 @@ import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../workload/receipt.ts';
 import { addAuditAccept } from './audit-accept.ts';
-import { auditUse, keptPolicy, requireCovered, useLines } from './audit-approvals.ts';
 import { addAuditVerifierKey } from './audit-verifier-key.ts';
 import { addAuditVerify } from './audit-verify.ts';
 
@@ -54,6 +56,8 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditTail(audit, context);
   addShow(audit, context);
   addAuditEvidence(audit, context);
+  addAuditBundle(audit, context);
+  addAuditMine(audit, context);
   addAuditVerify(audit, context);
   addCheckpoint(audit, context);
   addAuditMonitor(audit, context);

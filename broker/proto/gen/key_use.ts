@@ -15,6 +15,8 @@ import type { GetPublicKeyRequest as _lastmile_v1_GetPublicKeyRequest, GetPublic
 import type { GetPublicKeyResponse as _lastmile_v1_GetPublicKeyResponse, GetPublicKeyResponse__Output as _lastmile_v1_GetPublicKeyResponse__Output } from './lastmile/v1/GetPublicKeyResponse.ts';
 import type { GetReceiptRequest as _lastmile_v1_GetReceiptRequest, GetReceiptRequest__Output as _lastmile_v1_GetReceiptRequest__Output } from './lastmile/v1/GetReceiptRequest.ts';
 import type { GetReceiptResponse as _lastmile_v1_GetReceiptResponse, GetReceiptResponse__Output as _lastmile_v1_GetReceiptResponse__Output } from './lastmile/v1/GetReceiptResponse.ts';
+import type { GetTrailRequest as _lastmile_v1_GetTrailRequest, GetTrailRequest__Output as _lastmile_v1_GetTrailRequest__Output } from './lastmile/v1/GetTrailRequest.ts';
+import type { GetTrailResponse as _lastmile_v1_GetTrailResponse, GetTrailResponse__Output as _lastmile_v1_GetTrailResponse__Output } from './lastmile/v1/GetTrailResponse.ts';
 import type { KeyUseClient as _lastmile_v1_KeyUseClient, KeyUseDefinition as _lastmile_v1_KeyUseDefinition } from './lastmile/v1/KeyUse.ts';
 import type { ListKeysRequest as _lastmile_v1_ListKeysRequest, ListKeysRequest__Output as _lastmile_v1_ListKeysRequest__Output } from './lastmile/v1/ListKeysRequest.ts';
 import type { ListKeysResponse as _lastmile_v1_ListKeysResponse, ListKeysResponse__Output as _lastmile_v1_ListKeysResponse__Output } from './lastmile/v1/ListKeysResponse.ts';
@@ -73,6 +75,8 @@ export interface ProtoGrpcType {
       GetPublicKeyResponse: MessageTypeDefinition<_lastmile_v1_GetPublicKeyResponse, _lastmile_v1_GetPublicKeyResponse__Output>
       GetReceiptRequest: MessageTypeDefinition<_lastmile_v1_GetReceiptRequest, _lastmile_v1_GetReceiptRequest__Output>
       GetReceiptResponse: MessageTypeDefinition<_lastmile_v1_GetReceiptResponse, _lastmile_v1_GetReceiptResponse__Output>
+      GetTrailRequest: MessageTypeDefinition<_lastmile_v1_GetTrailRequest, _lastmile_v1_GetTrailRequest__Output>
+      GetTrailResponse: MessageTypeDefinition<_lastmile_v1_GetTrailResponse, _lastmile_v1_GetTrailResponse__Output>
       KeyUse: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_KeyUseClient> & { service: _lastmile_v1_KeyUseDefinition }
       ListKeysRequest: MessageTypeDefinition<_lastmile_v1_ListKeysRequest, _lastmile_v1_ListKeysRequest__Output>
       ListKeysResponse: MessageTypeDefinition<_lastmile_v1_ListKeysResponse, _lastmile_v1_ListKeysResponse__Output>

@@ -65,6 +65,7 @@ async function rightRequests(): Promise<ReadonlyMap<string, object>> {
       ['GetPublicKey', { key: 'payments/jwt' }],
       ['ListKeys', {}],
       ['WatchKeys', {}],
+      ['GetTrail', { since: '2020-01-01T00:00:00Z' }],
       ['GetReceipt', { leafIndex: signed.log.leafIndex }],
       ['SignJwt', { ...typed, claims: Buffer.from('{"sub":"x"}'), lifetimeSeconds: 60 }],
       ['SignDsse', { ...typed, payloadType: 'text/plain', payload: message }],
@@ -142,6 +143,7 @@ describe('every method, called with a workload’s SVID', () => {
         ...typedSigning,
         ListKeys: `${OK}`,
         WatchKeys: `${OK}`,
+        GetTrail: `${OK}`,
       });
     } finally {
       client.close();

@@ -16,7 +16,8 @@ import type { CountRequest__Output } from '../../../proto/gen/lastmile/v1/CountR
 import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
 import type { RebuildAuditIndexRequest__Output } from '../../../proto/gen/lastmile/v1/RebuildAuditIndexRequest.ts';
 import type { TailRequest__Output } from '../../../proto/gen/lastmile/v1/TailRequest.ts';
-import { type OperatorMethods, type Permission, whileWanted } from '../operator-methods.ts';
+import { whileWanted } from '../../wire/while-wanted.ts';
+import type { OperatorMethods, Permission } from '../operator-methods.ts';
 import { recordedFilter, requestedDimension, requestedFilter } from './requested-filter.ts';
 
 export type AskedLog = Pick<LogReader, 'size' | 'questions' | 'rebuildIndex'>;

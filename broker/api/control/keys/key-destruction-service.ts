@@ -6,13 +6,8 @@ import { type LoggedUses, outstandingOf, unseenOf } from '../../../keys/destruct
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { DestroyKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { GetOutstandingRequest__Output } from '../../../proto/gen/lastmile/v1/GetOutstandingRequest.ts';
-import {
-  bounded,
-  type OperatorMethods,
-  operatorOf,
-  requireReason,
-  whileWanted,
-} from '../operator-methods.ts';
+import { whileWanted } from '../../wire/while-wanted.ts';
+import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import { type AgreementServices, versionWithAgreement } from './key-agreement.ts';
 import { type DescribingServices, describeVersion } from './key-description.ts';
 

@@ -11,8 +11,9 @@ import type { ListKeyConsumersRequest__Output } from '../../../proto/gen/lastmil
 import type { ListKeyVersionsRequest__Output } from '../../../proto/gen/lastmile/v1/ListKeyVersionsRequest.ts';
 import type { TakeOffReplicasRequest__Output } from '../../../proto/gen/lastmile/v1/TakeOffReplicasRequest.ts';
 import { FirmwareHistory } from '../../../tokens/firmware-history.ts';
+import { whileWanted } from '../../wire/while-wanted.ts';
 import type { AuditServices } from '../audit-service.ts';
-import { bounded, type OperatorMethods, requireReason, whileWanted } from '../operator-methods.ts';
+import { bounded, type OperatorMethods, requireReason } from '../operator-methods.ts';
 import { agreementsNeeded, createdKey, importedKey, versionWithAgreement } from './key-agreement.ts';
 import { describeVersion, destructionTimes } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';

@@ -11,14 +11,9 @@ import { Failure } from '../../../failure/failure.ts';
 import type { PauseRotationPlanRequest__Output } from '../../../proto/gen/lastmile/v1/PauseRotationPlanRequest.ts';
 import type { RotationPlanSettings__Output } from '../../../proto/gen/lastmile/v1/RotationPlanSettings.ts';
 import type { StartRotationPlanRequest__Output } from '../../../proto/gen/lastmile/v1/StartRotationPlanRequest.ts';
+import { whileWanted } from '../../wire/while-wanted.ts';
 import type { OperatorClock } from '../clock-service.ts';
-import {
-  bounded,
-  type OperatorMethods,
-  operatorOf,
-  requireReason,
-  whileWanted,
-} from '../operator-methods.ts';
+import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import type { TokenServices } from '../token-service.ts';
 import { agreementsNeeded, withAgreement } from './key-agreement.ts';
 import { type RotationServices, timesOf } from './key-rotation-service.ts';

@@ -44,7 +44,7 @@ function isBeginning(entry: Entry): boolean {
 }
 
 /** What was allowed, and then did not come about, is no `allow` to who looks for what was done. */
-function outcomeOf(entry: Entry): string {
+export function outcomeOf(entry: Entry): string {
   if (entry['decision'] !== 'allow') return cell(entry['decision']);
   if (isBeginning(entry)) return 'begun';
   return entry['reason'] === undefined ? 'allow' : 'failed';

@@ -6,6 +6,8 @@ import type { CountRequest as _lastmile_v1_CountRequest, CountRequest__Output as
 import type { CountResponse as _lastmile_v1_CountResponse, CountResponse__Output as _lastmile_v1_CountResponse__Output } from '../../lastmile/v1/CountResponse.ts';
 import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from '../../lastmile/v1/CountUsesRequest.ts';
 import type { CountUsesResponse as _lastmile_v1_CountUsesResponse, CountUsesResponse__Output as _lastmile_v1_CountUsesResponse__Output } from '../../lastmile/v1/CountUsesResponse.ts';
+import type { ExportRequest as _lastmile_v1_ExportRequest, ExportRequest__Output as _lastmile_v1_ExportRequest__Output } from '../../lastmile/v1/ExportRequest.ts';
+import type { ExportResponse as _lastmile_v1_ExportResponse, ExportResponse__Output as _lastmile_v1_ExportResponse__Output } from '../../lastmile/v1/ExportResponse.ts';
 import type { GetAccessRequest as _lastmile_v1_GetAccessRequest, GetAccessRequest__Output as _lastmile_v1_GetAccessRequest__Output } from '../../lastmile/v1/GetAccessRequest.ts';
 import type { GetAccessResponse as _lastmile_v1_GetAccessResponse, GetAccessResponse__Output as _lastmile_v1_GetAccessResponse__Output } from '../../lastmile/v1/GetAccessResponse.ts';
 import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetCheckpointRequest__Output as _lastmile_v1_GetCheckpointRequest__Output } from '../../lastmile/v1/GetCheckpointRequest.ts';
@@ -45,6 +47,15 @@ export interface AuditClient extends grpc.Client {
   countUses(argument: _lastmile_v1_CountUsesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
   countUses(argument: _lastmile_v1_CountUsesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
   countUses(argument: _lastmile_v1_CountUsesRequest, callback: grpc.requestCallback<_lastmile_v1_CountUsesResponse__Output>): grpc.ClientUnaryCall;
+  
+  Export(argument: _lastmile_v1_ExportRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExportResponse__Output>): grpc.ClientUnaryCall;
+  Export(argument: _lastmile_v1_ExportRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ExportResponse__Output>): grpc.ClientUnaryCall;
+  Export(argument: _lastmile_v1_ExportRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExportResponse__Output>): grpc.ClientUnaryCall;
+  Export(argument: _lastmile_v1_ExportRequest, callback: grpc.requestCallback<_lastmile_v1_ExportResponse__Output>): grpc.ClientUnaryCall;
+  export(argument: _lastmile_v1_ExportRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExportResponse__Output>): grpc.ClientUnaryCall;
+  export(argument: _lastmile_v1_ExportRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ExportResponse__Output>): grpc.ClientUnaryCall;
+  export(argument: _lastmile_v1_ExportRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExportResponse__Output>): grpc.ClientUnaryCall;
+  export(argument: _lastmile_v1_ExportRequest, callback: grpc.requestCallback<_lastmile_v1_ExportResponse__Output>): grpc.ClientUnaryCall;
   
   GetAccess(argument: _lastmile_v1_GetAccessRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
   GetAccess(argument: _lastmile_v1_GetAccessRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetAccessResponse__Output>): grpc.ClientUnaryCall;
@@ -143,6 +154,8 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
   
   CountUses: grpc.handleUnaryCall<_lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse>;
   
+  Export: grpc.handleUnaryCall<_lastmile_v1_ExportRequest__Output, _lastmile_v1_ExportResponse>;
+  
   GetAccess: grpc.handleUnaryCall<_lastmile_v1_GetAccessRequest__Output, _lastmile_v1_GetAccessResponse>;
   
   GetCheckpoint: grpc.handleUnaryCall<_lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse>;
@@ -168,6 +181,7 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
 export interface AuditDefinition extends grpc.ServiceDefinition {
   Count: MethodDefinition<_lastmile_v1_CountRequest, _lastmile_v1_CountResponse, _lastmile_v1_CountRequest__Output, _lastmile_v1_CountResponse__Output>
   CountUses: MethodDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesRequest__Output, _lastmile_v1_CountUsesResponse__Output>
+  Export: MethodDefinition<_lastmile_v1_ExportRequest, _lastmile_v1_ExportResponse, _lastmile_v1_ExportRequest__Output, _lastmile_v1_ExportResponse__Output>
   GetAccess: MethodDefinition<_lastmile_v1_GetAccessRequest, _lastmile_v1_GetAccessResponse, _lastmile_v1_GetAccessRequest__Output, _lastmile_v1_GetAccessResponse__Output>
   GetCheckpoint: MethodDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointRequest__Output, _lastmile_v1_GetCheckpointResponse__Output>
   GetEntry: MethodDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryResponse, _lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse__Output>

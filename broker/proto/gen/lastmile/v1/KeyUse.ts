@@ -14,6 +14,8 @@ import type { GetPublicKeyRequest as _lastmile_v1_GetPublicKeyRequest, GetPublic
 import type { GetPublicKeyResponse as _lastmile_v1_GetPublicKeyResponse, GetPublicKeyResponse__Output as _lastmile_v1_GetPublicKeyResponse__Output } from '../../lastmile/v1/GetPublicKeyResponse.ts';
 import type { GetReceiptRequest as _lastmile_v1_GetReceiptRequest, GetReceiptRequest__Output as _lastmile_v1_GetReceiptRequest__Output } from '../../lastmile/v1/GetReceiptRequest.ts';
 import type { GetReceiptResponse as _lastmile_v1_GetReceiptResponse, GetReceiptResponse__Output as _lastmile_v1_GetReceiptResponse__Output } from '../../lastmile/v1/GetReceiptResponse.ts';
+import type { GetTrailRequest as _lastmile_v1_GetTrailRequest, GetTrailRequest__Output as _lastmile_v1_GetTrailRequest__Output } from '../../lastmile/v1/GetTrailRequest.ts';
+import type { GetTrailResponse as _lastmile_v1_GetTrailResponse, GetTrailResponse__Output as _lastmile_v1_GetTrailResponse__Output } from '../../lastmile/v1/GetTrailResponse.ts';
 import type { ListKeysRequest as _lastmile_v1_ListKeysRequest, ListKeysRequest__Output as _lastmile_v1_ListKeysRequest__Output } from '../../lastmile/v1/ListKeysRequest.ts';
 import type { ListKeysResponse as _lastmile_v1_ListKeysResponse, ListKeysResponse__Output as _lastmile_v1_ListKeysResponse__Output } from '../../lastmile/v1/ListKeysResponse.ts';
 import type { MacRequest as _lastmile_v1_MacRequest, MacRequest__Output as _lastmile_v1_MacRequest__Output } from '../../lastmile/v1/MacRequest.ts';
@@ -91,6 +93,15 @@ export interface KeyUseClient extends grpc.Client {
   getReceipt(argument: _lastmile_v1_GetReceiptRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetReceiptResponse__Output>): grpc.ClientUnaryCall;
   getReceipt(argument: _lastmile_v1_GetReceiptRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetReceiptResponse__Output>): grpc.ClientUnaryCall;
   getReceipt(argument: _lastmile_v1_GetReceiptRequest, callback: grpc.requestCallback<_lastmile_v1_GetReceiptResponse__Output>): grpc.ClientUnaryCall;
+  
+  GetTrail(argument: _lastmile_v1_GetTrailRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetTrailResponse__Output>): grpc.ClientUnaryCall;
+  GetTrail(argument: _lastmile_v1_GetTrailRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetTrailResponse__Output>): grpc.ClientUnaryCall;
+  GetTrail(argument: _lastmile_v1_GetTrailRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetTrailResponse__Output>): grpc.ClientUnaryCall;
+  GetTrail(argument: _lastmile_v1_GetTrailRequest, callback: grpc.requestCallback<_lastmile_v1_GetTrailResponse__Output>): grpc.ClientUnaryCall;
+  getTrail(argument: _lastmile_v1_GetTrailRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetTrailResponse__Output>): grpc.ClientUnaryCall;
+  getTrail(argument: _lastmile_v1_GetTrailRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetTrailResponse__Output>): grpc.ClientUnaryCall;
+  getTrail(argument: _lastmile_v1_GetTrailRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetTrailResponse__Output>): grpc.ClientUnaryCall;
+  getTrail(argument: _lastmile_v1_GetTrailRequest, callback: grpc.requestCallback<_lastmile_v1_GetTrailResponse__Output>): grpc.ClientUnaryCall;
   
   ListKeys(argument: _lastmile_v1_ListKeysRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListKeysResponse__Output>): grpc.ClientUnaryCall;
   ListKeys(argument: _lastmile_v1_ListKeysRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListKeysResponse__Output>): grpc.ClientUnaryCall;
@@ -202,6 +213,8 @@ export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
   
   GetReceipt: grpc.handleUnaryCall<_lastmile_v1_GetReceiptRequest__Output, _lastmile_v1_GetReceiptResponse>;
   
+  GetTrail: grpc.handleUnaryCall<_lastmile_v1_GetTrailRequest__Output, _lastmile_v1_GetTrailResponse>;
+  
   ListKeys: grpc.handleUnaryCall<_lastmile_v1_ListKeysRequest__Output, _lastmile_v1_ListKeysResponse>;
   
   Mac: grpc.handleUnaryCall<_lastmile_v1_MacRequest__Output, _lastmile_v1_MacResponse>;
@@ -233,6 +246,7 @@ export interface KeyUseDefinition extends grpc.ServiceDefinition {
   GenerateRandom: MethodDefinition<_lastmile_v1_GenerateRandomRequest, _lastmile_v1_GenerateRandomResponse, _lastmile_v1_GenerateRandomRequest__Output, _lastmile_v1_GenerateRandomResponse__Output>
   GetPublicKey: MethodDefinition<_lastmile_v1_GetPublicKeyRequest, _lastmile_v1_GetPublicKeyResponse, _lastmile_v1_GetPublicKeyRequest__Output, _lastmile_v1_GetPublicKeyResponse__Output>
   GetReceipt: MethodDefinition<_lastmile_v1_GetReceiptRequest, _lastmile_v1_GetReceiptResponse, _lastmile_v1_GetReceiptRequest__Output, _lastmile_v1_GetReceiptResponse__Output>
+  GetTrail: MethodDefinition<_lastmile_v1_GetTrailRequest, _lastmile_v1_GetTrailResponse, _lastmile_v1_GetTrailRequest__Output, _lastmile_v1_GetTrailResponse__Output>
   ListKeys: MethodDefinition<_lastmile_v1_ListKeysRequest, _lastmile_v1_ListKeysResponse, _lastmile_v1_ListKeysRequest__Output, _lastmile_v1_ListKeysResponse__Output>
   Mac: MethodDefinition<_lastmile_v1_MacRequest, _lastmile_v1_MacResponse, _lastmile_v1_MacRequest__Output, _lastmile_v1_MacResponse__Output>
   ReEncrypt: MethodDefinition<_lastmile_v1_ReEncryptRequest, _lastmile_v1_ReEncryptResponse, _lastmile_v1_ReEncryptRequest__Output, _lastmile_v1_ReEncryptResponse__Output>

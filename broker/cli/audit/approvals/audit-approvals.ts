@@ -1,23 +1,23 @@
 /** Checks the approval that an entry of the log used, from the log and the policy alone. */
 
 import { createHash } from 'node:crypto';
-import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
-import { quorumOfRule } from '../../../policy/decide/rule-quorum.ts';
-import { loadPolicy } from '../../../policy/load/load.ts';
-import { PolicyError } from '../../../policy/source/source-issue.ts';
-import { lastmile } from '../../advice/command.ts';
+import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
+import { quorumOfRule } from '../../../../policy/decide/rule-quorum.ts';
+import { loadPolicy } from '../../../../policy/load/load.ts';
+import { PolicyError } from '../../../../policy/source/source-issue.ts';
+import { lastmile } from '../../../advice/command.ts';
 import {
   type CheckedUse,
   type CheckedVote,
   checkUse,
   type PolicyOfThen,
   type ProvenEntry,
-} from '../../approvals/logged/logged-use.ts';
-import { citedApproval } from '../../approvals/logged/used-approval.ts';
-import type { ControlClient } from '../../client/control-client.ts';
-import { LastmileError } from '../../client/transport/errors.ts';
-import { CliError, EXIT } from '../shared/context.ts';
-import { printable } from '../shared/output.ts';
+} from '../../../approvals/logged/logged-use.ts';
+import { citedApproval } from '../../../approvals/logged/used-approval.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
+import { CliError, EXIT } from '../../shared/context.ts';
+import { printable } from '../../shared/output.ts';
 
 /** Where the entries and the policy come from by which a use is checked. */
 export interface UseSources {
@@ -36,8 +36,16 @@ export async function auditUse(use: ProvenEntry, sources: UseSources): Promise<C
   for (const leaf of cited.votes) votes.push(await sources.entry(leaf));
   const opened = cited.opened === undefined ? undefined : await sources.entry(cited.opened);
   const bytes = cited.policy === undefined ? undefined : await sources.policy(cited.policy);
-  const policy = bytes === undefined ? undefined : readPolicy(bytes, cited.policy!);
+  const policy = bytes === undefined ? undefined : policyOf(bytes, cited.policy!);
   return checkUse({ use, origin: sources.origin, votes, opened, policy });
+}
+
+const compiled = new WeakMap<Uint8Array, PolicyOfThen | undefined>();
+
+/** Compiles it once for the many uses in a bundle. */
+function policyOf(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
+  if (compiled.get(bytes)?.policy.hash !== hash) compiled.set(bytes, readPolicy(bytes, hash));
+  return compiled.get(bytes);
 }
 
 /** @throws CliError: another policy than that of the entry says nothing of it */

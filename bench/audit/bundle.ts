@@ -1,0 +1,85 @@
+/** Exports the bundle of a workload with a million entries, and times `lastmile audit verify` on it. */
+
+import { execFile } from 'node:child_process';
+import { mkdir, mkdtempDisposable, stat, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
+import { FileStorage } from '../../broker/audit/write/file-storage.ts';
+import { fetchBundle } from '../../broker/cli/audit/bundle/fetch.ts';
+import { policyHash } from '../../broker/policy-in-force/history.ts';
+import { pagesOf } from '../../test/fakes/exporting-log.ts';
+import { MAIN } from '../../test/fakes/instance.ts';
+import { makeLogSigner } from '../../test/fakes/log-signer.ts';
+import type { Row } from '../targets.ts';
+import { type Sized, sizeName } from './size.ts';
+import { GENERATION, useNumber, workloadName } from './traffic.ts';
+
+const ORIGIN = 'log.example.org/bundle';
+const SUBJECT = workloadName(0);
+const POLICY = Buffer.from('version: 1\n');
+const GROUP = 1000;
+/** A verifier that kept the entries would not get through with this heap. */
+const SMALL_HEAP = '--max-old-space-size=96';
+
+export async function bundleRows(signal: AbortSignal, sized: Sized): Promise<readonly Row[]> {
+  const uses = sized(1_000_000);
+  await using scratch = await mkdtempDisposable(join(tmpdir(), 'lastmile-bench-bundle-'));
+  const [directory, file] = [join(scratch.path, 'log'), join(scratch.path, 'bundle')];
+  await mkdir(directory, 0o700);
+  const signer = makeLogSigner(ORIGIN);
+  const log = await openAuditLog({
+    storage: new FileStorage(directory),
+    origin: ORIGIN,
+    indexPath: join(scratch.path, 'index.db'),
+    signer,
+    limits: { giveUpMs: 120_000 },
+  });
+  const exportSeconds = await appendUses(log, uses, signal)
+    .then(() => secondsOf(() => exportTo(file, log, signal)))
+    .finally(() => log.close());
+  const verifySeconds = await secondsOf(async () => {
+    const args = [SMALL_HEAP, MAIN, 'audit', 'verify', file, '--verifier-key', signer.verifierKey, '--json'];
+    const [{ inPeriod, outsidePeriod }] = JSON.parse(
+      (await promisify(execFile)(process.execPath, args, { signal })).stdout,
+    ).logs;
+    if (inPeriod + outsidePeriod !== uses) throw new Error(`the bundle has ${inPeriod} of ${uses} entries`);
+  });
+  return [
+    { measure: `bundle_export_s_${sizeName(uses)}`, value: exportSeconds, unit: 's' },
+    { measure: `bundle_verify_s_${sizeName(uses)}`, value: verifySeconds, unit: 's' },
+    { measure: 'bundle_bytes_per_entry', value: (await stat(file)).size / uses, unit: 'B' },
+  ];
+}
+
+/** Every other entry is of another workload, so that no two of the bundle share a parent in the tree. */
+async function appendUses(log: Sequencer, uses: number, signal: AbortSignal): Promise<void> {
+  const { leafIndex: generation } = await log.append(GENERATION);
+  const policy = policyHash(POLICY);
+  for (let first = 0; first < uses; first += GROUP) {
+    signal.throwIfAborted();
+    const drafts = Array.from({ length: Math.min(GROUP, uses - first) }, (_, n) =>
+      useNumber(first + n, generation),
+    );
+    await Promise.all(
+      drafts.flatMap((draft) =>
+        [SUBJECT, workloadName(1)].map((subject) =>
+          log.append({ ...draft, subject, policy, attested: undefined }),
+        ),
+      ),
+    );
+  }
+}
+
+async function exportTo(file: string, log: Sequencer, signal: AbortSignal): Promise<void> {
+  const broker = pagesOf(log, SUBJECT, new Map([[policyHash(POLICY), POLICY]]));
+  const { chunks } = await fetchBundle([broker], { from: new Date(0).toISOString() });
+  await writeFile(file, chunks, { signal });
+}
+
+async function secondsOf(work: () => Promise<void>): Promise<number> {
+  const begun = performance.now();
+  await work();
+  return (performance.now() - begun) / 1000;
+}

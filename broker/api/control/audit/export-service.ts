@@ -1,0 +1,76 @@
+/** Audit.Export: this broker's section of an audit bundle, with the attachments that the caller's role may see. */
+
+import { compileScope } from '../../../../policy/rule/scope.ts';
+import { AuditError } from '../../../audit/entry/entry.ts';
+import { parseEntry } from '../../../audit/entry/entry-format.ts';
+import { KEPT, type KeptEvidence } from '../../../audit/evidence/kept-evidence.ts';
+import type { Disclosure } from '../../../audit/export/page-writer.ts';
+import { PrunedError } from '../../../audit/tlog/published.ts';
+import { Failure } from '../../../failure/failure.ts';
+import type { ExportRequest__Output } from '../../../proto/gen/lastmile/v1/ExportRequest.ts';
+import { lookAt, type TrailSource, trailPage, trailQuestion } from '../../wire/trail-page.ts';
+import { requireExactNames } from '../filter-values.ts';
+import {
+  type OperatorMethods,
+  type OperatorMethodsServices,
+  operatorOf,
+  type Permission,
+} from '../operator-methods.ts';
+import type { PolicyVersions } from '../policy-service.ts';
+
+interface ExportServices extends TrailSource, Pick<OperatorMethodsServices, 'policy'> {
+  readonly evidence: Pick<KeptEvidence, 'read'>;
+  readonly policies: () => Pick<PolicyVersions, 'read'>;
+}
+
+export function serveExport({ serve, look }: OperatorMethods, services: ExportServices): void {
+  serve<ExportRequest__Output>('Audit', 'Export', async (request, permission, call) => {
+    const { workload } = request;
+    if (!/^[!-~]{1,2048}$/.test(workload)) throw new Failure('REQUEST_INVALID', 'workload is one SPIFFE ID');
+    requireExactNames({ workload, credential: '', key: '' });
+    const question = trailQuestion(workload, request);
+    // Never so for a scope that names keys: even the length of the chain tells of other keys.
+    const inScope = compileScope(permission.decision.scope)({ subject: workload });
+    await look(permission, { ...lookAt(question), ...(inScope ? {} : { outOfScope: true }) });
+    if (!inScope)
+      throw new Failure(
+        'POLICY_DENIED',
+        'a bundle has all entries of a workload, and the scope of your role does not',
+      );
+    return await trailPage(services, question, disclosureTo(permission, services), call);
+  });
+}
+
+function disclosureTo(permission: Permission, services: ExportServices): Disclosure {
+  const { scope } = permission.decision;
+  const { reader } = services.exported();
+  const decide = (method: string) =>
+    services.policy().decideMethod({ spiffeId: operatorOf(permission), method });
+  const readers = {
+    // A policy names every workload and key, which a role with a scope is not to learn.
+    policy: async (hash: string) =>
+      scope === undefined || decide('Admin.GetPolicy').effect === 'allow'
+        ? await services.policies().read(hash)
+        : undefined,
+    async evidence(digest: string, signal: AbortSignal | undefined) {
+      const decision = decide('Audit.GetEvidence');
+      if (decision.effect !== 'allow') return undefined;
+      const filter = { ...KEPT, credential: digest, limit: 1, isVisible: compileScope(decision.scope) };
+      const [kept] = await reader.query(filter, signal);
+      return kept && (await services.evidence.read(kept.entry));
+    },
+    async cited(leaf: string) {
+      const bytes = await reader.getEntry(Number(leaf));
+      return bytes !== undefined && compileScope(scope)(parseEntry(bytes)) ? bytes : undefined;
+    },
+  };
+  return {
+    isShown: () => true,
+    attachment: ({ type, name }, signal) =>
+      readers[type](name, signal).catch((error: unknown) => {
+        // One erased or pruned attachment must not keep anybody from the trail.
+        if (error instanceof AuditError || error instanceof PrunedError) return undefined;
+        throw error;
+      }),
+  };
+}

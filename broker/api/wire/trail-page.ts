@@ -1,0 +1,61 @@
+/** What Audit.Export and KeyUse.GetTrail share: from a request to a page of a subject's trail. */
+
+import { parseInstant } from '../../../policy/names/instant.ts';
+import { AuditError } from '../../audit/entry/entry.ts';
+import { type ExportedLog, type ExportQuestion, exportPage } from '../../audit/export/export-page.ts';
+import type { Disclosure } from '../../audit/export/page-writer.ts';
+import { ExportError } from '../../audit/export/position.ts';
+import type { Call } from '../../consumption/repeat/call.ts';
+import { Failure } from '../../failure/failure.ts';
+import type { GetTrailRequest__Output } from '../../proto/gen/lastmile/v1/GetTrailRequest.ts';
+import { whileWanted } from './while-wanted.ts';
+
+export interface TrailSource {
+  readonly exported: () => ExportedLog;
+  /** C2SP vkeys of the keys that sign now, the one in use first. */
+  readonly verifierKeys: () => readonly string[];
+}
+
+/** @throws Failure REQUEST_INVALID */
+export function trailQuestion(
+  subject: string,
+  { since, until, pageToken }: GetTrailRequest__Output,
+): ExportQuestion {
+  if (pageToken !== '') return { subject, pageToken };
+  const from = parseInstant(since);
+  const to = until === '' ? Number.POSITIVE_INFINITY : parseInstant(until);
+  if (from === undefined || to === undefined || from >= to)
+    throw new Failure('REQUEST_INVALID', 'since is a time before until, in RFC 3339 with its offset');
+  return {
+    subject,
+    since: new Date(from).toISOString(),
+    until: until === '' ? undefined : new Date(to).toISOString(),
+  };
+}
+
+/** The `detail` of the entry that puts the look on record. */
+export function lookAt(question: ExportQuestion) {
+  const workload = question.subject;
+  return 'pageToken' in question
+    ? { workload, continued: true }
+    : { workload, since: question.since, until: question.until };
+}
+
+/** The response. @throws Failure, AuditError */
+export async function trailPage(
+  source: TrailSource,
+  question: ExportQuestion,
+  disclosure: Disclosure,
+  call: Call,
+): Promise<object> {
+  try {
+    const page = await whileWanted(call, (signal) =>
+      exportPage(source.exported(), question, disclosure, signal),
+    );
+    return { ...page, subject: question.subject, verifierKeys: source.verifierKeys() };
+  } catch (cause) {
+    const isTold =
+      cause instanceof ExportError || (cause instanceof AuditError && cause.reason === 'AUDIT_INCONSISTENT');
+    throw isTold ? new Failure(cause.reason, cause.message, { cause }) : cause;
+  }
+}

@@ -1,0 +1,23 @@
+/** Ends the work of a request that nobody waits for any more. */
+
+import type { Call } from '../../consumption/repeat/call.ts';
+import { brokerEnding, Failure } from '../../failure/failure.ts';
+
+/** Hands `work` a signal that ends it when its caller has gone, or waits no longer. */
+export async function whileWanted<T>(call: Call, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const controller = new AbortController();
+  const cancel = (): void => controller.abort(new Failure('CANCELLED', 'the caller went away'));
+  const cancelWait = call.atAnswerTime(() =>
+    controller.abort(
+      call.isHurried ? brokerEnding() : new Failure('DEADLINE_EXCEEDED', 'the deadline passed'),
+    ),
+  );
+  if (call.aborted) cancel();
+  call.addEventListener('abort', cancel);
+  try {
+    return await work(controller.signal);
+  } finally {
+    cancelWait();
+    call.removeEventListener('abort', cancel);
+  }
+}

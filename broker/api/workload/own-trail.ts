@@ -1,0 +1,92 @@
+/** KeyUse.GetTrail: a workload reads its own chain of entries. It needs no rule, so it is paced. */
+
+import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
+import { Failure } from '../../failure/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
+import { actsFor, callerFields } from '../../identity/caller-facts.ts';
+import type { Standing } from '../../identity/standing.ts';
+import type { GetTrailRequest__Output } from '../../proto/gen/lastmile/v1/GetTrailRequest.ts';
+import type { Handler } from '../wire/handler.ts';
+import { message, reply } from '../wire/messages.ts';
+import { lookAt, type TrailSource, trailPage, trailQuestion } from '../wire/trail-page.ts';
+
+interface OwnTrailOptions extends TrailSource {
+  readonly standing: Pick<Standing, 'identify'>;
+  readonly audit: Pick<AuditLog, 'append'>;
+  /** Monotonic, milliseconds. */
+  readonly now?: () => number;
+}
+
+const OPERATION = 'get-trail';
+const WINDOW_MS = 15_000;
+/** For one workload. Each page is an entry, and a first page a `log.heads` and a signature as well. */
+const PAGES_PER_WINDOW = 10;
+/** Workloads that are served at once, one page each. */
+const MAX_READERS = 4;
+
+export function ownTrailHandler(options: OwnTrailOptions): Handler {
+  const { standing, audit, now = () => performance.now() } = options;
+  const request = message<GetTrailRequest__Output>('GetTrailRequest');
+  const response = reply('GetTrailResponse');
+  const readers = new Set<string>();
+  const pages = new Map<string, number>();
+  let windowEnds = 0;
+
+  function admit(subject: string): void {
+    if (now() >= windowEnds) {
+      pages.clear();
+      windowEnds = now() + WINDOW_MS;
+    }
+    const taken = pages.get(subject) ?? 0;
+    if (taken >= PAGES_PER_WINDOW) {
+      const metadata = { retry_after: `${Math.ceil((windowEnds - now()) / 1000)}s` };
+      throw new Failure(
+        'RATE_LIMITED',
+        `a workload reads at most ${PAGES_PER_WINDOW} pages of its trail in ${WINDOW_MS / 1000} s`,
+        { metadata },
+      );
+    }
+    if (readers.has(subject) || readers.size >= MAX_READERS)
+      throw new Failure('BUSY', 'too many trails are being read', { metadata: { retry_after: '1s' } });
+    pages.set(subject, taken + 1);
+    readers.add(subject);
+  }
+
+  return async (caller, call, payload) => {
+    const asked = request.decode(payload);
+    await standing.identify(caller, call, OPERATION);
+    const question = trailQuestion(caller.identity.spiffeId.id, asked);
+    admit(question.subject);
+    try {
+      await audit.append({
+        kind: 'method',
+        ...callerFields(caller),
+        operation: OPERATION,
+        decision: 'allow',
+        performed: 'yes',
+        detail: lookAt(question),
+      });
+      const disclosure = {
+        isShown: (entry: EntryDraft) => isForWorkload(entry, caller),
+        attachment: async () => undefined,
+      };
+      return response(await trailPage(options, question, disclosure, call));
+    } finally {
+      readers.delete(question.subject);
+    }
+  };
+}
+
+/**
+ * The entry of a refusal tells an unknown key from a forbidden one, that of a failed attempt has the token's return value, and what
+ * was done for one subject is not for another: such entries are withheld, as GetReceipt withholds them.
+ */
+function isForWorkload(
+  { kind, operation, decision, reason, performed, attempts = [], attested }: EntryDraft,
+  { identity }: Caller,
+): boolean {
+  if (decision !== 'allow' || reason !== undefined || attested?.onBehalfOf?.subject !== actsFor(identity))
+    return false;
+  if (kind === 'key-use') return performed === 'yes' && attempts.every(({ ckr }) => ckr === undefined);
+  return kind === 'attestation' || operation === OPERATION;
+}

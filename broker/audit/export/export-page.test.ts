@@ -1,0 +1,58 @@
+import { buffer } from 'node:stream/consumers';
+import { expect, it } from 'vitest';
+import { ownVerifier } from '../../../test/conformance/bundle-verifier.ts';
+import { ExportingLog, minute } from '../../../test/fakes/exporting-log.ts';
+import { linesOf } from '../../../test/fakes/tampered-bundle.ts';
+import { fetchBundle } from '../../cli/audit/bundle/fetch.ts';
+import { formatPosition } from './position.ts';
+
+it('goes on over pages, with a policy larger than any and more evidence than is remembered', async () => {
+  await using log = await ExportingLog.open();
+  const policy = log.keep('policy', '#'.repeat(2 << 20));
+  const evidenceOf = (n: number) =>
+    ['lasting', `job ${n % 600}`].map((text) => ({ digest: log.keep('evidence', text) }));
+  await Promise.all(
+    Array.from({ length: 1300 }, (_, n) => log.use({ policy, attested: { evidence: evidenceOf(n) } })),
+  );
+  const bytes = await log.bundle();
+  expect(await ownVerifier(bytes, { verifierKeys: log.signer.verifierKey })).toMatchObject({
+    verdict: 'sound',
+    logs: [{ inPeriod: 1300 }],
+  });
+  expect(Math.max(...log.pages)).toBeLessThan(1.1 * 2 ** 20);
+  expect(linesOf(bytes).filter((line) => line.startsWith('policy '))).toHaveLength(1);
+});
+
+it('ends the period at the present of the slowest clock, and refuses one that has not begun', async () => {
+  await using a = await ExportingLog.open('a');
+  await using b = await ExportingLog.open('b');
+  [a.now, b.now] = [minute(9), minute(7)];
+  const brokers = [a.asBroker(), b.asBroker()];
+  const { chunks } = await fetchBundle(brokers, { from: minute(0), to: minute(30) });
+  expect(linesOf(await buffer(chunks))).toContain(`period ${minute(0)} ${minute(7)}`);
+  await expect(b.asBroker()({ since: minute(8) })).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
+});
+
+it('refuses a period whose beginning is pruned', async () => {
+  await using log = await ExportingLog.open();
+  Object.defineProperty(log.log.reader, 'prunedBefore', { value: 256 });
+  await expect(log.bundle()).rejects.toMatchObject({ reason: 'CONFLICT' });
+});
+
+it("gives nobody else's entries for a made-up page token, and refuses a malformed one", async () => {
+  await using log = await ExportingLog.open();
+  await log.use({ subject: 'spiffe://example.org/other' });
+  const { treeSize } = await log.log.reader.witnessedCheckpoint();
+  const whole = {
+    treeSize,
+    from: 0,
+    before: treeSize,
+    offset: 0,
+    recent: { policy: [], evidence: [], cited: [] },
+  };
+  const ask = (pageToken: string) => log.asBroker()({ pageToken });
+  expect((await ask(formatPosition(whole))).content).toHaveLength(0);
+  const wrong = [{ treeSize: 99 }, { before: 99 }, { from: -1 }, { recent: {} as never }];
+  for (const token of ['x', ...wrong.map((more) => formatPosition({ ...whole, ...more }))])
+    await expect(ask(token)).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
+});

@@ -1,0 +1,138 @@
+/** Exports one log's section of an audit bundle (../tlog/bundle/README.md), a bounded page at a time. */
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { LogReader } from '../ask/log-reader.ts';
+import type { LogHeads } from '../heads/log-heads.ts';
+import { MAX_LIMIT } from '../question/questions.ts';
+import { encodeText, formatHashes, formatRecord } from '../tlog/bundle/records.ts';
+import type { Commitment } from '../tlog/heads/commitment.ts';
+import { parseKeyList } from '../tlog/key-list.ts';
+import { type Disclosure, PageWriter, textOf } from './page-writer.ts';
+import { ExportError, formatPosition, parsePosition } from './position.ts';
+
+export interface ExportedLog {
+  readonly reader: LogReader;
+  readonly heads: LogHeads;
+}
+
+/** Times are RFC 3339, UTC, with milliseconds. */
+interface Period {
+  readonly since: string;
+  /** Exclusive; undefined: now. */
+  readonly until?: string | undefined;
+}
+
+export type ExportQuestion = { readonly subject: string } & (Period | { readonly pageToken: string });
+
+interface ExportedPage {
+  readonly origin: string;
+  readonly content: Uint8Array;
+  /** Empty on the last page. */
+  readonly nextPageToken: string;
+  /** On the first page: the end of the period as it was asked for, or the broker's present if that is earlier. */
+  readonly until: string;
+}
+
+/** Finding entries and writing them each end after so long, and leave the rest to the next page. */
+const STEP_MS = 1000;
+/** Of work before the event loop gets a turn. */
+const TURN_MS = 2;
+
+/** @throws ExportError, AuditError, and the signal's reason */
+export async function exportPage(
+  log: ExportedLog,
+  question: ExportQuestion,
+  disclosure: Disclosure,
+  signal?: AbortSignal,
+): Promise<ExportedPage> {
+  const { reader } = log;
+  const { page, until } =
+    'pageToken' in question ? await resume(log, question.pageToken) : await begin(log, question, signal);
+  const { position } = page;
+  if (position.from < position.before) await fill(page, reader, question.subject, disclosure, signal);
+  const nextPageToken = position.from < position.before ? formatPosition(position) : '';
+  return { origin: reader.origin, content: page.content, nextPageToken, until };
+}
+
+async function resume({ reader }: ExportedLog, pageToken: string) {
+  const position = parsePosition(pageToken, (await reader.getCheckpoint())?.treeSize ?? 0);
+  return { page: new PageWriter(position, reader.nodes()), until: '' };
+}
+
+/** Writes the checkpoint, the key lists, and the subject's head at both ends. */
+async function begin(
+  { reader, heads }: ExportedLog,
+  { subject, since, until: asked }: Period & { subject: string },
+  signal: AbortSignal | undefined,
+) {
+  const first = await heads.before(since);
+  if ((first?.leaf ?? 0) < reader.prunedBefore) throw pruned(reader.prunedBefore);
+  const last = (asked === undefined ? undefined : await heads.atOrAfter(asked)) ?? (await heads.commit());
+  const until = asked !== undefined && asked < last.time ? asked : last.time;
+  if (since >= until) throw new ExportError('REQUEST_INVALID', `the period has to begin before ${until}`);
+
+  const boundOf = async (commitment: Commitment) => ({
+    leaf: commitment.leaf,
+    proof: await heads.prove(commitment, subject, signal),
+    entry: textOf((await reader.getEntry(commitment.leaf))!),
+  });
+  const bounds = { from: first && (await boundOf(first)), to: await boundOf(last) };
+  // Not an older checkpoint that would do: its key may have been retired since.
+  const { note, treeSize } = await reader.witnessedCheckpoint();
+  const range = { from: first?.leaf ?? 0, before: (bounds.to.proof.head?.leaf ?? -1) + 1 };
+  const recent = { policy: [], evidence: [], cited: [] };
+  const page = new PageWriter({ treeSize, ...range, offset: 0, recent }, reader.nodes());
+
+  page.write(formatRecord('checkpoint', encodeText(note)));
+  for (const list of reader.keyLists) {
+    const fromSize = parseKeyList(list).treeSize;
+    if (fromSize >= treeSize) break;
+    const { hashes } = await reader.getProof({ fromSize }, treeSize);
+    page.write(formatRecord('key-list', formatHashes(hashes), encodeText(list)));
+  }
+  for (const type of ['from', 'to'] as const) {
+    const bound = bounds[type];
+    if (bound !== undefined)
+      page.write(
+        formatRecord(
+          type,
+          encodeText(JSON.stringify(bound.proof)),
+          await page.placeOf(bound.leaf),
+          bound.entry,
+        ),
+      );
+  }
+  return { page, until };
+}
+
+async function fill(
+  page: PageWriter,
+  reader: LogReader,
+  subject: string,
+  disclosure: Disclosure,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const { from, before } = page.position;
+  const { entries, rest, prunedBefore } = await reader
+    .questions({ signal, stopAt: performance.now() + STEP_MS })
+    .page({ workload: subject }, { from, before, oldestFirst: true, limit: MAX_LIMIT });
+  if (from < prunedBefore) throw pruned(prunedBefore);
+  const begun = performance.now();
+  let turnEnds = begun + TURN_MS;
+  for (const entry of entries) {
+    if (!(await page.add(entry, disclosure, signal))) return;
+    if (performance.now() < turnEnds) continue;
+    if (performance.now() > begun + STEP_MS) return;
+    await nextTurn();
+    signal?.throwIfAborted();
+    turnEnds = performance.now() + TURN_MS;
+  }
+  page.position.from = rest?.from ?? before;
+}
+
+function pruned(prunedBefore: number): ExportError {
+  return new ExportError(
+    'CONFLICT',
+    `entries before ${prunedBefore} are pruned: begin the period after the first \`log.heads\` that the log still has`,
+  );
+}

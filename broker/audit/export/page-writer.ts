@@ -1,0 +1,95 @@
+/** Writes the lines of one page of an export: entries with their proofs, each behind what it refers to. */
+
+import type { Entry } from '../entry/entry-format.ts';
+import type { LoggedEntry } from '../question/questions.ts';
+import { formatHashes, formatRecord } from '../tlog/bundle/records.ts';
+import { membersOf, RECENT, type Reference, referencesOf } from '../tlog/bundle/references.ts';
+import { shortProof } from '../tlog/bundle/short-proof.ts';
+import { encodeBase64, leafHash } from '../tlog/hash.ts';
+import type { ReadNode } from '../tlog/tile.ts';
+import type { Position } from './position.ts';
+
+/** What the asker may have. */
+export interface Disclosure {
+  /** Of the subject's other entries the leaf hash is given. */
+  isShown(entry: Entry): boolean;
+  /** Undefined: it is not for the asker, or no longer kept. A verifier then says what the bundle lacks. */
+  attachment(reference: Reference, signal: AbortSignal | undefined): Promise<Uint8Array | undefined>;
+}
+
+/** One entry may come on top of it; a frame to the gateway takes 2 MiB. */
+const PAGE_BYTES = 1 << 20;
+
+/** Moves `position` on as it writes. */
+export class PageWriter {
+  readonly position: Position;
+  readonly #nodes: ReadNode;
+  readonly #lines: string[] = [];
+  #bytes = 0;
+  #provenLast: number | undefined;
+
+  constructor(position: Position, nodes: ReadNode) {
+    this.position = position;
+    this.#nodes = nodes;
+  }
+
+  get content(): Buffer {
+    return Buffer.from(this.#lines.join(''));
+  }
+
+  write(line: string): void {
+    this.#lines.push(line);
+    this.#bytes += Buffer.byteLength(line);
+  }
+
+  /** The fields `LEAF PROOF`. They must be written before the next call: each proof builds on the last. */
+  async placeOf(leafIndex: number): Promise<string> {
+    const proof = await shortProof(leafIndex, this.#provenLast, this.position.treeSize, this.#nodes);
+    this.#provenLast = leafIndex;
+    return `${leafIndex} ${formatHashes(proof)}`;
+  }
+
+  /** @returns false when the page is full; the next one goes on with this entry */
+  async add(
+    { leafIndex, bytes, entry }: LoggedEntry,
+    disclosure: Disclosure,
+    signal?: AbortSignal,
+  ): Promise<boolean> {
+    this.position.from = leafIndex;
+    const isShown = disclosure.isShown(entry);
+    for (const reference of isShown ? referencesOf(membersOf(entry)) : []) {
+      const recent = this.position.recent[reference.type];
+      if (recent.includes(reference.name)) continue;
+      if (this.#bytes >= PAGE_BYTES) return false;
+      const content = await disclosure.attachment(reference, signal);
+      if (content !== undefined && !(await this.#attach(reference, content))) return false;
+      if (recent.push(reference.name) > RECENT[reference.type]) recent.shift();
+    }
+    if (this.#bytes >= PAGE_BYTES) return false;
+    const place = await this.placeOf(leafIndex);
+    this.write(
+      isShown
+        ? formatRecord('entry', place, textOf(bytes))
+        : formatRecord('withheld', place, encodeBase64(leafHash(bytes))),
+    );
+    this.position.from = leafIndex + 1;
+    return true;
+  }
+
+  /** @returns false when only a part of the line had room */
+  async #attach({ type, name }: Reference, content: Uint8Array): Promise<boolean> {
+    if (type === 'cited') {
+      this.write(formatRecord(type, await this.placeOf(Number(name)), textOf(content)));
+      return true;
+    }
+    const line = formatRecord(type, name, encodeBase64(content));
+    const end = this.position.offset + PAGE_BYTES - this.#bytes;
+    this.write(line.slice(this.position.offset, end));
+    this.position.offset = end < line.length ? end : 0;
+    return end >= line.length;
+  }
+}
+
+export function textOf(entry: Uint8Array): string {
+  return Buffer.from(entry.buffer, entry.byteOffset, entry.length).toString();
+}

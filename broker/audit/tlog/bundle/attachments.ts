@@ -1,0 +1,66 @@
+/** Holds the policy texts, evidence and cited entries of a bundle against the entries that refer to them. */
+
+import { hash } from 'node:crypto';
+import { decodeBase64 } from '../hash.ts';
+import { BundleError, inPart } from './records.ts';
+import {
+  type AttachmentType,
+  type EntryJson,
+  RECENT,
+  type Reference,
+  referencesOf,
+  remember,
+} from './references.ts';
+
+/** The recent attachments of one log's section. Its methods throw BundleError. */
+export class Attachments {
+  readonly #recent = {
+    policy: new Map<string, Uint8Array>(),
+    evidence: new Map<string, true>(),
+    cited: new Map<string, EntryJson>(),
+  };
+  /** `TYPE NAME` of those since the last entry: the next has to refer to each, so that nothing rides along unproven. */
+  readonly #unclaimed = new Set<string>();
+
+  addContent(type: 'policy' | 'evidence', name: string, base64: string): void {
+    const bytes = inPart(type, () => decodeBase64(base64));
+    if (name !== (type === 'policy' ? 'sha256:' : '') + hash('sha256', bytes))
+      throw new BundleError(type, `the ${type} does not have the digest that it is named by`);
+    if (type === 'policy') this.#add(type, this.#recent.policy, name, bytes);
+    else this.#add(type, this.#recent.evidence, name, true);
+  }
+
+  /** @param entry whose inclusion is proven */
+  addCited(leafIndex: number, entry: EntryJson): void {
+    this.#add('cited', this.#recent.cited, String(leafIndex), entry);
+  }
+
+  policy(name: string): Uint8Array | undefined {
+    return this.#recent.policy.get(name);
+  }
+
+  cited(leafIndex: number): EntryJson | undefined {
+    return this.#recent.cited.get(String(leafIndex));
+  }
+
+  /** @returns the kinds of things that the entry refers to and the bundle lacks */
+  claim(entry: EntryJson): Reference['what'][] {
+    const lacking: Reference['what'][] = [];
+    for (const { type, name, what } of referencesOf(entry)) {
+      if (this.#unclaimed.size > 0) this.#unclaimed.delete(`${type} ${name}`);
+      if (!this.#recent[type].has(name) && !lacking.includes(what)) lacking.push(what);
+    }
+    this.requireClaimed();
+    return lacking;
+  }
+
+  requireClaimed(): void {
+    for (const name of this.#unclaimed) throw new BundleError('file', `no entry refers to ${name}`);
+  }
+
+  #add<T>(type: AttachmentType, recent: Map<string, T>, name: string, value: T): void {
+    remember(recent, name, value, 2 * RECENT[type]);
+    this.#unclaimed.add(`${type} ${name}`);
+    if (this.#unclaimed.size > 2 * RECENT.cited) this.requireClaimed();
+  }
+}

@@ -1,0 +1,194 @@
+/** Checks one log's section of a bundle: the subject's chain between two proven heads, and what its entries refer to. */
+
+import type { TreeHead } from '../checkpoint.ts';
+import { decodeBase64, HASH_BYTES, leafHash, parseCount } from '../hash.ts';
+import { commitmentOf } from '../heads/commitment.ts';
+import { type HeadProof, verifyHeadProof } from '../heads/heads-map.ts';
+import { Attachments } from './attachments.ts';
+import { BundleError, type Claim, decodeText, inPart, parseHashes, type RecordReader } from './records.ts';
+import { approvalOf, type EntryJson, membersOf } from './references.ts';
+import { ProvenPath } from './short-proof.ts';
+
+export interface BundledEntry {
+  readonly origin: string;
+  readonly leafIndex: number;
+  readonly entry: EntryJson;
+}
+
+export interface EntryChecks {
+  /**
+   * Holds a use against the approval that it cites, whose entries are all there.
+   * @returns false when a part of it could not be compared
+   * @throws BundleError when the approval does not cover the use
+   */
+  checkApproval(use: BundledEntry, attachments: Pick<Attachments, 'cited' | 'policy'>): Promise<boolean>;
+  /** Each entry of the period, once it is proven to be in its log. Whether they are all is known only at the end. */
+  onEntry?(entry: BundledEntry): void;
+}
+
+/** Numbers of the subject's entries. */
+interface SectionCounts {
+  inPeriod: number;
+  /** Between an end of the period and the nearest `log.heads`: the chain needs them. */
+  outsidePeriod: number;
+  /** Only their leaf hashes are there. */
+  withheld: number;
+  /** Used an approval, which was checked. */
+  approved: number;
+  /** Refer to something of this kind that the bundle does not have. */
+  readonly lacking: { policy: number; evidence: number; approval: number; software: number };
+}
+
+/** An entry `log.heads`. */
+interface Bound {
+  readonly leafIndex: number;
+  readonly time: string;
+}
+
+export interface SectionReport extends Readonly<SectionCounts> {
+  /** Undefined: the beginning of the log. */
+  readonly from: Bound | undefined;
+  readonly to: Bound;
+}
+
+type Head = NonNullable<HeadProof['head']>;
+const NO_HEAD: Head = { seq: -1, head: '', leaf: -1 };
+
+export class Section {
+  readonly #records: RecordReader;
+  readonly #claim: Claim;
+  readonly #checks: EntryChecks;
+  readonly #origin: string;
+  readonly #path: ProvenPath;
+  readonly #attachments = new Attachments();
+  readonly #counts: SectionCounts = {
+    inPeriod: 0,
+    outsidePeriod: 0,
+    withheld: 0,
+    approved: 0,
+    lacking: { policy: 0, evidence: 0, approval: 0, software: 0 },
+  };
+  #head = NO_HEAD;
+
+  /** @param tree whose checkpoint is verified */
+  constructor(records: RecordReader, claim: Claim, tree: TreeHead, checks: EntryChecks) {
+    this.#records = records;
+    this.#claim = claim;
+    this.#checks = checks;
+    this.#origin = tree.origin;
+    this.#path = new ProvenPath(tree);
+  }
+
+  /** Reads up to the next section or the last line. @throws BundleError */
+  async verify(): Promise<SectionReport> {
+    const records = this.#records;
+    const from = (await records.peek()) === 'from' ? await this.#readBound('from') : undefined;
+    if (from !== undefined && from.bound.time >= this.#claim.from)
+      throw new BundleError('period', 'the first `log.heads` is not before the period');
+    const to = await this.#readBound('to');
+    if (to.bound.time < this.#claim.to || to.bound.leafIndex <= (from?.bound.leafIndex ?? -1))
+      throw new BundleError('period', 'the second `log.heads` is not after the period');
+    this.#head = from?.head ?? NO_HEAD;
+
+    for (
+      let type = await records.peek();
+      type !== 'checkpoint' && type !== 'end';
+      type = await records.peek()
+    ) {
+      if (type === 'policy' || type === 'evidence') {
+        const [name = '', content = ''] = await records.take(type);
+        this.#attachments.addContent(type, name, content);
+      } else if (type === 'cited') {
+        const { leafIndex, entry } = this.#proveEntry(await records.take(type));
+        this.#attachments.addCited(leafIndex, entry);
+      } else if (type === 'withheld') this.#addWithheld(await records.take(type));
+      else await this.#addEntry(await records.take('entry'));
+    }
+
+    const { seq, head, leaf } = this.#head;
+    if (seq !== to.head.seq)
+      throw new BundleError(
+        'chain',
+        `the chain ends after ${seq + 1} entries, and the log has ${to.head.seq + 1}`,
+      );
+    if (head !== to.head.head || leaf !== to.head.leaf)
+      throw new BundleError('chain', 'the chain ends with another entry than the log committed to');
+    this.#attachments.requireClaimed();
+    return { from: from?.bound, to: to.bound, ...this.#counts };
+  }
+
+  async #readBound(type: 'from' | 'to'): Promise<{ bound: Bound; head: Head }> {
+    const [mapProof = '', ...fields] = await this.#records.take(type);
+    const { leafIndex, entry } = this.#proveEntry(fields);
+    return inPart('map-proof', () => {
+      const commitment = commitmentOf(entry);
+      if (commitment === undefined)
+        throw new BundleError('map-proof', `entry ${leafIndex} is no \`log.heads\``);
+      const head = verifyHeadProof(commitment.root, this.#claim.subject, JSON.parse(decodeText(mapProof)));
+      return { bound: { leafIndex, time: commitment.time }, head: head ?? NO_HEAD };
+    });
+  }
+
+  async #addEntry(fields: readonly string[]): Promise<void> {
+    const { leafIndex, hash, entry } = this.#proveEntry(fields);
+    const { subject, from, to } = this.#claim;
+    const counts = this.#counts;
+    if (entry['subject'] !== subject)
+      throw new BundleError('chain', `entry ${leafIndex} is of another subject`);
+    if (entry['seq'] !== this.#head.seq + 1 || entry['prev'] !== this.#head.head)
+      throw new BundleError(
+        'chain',
+        `entry ${leafIndex} does not follow the one before it: entries are missing or out of order`,
+      );
+    this.#advance(leafIndex, hash);
+
+    const bundled = { origin: this.#origin, leafIndex, entry };
+    const lacking = this.#attachments.claim(entry);
+    for (const what of lacking) counts.lacking[what]++;
+    if (approvalOf(entry) !== undefined && !lacking.includes('approval')) {
+      if (await this.#checks.checkApproval(bundled, this.#attachments)) counts.approved++;
+      else counts.lacking.approval++;
+    }
+    const time = String(entry['time']);
+    if (time < from || time >= to) counts.outsidePeriod++;
+    else {
+      counts.inPeriod++;
+      this.#checks.onEntry?.(bundled);
+    }
+  }
+
+  #addWithheld([leaf = '', proof = '', encoded = '']: readonly string[]): void {
+    const hash = inPart('inclusion', () => decodeBase64(encoded));
+    this.#advance(this.#prove(leaf, proof, hash), hash);
+    this.#counts.withheld++;
+  }
+
+  #advance(leaf: number, hash: Uint8Array): void {
+    if (leaf <= this.#head.leaf) throw new BundleError('chain', `entry ${leaf} is out of order`);
+    this.#head = { seq: this.#head.seq + 1, head: Buffer.from(hash).toString('base64url'), leaf };
+  }
+
+  #proveEntry([leaf = '', proof = '', text = '']: readonly string[]) {
+    const hash = leafHash(Buffer.from(text));
+    const leafIndex = this.#prove(leaf, proof, hash);
+    const entry = membersOf(inPart('chain', () => JSON.parse(text)));
+    if (entry['v'] !== 1 || entry['leaf'] !== leafIndex || typeof entry['time'] !== 'string')
+      throw new BundleError(
+        'chain',
+        `what the log has at ${leafIndex} is no entry of version 1 for that place`,
+      );
+    return { leafIndex, hash, entry };
+  }
+
+  #prove(leaf: string, proof: string, hash: Uint8Array): number {
+    return inPart('inclusion', () => {
+      const leafIndex = parseCount(leaf);
+      if (hash.length === HASH_BYTES && this.#path.includes(leafIndex, hash, parseHashes(proof)))
+        return leafIndex;
+      throw new BundleError(
+        'inclusion',
+        `entry ${leafIndex} is not proven to be in the log: it or its proof was changed, or the line before it removed`,
+      );
+    });
+  }
+}

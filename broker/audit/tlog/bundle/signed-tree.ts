@@ -1,0 +1,54 @@
+/** The beginning of a log's section in a bundle: checkpoint, key lists and cosignatures. */
+
+import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
+import { TrustedKeys } from '../key-list.ts';
+import { parseNote, type VerifierKey } from '../note.ts';
+import { verifyConsistency } from '../proof.ts';
+import type { WitnessPolicy } from '../witness/policy.ts';
+import { checkWitnesses, describeWitnessing, type Witnessing } from '../witness/quorum.ts';
+import { BundleError, decodeText, inPart, parseHashes, type RecordReader } from './records.ts';
+
+export interface SignedTree extends TreeHead, Pick<Witnessing, 'isWitnessed' | 'cosigners'> {}
+
+/** How far a witness's clock may be behind the broker's. */
+const CLOCK_SKEW_MS = 5 * 60_000;
+
+/**
+ * @param keysOf the pinned keys of a log
+ * @param to the end of the bundle's period
+ * @throws BundleError
+ */
+export async function readSignedTree(
+  records: RecordReader,
+  keysOf: (origin: string) => readonly VerifierKey[],
+  policy: WitnessPolicy | undefined,
+  to: string,
+): Promise<SignedTree> {
+  const [encoded = ''] = await records.take('checkpoint');
+  const note = inPart('checkpoint', () => decodeText(encoded));
+  const head = inPart('checkpoint', () => parseTreeHead(parseNote(note).text));
+  const keys = new TrustedKeys(keysOf(head.origin));
+  let isContinued = true;
+  while ((await records.peek()) === 'key-list') {
+    const [proof = '', text = ''] = await records.take('key-list');
+    inPart('key-list', () => {
+      const hashes = parseHashes(proof);
+      const list = keys.follow(decodeText(text));
+      if (list !== undefined)
+        isContinued &&= verifyConsistency(list.treeSize, head.treeSize, list.rootHash, head.rootHash, hashes);
+    });
+  }
+  inPart('checkpoint', () => verifyCheckpoint(note, keys.current));
+  // After the signature, so that a changed checkpoint is not blamed on a key list.
+  if (!isContinued)
+    throw new BundleError('key-list', 'the log does not go on from the tree that a key list was signed over');
+  if (policy === undefined) return { ...head, isWitnessed: false, cosigners: [] };
+
+  const witnessing = inPart('cosignature', () => checkWitnesses(note, policy));
+  const { isMet, isWitnessed, cosigners } = witnessing;
+  if (!isMet) throw new BundleError('cosignature', `no quorum: ${describeWitnessing(witnessing)}`);
+  // Otherwise a `log.heads` with a future time would close a period before its entries are written.
+  if (isWitnessed && cosigners.every(({ time }) => Date.parse(time) + CLOCK_SKEW_MS < Date.parse(to)))
+    throw new BundleError('period', 'the witnesses cosigned before the period was over');
+  return { ...head, isWitnessed, cosigners };
+}

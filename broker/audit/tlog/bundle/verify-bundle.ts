@@ -1,0 +1,122 @@
+/** Verifies an audit bundle in one pass, in memory that does not grow with its entries. README.md lists the checks. */
+
+import { encodeBase64 } from '../hash.ts';
+import { logsServing, type OriginList, verifyOriginList } from '../heads/origins.ts';
+import { parseVerifierKey } from '../note.ts';
+import type { WitnessPolicy } from '../witness/policy.ts';
+import {
+  BundleError,
+  type BundlePart,
+  type Chunks,
+  type Claim,
+  decodeText,
+  inPart,
+  RecordReader,
+} from './records.ts';
+import { type EntryChecks, Section, type SectionReport } from './section.ts';
+import { readSignedTree, type SignedTree } from './signed-tree.ts';
+
+/** What the verifier believes. None of it comes from the bundle. */
+export interface BundleTrust {
+  /** Vkeys of logs. A log that has none here is verified with its key in the list of origins. */
+  readonly verifierKeys?: readonly string[] | undefined;
+  /** Vkeys that sign the list of origins. Without them a list in the bundle is ignored. */
+  readonly originsKeys?: readonly string[] | undefined;
+  readonly witnessPolicy?: WitnessPolicy | undefined;
+}
+
+export interface BundledLog extends Omit<SignedTree, 'rootHash'>, SectionReport {
+  /** Base64. */
+  readonly rootHash: string;
+}
+
+/** Everything in the bundle holds. It is `incomplete` when it lacks a log, an entry's content or an attachment. */
+export interface ProvenBundle extends Claim {
+  readonly verdict: 'sound' | 'incomplete';
+  readonly logs: readonly BundledLog[];
+  /** Of a verified list of origins; `missing`: listed for the period, and not in the bundle. */
+  readonly origins: (Omit<OriginList, 'logs'> & { readonly missing: readonly string[] }) | undefined;
+}
+
+/** The first thing that does not hold. */
+interface RefusedBundle {
+  readonly verdict: 'changed';
+  readonly part: BundlePart;
+  /** Where it was noticed, from 1. */
+  readonly line: number;
+  readonly message: string;
+}
+
+export type BundleReport = ProvenBundle | RefusedBundle;
+
+/** @throws what reading `chunks` throws */
+export async function verifyBundle(
+  chunks: Chunks,
+  trust: BundleTrust,
+  checks: EntryChecks,
+): Promise<BundleReport> {
+  const records = new RecordReader(chunks);
+  try {
+    return await verifyRecords(records, trust, checks);
+  } catch (error) {
+    if (!(error instanceof BundleError)) throw error;
+    return { verdict: 'changed', part: error.part, line: records.line, message: error.message };
+  } finally {
+    await records.close();
+  }
+}
+
+async function verifyRecords(
+  records: RecordReader,
+  trust: BundleTrust,
+  checks: EntryChecks,
+): Promise<ProvenBundle> {
+  const claim = await readClaim(records);
+  const list = await readOrigins(records, trust.originsKeys);
+  const pinned = (trust.verifierKeys ?? []).map(parseVerifierKey);
+  const listed = (list?.logs ?? []).map(({ verifierKey }) => parseVerifierKey(verifierKey));
+  const keysOf = (origin: string) =>
+    (pinned.some(({ name }) => name === origin) ? pinned : listed).filter(({ name }) => name === origin);
+
+  const logs: BundledLog[] = [];
+  const has = (origin: string): boolean => logs.some((log) => log.origin === origin);
+  do {
+    const tree = await readSignedTree(records, keysOf, trust.witnessPolicy, claim.to);
+    if (has(tree.origin)) throw new BundleError('origins', `the bundle has ${tree.origin} twice`);
+    const section = await new Section(records, claim, tree, checks).verify();
+    logs.push({ ...tree, rootHash: encodeBase64(tree.rootHash), ...section });
+  } while ((await records.peek()) !== 'end');
+  await records.end();
+
+  const origins = list && {
+    issued: list.issued,
+    expires: list.expires,
+    missing: logsServing(list, claim.from, claim.to).flatMap(({ origin }) => (has(origin) ? [] : origin)),
+  };
+  const isWhole =
+    logs.every(({ withheld, lacking }) => withheld === 0 && Object.values(lacking).every((n) => n === 0)) &&
+    (origins === undefined || (origins.missing.length === 0 && origins.expires >= claim.to));
+  return { verdict: isWhole ? 'sound' : 'incomplete', ...claim, logs, origins };
+}
+
+async function readClaim(records: RecordReader): Promise<Claim> {
+  const [version] = await records.take('lastmile-audit-bundle');
+  if (version !== 'v1') throw new BundleError('file', 'this verifier knows bundles of version 1 only');
+  const [subject = ''] = await records.take('subject');
+  // The absence of a look-alike of a name can be proven as well as any other.
+  if (!/^[!-~]{1,2048}$/.test(subject)) throw new BundleError('file', 'a subject is printable ASCII');
+  const [from = '', to = ''] = await records.take('period');
+  if (![from, to].every((time) => /^[1-9]/.test(time) && new Date(time).toJSON() === time) || from >= to)
+    throw new BundleError('period', 'a period is two times like 2026-03-01T12:00:00.000Z, the earlier first');
+  return { subject, from, to };
+}
+
+async function readOrigins(
+  records: RecordReader,
+  vkeys: readonly string[] | undefined,
+): Promise<OriginList | undefined> {
+  const [note] = (await records.peek()) === 'origins' ? await records.take('origins') : [];
+  if (vkeys === undefined) return undefined;
+  if (note === undefined) throw new BundleError('origins', 'the bundle has no list of origins');
+  return inPart('origins', () => verifyOriginList(decodeText(note), vkeys.map(parseVerifierKey)));
+}

@@ -1,0 +1,87 @@
+/** `lastmile audit bundle`: one workload's trail of a period, in a file that proves itself. */
+
+import { type Command, Option } from 'commander';
+import { commandName } from '../../../advice/command.ts';
+import { collect } from '../../input/arguments.ts';
+import { writeOutput } from '../../input/files.ts';
+import { moment } from '../../input/moment.ts';
+import { givenOrigins, type OriginsFlags, withOrigins } from '../../input/origins.ts';
+import { verifierKeyOption } from '../../input/verifier-key.ts';
+import { witnessPolicyOption } from '../../input/witness-policy.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { write } from '../../shared/output.ts';
+import { type AskForPage, bundlePath, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
+import { type BundleFlags, givenBundleTrust, reportOnFile } from './verify.ts';
+
+interface Flags extends ConnectionFlags, BundleFlags, OriginsFlags {
+  readonly workload: string;
+  readonly from: string;
+  readonly to?: string;
+  readonly out?: string;
+  readonly also: readonly string[];
+}
+
+export function addAuditBundle(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('bundle')
+    .summary("a workload's complete trail, in one file that others verify offline")
+    .description(
+      `Writes every entry of a workload in a period to one file, with the proof that they are all, the checkpoint and its cosignatures, policy texts, evidence and approvals. Then checks the file as ${commandName('audit verify')} does, with the same exit codes.`,
+    )
+    .requiredOption('--workload <spiffe-id>', 'one subject, exactly')
+    .requiredOption('--from <time>', 'RFC 3339 with its offset, or how long ago: 15m, 2h, 7d', moment)
+    .option('--to <time>', 'likewise, and exclusive; default and at most: now', moment)
+    .option('--out <file>', 'where it goes; default audit-TIME.bundle', bundlePath)
+    .addOption(
+      new Option(
+        '--also <broker>',
+        'a further broker: host:port of its control listener, or the name of a profile; may be given several times',
+      )
+        .argParser(collect)
+        .default([], 'none'),
+    )
+    .addOption(verifierKeyOption('a key of a log, or @FILE; default: as the brokers name them'))
+    .addOption(witnessPolicyOption())
+    .addHelpText(
+      'after',
+      '\nExample:\n  lastmile audit bundle --workload spiffe://example.org/ns/payments/sa/api --from 7d --out payments.bundle\n',
+    )
+    .action(async (flags: Flags) => {
+      const trust = await givenBundleTrust(context, flags);
+      const origins = (await givenOrigins(context, flags))?.note;
+      const file = flags.out ?? `audit-${new Date().toISOString().replace(/[-:.]/g, '')}.bundle`;
+      const namedKeys = await withBrokers(context, flags, async (brokers) => {
+        const fetched = await fetchBundle(brokers, { ...flags, subject: flags.workload }, origins);
+        // Evidence may say more about people than entries do.
+        const bytes = await writeOutput(context, file, fetched.chunks, 0o600);
+        await write(context.stderr, `wrote ${file}, ${bytes} bytes\n`);
+        return fetched.namedKeys;
+      });
+      await reportOnFile(context, file, flags, trust, namedKeys);
+    });
+  withConnection(withOrigins(command), context, PAGE_TIMEOUT_SECONDS);
+}
+
+/** Runs `use` while there is a connection to every broker. */
+function withBrokers<T>(
+  context: CliContext,
+  flags: Flags,
+  use: (brokers: readonly AskForPage[]) => Promise<T>,
+): Promise<T> {
+  const { instance, timeout, workload } = flags;
+  const connections: ConnectionFlags[] = [
+    flags,
+    ...flags.also.map((name) =>
+      name.includes(':') ? { ...flags, control: name } : { instance, timeout, as: name },
+    ),
+  ];
+  const connect = (brokers: readonly AskForPage[]): Promise<T> => {
+    const next = connections[brokers.length];
+    if (next === undefined) return use(brokers);
+    return atControl(context, next, (client) =>
+      connect([...brokers, (question) => client.audit('Export', { workload, ...question })]),
+    );
+  };
+  return connect([]);
+}

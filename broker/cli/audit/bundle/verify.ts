@@ -1,0 +1,126 @@
+/** `lastmile audit verify BUNDLE`: checks a bundle offline, and says what it proves and what it does not. */
+
+import type { Command } from 'commander';
+import { lastmile } from '../../../advice/command.ts';
+import type { BundleReport, BundleTrust, ProvenBundle } from '../../../audit/tlog/bundle/verify-bundle.ts';
+import { readChunks } from '../../input/files.ts';
+import { givenVerifierKeys } from '../../input/verifier-key.ts';
+import { givenTrust, type TrustFlags } from '../../input/witness-policy.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
+import { fields, json, table, write } from '../../shared/output.ts';
+import { Activity, checkBundle } from './check.ts';
+import { type Statements, statementsOf } from './statements.ts';
+
+export interface BundleFlags extends TrustFlags {
+  readonly originsKey: readonly string[];
+  readonly json?: boolean;
+}
+
+/** @throws CliError with exit code 2 */
+export async function givenBundleTrust(context: CliContext, flags: BundleFlags): Promise<BundleTrust> {
+  return {
+    ...(await givenTrust(context, flags)),
+    originsKeys: await givenVerifierKeys(context, flags.originsKey),
+  };
+}
+
+const hasKeys = (trust: BundleTrust): boolean => (trust.verifierKeys ?? trust.originsKeys) !== undefined;
+
+export async function verifyBundleCommand(
+  context: CliContext,
+  file: string,
+  flags: BundleFlags,
+  asGiven: Command,
+): Promise<void> {
+  refuseConnection(asGiven, 'a bundle is verified without a broker');
+  refuseGiven(asGiven, ['directory', 'checkpoint', 'earlierKey'], 'that is for a whole log, not a bundle');
+  const trust = await givenBundleTrust(context, flags);
+  if (!hasKeys(trust))
+    throw new CliError(EXIT.usage, 'without a key from somebody you trust, a bundle proves nothing', {
+      advice: `give --verifier-key, which ${lastmile`audit verifier-key`} shows, or --origins-key`,
+    });
+  await reportOnFile(context, file, flags, trust);
+}
+
+/**
+ * Verifies the file and prints the report.
+ * @param namedKeys the brokers' own word on their keys, for when `trust` has none
+ * @throws CliError with exit code 4 or 5 unless it is sound
+ */
+export async function reportOnFile(
+  context: CliContext,
+  file: string,
+  flags: BundleFlags,
+  trust: BundleTrust,
+  namedKeys: readonly string[] = [],
+): Promise<void> {
+  const isKeyFromBroker = !hasKeys(trust);
+  const activity = new Activity();
+  const believed = isKeyFromBroker ? { ...trust, verifierKeys: namedKeys } : trust;
+  const report = await requireProven(
+    context,
+    flags,
+    await checkBundle(readChunks(context, file), believed, activity.add),
+  );
+  const statements = statementsOf(report, isKeyFromBroker);
+  await write(
+    context.stdout,
+    flags.json === true
+      ? json({ ...report, isKeyFromBroker, ...statements, activity: activity.rows })
+      : reportText(report, statements) + activityText(activity),
+  );
+  if (report.verdict === 'incomplete')
+    throw new CliError(EXIT.incomplete, 'the bundle lacks something; what it has holds', {
+      advice:
+        'a whole one is made from every broker, by a role with Audit.Export, Audit.GetEvidence and no scope',
+    });
+}
+
+/** Prints a refusal. @throws CliError with exit code 4 for one */
+export async function requireProven(
+  context: CliContext,
+  flags: { readonly json?: boolean },
+  report: BundleReport,
+): Promise<ProvenBundle> {
+  if (report.verdict !== 'changed') return report;
+  const text = fields([
+    ['result', 'NOT SOUND'],
+    ['part', `${report.part}, at line ${report.line}`],
+    ['problem', report.message],
+  ]);
+  await write(context.stdout, flags.json === true ? json(report) : text);
+  throw new CliError(EXIT.unverified, 'the bundle does not hold: rely on nothing in it', {
+    advice: 'check the keys and witnesses that you gave; if they are right, call the security team',
+  });
+}
+
+function reportText(
+  { subject, from, to, logs, verdict }: ProvenBundle,
+  { proves, lacks, doesNotProve }: Statements,
+): string {
+  return fields([
+    ['subject', subject],
+    ['period', `${from} to ${to}`],
+    ['entries', logs.reduce((sum, { inPeriod }) => sum + inPeriod, 0)],
+    [
+      'checkpoint',
+      logs.map(({ origin, treeSize, rootHash }) => `${origin}, size ${treeSize}, root ${rootHash}`),
+    ],
+    ['result', verdict === 'sound' ? 'sound' : 'INCOMPLETE'],
+    ['proves', proves],
+    ['lacks', lacks],
+    ['does not prove', doesNotProve],
+  ]);
+}
+
+function activityText({ rows }: Activity): string {
+  const cells = rows.map(({ count, outcome, operation, key, rule }) => [
+    count,
+    outcome,
+    operation,
+    key,
+    rule,
+  ]);
+  return rows.length === 0 ? '' : `\n${table(['COUNT', 'OUTCOME', 'OPERATION', 'KEY', 'RULE'], cells)}`;
+}

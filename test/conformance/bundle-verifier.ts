@@ -1,0 +1,261 @@
+/** What every verifier of audit bundles has to accept and to refuse. */
+
+import { generateKeyPairSync, hash } from 'node:crypto';
+import fc from 'fast-check';
+import { beforeAll, expect, it } from 'vitest';
+import type { BundleReport, ProvenBundle } from '../../broker/audit/tlog/bundle/verify-bundle.ts';
+import { parseWitnessPolicy } from '../../broker/audit/tlog/witness/policy.ts';
+import { checkBundle } from '../../broker/cli/audit/bundle/check.ts';
+import { jwsVoter, passkeyVoter, sshVoter } from '../fakes/bundle-voters.ts';
+import { ExportingLog, minute } from '../fakes/exporting-log.ts';
+import { makeLogSigner } from '../fakes/log-signer.ts';
+import { SETTLE } from '../fakes/quorum-policy.ts';
+import { cosigned, type SampleBundle, sampleBundle } from '../fakes/sample-bundle.ts';
+import { inField, linesOf, sealed, tamperedBundles } from '../fakes/tampered-bundle.ts';
+
+export type VerifyBundle = (
+  bytes: Uint8Array,
+  trust: { readonly verifierKeys?: string; readonly originsKeys?: string; readonly witnessPolicy?: string },
+) => Promise<BundleReport>;
+
+/** That of `lastmile audit verify`, fed in pieces that end within lines. */
+export const ownVerifier: VerifyBundle = (bytes, { verifierKeys, originsKeys, witnessPolicy }) =>
+  checkBundle(
+    Array.from({ length: Math.ceil(bytes.length / 1000) }, (_, n) =>
+      bytes.subarray(n * 1000, (n + 1) * 1000),
+    ),
+    {
+      verifierKeys: verifierKeys?.split('\n'),
+      originsKeys: originsKeys?.split('\n'),
+      witnessPolicy: witnessPolicy === undefined ? undefined : parseWitnessPolicy(witnessPolicy),
+    },
+  );
+
+const keyOf = ({ signer }: ExportingLog) => ({ verifierKeys: signer.verifierKey });
+
+export function describeBundleVerifier(verify: VerifyBundle): void {
+  let sample: SampleBundle;
+  let lines: string[];
+  beforeAll(async () => {
+    sample = await sampleBundle();
+    lines = linesOf(sample.bytes);
+  });
+  const verifyLines = (changed: readonly string[]) => verify(sealed(changed), sample.trust);
+
+  it('accepts two logs by the list of origins, across a rotation of the key', async () => {
+    expect(await verifyLines(lines)).toMatchObject({
+      verdict: 'sound',
+      logs: [
+        { isWitnessed: true, inPeriod: 4, outsidePeriod: 2, approved: 1 },
+        { isWitnessed: true, inPeriod: 1, outsidePeriod: 0 },
+      ],
+      origins: { missing: [] },
+    });
+  });
+
+  it('names the part that was tampered with', async () => {
+    const tampered = tamperedBundles(sample.bytes);
+    expect(tampered).toHaveLength(18);
+    for (const { what, part, bytes } of tampered)
+      expect(await verify(bytes, sample.trust), what).toMatchObject({ verdict: 'changed', part });
+  });
+
+  it('misses any line that is left out, and a whole log', async () => {
+    const second = lines.findLastIndex((line) => line.startsWith('checkpoint '));
+    for (const [at, line] of lines.slice(0, second).entries())
+      expect((await verifyLines(lines.toSpliced(at, 1))).verdict, line).not.toBe('sound');
+    expect(await verifyLines(lines.slice(0, second))).toMatchObject({
+      verdict: 'incomplete',
+      origins: { missing: ['log.example.org/b'] },
+    });
+    expect(await verifyLines([...lines, ...lines.slice(second)])).toMatchObject({ part: 'origins' });
+  });
+
+  it('does not take a list of origins that expired within the period for all brokers', async () => {
+    const { bytes, trust } = await sampleBundle(minute(15));
+    expect(await verify(bytes, trust)).toMatchObject({ verdict: 'incomplete' });
+  });
+
+  it('refuses a period beyond its commitments, and a policy that no entry names', async () => {
+    for (const period of [`${minute(0)} ${minute(20)}`, `${minute(10)} ${minute(21)}`])
+      expect(await verifyLines(lines.with(2, `period ${period}`))).toMatchObject({ part: 'period' });
+    const planted = `policy sha256:${hash('sha256', 'lax')} ${btoa('lax')}`;
+    expect(await verifyLines(lines.toSpliced(-1, 0, planted))).toMatchObject({ part: 'file' });
+  });
+
+  it('proves that a subject has no entry, and refuses to hear that of one that has', async () => {
+    await using log = await ExportingLog.open();
+    await log.use();
+    const none = await log.bundle(0, 60, log.asBroker(`${SETTLE}2`));
+    expect(await verify(none, keyOf(log))).toMatchObject({ verdict: 'sound', logs: [{ inPeriod: 0 }] });
+    const u64 = (n: number) => Buffer.from(n.toString(16).padStart(16, '0'), 'hex');
+    const asOther = inField(1, (text) => {
+      const { siblings, head } = JSON.parse(text);
+      const value = Buffer.concat([
+        Buffer.of(3),
+        u64(head.seq),
+        Buffer.from(head.head, 'base64url'),
+        u64(head.leaf),
+      ]);
+      return JSON.stringify({
+        siblings,
+        other: {
+          key: hash('sha256', `\x02${SETTLE}`, 'base64url'),
+          value: hash('sha256', value, 'base64url'),
+        },
+      });
+    });
+    const hidden = linesOf(await log.bundle()).slice(0, -1);
+    expect(await verify(sealed(hidden.with(-1, asOther(hidden.at(-1)!))), keyOf(log))).toMatchObject({
+      part: 'map-proof',
+    });
+  });
+
+  it('calls a bundle incomplete that withholds an entry or lacks attachments', async () => {
+    await using log = await ExportingLog.open();
+    await log.approvedUse([jwsVoter(), jwsVoter()], {
+      generation: 0,
+      attested: { evidence: [{ digest: 'ab' }] },
+    });
+    const bare = await log.bundle(0, 60, log.asBroker(SETTLE, { attachment: async () => undefined }));
+    expect(await verify(bare, keyOf(log))).toMatchObject({
+      verdict: 'incomplete',
+      logs: [{ approved: 0, lacking: { policy: 1, evidence: 1, approval: 1, software: 1 } }],
+    });
+    const withheld = await log.bundle(0, 60, log.asBroker(SETTLE, { isShown: ({ seq }) => seq === 0 }));
+    expect(await verify(withheld, keyOf(log))).toMatchObject({
+      verdict: 'incomplete',
+      logs: [{ inPeriod: 1, withheld: 1 }],
+    });
+  });
+
+  it("takes the old or the new key of a log, but no stranger's, and no checkpoint of a retired key", async () => {
+    await using log = await ExportingLog.open();
+    const next = await log.rotateKey();
+    const bytes = await log.bundle();
+    for (const { verifierKey } of [log.signer, next])
+      expect(await verify(bytes, { verifierKeys: verifierKey })).toMatchObject({
+        verdict: 'sound',
+        logs: [{ isWitnessed: false }],
+      });
+    const stranger = makeLogSigner(log.log.origin);
+    expect(await verify(bytes, { verifierKeys: stranger.verifierKey })).toMatchObject({ part: 'checkpoint' });
+    log.log.setSigner(log.signer);
+    expect(await verify(await log.bundle(0, 61), keyOf(log))).toMatchObject({ part: 'checkpoint' });
+  });
+
+  it('wants a quorum, given after the end of the period', async () => {
+    await using log = await ExportingLog.open();
+    const bytes = await log.bundle();
+    const by = (count: number, at: number) =>
+      verify(cosigned(bytes, sample.witnesses.slice(0, count), Date.parse(minute(at)) / 1000), {
+        ...keyOf(log),
+        witnessPolicy: sample.trust.witnessPolicy,
+      });
+    expect(await by(2, 59)).toMatchObject({ verdict: 'sound' });
+    expect(await by(1, 60)).toMatchObject({ part: 'cosignature' });
+    expect(await by(3, 50)).toMatchObject({ part: 'period' });
+  });
+
+  describeApprovals(verify);
+  describeMutations(verify, () => sample);
+}
+
+function describeApprovals(verify: VerifyBundle): void {
+  async function approved(...how: Parameters<ExportingLog['approvedUse']>): Promise<BundleReport> {
+    await using log = await ExportingLog.open();
+    await log.approvedUse(...how);
+    return await verify(await log.bundle(), keyOf(log));
+  }
+
+  it('verifies votes of each family of JWS algorithms', async () => {
+    const rsa = () => generateKeyPairSync('rsa', { modulusLength: 2048 });
+    const ec = (namedCurve: string) => generateKeyPairSync('ec', { namedCurve });
+    const voters = [
+      jwsVoter({ alg: 'ES256', b64: false, crit: ['b64'] }, ec('P-256')),
+      jwsVoter({ alg: 'ES384' }, ec('P-384')),
+      jwsVoter({ alg: 'ES512' }, ec('P-521')),
+      jwsVoter({ alg: 'RS256' }, rsa()),
+      jwsVoter({ alg: 'PS256' }, rsa()),
+    ];
+    expect(await approved(voters)).toMatchObject({ verdict: 'sound', logs: [{ approved: 1 }] });
+  });
+
+  it.each([jwsVoter, sshVoter, passkeyVoter])('refuses a vote that the broker made up: %o', async (make) => {
+    const [first, voter] = [jwsVoter(), make()];
+    expect(await approved([first, voter])).toMatchObject({ verdict: 'sound' });
+    expect(await approved([first, make()], {}, [first, voter])).toMatchObject({ part: 'approval' });
+    for (const sign of [make().sign, () => voter.sign('another act')])
+      expect(await approved([first, { ...voter, sign }])).toMatchObject({ part: 'approval' });
+  });
+
+  it.each([
+    { key: 'treasury/other' },
+    { algorithm: 'ES384' },
+    { input: { kind: 'message', bytes: 21, sha256: hash('sha256', 'pay 900', 'base64url') } },
+  ] as const)('refuses a use that is not what was approved: %j', async (done) => {
+    expect(await approved([jwsVoter(), jwsVoter()], done)).toMatchObject({ part: 'approval' });
+  });
+}
+
+const MUTATION = fc.record({
+  kind: fc.constantFrom('flip', 'cut', 'insert', 'truncate'),
+  at: fc.noBias(fc.nat()),
+  byte: fc.nat(255),
+});
+
+function mutated(
+  bytes: Buffer,
+  { kind, at: anywhere, byte }: { kind: string; at: number; byte: number },
+): Buffer {
+  const at = anywhere % (bytes.length + (kind === 'insert' ? 1 : 0));
+  if (kind === 'truncate') return bytes.subarray(0, at);
+  const put = kind === 'cut' ? [] : [kind === 'flip' ? bytes[at]! ^ (1 << (byte % 8)) : byte];
+  return Buffer.concat([
+    bytes.subarray(0, at),
+    Buffer.from(put),
+    bytes.subarray(kind === 'insert' ? at : at + 1),
+  ]);
+}
+
+function describeMutations(verify: VerifyBundle, sampleOf: () => SampleBundle): void {
+  const numRuns = Number(process.env['LASTMILE_MUTATIONS'] ?? 150);
+
+  it('refuses a file with any flipped bit, cut or inserted byte', async () => {
+    const { bytes, trust } = sampleOf();
+    const property = fc.asyncProperty(MUTATION, async (mutation) => {
+      expect(await verify(mutated(bytes, mutation), trust)).toMatchObject({ verdict: 'changed' });
+    });
+    await fc.assert(property, { numRuns: Math.ceil(numRuns / 3) });
+  });
+
+  it('with the digest mended, refuses it or says the same with no more witnesses', async () => {
+    const { bytes, trust } = sampleOf();
+    const lines = linesOf(bytes);
+    const before = (await verify(bytes, trust)) as ProvenBundle;
+    // Nobody signs the period: another one between the same commitments is as true.
+    const fields = lines.flatMap((line, at) =>
+      line.startsWith('period ') ? [] : line.split(' ', 5).map((_, field) => [at, field] as const),
+    );
+    const property = fc.asyncProperty(
+      fc.noBias(fc.constantFrom(...fields)),
+      MUTATION,
+      async ([at, field], mutation) => {
+        const parts = lines[at]!.split(' ');
+        // What stands in base64 is changed before it is encoded: else few changes would get past the decoder.
+        const encoding = /^[\w+/]{40,}=*$/.test(parts[field]!) ? 'base64' : 'latin1';
+        parts[field] = mutated(Buffer.from(parts[field]!, encoding), mutation).toString(encoding);
+        const after = await verify(sealed(lines.with(at, parts.join(' '))), trust);
+        if (after.verdict === 'changed') return;
+        const logs = before.logs.map((log, n) => ({
+          ...log,
+          cosigners: log.cosigners.filter(({ name }) =>
+            after.logs[n]?.cosigners.some((one) => one.name === name),
+          ),
+        }));
+        expect(after).toEqual({ ...before, logs });
+      },
+    );
+    await fc.assert(property, { numRuns });
+  });
+}

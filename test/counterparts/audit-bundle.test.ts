@@ -1,0 +1,42 @@
+import { mkdtempDisposable, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { beforeAll, expect, test } from 'vitest';
+import { type SampleBundle, sampleBundle } from '../fakes/sample-bundle.ts';
+import { tamperedBundles } from '../fakes/tampered-bundle.ts';
+import { built, counterpart, GO, goInstall, HERE, type Ran, run } from './support.ts';
+
+const MODULE = join(HERE, 'bundle');
+
+counterpart('an audit bundle, to a Go program over golang.org/x/mod', [GO], () => {
+  let tools: string;
+  let sample: SampleBundle;
+  beforeAll(async () => {
+    tools = await built(
+      'audit-bundle',
+      [MODULE],
+      async (place) => void (await goInstall(MODULE, place, '.')),
+    );
+    sample = await sampleBundle();
+  });
+
+  async function verify(bytes: Uint8Array): Promise<Ran> {
+    await using scratch = await mkdtempDisposable(join(tmpdir(), 'lastmile-bundle-'));
+    const file = join(scratch.path, 'bundle');
+    await writeFile(file, bytes);
+    const witnesses = sample.witnesses.flatMap(({ vkey }) => ['-witness', vkey]);
+    return await run(join(tools, 'bundle'), ['-origins-key', sample.trust.originsKeys, ...witnesses, file]);
+  }
+
+  test('holds: two logs, a rotation of the key, three witnesses', async () => {
+    expect(await verify(sample.bytes)).toMatchObject({
+      code: 0,
+      stdout: 'log.example.org/a 6\nlog.example.org/b 1\n',
+    });
+  });
+
+  test('is refused when any part of it is tampered with', async () => {
+    for (const { what, bytes } of tamperedBundles(sample.bytes))
+      expect(await verify(bytes), what).toMatchObject({ code: 1, stdout: expect.stringContaining('FAILED') });
+  });
+});

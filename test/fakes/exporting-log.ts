@@ -1,0 +1,200 @@
+/** A log in memory from which bundles are exported, with the attachments that its entries name. */
+
+import { hash } from 'node:crypto';
+import { buffer } from 'node:stream/consumers';
+import { type Act, actDocument, actTime, approvalId } from '../../broker/approvals/act/act.ts';
+import { openDraft, voteDraft } from '../../broker/approvals/logged/approval-entries.ts';
+import { useRecord } from '../../broker/approvals/logged/used-approval.ts';
+import type { CastVote } from '../../broker/approvals/signatures/tally.ts';
+import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
+import { exportPage } from '../../broker/audit/export/export-page.ts';
+import type { Disclosure } from '../../broker/audit/export/page-writer.ts';
+import { type CheckpointSigner, signNote } from '../../broker/audit/publish/signers.ts';
+import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
+import { parseTreeHead } from '../../broker/audit/tlog/checkpoint.ts';
+import { formatKeyList, KEY_LIST_OPERATION } from '../../broker/audit/tlog/key-list.ts';
+import { parseNote } from '../../broker/audit/tlog/note.ts';
+import { systemClock } from '../../broker/audit/write/clock.ts';
+import { type AskForPage, fetchBundle } from '../../broker/cli/audit/bundle/fetch.ts';
+import type { Voter } from './bundle-voters.ts';
+import { FakeStorage } from './fake-storage.ts';
+import { makeLogSigner } from './log-signer.ts';
+import { policyOf, QUORUM, RULE, SETTLE } from './quorum-policy.ts';
+
+/** The time so many minutes after the log was opened. */
+export const minute = (n: number): string => new Date(Date.UTC(2020, 2, 1, 12, n)).toISOString();
+
+const USE = { operation: 'sign', key: RULE.keys[0], algorithm: 'ES256', rule: RULE.id } as const;
+
+export class ExportingLog implements AsyncDisposable {
+  readonly signer: CheckpointSigner;
+  /** Policy texts and evidence, by their names. */
+  readonly kept = new Map<string, Uint8Array>();
+  log!: Sequencer;
+  now = minute(0);
+  /** Bytes of each page that was exported. */
+  readonly pages: number[] = [];
+
+  private constructor(origin: string) {
+    this.signer = makeLogSigner(origin);
+  }
+
+  static async open(origin = 'log.example.org/a'): Promise<ExportingLog> {
+    const opened = new ExportingLog(origin);
+    const clock = { ...systemClock, now: () => Date.parse(opened.now) };
+    const { signer } = opened;
+    opened.log = await openAuditLog({
+      storage: new FakeStorage(),
+      origin,
+      indexPath: ':memory:',
+      signer,
+      clock,
+      limits: { freshDelayMs: 0, giveUpMs: 60_000 },
+    });
+    return opened;
+  }
+
+  /** @returns its name in entries */
+  keep(type: 'policy' | 'evidence', content: string | Uint8Array): string {
+    const name = (type === 'policy' ? 'sha256:' : '') + hash('sha256', content);
+    this.kept.set(name, Buffer.from(content));
+    return name;
+  }
+
+  /** A signature for `SETTLE`. @returns its leaf index */
+  async use(more: Partial<EntryDraft> = {}): Promise<number> {
+    const draft = { ...USE, kind: 'key-use', subject: SETTLE, decision: 'allow', performed: 'yes' } as const;
+    return (await this.log.append({ ...draft, ...more })).leafIndex;
+  }
+
+  /** A request, a vote of each under a policy that asks for all of them, and the use. */
+  async approvedUse(
+    voters: readonly Voter[],
+    more: Partial<EntryDraft> = {},
+    enrolled = voters,
+  ): Promise<void> {
+    const approvers = enrolled.map(({ key }, n) => ({ id: `approver-${n}`, keys: [key] }));
+    const asked = { approvals: voters.length, methods: ['sshsig', 'jws', 'webauthn'] };
+    const policy = this.keep(
+      'policy',
+      policyOf(
+        { ...QUORUM, ...asked },
+        {},
+        { approvers, groups: { treasury: approvers.map(({ id }) => id) } },
+      ),
+    );
+    const text = 'pay 100 € to "DE02"';
+    const input = {
+      kind: 'message',
+      sha256: hash('sha256', text, 'base64url'),
+      bytes: Buffer.byteLength(text),
+    } as const;
+    const at = Date.parse(this.now);
+    const authority = hash('sha256', 'authority', 'base64url');
+    const times = { notBefore: actTime(at), notAfter: actTime(at + 60_000) };
+    const act: Act = {
+      ...USE,
+      ...times,
+      v: 1,
+      origin: this.log.origin,
+      requester: SETTLE,
+      version: 0,
+      content: { ...input, text },
+      authority,
+      uses: 1,
+      nonce: 'A'.repeat(22),
+    };
+    const id = approvalId(actDocument(act));
+    const { leafIndex: opened } = await this.log.append(
+      openDraft(id, act, { ...asked, groups: ['treasury'], emergency: false }),
+    );
+    const votes: CastVote[] = [];
+    for (const [n, { key, sign }] of voters.entries()) {
+      const vote = { number: n + 1, approver: `approver-${n}`, key, signature: await sign(actDocument(act)) };
+      votes.push({ ...vote, ...(await this.log.append(voteDraft(id, act, { spiffeId: '' }, vote))) });
+    }
+    const approval = useRecord(
+      {
+        id,
+        use: 1,
+        opened,
+        emergency: false,
+        at,
+        doubt: 0,
+        policy,
+        rule: RULE.id,
+        authority,
+        content: input.sha256,
+      },
+      votes,
+    );
+    const inputs = {
+      at,
+      bytes: input.bytes,
+      content: 'message',
+      evidence: ['x509-svid'],
+      peer: '::1',
+      approval,
+    };
+    await this.use({ policy, input, inputs, ...more });
+  }
+
+  /** Hands over from `signer` to a new key, which it returns. */
+  async rotateKey(): Promise<CheckpointSigner> {
+    const { log, signer } = this;
+    const next = makeLogSigner(log.origin);
+    const tree = parseTreeHead(parseNote((await log.reader.witnessedCheckpoint()).note).text);
+    const list = await signNote(
+      formatKeyList({ ...tree, key: next.verifierKey, retired: [signer.verifierKey] }),
+      [signer],
+    );
+    await log.append({
+      kind: 'log',
+      subject: 'lastmile',
+      operation: KEY_LIST_OPERATION,
+      decision: 'allow',
+      detail: { list },
+    });
+    await log.reader.loadKeyLists();
+    log.setSigner(next);
+    return next;
+  }
+
+  asBroker(subject = SETTLE, more: Partial<Disclosure> = {}): AskForPage {
+    const ask = pagesOf(this.log, subject, this.kept, more);
+    return async (question) => {
+      const page = await ask(question);
+      this.pages.push(page.content.length);
+      return page;
+    };
+  }
+
+  /** Of the period between these minutes; the clock is put to its end first. */
+  async bundle(from = 0, to = 60, broker = this.asBroker()): Promise<Buffer> {
+    if (this.now < minute(to)) this.now = minute(to);
+    return await buffer((await fetchBundle([broker], { from: minute(from), to: minute(to) })).chunks);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.log.close();
+  }
+}
+
+/** Answers as a broker does to a role that may see everything. */
+export function pagesOf(
+  log: Sequencer,
+  subject: string,
+  kept: ReadonlyMap<string, Uint8Array>,
+  more: Partial<Disclosure> = {},
+): AskForPage {
+  const disclosure: Disclosure = {
+    isShown: () => true,
+    attachment: async ({ type, name }) =>
+      type === 'cited' ? await log.reader.getEntry(Number(name)) : kept.get(name),
+    ...more,
+  };
+  return async ({ since = '', until, pageToken }) => {
+    const question = pageToken === undefined ? { since, until: until || undefined } : { pageToken };
+    return { ...(await exportPage(log, { subject, ...question }, disclosure)), subject, verifierKeys: [] };
+  };
+}

@@ -1,0 +1,135 @@
+/** `audit bundle`, `audit verify BUNDLE` and `audit mine` against a broker. */
+
+import { readFile, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { BILLING, entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { makePerson } from '../../fakes/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
+import { sampleBundle } from '../../fakes/sample-bundle.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const people = new FakeIssuer('people');
+const SIGN = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a message') } as const;
+const ROLES = {
+  team: `{methods: [Audit.Export], scope: {workloads: ["${PAYMENTS}"]}}`,
+  keys: '{methods: [Audit.*], scope: {keys: ["payments/*"]}}',
+};
+let instance: RunningInstance;
+const path = (name: string): string => join(instance.directory, name);
+const offline = (line: string) => typeIn(instance.directory, line.split(' '));
+const type = (line: string) => offline(`${line} --instance ${instance.directory}`);
+const bundle = (more: string, of = PAYMENTS) => type(`audit bundle --workload ${of} --from 1h ${more}`);
+
+async function prepare(directory: string): Promise<void> {
+  await editYaml({ directory }, (yaml) => yaml.set('attestation', attestationOf(directory, [people])));
+  await endPolicyWith(
+    directory,
+    `  - {id: alice, workloads: ["${people.spiffeId}"], keys: [payments/jwt], operations: [sign]}
+  - {id: agreed, workloads: ["${PAYMENTS}"], keys: [treasury/moves], operations: [sign], quorum: {approvals: 1, of: treasury, within: 15m, methods: [jws]}}
+groups: {treasury: [anna]}
+approvers:
+${(await makePerson(directory, 'anna')).block}`,
+  );
+  const file = join(directory, 'policy.yaml');
+  for (const [id, allow] of Object.entries(ROLES)) {
+    const role = `  - {id: ${id}, members: ["${(await makePerson(directory, id)).spiffeId}"], allow: ${allow}}\n`;
+    await writeFile(file, (await readFile(file, 'utf8')).replace(/^roles:\n/m, `$&${role}`));
+  }
+}
+
+beforeAll(async () => {
+  instance = await startInstance({ prepare });
+  await using admin = await operator(instance);
+  await admin.admin('CreateKey', { key: 'treasury/moves', purpose: 'sign', algorithms: ['ES256'] });
+  await using payments = await workload(instance, 'payments');
+  await payments.sign(SIGN);
+  await refusal(payments.sign({ ...SIGN, key: 'billing/secret' }));
+  const move = () => payments.sign({ ...SIGN, key: 'treasury/moves' });
+  const { approval } = (await refusal(move())).metadata;
+  await type(`approvals approve ${approval} --as anna --jws-key approvers/anna.pem --yes`);
+  await move();
+  await using actor = await workload(instance, 'payments', {
+    onBehalfOf: { from: 'callback', get: () => people.mint() },
+  });
+  await actor.sign(SIGN);
+  await writeFile(path('log.vkey'), (await type('audit verifier-key --as auditor')).out);
+});
+afterAll(() => instance?.stop());
+
+it('gives an auditor a private file with policy, evidence and approvals, which verifies offline', async () => {
+  expect(await bundle('--as auditor --out whole')).toMatchObject({
+    code: 0,
+    out: expect.stringContaining('the broker itself named it'),
+  });
+  expect((await stat(path('whole'))).mode & 0o777).toBe(0o600);
+  const text = await readFile(path('whole'), 'utf8');
+  expect(text).toContain(await readFile(path('policy.yaml'), 'base64'));
+  expect(text.match(/^evidence /gm)).toHaveLength(2);
+
+  const { code, out } = await offline('audit verify whole --verifier-key @log.vkey');
+  expect(code).toBe(0);
+  expect(out).toMatch(
+    /result: +sound.*approvals of 1 entry.*does not prove: anything against the holder of the key/s,
+  );
+  expect(out).toMatch(/^2 +allow +sign +payments\/jwt#1 /m);
+
+  await writeFile(path('forged'), text.replace('billing/secret', 'billing/public'));
+  expect(await offline('audit verify forged --verifier-key @log.vkey')).toMatchObject({
+    code: 4,
+    out: expect.stringMatching(/NOT SOUND\npart: +inclusion, at line/),
+  });
+});
+
+it('says which witnesses cosigned and that these are all brokers, and escapes what callers wrote', async () => {
+  const { bytes, trust } = await sampleBundle();
+  await writeFile(path('sample'), bytes);
+  await writeFile(path('witnesses'), trust.witnessPolicy);
+  const { out } = await offline(
+    `audit verify sample --origins-key ${trust.originsKeys} --witness-policy witnesses`,
+  );
+  expect(out).toMatch(/cosigned by witness.example\/w1.*these are all brokers.*another key/s);
+  for (const absent of ['\u001b', 'holder of the key']) expect(out).not.toContain(absent);
+});
+
+it('keeps a role to its scope and its methods, and puts each attempt on record', async () => {
+  const { code, out } = await bundle('--as team --out partial');
+  expect(code).toBe(5);
+  expect(out).toMatch(/lacks: +the policy text.*the evidence.*the whole approval/s);
+  expect(await readFile(path('partial'), 'utf8')).not.toMatch(/^policy |^evidence |approver\/anna/m);
+  expect((await bundle('--as team', BILLING)).err).toContain('POLICY_DENIED');
+  expect((await bundle('--as keys')).err).toContain('POLICY_DENIED');
+  await using auditor = await operator(instance, 'auditor');
+  const looks = await entries(auditor, { workload: 'spiffe://example.org/human/team' });
+  expect(looks[0]).toMatchObject({
+    operation: 'Audit.Export',
+    detail: { workload: BILLING, outOfScope: true },
+  });
+  expect(looks.at(-1)).toMatchObject({ detail: { workload: PAYMENTS } });
+});
+
+it('refuses what would prove nothing or be ignored', async () => {
+  const usage = (words: string) => ({ code: 2, err: expect.stringContaining(words) });
+  expect(await offline('audit verify whole')).toMatchObject(usage('proves nothing'));
+  expect(await offline('audit verify whole --directory audit')).toMatchObject(usage('--directory'));
+  expect(await type('audit verify --origins-key @log.vkey')).toMatchObject(usage('--origins-key'));
+  expect(await bundle('--to 2h')).toMatchObject(usage('is not before --to'));
+  expect(await bundle('--as auditor --also team')).toMatchObject(usage('the same log'));
+});
+
+it('shows a workload its own uses and counts the rest, unless it is frozen', async () => {
+  const { code, out } = await type('audit mine --as payments --verifier-key @log.vkey --out mine');
+  expect(code).toBe(0);
+  expect(out).toMatch(/treasury\/moves.*payments\/jwt.*withheld: +5 entries.*proves: .* exactly/s);
+  for (const absent of ['billing/secret', people.spiffeId])
+    expect(await readFile(path('mine'), 'utf8')).not.toContain(absent);
+  expect(JSON.parse((await type('audit mine --as payments --limit 1 --json')).out)).toMatchObject({
+    subject: PAYMENTS,
+    entries: [{ entry: { operation: 'get-trail' } }],
+  });
+  await type(`freeze workload ${BILLING} --reason stolen`);
+  expect((await type('audit mine --as billing')).err).toContain('CREDENTIAL_FROZEN');
+});
