@@ -43,6 +43,8 @@ const EVERY_ROLE = [
   '--no-experimental-sqlite',
   '--disable-sigusr1',
   '--disable-warning=ExperimentalWarning',
+  // Node strips types with WebAssembly, once: optimising that takes a quarter of a child's start, and 15 MiB for good.
+  ...(EXTENSION === '.ts' ? ['--liftoff-only'] : []),
 ] as const;
 
 /** For the gateway and the control gateway. `net` and `fs.read` are dropped once it listens. */
