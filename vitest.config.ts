@@ -18,6 +18,8 @@ export default defineConfig({
         test: {
           ...shared,
           name: 'unit',
+          // Vitest keeps one processor free, which of two is half.
+          maxWorkers: '100%',
           include: [
             '{broker,policy,hsm-adapters,bench}/**/*.test.ts',
             'test/{property,fuzz,conformance}/**/*.test.ts',

@@ -90,7 +90,7 @@ clone() {
 }
 
 demonstrate() { inside sh -c 'cd /root/lastmile && npm start -- --once'; }
-unit_tests() { inside sh -c "cd /root/lastmile && npm test -- --project '!integration' --reporter=dot --shard=$shard"; }
+unit_tests() { inside sh -c "cd /root/lastmile && npm test -- --project '!integration' --reporter=dot --maxWorkers=50% --shard=$shard"; }
 # Debian's packages are there by now; npm's are fetched by him, but not twice over the network.
 demonstrate_to_user() {
   inside useradd --create-home --shell /bin/sh somebody
