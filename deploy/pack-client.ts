@@ -33,6 +33,8 @@ try {
   for (const folder of ['lastmile', 'third-party']) {
     cpSync(join(ROOT, 'broker/proto', folder), join(stage, 'proto', folder), { recursive: true });
   }
+  // No workload can call these services, and they would be a fifth of the package.
+  for (const name of ['admin', 'audit']) rmSync(join(stage, `proto/lastmile/v1/${name}.proto`));
   for (const file of ['README.md', 'package.json'])
     cpSync(join(ROOT, 'broker/client', file), join(stage, file));
   cpSync(join(ROOT, 'LICENSE'), join(stage, 'LICENSE'));

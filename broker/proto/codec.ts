@@ -1,5 +1,6 @@
 /** Reads and writes messages of the contract, as its .proto files declare them. */
 
+import { readdirSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import protobuf from 'protobufjs';
 
@@ -61,12 +62,10 @@ root.loadSync(
     'google/rpc/status.proto',
     'google/rpc/error_details.proto',
     'grpc/health/v1/health.proto',
-    'lastmile/v1/common.proto',
-    'lastmile/v1/key_use.proto',
-    'lastmile/v1/admin.proto',
-    'lastmile/v1/audit.proto',
-    'lastmile/v1/approvals.proto',
-    'lastmile/v1/attestation.proto',
+    // Those that are there: the client's package has none that only operators and auditors need.
+    ...readdirSync(`${base}lastmile/v1`)
+      .filter((name) => name.endsWith('.proto'))
+      .map((name) => `lastmile/v1/${name}`),
   ],
   { keepCase: false },
 );
