@@ -49,6 +49,8 @@ export function valuesAt({ codes, values, parents }: Column, row: number): strin
   return found;
 }
 
+const HINTS = 1024;
+
 export class ColumnBuilder implements Column {
   readonly codes: Uint32Array = new Uint32Array(BLOCK_ROWS);
   readonly values: string[] = [''];
@@ -56,37 +58,43 @@ export class ColumnBuilder implements Column {
   /** By code: the codes of its set with one more value. */
   readonly #children: (Map<string | number, number> | undefined)[] = [undefined];
   readonly #bound: number;
-  /** Neighbouring entries mostly agree, and a comparison is cheaper than a hash. */
-  #lastValue: unknown;
-  #lastCode = 0;
+  /** By code: its value as it was given, and the child that was used last. */
+  readonly #given: unknown[] = [undefined];
+  readonly #lastChild: number[] = [0];
+  /** By hint: the code of the first value that came with it last. */
+  readonly #lastFirst = new Uint32Array(HINTS);
 
   /** @param bound bytes at which the log cuts this value: a draft has it whole */
   constructor(bound: number = Number.POSITIVE_INFINITY) {
     this.#bound = bound;
   }
 
-  /** Ignores anything but a number or a non-empty string. */
-  add(row: number, value: unknown): void {
+  /**
+   * Ignores anything but a number or a non-empty string.
+   *
+   * @param hint rows with the same one probably have the same value: comparing is cheaper than hashing
+   */
+  add(row: number, value: unknown, hint = 0): void {
+    if (!isValue(value)) return;
     const parent = this.codes[row]!;
-    if (parent !== 0) {
-      this.codes[row] = this.#codeOf(parent, value);
-      return;
+    let code = parent === 0 ? this.#lastFirst[hint % HINTS]! : this.#lastChild[parent]!;
+    if (this.#given[code] !== value) {
+      code = this.#codeOf(parent, value);
+      if (parent === 0) this.#lastFirst[hint % HINTS] = code;
+      else this.#lastChild[parent] = code;
     }
-    if (value !== this.#lastValue) {
-      this.#lastValue = value;
-      this.#lastCode = this.#codeOf(0, value);
-    }
-    this.codes[row] = this.#lastCode;
+    this.codes[row] = code;
   }
 
-  #codeOf(parent: number, value: unknown): number {
-    if (!isValue(value)) return parent;
+  #codeOf(parent: number, value: string | number): number {
     this.#children[parent] ??= new Map();
     const children = this.#children[parent];
     let code = children.get(value);
     if (code === undefined) {
       code = this.values.push(boundString(String(value), this.#bound).toWellFormed()) - 1;
       this.parents.push(parent);
+      this.#given.push(value);
+      this.#lastChild.push(0);
       this.#children.push(undefined);
       children.set(value, code);
     }
@@ -102,12 +110,14 @@ export class BlockBuilder implements Block {
   minTime: number = Number.POSITIVE_INFINITY;
   maxTime: number = Number.NEGATIVE_INFINITY;
   #rows = 0;
+  #hour = { text: '1970-01-01T00', ms: 0 };
   readonly #times = new Float64Array(BLOCK_ROWS);
   readonly #fingerprints = { input: new Uint32Array(BLOCK_ROWS), output: new Uint32Array(BLOCK_ROWS) };
   readonly #fields = Object.entries(FIELDS).map(([name, { of, bound }]) => ({
     of,
     column: this.#column(name, bound),
   }));
+  readonly #workloads = this.#column('workload').codes;
   /** By issuer and name, to spare each entry the making of a dimension's name. */
   readonly #claims = new Map<string, Map<string, ColumnBuilder>>();
 
@@ -124,11 +134,10 @@ export class BlockBuilder implements Block {
     return this.#rows === BLOCK_ROWS;
   }
 
-  /** @param time RFC 3339 */
+  /** @param time as entries have it: `2026-03-01T12:00:00.000Z` */
   add(entry: EntryDraft, time: string): void {
     const row = this.#rows++;
-    // NaN would hide the entry from every question.
-    const ms = Date.parse(time) || 0;
+    const ms = this.#millisecondsOf(time);
     this.#times[row] = ms;
     if (ms < this.minTime) this.minTime = ms;
     if (ms > this.maxTime) this.maxTime = ms;
@@ -139,8 +148,10 @@ export class BlockBuilder implements Block {
     for (const { of, column } of this.#fields) {
       const value = of(entry, evidence);
       if (value === undefined) continue;
-      if (Array.isArray(value)) for (const one of value) column.add(row, one);
-      else column.add(row, value);
+      // A workload mostly repeats its credential, key, rule and address. Its own column is the first.
+      const hint = this.#workloads[row];
+      if (Array.isArray(value)) for (const one of value) column.add(row, one, hint);
+      else column.add(row, value, hint);
     }
     if (evidence === undefined) return;
     for (const { issuer, sub, claims } of evidence) {
@@ -167,6 +178,18 @@ export class BlockBuilder implements Block {
     return this.columns.get(name) ?? EMPTY_COLUMN;
   }
 
+  /** `Date.parse` for each entry would be a tenth of the work of indexing. */
+  #millisecondsOf(time: string): number {
+    if (!time.startsWith(this.#hour.text)) {
+      const text = time.slice(0, 13);
+      // NaN would hide the entry from every question.
+      this.#hour = { text, ms: Date.parse(`${text}:00:00Z`) || 0 };
+    }
+    return (
+      this.#hour.ms + numberAt(time, 14, 16) * 60_000 + numberAt(time, 17, 19) * 1000 + numberAt(time, 20, 23)
+    );
+  }
+
   #column(name: string, bound?: number): ColumnBuilder {
     return this.columns.getOrInsertComputed(name, () => new ColumnBuilder(bound));
   }
@@ -179,4 +202,10 @@ export class BlockBuilder implements Block {
         .getOrInsert(name, this.#column(claimDimension(issuer, name)))
     );
   }
+}
+
+function numberAt(text: string, start: number, end: number): number {
+  let number = 0;
+  for (let at = start; at < end; at++) number = number * 10 + text.charCodeAt(at) - 48;
+  return number;
 }

@@ -24,7 +24,7 @@ const SIZE = 2 * BLOCK_ROWS + 300;
 const digest = (n: number): string => hash('sha256', String(n), 'base64url');
 /** Every 97th is from a clock that was set back. */
 const timeOf = (n: number): string =>
-  new Date(Date.UTC(2026, 2, 1) + (n % 97 === 0 ? n - 5000 : n) * 60_000).toISOString();
+  new Date(Date.UTC(2026, 2, 1) + (n % 97 === 0 ? n - 5000 : n) * 61_237).toISOString();
 
 /** The n-th entry, and apart from the code under test what it has of some dimensions. */
 function made(n: number): { readonly fields: EntryDraft; readonly has: Record<string, readonly string[]> } {

@@ -61,6 +61,9 @@ export class Search implements Questions {
   readonly #source: EntrySource;
   readonly #options: SearchOptions;
   readonly #approvers = new Map<number, string | undefined>();
+  /** By subject and key, which recur in every block. */
+  readonly #scopeVerdicts = new Map<string, Map<string | undefined, boolean>>();
+  #scopeTests = 0;
   #turnEnds = performance.now() + TURN_MS;
 
   constructor(index: SearchIndex, source: EntrySource, options: SearchOptions = {}) {
@@ -219,8 +222,13 @@ export class Search implements Questions {
   }
 
   #isInScope(view: BlockView, row: number): boolean {
-    const value = (name: Dimension): string => valuesAt(view.stored(name), row)[0]!;
-    return this.#options.inScope?.({ subject: value('workload'), key: value('key') || undefined }) !== false;
+    const subject = valuesAt(view.stored('workload'), row)[0]!;
+    const key = valuesAt(view.stored('key'), row)[0] || undefined;
+    const known = this.#scopeVerdicts.get(subject)?.get(key);
+    if (known !== undefined) return known;
+    if (++this.#scopeTests % MAX_REMEMBERED === 0) this.#scopeVerdicts.clear();
+    const verdict = this.#options.inScope?.({ subject, key }) !== false;
+    return this.#scopeVerdicts.getOrInsert(subject, new Map()).getOrInsert(key, verdict);
   }
 
   /** Undefined also for a vote outside of the asker's scope. */

@@ -49,11 +49,10 @@ beforeAll(async () => {
   await delegate.sign(request('release 0'));
   await using client = await workload(instance, 'payments', { deadlineMs: 60_000 });
   let next = 1;
-  await Promise.all(
-    Array.from({ length: 32 }, async () => {
-      while (next < SIGNED) await client.sign(request(`release ${next++}`));
-    }),
-  );
+  const signing = async () => {
+    while (next < SIGNED) await client.sign(request(`release ${next++}`));
+  };
+  await Promise.all(Array.from({ length: 64 }, signing));
 });
 afterAll(() => instance?.stop());
 
