@@ -53,6 +53,6 @@ export interface QueueState {
   readonly firstLeaf?: number | undefined;
   readonly bytes: number;
   readonly isFull: boolean;
-  /** Why the last attempt to deliver failed; empty when it did not. */
-  readonly failure: string;
+  /** Why the last attempt to deliver failed; empty when it did not, absent before this process has made one. */
+  readonly failure?: string | undefined;
 }

@@ -21,7 +21,7 @@ export class Sender {
   #sending: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
   #failures = 0;
-  #failure = '';
+  #failure: string | undefined;
   #isFinishing = false;
 
   constructor(sink: SinkConfig, queue: BatchQueue, exporter: Exporter) {

@@ -91,6 +91,8 @@ export class SinkFeed {
     if (isDue) this.#collected = { size: reader.size, at };
     if (!isDue && (this.#failure !== '' || this.nextLeaf >= this.#collected.size)) return;
     this.#feeding ??= this.#feed()
+      // A new courier that has not tried yet is no sign that the receiver is back.
+      .then(({ failure, firstLeaf }) => failure ?? (firstLeaf === undefined ? '' : this.#failure))
       .catch((error: Error) => error.message)
       .then((failure) => {
         this.#feeding = undefined;
@@ -113,8 +115,7 @@ export class SinkFeed {
     return Math.max(this.#sources.now() - this.#oldest.time, performance.now() - this.#oldest.seenAt);
   }
 
-  /** Returns the sink's failure. */
-  async #feed(): Promise<string> {
+  async #feed(): Promise<QueueState> {
     const { reader, put } = this.#sources;
     const { name: sink } = this.config;
     const { size } = this.#collected;
@@ -124,10 +125,10 @@ export class SinkFeed {
         const { leaf, salt } = markOf(entries.at(-1)!);
         const body = Buffer.concat(entries.flatMap((entry) => [entry, LINE_FEED]));
         queue = await this.#take(await put({ sink, after: queue.last?.salt }, body), { leaf, salt });
-        if (queue.last?.salt !== salt || queue.isFull) return queue.failure;
+        if (queue.last?.salt !== salt || queue.isFull) return queue;
       }
     }
-    return queue.failure;
+    return queue;
   }
 
   /** Goes by an answer of the courier. `sent`: the last entry of the batch that it answers. */
@@ -197,7 +198,7 @@ function readQueueState(answer: unknown): QueueState {
   const { leaf, salt, time } = last === undefined ? { leaf: 0, salt: '', time: '' } : last;
   const isWellFormed =
     [leaf, firstLeaf ?? 0, bytes].every((count) => Number.isSafeInteger(count) && count >= 0) &&
-    [salt, time, failure].every((text) => typeof text === 'string');
+    [salt, time, failure ?? ''].every((text) => typeof text === 'string');
   if (!isWellFormed) throw new Error('the courier does not say what is queued');
-  return { last, firstLeaf, bytes, isFull: isFull === true, failure: printable(failure) };
+  return { last, firstLeaf, bytes, isFull: isFull === true, failure: failure && printable(failure) };
 }

@@ -119,6 +119,25 @@ it.each(Object.keys(DAMAGE).flatMap((what) => [[what, 'runs'] as const, [what, '
   },
 );
 
+it('a sink stays failing until a new courier has delivered to it', async () => {
+  isDown = true;
+  const running = await start();
+  await until({ state: 'failing' });
+  await sender!.finish();
+  const untried = new Sender(
+    sinkOf(),
+    new BatchQueue(directory, 1 << 20),
+    () => new Promise(() => undefined),
+  );
+  let calls = 0;
+  put = () => {
+    calls += 1;
+    return untried.put(undefined, Buffer.alloc(0));
+  };
+  await vi.waitUntil(() => calls > 1, 20_000);
+  expect(running.status()).toMatchObject([{ state: 'failing' }]);
+});
+
 it('a batch whose answer was lost is not queued twice', async () => {
   const plain = put;
   put = async (request, body) => {
