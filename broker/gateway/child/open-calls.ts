@@ -118,10 +118,7 @@ function deadlineOf({ callDeadline }: CallContext, maxDeadlineMs: number): numbe
 }
 
 /** What carries a unary call: gRPC, or plain HTTP for the files of the log. */
-export type UnaryTransport = Pick<
-  ServerInterceptingCallInterface,
-  'startRead' | 'sendMessage' | 'sendStatus'
->;
+type UnaryTransport = Pick<ServerInterceptingCallInterface, 'startRead' | 'sendMessage' | 'sendStatus'>;
 
 /** One request, one answer. */
 export class UnaryCall implements OpenCall {
