@@ -4,7 +4,10 @@ import { FakeClock } from '../../../test/fakes/fake-clock.ts';
 import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
 import { makeLogSigner } from '../../../test/fakes/log-signer.ts';
 import { FakeWitness, witnessPolicyText } from '../../../test/fakes/witness.ts';
+import { signNote } from '../publish/signers.ts';
 import type { Sequencer } from '../sequencer.ts';
+import { formatTreeHead } from '../tlog/checkpoint.ts';
+import { EMPTY_ROOT } from '../tlog/hash.ts';
 import { parseTlogProof } from '../tlog/tlog-proof.ts';
 import { verifyLog } from '../tlog/verify/verify-log.ts';
 import { parseWitnessPolicy } from '../tlog/witness/policy.ts';
@@ -214,6 +217,13 @@ describe('verifying the files by a witness policy', () => {
     expect(report.findings.map(({ message }) => message).join()).toContain(
       'the last 5 entries are newer than the witnessed',
     );
+  });
+
+  test('fails with the cosignatures of an empty tree, which every log extends', async () => {
+    const empty = await signNote(formatTreeHead({ origin: ORIGIN, treeSize: 0, rootHash: EMPTY_ROOT }), [
+      fixture.signer,
+    ]);
+    expect((await verify({ witnessed: empty + a.cosign(empty) + b.cosign(empty) })).verdict).toBe('changed');
   });
 
   test('fails without cosignatures, and with those of another origin or history', async () => {

@@ -52,6 +52,7 @@ export async function readWitnessedTree(
     const witnessing = checkWitnesses(note, policy);
     if (!witnessing.isWitnessed) throw new TlogError(`no quorum: ${describeWitnessing(witnessing)}`);
     const head = parseTreeHead(parseNote(note).text);
+    if (head.treeSize === 0) throw new TlogError('it covers no entry');
     return {
       held: { head, kind: 'witness', otherwise: 'are not what the witnesses cosigned' },
       cosigners: witnessing.cosigners,
@@ -78,6 +79,11 @@ export function reportWitnessedTree(
     findings.add(
       'missing-entries',
       `the log ends at ${log.treeSize} entries, and witnesses have cosigned ${treeSize}: it was cut off, or \`${WITNESSED}\` was copied after \`checkpoint\``,
+    );
+  else if (tree.held.isCompared !== true && !findings.has('missing'))
+    findings.add(
+      'witness',
+      `the witnessed checkpoint of ${treeSize} entries could not be compared with the log`,
     );
   if (tree.held.isCompared !== true || findings.has('problem')) return unwitnessed;
   if (treeSize < log.treeSize)
