@@ -22,6 +22,8 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'tokens accept': 'needs another token under a known label',
   'policy propose': 'needs governance',
   'audit evidence': 'needs a workload that has attested',
+  'audit monitor': 'does not end',
+  'audit origins': 'needs the logs of two brokers',
   'audit accept': 'needs a log that was cut, and no broker',
   'approvals watch': 'does not end',
   'approvals accept-state': 'needs a state that the log contradicts',
