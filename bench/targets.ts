@@ -47,6 +47,7 @@ export const TARGETS: readonly Target[] = [
   { measure: 'index_share_of_signing', relation: 'at most', bound: 0.05 },
   { measure: 'query_first_page_vs_1m', relation: 'at most', bound: 2 },
   { measure: 'rss_total_mib_after_1m_ops', relation: 'at most', bound: 450 },
+  { measure: 'impact_s_10m', relation: 'at most', bound: 5 },
   { measure: 'refusal_median_ratio', relation: 'at most', bound: 1.05 },
   { measure: 'decision_us_p50_1k_rules', relation: 'at most', bound: 10 },
   { measure: 'decision_10k_vs_10_rules', relation: 'at most', bound: 2 },

@@ -3,6 +3,7 @@
 import type { Row } from '../targets.ts';
 import { bundleRows } from './bundle.ts';
 import { generatedLog } from './generated-log.ts';
+import { impactRows } from './impact.ts';
 import { monitorRows } from './monitor.ts';
 import { indexRows, queryRows } from './questions.ts';
 import { LARGEST, type Sized } from './size.ts';
@@ -15,6 +16,7 @@ export const AUDIT_PARTS: Readonly<
   'audit-index': indexRows,
   'audit-query': queryRows,
   'audit-bundle': bundleRows,
+  'audit-impact': impactRows,
 };
 
 /** Runs first, and so is the one that makes the log. */

@@ -50,21 +50,27 @@ export class FirmwareHistory {
 
   /** @throws what the log throws */
   static async read(log: LoggedGenerations, signal: AbortSignal): Promise<FirmwareHistory> {
-    const sayings = new Map<string, Saying[]>();
+    const generations: Entry[] = [];
     let before: number | undefined;
     do {
       const page = await log.queryPage({ kind: 'software-generation', limit: PAGE, before }, signal);
-      for (const { entry } of page.entries) {
-        for (const facts of tokensOf(entry)) {
-          const { serial } = facts;
-          const known = sayings.get(serial) ?? [];
-          known.push({ ...facts, generation: entry.leaf, since: Date.parse(entry.time) });
-          sayings.set(serial, known);
-        }
-      }
+      generations.push(...page.entries.map(({ entry }) => entry));
       before = page.continueBefore;
     } while (before !== undefined);
-    return new FirmwareHistory(sayings);
+    return FirmwareHistory.of(generations);
+  }
+
+  /** @param generations the newest first */
+  static of(generations: readonly Entry[]): FirmwareHistory {
+    const sayings = generations.flatMap((entry) =>
+      tokensOf(entry).map((facts) => ({ ...facts, generation: entry.leaf, since: Date.parse(entry.time) })),
+    );
+    return new FirmwareHistory(Map.groupBy(sayings, ({ serial }) => serial));
+  }
+
+  /** By serial, the newest first. */
+  get sayings(): ReadonlyMap<string, readonly Saying[]> {
+    return this.#sayings;
   }
 
   /**

@@ -342,6 +342,20 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: [],
   },
+  // Reads what entries say of identities, tokens, keys and certificates, each as its own folder does. It runs in the command line.
+  'broker/impact/': {
+    local: [
+      'broker/audit/question/',
+      ENTRY,
+      'broker/identity/x509/',
+      'broker/keys/key-state.ts',
+      'broker/state/certificates/certificate-rows.ts',
+      'broker/tokens/firmware-history.ts',
+      'hsm-adapters/firmware.ts',
+    ],
+    packages: [],
+    builtins: ['node:crypto'],
+  },
   'broker/keyuse/': {
     local: [
       'broker/keyuse/',
@@ -497,6 +511,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/cli/': {
     local: [
       'broker/cli/',
+      'broker/impact/',
       'broker/client/',
       // A ciphertext names its key and its version.
       'broker/keys/ciphertext.ts',

@@ -141,7 +141,7 @@ export async function countAll(
   return { groups, total, logSize, prunedBefore: part.prunedBefore, scoped };
 }
 
-function addTo(sum: Group, more: Group): void {
+export function addTo(sum: Group, more: Group): void {
   sum.count += more.count;
   if (more.firstAt < sum.firstAt) sum.firstAt = more.firstAt;
   if (more.lastAt > sum.lastAt) sum.lastAt = more.lastAt;

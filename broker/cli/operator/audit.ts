@@ -13,6 +13,7 @@ import { addAuditBundle } from '../audit/bundle/bundle.ts';
 import { addAuditMine } from '../audit/bundle/mine.ts';
 import { addAuditEvidence } from '../audit/evidence.ts';
 import { addAuditFind } from '../audit/find/find.ts';
+import { addAuditImpact } from '../audit/impact/impact.ts';
 import { addAuditMonitor } from '../audit/monitor/monitor.ts';
 import { addAuditOrigins } from '../audit/monitor/origins.ts';
 import type { Entry } from '../audit/query/entry-table.ts';
@@ -55,6 +56,7 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditFind(audit, context);
   addAuditTail(audit, context);
   addShow(audit, context);
+  addAuditImpact(audit, context);
   addAuditEvidence(audit, context);
   addAuditBundle(audit, context);
   addAuditMine(audit, context);

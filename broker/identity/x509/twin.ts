@@ -23,10 +23,19 @@ const [INTEGER, BIT_STRING, SEQUENCE] = [0x02, 0x03, 0x30];
  */
 export function twinOf(der: Buffer, signature: Buffer, issuer: KeyObject): Buffer | undefined {
   const order = ORDERS[issuer.asymmetricKeyDetails?.namedCurve ?? ''];
-  if (order === undefined) return undefined;
+  return order === undefined ? undefined : twinOn(order, der, signature);
+}
+
+/** The same for an ECDSA signature whose issuer is not at hand: one for each curve that it can be of. */
+export function possibleTwinsOf(der: Buffer, signature: Buffer): Buffer[] {
+  return Object.values(ORDERS).flatMap((order) => twinOn(order, der, signature) ?? []);
+}
+
+function twinOn(order: bigint, der: Buffer, signature: Buffer): Buffer | undefined {
   const both = contentOf(signature);
   const r = both.subarray(0, 2 + both[1]!);
   const s = order - BigInt(`0x${both.toString('hex', r.length + 2)}`);
+  if (s <= 0n) return undefined;
   // With room for the sign bit.
   const digits = s.toString(16).padStart(2 * ((s.toString(2).length >> 3) + 1), '0');
   const bits = (value: Buffer) => item(BIT_STRING, Buffer.of(0), value);

@@ -1,0 +1,58 @@
+import { mkdirSync, readFileSync } from 'node:fs';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { FileStorage } from '../../../audit/write/file-storage.ts';
+
+const HOSTILE = '\u001b[2J\nWhat is left to do';
+let cli: CommandLine;
+
+beforeAll(async () => {
+  cli = await CommandLine.start();
+  mkdirSync(cli.path('copy'));
+  const log = await new AuditLogFixture().open({ storage: new FileStorage(cli.path('copy')) });
+  for (const run of ['1', HOSTILE]) {
+    const attested = { evidence: [{ issuer: 'github', claims: { run_id: run } }] };
+    for (const operation of ['sign', 'sign', 'generate-data-key'])
+      await log.append(draftOf('ci', { operation, attested, version: 1, performed: 'yes' }));
+  }
+  await log.close();
+});
+afterAll(() => cli.stop());
+
+const impact = (line: string) =>
+  cli.run(`audit impact --directory copy --index index.db ${line}`.split(' '), { stdin: Buffer.from('1\n') });
+
+it('reports on a copy: data keys first, what is left out, and no text of the log obeyed', async () => {
+  const { code, out, err } = await impact(
+    '--issuer github --claim run_id --not-in - --limit 1 --entries found',
+  );
+  expect(code, err).toBe(0);
+  expect(out).toMatch(/affected: +3; 3 others have a known-good run_id/);
+  expect(out).toMatch(/lost for good.*\nSigned\n.*and 1 more.*STILL IN USE.*keys rotate payments\/jwt/s);
+  expect(out).not.toContain('\u001b');
+  expect(out.match(/^ *What is left to do/gm)).toHaveLength(1);
+  expect(readFileSync(cli.path('found'), 'utf8').match(/(?<="leaf":)\d+/g)).toEqual(['4', '5', '6']);
+});
+
+it('gives no all-clear for a mistyped name', async () => {
+  const { code, out } = await impact('--issuer gihtub');
+  expect(code).toBe(5);
+  expect(out).toMatch(/^INCOMPLETE: no entry/);
+  expect(out).not.toContain('lastmile freeze');
+});
+
+it.each([
+  ['--since 1d', 'say what is compromised'],
+  ['--workload spiffe://example.org/*', '--workload takes'],
+  ['--key payments/jwt@0', '--key takes'],
+  ['--firmware old', '--firmware takes'],
+  ['--ca copy/checkpoint', 'give a certificate'],
+  ['--rule r --claim run_id', 'exactly one --issuer'],
+  ['--issuer github --claim run_id=', 'NAME or NAME=VALUE'],
+  ['--issuer github --claim a --claim b', 'one claim'],
+  ['--issuer github --known-good -', 'what the list is of'],
+  ['--rule r --since 1d --until 2d', 'not before'],
+])('refuses %s', async (line, why) => {
+  expect(await impact(line)).toMatchObject({ code: 2, err: expect.stringContaining(why) });
+});

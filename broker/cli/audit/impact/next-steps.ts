@@ -1,0 +1,70 @@
+/** What is left to do after a compromise, the most urgent first. What the log shows as done is not advised again. */
+
+import { commandName, lastmile } from '../../../advice/command.ts';
+import type { AffectedKey, ImpactReport, SuspectReport } from '../../../impact/report.ts';
+
+export function nextSteps({ suspects, keys, dataKeys, certificates, jwts, uses }: ImpactReport): string[] {
+  // A freeze of an issuer stops many workloads: it is advised only where something was done.
+  const open = suspects.filter((one) => one.frozen === undefined && (one.kind !== 'issuer' || one.uses > 0));
+  const steps = [
+    ...open.map(containment),
+    dataKeys.count + dataKeys.untraced > 0 &&
+      'Encrypt the data of each lost data key under a new one. Rotating the key, or wrapping the data key anew, does not help.',
+    certificates.count + certificates.unexamined > 0 &&
+      `Revoke the certificates: ${lastmile`certificates revoke --serial SERIAL --reason '…'`}`,
+    jwts.count + jwts.unexamined > 0 &&
+      `JWTs are valid until they expire. To end them sooner, rotate their key and use ${commandName('keys compromise')}.`,
+    ...keys.flatMap(replacement),
+    uses > 0 &&
+      `Keep the proof: --entries FILE writes every affected entry, and ${commandName('audit show')} proves one.`,
+  ];
+  return [...new Set(steps.filter((step) => typeof step === 'string'))];
+}
+
+function containment({ kind, name }: SuspectReport): string | undefined {
+  switch (kind) {
+    case 'key':
+      return undefined;
+    case 'ca':
+      return 'If the CA is still trusted, take it out of the trust bundle; for an intermediate, replace its root.';
+    case 'firmware':
+    case 'module':
+      return `If a token still has this ${kind}, update it before any key is rotated.`;
+    case 'generation':
+      return `If this software still runs, replace it: ${commandName('upgrade')}`;
+    case 'issuer':
+      return `Close the way in at ${name}. Until then, this stops all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
+    case 'workload':
+      return `Stop the workload: ${lastmile`freeze workload ${name} --reason '…'`}`;
+    case 'credential':
+      return `Stop the credential: ${lastmile`freeze credential ${name} --reason '…'`}`;
+    case 'approver':
+      return `Stop the approver: ${lastmile`freeze approver ${name} --reason '…'`}`;
+    case 'rule':
+      return `Stop the rule: ${lastmile`freeze rule ${name} --reason '…'`}`;
+    case 'subject':
+      return `Stop the subject: ${lastmile`freeze subject ${name} --reason '…'`}`;
+    case 'token':
+      return `Stop the token: ${lastmile`freeze token ${name} --reason '…'`}`;
+    default:
+      return kind satisfies never;
+  }
+}
+
+function replacement({ key, version, harm, standing, successor, ciphertexts }: AffectedKey): string[] {
+  if (harm === 'data-lost' || harm === 'issued') return [];
+  const id = `${key}@${version}`;
+  if (key.startsWith('lastmile/'))
+    return standing === 'in-use' ? [`Replace the log's key: ${lastmile`audit rotate-key --reason '…'`}`] : [];
+  const steps = [];
+  if (standing !== 'withdrawn') {
+    if (successor === undefined && standing !== 'retired')
+      steps.push(`Rotate ${key}: ${lastmile`keys rotate ${key} --reason '…'`}`);
+    steps.push(
+      ciphertexts > 0
+        ? `Withdraw ${id}, keeping its data readable: ${lastmile`keys compromise ${id} --still-decrypt --reason '…'`}`
+        : `Withdraw ${id}, and with it all that it made, good or not: ${lastmile`keys compromise ${id} --reason '…'`}`,
+    );
+  }
+  return steps;
+}

@@ -1,0 +1,156 @@
+/** The options of `lastmile audit impact` that say what is compromised. A name that no entry could have is refused. */
+
+import { type Command, Option } from 'commander';
+import { isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
+import { isKeyName } from '../../../../policy/names/key-name.ts';
+import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import {
+  type ImpactQuestion,
+  SUSPECT_KINDS,
+  type Suspect,
+  type SuspectKind,
+} from '../../../impact/report.ts';
+import { collect, positiveInteger } from '../../input/arguments.ts';
+import { openInput, readAtMost, readWhole } from '../../input/files.ts';
+import { moment, requireRange } from '../../input/moment.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { parseKnownGood } from './known-good.ts';
+
+export type QuestionFlags = {
+  readonly [Name in SuspectKind | 'claim' | 'knownGood' | 'notIn']?: readonly string[];
+} & {
+  readonly since?: string;
+  readonly until?: string;
+  readonly limit: number;
+};
+
+const MAX_FILE_BYTES = 64 * 1024 * 1024;
+
+const spiffeId = (text: string) => spiffeIdOrUndefined(text)?.id;
+const asGiven = (text: string) => text || undefined;
+/** Also as `sha256:HEX`, and as OpenSSL prints a fingerprint. */
+const sha256 = (text: string) =>
+  /^(?:sha256)?([0-9a-f]{64})$/.exec(text.replaceAll(':', '').toLowerCase())?.[1];
+
+/** The argument, what it is, and its form in entries; undefined: it has none. */
+const OPTIONS: Readonly<
+  Record<SuspectKind, readonly [string, string, (text: string) => string | undefined]>
+> = {
+  workload: ['spiffe-id', 'the SPIFFE ID of one workload or operator', spiffeId],
+  credential: ['file|sha256', 'an X.509-SVID, or the SHA-256 of one, of a credential or of evidence', sha256],
+  ca: [
+    'file|sha256',
+    'the certificate of a root or intermediate CA, or the SHA-256 of its public key',
+    sha256,
+  ],
+  issuer: [
+    'name',
+    'an issuer of evidence, as lastmile.yaml names it',
+    (text) => /^[^:]{1,255}$/.exec(text)?.[0],
+  ],
+  approver: ['id', 'the id of an approver', asGiven],
+  rule: ['id', 'the id of a rule or role', asGiven],
+  subject: ['spiffe-id', 'the SPIFFE ID of a subject that workloads acted for', spiffeId],
+  key: [
+    'key[@version]',
+    'a key version such as payments/jwt@2, or a key for all its versions',
+    (text) => (isKeyName(text.replace(/@[1-9]\d*$/, '')) ? text : undefined),
+  ],
+  token: ['serial', 'the serial or the name of a token', asGiven],
+  firmware: [
+    'version',
+    "a firmware version such as 7.8, or a condition such as '<7.8.4'",
+    (text) => [text, `=${text}`].find(isFirmwareCondition),
+  ],
+  module: ['sha256', 'the SHA-256 of a PKCS#11 module', sha256],
+  generation: [
+    'leaf|sha256',
+    'the leaf index of a software generation, or the SHA-256 of its build, lockfile or Node',
+    (text) => /^(?:0|[1-9]\d{0,14})$/.exec(text)?.[0] ?? sha256(text),
+  ],
+};
+
+export function withQuestion(command: Command): Command {
+  const repeatable = (flags: string, description: string) =>
+    command.addOption(
+      new Option(flags, description).argParser((value, previous: string[] = []) => collect(value, previous)),
+    );
+  for (const kind of SUSPECT_KINDS) repeatable(`--${kind} <${OPTIONS[kind][0]}>`, OPTIONS[kind][1]);
+  repeatable(
+    '--claim <name[=value]>',
+    "with a value: only such evidence of --issuer; without: tell the issuer's uses apart by it",
+  );
+  repeatable(
+    '--known-good <file>',
+    'values of that claim that are not affected: one a line, or a JSON array; - for standard input',
+  );
+  return repeatable('--not-in <file>', 'the same as --known-good')
+    .option(
+      '--since <time>',
+      'compromised from then on: RFC 3339, or how long ago, such as 42d; default always',
+      moment,
+    )
+    .option('--until <time>', 'and before then; default now', moment)
+    .option('--limit <n>', 'rows in each list; counts are always of all', positiveInteger, 50);
+}
+
+/** @throws CliError with exit code 2 */
+export async function questionOf(context: CliContext, flags: QuestionFlags): Promise<ImpactQuestion> {
+  requireRange(flags);
+  const suspects: Suspect[] = [];
+  for (const kind of SUSPECT_KINDS)
+    for (const text of new Set(flags[kind])) suspects.push(...(await suspectsOf(context, kind, text)));
+  if (suspects.length === 0)
+    throw usage(`say what is compromised: ${SUSPECT_KINDS.map((kind) => `--${kind}`).join(', ')}`);
+  const { since, until, limit } = flags;
+  return { suspects, since, until, limit, ...(await claimsOf(context, flags)) };
+}
+
+async function suspectsOf(context: CliContext, kind: SuspectKind, text: string): Promise<Suspect[]> {
+  const [, description, parse] = OPTIONS[kind];
+  const name = parse(text);
+  if (name !== undefined) return [{ kind, name }];
+  if (kind !== 'ca' && kind !== 'credential') throw usage(`--${kind} takes ${description}, not \`${text}\``);
+  const file = await readWhole(context, text, MAX_FILE_BYTES);
+  // The ASN.1 parser is loaded only where it is needed: every command loads this file.
+  const { suspectsIn } = await import('../../../impact/certificate-names.ts');
+  try {
+    return suspectsIn(kind, file);
+  } catch (cause) {
+    throw new CliError(EXIT.usage, `--${kind} ${text}: ${(cause as Error).message}`, {
+      advice: 'give a certificate, PEM or DER',
+      cause,
+    });
+  }
+}
+
+async function claimsOf(
+  context: CliContext,
+  flags: QuestionFlags,
+): Promise<Pick<ImpactQuestion, 'claims' | 'split'>> {
+  const claims = new Map<string, string[]>();
+  let claim: string | undefined;
+  for (const text of flags.claim ?? []) {
+    if (flags.issuer?.length !== 1) throw usage('--claim needs exactly one --issuer, whose claim it is');
+    const [, name, value] = /^([^=]{1,255})(?:=(.+))?$/.exec(text) ?? [];
+    if (name === undefined) throw usage(`--claim takes NAME or NAME=VALUE, not \`${text}\``);
+    if (value !== undefined) claims.set(name, [...(claims.get(name) ?? []), value]);
+    else if (claim === undefined) claim = name;
+    else throw usage('uses are told apart by one claim: give every other --claim a value');
+  }
+  let knownGood: ReadonlySet<string> | undefined;
+  for (const file of [...(flags.knownGood ?? []), ...(flags.notIn ?? [])]) {
+    if (claim === undefined) throw usage('say what the list is of, as in --issuer github --claim run_id');
+    const content = await readAtMost(
+      openInput(context, file),
+      MAX_FILE_BYTES,
+      `${file} is larger than 64 MiB`,
+    );
+    knownGood = new Set([...(knownGood ?? []), ...parseKnownGood(content.toString(), file)]);
+  }
+  return { claims, split: claim === undefined ? undefined : { claim, knownGood } };
+}
+
+function usage(message: string): CliError {
+  return new CliError(EXIT.usage, message);
+}

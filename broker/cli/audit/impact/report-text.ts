@@ -1,0 +1,242 @@
+/** An impact report for people: what is lost for good first, what is left to do last. */
+
+import { commandName } from '../../../advice/command.ts';
+import type {
+  Activity,
+  AffectedKey,
+  Citation,
+  Expiring,
+  ImpactReport,
+  Listed,
+  Span,
+  Use,
+} from '../../../impact/report.ts';
+import { fields, printable, table } from '../../shared/output.ts';
+import { nextSteps } from './next-steps.ts';
+
+type Columns<T> = Readonly<Record<string, (row: T) => string | number | undefined>>;
+/** Keeps so many rows. */
+type Cut = <T>(rows: readonly T[]) => Listed<T>;
+
+const HARMS: Readonly<Record<AffectedKey['harm'], string>> = {
+  exposed: 'the key may be stolen: rotate it',
+  misused: 'forgeries pass until it is withdrawn: rotate it',
+  issued: 'it signed JWTs or certificates, which expire',
+  'data-lost': 'it gave data away; the key is safe',
+};
+const STANDINGS: Readonly<Record<AffectedKey['standing'], string>> = {
+  'in-use': 'STILL IN USE',
+  replaced: 'replaced, STILL ACCEPTED',
+  retired: 'deactivated, STILL ACCEPTED',
+  suspended: 'suspended',
+  withdrawn: 'withdrawn',
+};
+
+const number = (value: number): string => value.toLocaleString('en-US');
+const second = (time: string): string => time.replace(/\.\d+Z$/, 'Z');
+const at = (entry: Citation | undefined): string | undefined =>
+  entry && `${second(entry.time)} #${entry.leaf}`;
+
+const SPAN: Columns<Span> = {
+  ENTRIES: ({ count }) => number(count),
+  FIRST: ({ firstLeaf, firstAt }) => at({ leaf: firstLeaf, time: firstAt }),
+  LAST: ({ lastLeaf, lastAt }) => at({ leaf: lastLeaf, time: lastAt }),
+};
+const USE: Columns<Use> = {
+  ENTRY: at,
+  WORKLOAD: (use) => use.workload,
+  'ON BEHALF OF': (use) => use.onBehalfOf,
+  OPERATION: ({ operation, repeats }) =>
+    repeats === undefined ? operation : `${operation} (#${repeats} again)`,
+  KEY: ({ key, version }) => key && `${key}@${version ?? '?'}`,
+};
+const ACTIVITY: Columns<Activity> = {
+  WORKLOAD: (row) => row.workload,
+  OPERATION: (row) => row.operation,
+  KEY: (row) => row.key,
+  OUTCOME: ({ kind, outcome, reason }) => {
+    if (kind === 'refusals') return `refused repeatedly ${reason}`;
+    if (kind !== 'key-use' && reason === '' && outcome !== 'refused')
+      return outcome === 'unknown' ? 'begun' : 'done';
+    return `${outcome} ${reason}`.trim();
+  },
+  ...SPAN,
+};
+
+/** @param limit rows of each table */
+export function reportText(report: ImpactReport, limit: number): string {
+  const cut: Cut = (rows) => ({ count: rows.length, listed: rows.slice(0, limit) });
+  return [
+    report.gaps.map((gap) => `INCOMPLETE: ${printable(gap)}\n`).join(''),
+    summary(report),
+    ...whatWasDone(report),
+    ...byWhom(report, cut),
+    ...keySections(report, cut),
+    list('What is left to do', nextSteps(report)),
+    list('Keep in mind', report.notes),
+  ]
+    .filter((part) => part !== '')
+    .join('\n');
+}
+
+function summary(report: ImpactReport): string {
+  const { suspects, since, until, split, dataKeys, keys } = report;
+  const exposed = keys.reduce(
+    (sum, { harm, ciphertexts }) => sum + (harm === 'exposed' ? ciphertexts : 0),
+    0,
+  );
+  const toRotate = keys.filter(({ harm }) => harm === 'exposed' || harm === 'misused');
+  const standings = [...Map.groupBy(toRotate, ({ standing }) => STANDINGS[standing])].map(
+    ([name, { length }]) => `${length} ${name}`,
+  );
+  const cleared =
+    split?.knownGoodUses === undefined
+      ? ''
+      : `; ${number(split.knownGoodUses)} others have a known-good ${split.claim}`;
+  const narrowed = [
+    ...Object.entries(report.claims).map(([name, values]) => `, ${name} ${values.join(' or ')}`),
+    cleared && `, ${split?.claim} not on the list`,
+  ].join('');
+  return fields([
+    ['Compromised', suspects.map(({ kind, name }) => `${kind} ${name}${kind === 'issuer' ? narrowed : ''}`)],
+    [
+      'Window',
+      `${since ?? "the log's beginning"} to ${until ?? "the log's end"}; the log has ${number(report.logSize)} entries, cited as #LEAF`,
+    ],
+    ['Key uses affected', `${number(report.uses)}${cleared}`],
+    [
+      'Data keys handed out',
+      [
+        `${number(dataKeys.count)} (${number(dataKeys.generated)} generated, ${number(dataKeys.unwrapped)} unwrapped)`,
+        dataKeys.untraced > 0
+          ? `and up to ${number(dataKeys.untraced)} more: decryptions not traced to their making (a higher --limit traces more)`
+          : [],
+        exposed > 0
+          ? `and the stolen keys open every data key and ciphertext that they ever made: up to ${number(exposed)}`
+          : [],
+      ].flat(),
+    ],
+    ['Signed', number(report.signed.count)],
+    ['  certificates', validity(report.certificates)],
+    ['  JWTs', validity(report.jwts)],
+    ['Decrypted', number(report.decrypted.count)],
+    ['MACed', number(report.maced.count)],
+    ['Encrypted', number(report.encrypted.count)],
+    ['Outcome unknown', number(report.unknown.count)],
+    ['Key versions to rotate', standings.join('; ') || 'none'],
+  ]);
+}
+
+function validity({ count, expired, revoked, unexamined }: Expiring): string {
+  return Object.entries({
+    'STILL VALID': count,
+    expired,
+    revoked,
+    'not examined (raise --limit)': unexamined,
+  })
+    .flatMap(([what, many]) => (many === 0 ? [] : `${number(many)} ${what}`))
+    .join(', ');
+}
+
+function whatWasDone(report: ImpactReport): string[] {
+  const expiring: Columns<Expiring['listed'][number]> = {
+    ...USE,
+    EXPIRES: (use) => second(use.expiresAt ?? 'not known'),
+    SERIAL: (use) => use.serial,
+  };
+  return [
+    section('Data keys handed out: lost for good', report.dataKeys, {
+      ...USE,
+      'SHA-256 OF THE WRAPPED KEY': (key) => key.wrapped,
+      GENERATED: (key) => at(key.generated),
+      'STILL IN USE AT': (key) => at(key.lastOpened),
+    }),
+    section('Signed', report.signed, { ...USE, 'SHA-256 OF WHAT WAS SIGNED': (use) => use.input }),
+    section('Certificates that are still valid', report.certificates, expiring),
+    section('JWTs that are still valid', report.jwts, expiring),
+    section('Decrypted', report.decrypted, { ...USE, 'SHA-256 OF THE CIPHERTEXT': (use) => use.input }),
+    section('MACed (the log has no digest of messages or tags)', report.maced, USE),
+    section('Encrypted', report.encrypted, { ...USE, 'SHA-256 OF THE CIPHERTEXT': (use) => use.output }),
+    section(
+      'Outcome unknown: the token may have done these, and no output digest finds their results',
+      report.unknown,
+      {
+        ...USE,
+        'SHA-256 OF THE INPUT': (use) => use.input,
+      },
+    ),
+  ];
+}
+
+function byWhom(
+  { split, activity, credentials, peers, elsewhere, suspects }: ImpactReport,
+  cut: Cut,
+): string[] {
+  return [
+    section(
+      `Values of ${split?.claim}${split?.knownGoodUses === undefined ? '' : ' that are not on the list'}`,
+      cut(split?.values ?? []),
+      {
+        VALUE: ({ value }) => value || '(none)',
+        'KEY USES': ({ uses }) => number(uses),
+        ...SPAN,
+      },
+    ),
+    section('By whom, with refusals and all other requests', cut(activity), ACTIVITY),
+    section('With which credentials', credentials, {
+      CREDENTIAL: (row) => row.credential,
+      WORKLOAD: (row) => row.workload,
+      ...SPAN,
+    }),
+    section('From where', peers, { ADDRESS: (row) => row.peer, ...SPAN }),
+    section('What else these credentials touched, not counted above', cut(elsewhere), ACTIVITY),
+    section('Before and since', cut(suspects), {
+      COMPROMISED: ({ kind, name }) => `${kind} ${name}`,
+      'KEY USES': ({ uses }) => number(uses),
+      'LAST GOOD USE': (row) => at(row.lastGoodUse) ?? 'none',
+      'FIRST AFFECTED': (row) => at(row.firstUse),
+      'LAST USE': (row) => at(row.lastUse),
+      FROZEN: (row) => at(row.frozen) ?? 'no',
+    }),
+  ];
+}
+
+function keySections({ keys }: ImpactReport, cut: Cut): string[] {
+  const dependents = keys.flatMap(({ key, version, dependents }) =>
+    dependents.map((one) => ({ id: `${key}@${version}`, ...one })),
+  );
+  return [
+    section('Keys', cut(keys), {
+      KEY: ({ key, version }) => `${key}@${version}`,
+      NOW: ({ standing }) => STANDINGS[standing],
+      STATE: ({ state }) => state && `${state.name} since ${at(state)}`,
+      SUCCESSOR: ({ successor }) => successor && `version ${successor.version} since ${at(successor)}`,
+      HARM: ({ harm }) => HARMS[harm],
+    }),
+    section(
+      `Who depends on these keys (${commandName('keys consumers')} adds who only fetches public keys)`,
+      cut(dependents),
+      {
+        KEY: (row) => row.id,
+        WORKLOAD: (row) => row.workload,
+        ...SPAN,
+      },
+    ),
+  ];
+}
+
+/** Nothing where there are no rows, and no column that is empty in all of them. */
+function section<T>(title: string, { count, listed }: Listed<T>, columns: Columns<NoInfer<T>>): string {
+  if (listed.length === 0) return '';
+  const filled = Object.entries(columns).filter(([, cell]) => listed.some((row) => (cell(row) ?? '') !== ''));
+  const rows = table(
+    filled.map(([name]) => name),
+    listed.map((row) => filled.map(([, cell]) => cell(row) ?? '')),
+  );
+  const more = count > listed.length ? `and ${number(count - listed.length)} more: raise --limit\n` : '';
+  return `${printable(title)}\n${`${rows}${more}`.replace(/^(?=.)/gm, '  ')}`;
+}
+
+function list(title: string, items: readonly string[]): string {
+  return items.length === 0 ? '' : `${title}\n${items.map((item) => `  - ${printable(item)}\n`).join('')}`;
+}

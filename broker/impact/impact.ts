@@ -1,0 +1,119 @@
+/**
+ * The scope of a compromise, from the log alone. It only asks `Questions`, so it runs in the auditor's process and not in the
+ * broker's, a role's scope holds for it, and a copy of the log gives the same report.
+ */
+
+import type { Entry } from '../audit/entry/entry-format.ts';
+import type { Filter } from '../audit/question/filter.ts';
+import type { Questions } from '../audit/question/questions.ts';
+import { tally } from './activity.ts';
+import { affectedKeys } from './affected-keys.ts';
+import { Inquiry, RELEASED, regroup, spanOf, sumOf } from './inquiry.ts';
+import type { Activity, ImpactQuestion, ImpactReport, Listed, Window } from './report.ts';
+import { dataKeysOf, stillValid, useOf } from './results.ts';
+import { describeSuspects, type Resolved, resolveSuspects, unionOf } from './suspects.ts';
+
+/** Counts come from the index. So many decryptions, JWTs and certificates each are also read, unless the limit asks for more. */
+const EXAMINED = 500;
+/** They go into one question. */
+const MOST_CREDENTIALS = 10_000;
+
+/**
+ * @param now milliseconds of the Unix epoch, for what has expired
+ * @returns the report, and the filter of the entries that it is about
+ * @throws what `log` throws
+ */
+export async function assessImpact(
+  log: Questions,
+  question: ImpactQuestion,
+  now: number,
+): Promise<{ readonly report: ImpactReport; readonly affected: Filter }> {
+  const { since, until, limit } = question;
+  const window = { since, until };
+  const inquiry = await Inquiry.open(log, since);
+  const resolved = await resolveSuspects(inquiry, question);
+  const affected = { ...window, ...unionOf(resolved) };
+  const all = await tally(inquiry, [affected]);
+  const { rows: activity, uses } = all;
+
+  const read = async (rows: readonly Activity[], filter: Filter, most: number): Promise<Listed<Entry>> => {
+    const count = sumOf(rows);
+    const before = rows.reduce((end, { lastLeaf }) => Math.max(end, lastLeaf + 1), 0);
+    return { count, listed: await inquiry.entries([affected, filter], Math.min(count, most), before) };
+  };
+  const released = (operation: readonly string[], most = limit) =>
+    read(
+      uses.filter((row) => row.outcome === 'released' && operation.includes(row.operation)),
+      { ...RELEASED, operation },
+      most,
+    );
+  const examined = (operation: string) => released([operation], Math.max(limit, EXAMINED));
+  const shown = ({ count, listed }: Listed<Entry>) => ({ count, listed: listed.slice(0, limit).map(useOf) });
+
+  const signing = new Set(uses.map(({ operation }) => operation).filter((name) => name.startsWith('sign')));
+  const unknown = uses.filter(({ outcome }) => outcome === 'unknown');
+  const decrypted = await examined('decrypt');
+  const findings = {
+    uses: sumOf(uses),
+    dataKeys: await dataKeysOf(inquiry, affected, await released(['generate-data-key']), decrypted, limit),
+    signed: shown(await released([...signing])),
+    decrypted: shown(decrypted),
+    maced: shown(await released(['mac'])),
+    encrypted: shown(await released(['encrypt', 're-encrypt'])),
+    unknown: shown(await read(unknown, { kind: 'key-use', performed: 'unknown' }, limit)),
+    certificates: await stillValid(inquiry, await examined('sign-certificate'), now, limit),
+    jwts: await stillValid(inquiry, await examined('sign-jwt'), now, limit),
+    suspects: await describeSuspects(inquiry, resolved, all, window),
+    claims: Object.fromEntries(question.claims ?? []),
+    split: resolved.find(({ split }) => split !== undefined)?.split,
+    activity,
+    ...(await followCredentials(inquiry, resolved, affected, window, limit)),
+    keys: await affectedKeys(inquiry, resolved, all, window),
+  };
+  const { coverage, gaps, notes } = inquiry;
+  return {
+    report: { ...window, logSize: coverage.logSize, gaps: [...gaps], notes: [...notes], ...findings },
+    affected,
+  };
+}
+
+/** Not of callers who merely used a compromised key, token or build: they are its victims. */
+async function followCredentials(
+  inquiry: Inquiry,
+  resolved: readonly Resolved[],
+  affected: Filter,
+  window: Window,
+  limit: number,
+): Promise<Pick<ImpactReport, 'credentials' | 'peers' | 'elsewhere'>> {
+  const ofCallers = resolved.filter(
+    ({ suspect, held }) => held === undefined && suspect.kind !== 'generation',
+  );
+  const theirs = { ...window, ...unionOf(ofCallers) };
+  const { groups } = await inquiry.count([theirs], ['credential', 'workload', 'peer']);
+  const credentials = regroup(groups, (values) => values.slice(0, 2))
+    .map((group) => ({ credential: group.values[0]!, workload: group.values[1]!, ...spanOf(group) }))
+    .filter(({ credential }) => credential !== '');
+  const peers = regroup(groups, (values) => values.slice(2))
+    .map((group) => ({ peer: group.values[0]!, ...spanOf(group) }))
+    .filter(({ peer }) => peer !== '');
+  const newest = <T extends { lastLeaf: number }>(all: T[], most: number): Listed<T> => ({
+    count: all.length,
+    listed: all.toSorted((one, other) => other.lastLeaf - one.lastLeaf).slice(0, most),
+  });
+  if (credentials.length > MOST_CREDENTIALS)
+    inquiry.gaps.add(
+      `of ${credentials.length} credentials, only the last ${MOST_CREDENTIALS} were followed to what else they did`,
+    );
+  const followed = newest(credentials, MOST_CREDENTIALS).listed;
+  const workload = [...new Set(followed.map((one) => one.workload))];
+  // For speed alone: a credential has one SPIFFE ID, and only votes stand under another name.
+  const holders = workload.every((name) => name.startsWith('spiffe:'))
+    ? { anyOf: [{ workload }, { kind: 'approval' }] }
+    : {};
+  const credential = followed.map((one) => one.credential);
+  return {
+    credentials: newest(credentials, limit),
+    peers: newest(peers, limit),
+    elsewhere: (await tally(inquiry, [holders, { not: affected }, { credential }])).rows,
+  };
+}

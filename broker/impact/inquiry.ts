@@ -1,0 +1,121 @@
+/** The log as one report sees it: it ends at one leaf index, however it grows meanwhile. */
+
+import type { Entry } from '../audit/entry/entry-format.ts';
+import type { Dimension } from '../audit/question/dimensions.ts';
+import type { Filter } from '../audit/question/filter.ts';
+import {
+  addTo,
+  allPages,
+  type Counts,
+  type Coverage,
+  countAll,
+  firstEntries,
+  type Group,
+  MAX_LIMIT,
+  type Questions,
+} from '../audit/question/questions.ts';
+import type { Citation, Span } from './report.ts';
+
+/** Not by `performed`: a result that is handed out again for a repeated request says `no` there. */
+export const RELEASED: Filter = { kind: 'key-use', decision: 'allow', reason: '' };
+/** A result was released, or the key ran or may have. */
+export const USED: Filter = {
+  kind: 'key-use',
+  decision: 'allow',
+  anyOf: [{ reason: '' }, { performed: ['yes', 'unknown'] }],
+};
+
+export class Inquiry {
+  readonly #log: Questions;
+  readonly coverage: Coverage;
+  /** `gaps` and `notes` of the report. */
+  readonly gaps: Set<string> = new Set();
+  readonly notes: Set<string> = new Set();
+
+  private constructor(log: Questions, coverage: Coverage) {
+    this.#log = log;
+    this.coverage = coverage;
+  }
+
+  static async open(log: Questions, since = ''): Promise<Inquiry> {
+    const coverage = await log.page({}, { limit: 1 });
+    const inquiry = new Inquiry(log, coverage);
+    inquiry.#check(coverage);
+    const from = coverage.prunedBefore;
+    if (from > 0) {
+      const time = (await firstEntries(log, {}, { from, limit: 1, oldestFirst: true })).entries[0]?.entry
+        .time;
+      const pruned = `entries before ${from} were pruned`;
+      if (time !== undefined && time < since)
+        inquiry.notes.add(
+          `${pruned}: the window is whole, but earlier uses, freezes and changes of keys are not seen`,
+        );
+      else inquiry.gaps.add(`${pruned}, and the window reaches back to them`);
+    }
+    return inquiry;
+  }
+
+  /** Entries for which all filters hold, the largest group first. */
+  async count(allOf: readonly Filter[], by: readonly Dimension[] = []): Promise<Counts> {
+    const counts = await countAll(this.#log, { allOf }, by, { before: this.coverage.logSize });
+    this.#check(counts);
+    return counts;
+  }
+
+  /** The newest first. */
+  async entries(
+    allOf: readonly Filter[],
+    limit: number = Number.POSITIVE_INFINITY,
+    before: number = this.coverage.logSize,
+  ): Promise<Entry[]> {
+    const found: Entry[] = [];
+    if (limit === 0) return found;
+    for await (const page of allPages(this.#log, { allOf }, { before, limit: Math.min(limit, MAX_LIMIT) })) {
+      this.#check(page);
+      found.push(...page.entries.map(({ entry }) => entry));
+      if (found.length >= limit) break;
+    }
+    return found.slice(0, limit);
+  }
+
+  async last(allOf: readonly Filter[], before?: number): Promise<Citation | undefined> {
+    const [entry] = await this.entries(allOf, 1, before);
+    return entry && cite(entry);
+  }
+
+  #check({ scoped, prunedBefore }: Coverage): void {
+    if (scoped)
+      this.gaps.add(
+        'your role sees only a part of the log: uses, freezes and rotations outside it are left out',
+      );
+    if (prunedBefore !== this.coverage.prunedBefore)
+      this.gaps.add('entries were pruned while the report was made');
+  }
+}
+
+export function cite({ leaf, time }: Entry): Citation {
+  return { leaf, time };
+}
+
+/** Adds up the groups for which `by` gives the same values. */
+export function regroup(
+  groups: readonly Group[],
+  by: (values: readonly string[]) => readonly string[],
+): Group[] {
+  const sums = new Map<string, Group>();
+  for (const group of groups) {
+    const values = by(group.values);
+    const id = JSON.stringify(values);
+    if (sums.has(id)) addTo(sums.get(id)!, group);
+    else sums.set(id, { ...group, values });
+  }
+  return [...sums.values()];
+}
+
+export function spanOf({ values: _values, ...span }: Group): Span {
+  return span;
+}
+
+export function sumOf(spans: readonly Span[]): number {
+  return spans.reduce((sum, { count }) => sum + count, 0);
+}
