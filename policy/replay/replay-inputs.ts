@@ -9,6 +9,7 @@
  */
 
 import { type Circumstances, CONTENTS, type Facts, type FactValue } from '../decision.ts';
+import { PERSONAL_CLAIMS } from './personal-claims.ts';
 
 /** What may stand in an entry. */
 type InputValue = string | number | boolean | readonly InputValue[] | { readonly [name: string]: InputValue };
@@ -22,7 +23,7 @@ export const MAX_INPUTS_BYTES = 3072;
 interface RecordedCircumstances {
   readonly circumstances: Circumstances;
   /**
-   * The typed facts were too large for the entry and are missing: rules that look at them cannot be replayed.
+   * The typed facts were too large for the entry, or personal claims were withheld: rules that look at them cannot be replayed.
    * `circumstances.typed` is undefined then.
    */
   readonly isTruncated: boolean;
@@ -67,12 +68,17 @@ export function encodeInputs(circumstances: Circumstances): Inputs {
 }
 
 function encodeTyped({ type, facts }: NonNullable<Circumstances['typed']>): InputValue {
-  const encoded = encodeFact(facts, 0);
-  const size = encoded === undefined ? 0 : jsonBytes(encoded);
+  const withheld = type === 'jwt' ? PERSONAL_CLAIMS.filter((name) => Object.hasOwn(facts, name)) : [];
+  const recorded =
+    withheld.length === 0
+      ? facts
+      : Object.fromEntries(Object.entries(facts).filter(([name]) => !withheld.includes(name)));
+  const encoded = encodeFact(recorded, 0);
+  const size = encoded === undefined ? 0 : jsonBytes(withheld.length === 0 ? encoded : { encoded, withheld });
   // Whole or not at all: a condition over half of the claims would decide something else.
   return encoded === undefined || size > MAX_INPUTS_BYTES - FRAME_BYTES
     ? { type, omitted: size }
-    : { type, facts: encoded };
+    : { type, facts: encoded, ...(withheld.length === 0 ? {} : { withheld }) };
 }
 
 function jsonBytes(value: InputValue): number {
@@ -163,7 +169,7 @@ function decodeTyped(
   if (!isRecord(value)) return undefined;
   const type = TYPES.find((candidate) => candidate === value.type);
   if (type === undefined) return undefined;
-  if (value.facts === undefined) return { isTruncated: true };
+  if (value.facts === undefined || value.withheld !== undefined) return { isTruncated: true };
   const facts = decodeFact(value.facts, 0);
   if (!isRecord(facts) || facts instanceof Date) return undefined;
   return { isTruncated: false, typed: Object.freeze({ type, facts: facts as Facts }) };

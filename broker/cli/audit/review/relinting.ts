@@ -45,7 +45,7 @@ interface Standards {
 
 type Remark = Pick<Finding, 'by' | 'what'>;
 
-const UNRECORDED = 'the content was too large for its entry';
+const UNRECORDED = 'the content was too large for its entry, or had personal claims';
 const NO_FILE = 'the certificate is not among the files';
 
 /** Also attempts whose outcome nobody knows: the token may have signed. @throws CliError when a linter gives no verdict */
