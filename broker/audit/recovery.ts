@@ -3,6 +3,7 @@
 import type { LogIndex } from './ask/log-index.ts';
 import { parseEntry } from './entry/entry-format.ts';
 import type { SignedTree } from './options.ts';
+import { sumsOf } from './publish/pruned-sums.ts';
 import {
   CHECKPOINT,
   type Published,
@@ -15,13 +16,14 @@ import { equalHashes, HASH_BYTES, leafHash, TlogError } from './tlog/hash.ts';
 import { keyListIn, namesAny, TrustedKeys } from './tlog/key-list.ts';
 import { parseNote, parseVerifierKey, verifyNote } from './tlog/note.ts';
 import { treeRoot } from './tlog/proof.ts';
+import { keptOf, type Pruned, readPruned, recordOf, requireOnRecord } from './tlog/pruned.ts';
 import { MissingError, requireTile } from './tlog/published.ts';
 import { nodesFromTiles, splitBundle, TILE_WIDTH, tileWidth } from './tlog/tile.ts';
 import { TreeEdge } from './tlog/tree-edge.ts';
 import { type Batch, type EntryRow, rowOf } from './write/batch.ts';
 import { RESCUED } from './write/rescued.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from './write/segment.ts';
-import { readIfPresent, type Storage } from './write/storage.ts';
+import { filesIn, readIfPresent, type Storage } from './write/storage.ts';
 import { removeIncoming } from './write/whole-files.ts';
 
 /** What is found on disk when the log is opened. */
@@ -63,7 +65,8 @@ export async function recover({
   rescued,
   isReadOnly = false,
 }: RecoveryOptions): Promise<Recovered> {
-  const checkpoint = await readCheckpoint(storage, origin, verifierKeys, signedTree?.treeSize ?? 0);
+  const pruned = await readPruned(filesIn(storage));
+  const checkpoint = await readCheckpoint(storage, origin, verifierKeys, signedTree?.treeSize ?? 0, pruned);
   const headFile = await readIfPresent(storage, TREE_HEAD);
   // A checkpoint is signed only once its tree head is on disk: when that is gone, the checkpoint says as much.
   const head = headFile === undefined ? checkpoint?.head : parseTreeHead(Buffer.from(headFile).toString());
@@ -80,6 +83,11 @@ export async function recover({
     throw new TlogError('the tiles are not those of the tree head');
   for (const signed of [checkpoint?.head, signedTree])
     if (signed !== undefined) await checkPrefix(storage, treeSize, edge, signed);
+  if (pruned !== undefined)
+    requireOnRecord(
+      pruned,
+      pruned.recordedAt < treeSize ? await recordOf(pruned, filesIn(storage)) : undefined,
+    );
 
   const tail = await readTail(storage, treeSize, rescued);
   if (rescued !== undefined) await requireRescued(rescued, { edge, batches: tail.batches, storage });
@@ -95,6 +103,7 @@ export async function recover({
     published: {
       edge,
       bundle,
+      pruned,
       checkpoint: checkpoint && { note: checkpoint.note, treeSize: checkpoint.head.treeSize },
       partials: await leftoverPartials(storage, treeSize, checkpoint?.head.treeSize ?? 0),
     },
@@ -111,6 +120,7 @@ async function readCheckpoint(
   origin: string,
   verifierKeys: readonly string[],
   knownSize: number,
+  pruned: Pruned | undefined,
 ): Promise<(Pick<SignedCheckpoint, 'note'> & { readonly head: TreeHead }) | undefined> {
   const bytes = await readIfPresent(storage, CHECKPOINT);
   if (bytes === undefined) return undefined;
@@ -124,7 +134,9 @@ async function readCheckpoint(
     // A state from before a rotation does not know today's key: the key lists since then lead to it.
     const isKnown = (): boolean => verifierKeys.length === 0 || namesAny(text, trusted.current);
     for (let at = Math.floor(knownSize / TILE_WIDTH); at * TILE_WIDTH < head.treeSize && !isKnown(); at++) {
-      const entries = splitBundle(await readTileOf(storage, head.treeSize, 'entries', at));
+      const entries =
+        keptOf(pruned, at)?.filter((entry) => entry !== undefined) ??
+        splitBundle(await readTileOf(storage, head.treeSize, 'entries', at));
       for (const list of entries.flatMap((entry) => keyListIn(entry) ?? [])) trusted.follow(list);
     }
     verifyNote(note, trusted.current);
@@ -145,11 +157,7 @@ async function readTileOf(
   index: number,
 ): Promise<Uint8Array> {
   const width = tileWidth(treeSize, level === 'entries' ? 0 : level, index);
-  const files = {
-    read: (path: string) => readIfPresent(storage, path),
-    list: (path: string) => storage.list(path),
-  };
-  return await requireTile(files, { level, index, width });
+  return await requireTile(filesIn(storage), { level, index, width });
 }
 
 async function readEdge(storage: Storage, treeSize: number): Promise<{ edge: TreeEdge; bundle: Uint8Array }> {
@@ -281,7 +289,7 @@ export async function catchUp(
   { published, batches }: Recovered,
   storage: Storage,
 ): Promise<void> {
-  const { edge } = published;
+  const { edge, pruned } = published;
   const end = batches.reduce((sum, { rows }) => sum + rows.length, edge.size);
   if (index.size > end) throw new TlogError(`the log has ${end} entries, its index ${index.size}`);
   const logged = index.size === 0 ? undefined : await leafHashAt(index.size - 1, { edge, batches, storage });
@@ -289,6 +297,12 @@ export async function catchUp(
   if (logged !== undefined && logged !== index.lastHash)
     throw new TlogError(`entry ${index.size - 1} is not the one that its index knows`);
   if (index.size > edge.size) index.clear();
+  if (pruned !== undefined && index.size < pruned.size)
+    index.beginAt(
+      pruned.size,
+      await leafHashAt(pruned.size - 1, { edge, batches, storage }),
+      sumsOf(pruned).uses,
+    );
   while (index.size < edge.size) {
     const bundle = Math.floor(index.size / TILE_WIDTH);
     const bytes = await readTileOf(storage, edge.size, 'entries', bundle);

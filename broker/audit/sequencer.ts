@@ -10,6 +10,7 @@ import { DirectoryWatch } from './publish/directory-watch.ts';
 import { PublishSchedule } from './publish/publish-schedule.ts';
 import { Publisher } from './publish/publisher.ts';
 import type { CheckpointSigner } from './publish/signers.ts';
+import { Retention } from './retention/retention.ts';
 import { type Batch, BatchBuilder, type Waiter } from './write/batch.ts';
 import { type Clock, sleep, systemClock } from './write/clock.ts';
 import { RefusalCounter } from './write/refusals.ts';
@@ -52,6 +53,7 @@ export class Sequencer implements AuditLog {
   readonly heads: LogHeads;
   /** Hears of each entry when it has got its place, before it is durable. */
   onPlaced: ((draft: EntryDraft) => void) | undefined;
+  readonly retention: Retention;
   readonly #clock: Clock;
   readonly #limits: AuditLimits;
   readonly #warn: (message: string, error: unknown) => void;
@@ -133,14 +135,14 @@ export class Sequencer implements AuditLog {
       onWarning: this.#warn,
     });
     this.#writer.recover(batches, segments);
+    const { storage } = options;
+    const shared = { storage, publisher: this.#publisher, clock: this.#clock, onWarning: this.#warn };
+    this.retention = new Retention({ ...shared, log: this, history });
     this.#watch = new DirectoryWatch({
-      storage: options.storage,
-      clock: this.#clock,
+      ...shared,
       limits: this.#limits,
-      publisher: this.#publisher,
       writer: this.#writer,
       onDisturbed: (finding) => this.halt(finding),
-      onWarning: this.#warn,
     });
     this.#refusals = new RefusalCounter({
       limits: this.#limits,
@@ -242,6 +244,7 @@ export class Sequencer implements AuditLog {
 
   async #stop(): Promise<void> {
     this.#watch.stop();
+    this.retention.stop();
     this.heads.history.stop();
     this.#schedule.stop();
     const published = Promise.race([this.#publisher.stop(), sleep(this.#clock, this.#limits.giveUpMs)]);
@@ -251,6 +254,7 @@ export class Sequencer implements AuditLog {
   /** Counts become entries, everything is published, and the last entry says that the log was closed in order. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
+    this.retention.stop();
     this.heads.commitEvery(undefined);
     try {
       if (this.failure === undefined) {

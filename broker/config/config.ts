@@ -71,6 +71,7 @@ export interface LastmileConfig {
     readonly checkpointIntervalMs: number;
     readonly headsIntervalMs: number;
     readonly hasPublicTiles: boolean;
+    readonly retention: { readonly keepMs: number; readonly archive: string } | undefined;
     readonly refusalWindowMs: number;
     readonly refusalQuotaBytesPerHour: number;
     readonly sinks: readonly SinkConfig[];
@@ -250,6 +251,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       checkpointIntervalMs: audit.checkpoint_interval,
       headsIntervalMs: audit.heads_interval,
       hasPublicTiles: audit.public_tiles,
+      retention: audit.retention && { keepMs: audit.retention.keep, archive: at(audit.retention.archive) },
       refusalWindowMs: audit.refusal_window,
       refusalQuotaBytesPerHour: audit.refusal_quota,
       sinks: audit.sinks.map((sink) => toSink(sink, at)),

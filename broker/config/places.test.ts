@@ -35,6 +35,7 @@ const NO_PATHS = [
   'audit.checkpoint_interval',
   'audit.heads_interval',
   'audit.witnesses.timeout',
+  'audit.retention.keep',
   'audit.refusal_window',
   'audit.refusal_quota',
   'audit.sinks[].name',

@@ -240,6 +240,17 @@ export const configSchema = z.strictObject({
           'Serves the checkpoint and the tiles of hashes to anybody, under `/log/` of `listen.publication`. They show how fast the log grows, and nothing of its entries.',
         ),
       witnesses: witnessesSchema,
+      retention: z
+        .strictObject({
+          keep: duration({ min: '7d', max: '36500d' }).describe('How long entries stay in the log at least.'),
+          archive: path('log-directory').describe(
+            "Where older ones are moved: a directory that exists and is this log's alone. Lastmile deletes no entry from it.",
+          ),
+        })
+        .optional()
+        .describe(
+          'Moves old entries and evidence to an archive; their hashes stay. Without it the log keeps everything.',
+        ),
       refusal_window: duration({ min: '1s', max: '1h' })
         .prefault('60s')
         .describe('Repeats of a refusal within this time become one entry.'),

@@ -66,12 +66,17 @@ export async function openConsumption(options: {
       }),
   });
 
+  // Budgets and guards are rows of the state, which has seen all that is pruned. Only the windows of limits can lack something.
+  let hasGap = false;
   const index = new UsageIndex(join(options.stateDirectory, 'limits.db'));
   const caughtUp = await index.catchUp(
     {
       origin: audit.origin,
       size: audit.size,
-      read: (fromLeaf) => usages(audit, fromLeaf),
+      read: (fromLeaf) =>
+        usages(audit, fromLeaf, () => {
+          hasGap = true;
+        }),
       // Entries have no index by time that is quick to ask: the whole log is right, and read once.
       firstLeafSince: () => 0,
     },
@@ -82,6 +87,7 @@ export async function openConsumption(options: {
       why: caughtUp.rebuilt,
       entries: caughtUp.counted,
     });
+  differences.lacksPrunedUsage = hasGap;
   // A state put back from an old copy has used less of a budget than the log says.
   const raised = await asPort(new BudgetRows(store)).raise(index.budgetTotals());
   if (raised > 0) differences.add('budget', 'of limits', undefined, raised);
@@ -122,7 +128,7 @@ export async function openConsumption(options: {
     keptUp = keptUp.then(keepUp);
   }, FLUSH_MS);
 
-  /** Where all guards stand, never pruned: what a lost state is put right with. */
+  /** Where all guards stand: what a lost state is put right with. */
   async function snapshot(): Promise<void> {
     for (const heads of snapshotsOf(await guards.heads())) {
       await audit.append({
@@ -191,8 +197,8 @@ function requireWhole(leafIndex: number, inputs: Entry['inputs']): void {
     throw new Error(`entry ${leafIndex} does not say what it consumed`);
 }
 
-async function* usages(audit: CountedLog, fromLeaf: number): AsyncGenerator<LoggedUsage> {
-  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf)) {
+async function* usages(audit: CountedLog, fromLeaf: number, onGap: () => void): AsyncGenerator<LoggedUsage> {
+  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, onGap)) {
     requireWhole(leafIndex, entry.inputs);
     if (entry.kind !== 'key-use' || entry.performed === 'no') continue;
     const usage = usageOf(leafIndex, Date.parse(entry.time), entry);
@@ -217,7 +223,7 @@ function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUs
 }
 
 async function* guarded(audit: CountedLog, fromLeaf: number): AsyncGenerator<GuardedEntry> {
-  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf)) {
+  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, () => undefined)) {
     if (entry.kind === 'log' && entry.operation === 'guards.snapshot') {
       for (const { key, ...head } of decodeSnapshot(entry.detail?.['heads']))
         yield { leafIndex, time: entry.time, key, guards: [head] };

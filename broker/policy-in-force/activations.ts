@@ -27,7 +27,10 @@ export interface ActivationReader {
     readonly limit: number;
   }): Promise<readonly LoggedActivation[]>;
   /** Every durable entry from this one on, without the index. */
-  read(fromLeaf: number): AsyncIterable<LoggedActivation & { readonly entry: EntryDraft }>;
+  read(
+    fromLeaf: number,
+    onGap?: () => void,
+  ): AsyncIterable<LoggedActivation & { readonly entry: EntryDraft }>;
 }
 
 interface LoggedActivation {
@@ -120,7 +123,8 @@ export async function activationsIn(
 /** Of the newest activation, read from every entry: the index is a file that grants nothing. Undefined: there is none. */
 export async function lastInLog(reader: Pick<ActivationReader, 'read'>): Promise<KnownPolicy | undefined> {
   let last: KnownPolicy | undefined;
-  for await (const { entry } of reader.read(0)) {
+  // Retention keeps every activation, so what the archive lacks does not matter.
+  for await (const { entry } of reader.read(0, () => undefined)) {
     const { kind, operation, decision, detail = {} } = entry;
     if (kind === ACTIVATION.kind && operation === ACTIVATION.operation && decision === ACTIVATION.decision)
       last = knownIn(detail);

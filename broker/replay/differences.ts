@@ -55,6 +55,10 @@ export class Differences {
   readonly #groups = new Map<DifferenceKind | LeftKind, Group>();
   /** The state has seen more entries than there are. */
   isAheadOfLog = false;
+  /** The entries that the state has seen are not those of this log. */
+  isOfOtherHistory = false;
+  /** Limits were counted again from the log, without entries that are pruned and in no archive. */
+  lacksPrunedUsage = false;
 
   /** @param place of the entry that has it, where one does */
   add(kind: DifferenceKind | LeftKind, name: string, place: Place | undefined, count: number = 1): void {
@@ -81,6 +85,14 @@ export class Differences {
     if (this.isAheadOfLog)
       found.push(
         'the state has seen more entries than the log has: an older copy of the log was put back, or the log was accepted as it is',
+      );
+    if (this.isOfOtherHistory)
+      found.push(
+        'the state has seen other entries than the log has: one of them was put back from a copy, and the whole log was read again',
+      );
+    if (this.lacksPrunedUsage)
+      found.push(
+        'limits were counted again without pruned entries that the archive lacks: a limit over more time than the log keeps may allow too much',
       );
     if (this.isEmpty) return found;
     const words = { ...DIFFERENCES, ...LEFT };

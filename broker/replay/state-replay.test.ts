@@ -55,7 +55,7 @@ function newMark(
   logSize = () => log.settledSize,
   alongside: () => () => void = () => () => undefined,
 ): StateMark {
-  return new StateMark({ store, writes, logSize, alongside });
+  return new StateMark({ store, writes, logSize, logRoot: () => '', alongside });
 }
 
 const markAt = (size: number): Promise<void> => newMark(() => size).mark();

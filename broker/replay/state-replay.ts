@@ -2,7 +2,7 @@
  * The state against the log, at start: a `state.db` that was lost, or put back from an older copy, lets in what was shut out
  * since. Rows are written before their entries, so that what the log has and the rows have not is that.
  *
- * How many entries the state agrees with is in the state itself, written at most a second after: an ordinary start reads what
+ * How many entries the state agrees with, and their root hash, is in the state itself, written at most a second after: an ordinary start reads what
  * came since, and a state that is older reads all that it has not seen. What is put right only takes away, but for which token
  * a label stands for and which versions of keys were activated; what else a state allows less than the log is left, and said.
  */
@@ -11,7 +11,7 @@ import type { AuditError, EntryDraft } from '../audit/entry/entry.ts';
 import type { Entry } from '../audit/entry/entry-format.ts';
 import { CertificateRows } from '../state/certificates/certificate-rows.ts';
 import { CrlRows } from '../state/certificates/crl-rows.ts';
-import type { StateStore } from '../state/database.ts';
+import { StateError, type StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import { FreezeRows } from '../state/freeze-rows.ts';
 import { BearerRows } from '../state/identity/bearer-rows.ts';
@@ -51,8 +51,12 @@ interface ReplayedLog {
   readonly reader: {
     /** Durable entries. */
     readonly size: number;
+    /** Entries before this one are in an archive at best. */
+    readonly prunedBefore: number;
+    /** Root hash, base64, of so many entries. */
+    rootAt(size: number): Promise<string>;
     /** In their order, from this one on. */
-    read(fromLeaf: number): AsyncIterable<{ readonly entry: Entry }>;
+    read(fromLeaf: number, onGap: () => void): AsyncIterable<{ readonly entry: Entry }>;
   };
 }
 
@@ -76,21 +80,34 @@ export async function replayState({ store, audit, differences, labels }: ReplayO
   if (failure?.reason === 'AUDIT_INCONSISTENT') throw failure;
   const rows = new LogRows(store);
   const target = reader.size;
-  const progress = rows.progress(PROGRESS);
+  const root = await reader.rootAt(target);
+  let progress = rows.progress(PROGRESS);
   if (progress > target) {
     // An older log has nothing that the state has not seen.
     differences.isAheadOfLog = true;
-    rows.putProgress(PROGRESS, target);
+    rows.putProgress(PROGRESS, target, root);
     return;
   }
+  const seen = rows.progressRoot(PROGRESS);
+  if (seen !== '' && seen !== (await reader.rootAt(progress))) {
+    // Nobody knows where the two histories part: the count alone would pass over what this one has shut out.
+    differences.isOfOtherHistory = true;
+    rows.rewindProgress(reader.prunedBefore);
+    progress = rows.progress(PROGRESS);
+  }
+  const refuse = (): never => {
+    throw new StateError(
+      `the state has seen ${progress} entries of the log, those before ${reader.prunedBefore} are pruned, and the archive lacks some in between: what they shut out is not known. Bring the archive back to audit.retention.archive, or a newer state`,
+    );
+  };
   const replayers = replayersOf(store, labels);
-  for await (const { entry } of reader.read(progress)) {
+  for await (const { entry } of reader.read(progress, refuse)) {
     if (entry.leaf >= target) break;
     for (const replayer of replayers) replayer.look(entry);
   }
   store.transaction(() => {
     for (const replayer of replayers) replayer.settle(differences);
-    rows.putProgress(PROGRESS, target);
+    rows.putProgress(PROGRESS, target, root);
   });
 }
 
@@ -137,6 +154,8 @@ interface StateMarkOptions {
   readonly writes: RestrictionWrites;
   /** Durable entries of the log; undefined: one of them begins what is not done yet, and the mark stays before it. */
   readonly logSize: () => number | undefined;
+  /** Root hash, base64, at what `logSize` has just said. */
+  readonly logRoot: (size: number) => string;
   /** Writes what has to be durable together with the mark, and returns what is to be called then: see EncryptionCounter.mark. */
   readonly alongside: () => () => void;
 }
@@ -154,14 +173,14 @@ export class StateMark {
 
   /** @throws when the state cannot be written: the next start reads more of the log, and nothing is lost */
   async mark(): Promise<void> {
-    const { store, writes, logSize, alongside } = this.#options;
+    const { store, writes, logSize, logRoot, alongside } = this.#options;
     // What the store may lack is not agreed on. Whoever forbids something asks for its write before its entry: in a turn in
     // which none is open, whatever the log has is in the state, and from here to the mark there is no other turn.
     while (!writes.isSettled) await writes.settle();
     const size = logSize();
     if (size === undefined || size === this.#marked) return;
     const written = store.transaction(() => {
-      this.#rows.putProgress(PROGRESS, size);
+      this.#rows.putProgress(PROGRESS, size, logRoot(size));
       return alongside();
     });
     written();

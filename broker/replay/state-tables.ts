@@ -261,5 +261,6 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
   log_progress: {
     what: key,
     entries: harmless('an older mark has more of the log read again'),
+    root_hash: harmless('another root has the whole log read again'),
   },
 };

@@ -48,6 +48,7 @@ import { ConfiguredTokens } from '../tokens/configured-tokens.ts';
 import { TokenProbe } from '../tokens/token-health.ts';
 import { SignatureVerifier } from '../verify/signature-verifier.ts';
 import { openReconciling } from './audit/reconciling.ts';
+import { startRetention } from './audit/retaining.ts';
 import { openSinks, SINKS_LIMIT_MS } from './audit/sinks.ts';
 import { LogWitnesses } from './audit/witnessing.ts';
 import { evidenceSources } from './config/evidence-sources.ts';
@@ -338,6 +339,7 @@ export async function openCore(
   opened.defer(() => metrics.close());
   opened.defer(issuers.recordTo(audit));
   followConfiguration(parts);
+  startRetention(parts, store);
   opened.defer(() => configuration.close());
   opened.defer(() => {
     isClosing = true;

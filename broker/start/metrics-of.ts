@@ -56,6 +56,8 @@ async function start(parts: Parts): Promise<Metrics | undefined> {
       log: () => ({
         entries: audit.size,
         signed: audit.status.checkpointSize,
+        pruned: audit.reader.prunedBefore,
+        isRetentionStuck: audit.retention.obstacle !== undefined,
         isWritable: audit.failure === undefined,
       }),
       witnessing: () => parts.witnessing.status(),

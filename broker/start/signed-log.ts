@@ -14,6 +14,7 @@ import { LogSigners, verifierKeyOf } from '../log-key/log-signers.ts';
 import type { StateStore } from '../state/database.ts';
 import { SignedTreeMemory } from '../state/log-rows.ts';
 import type { Log } from '../telemetry/log.ts';
+import { configureRetention } from './audit/retaining.ts';
 
 export interface SignedLog {
   readonly audit: Sequencer;
@@ -91,6 +92,7 @@ export async function openSignedLog(options: {
   audit.heads.commitEvery(config.audit.headsIntervalMs);
   // They are in a segment of the log again.
   if (rescued !== undefined && audit.failure === undefined) await stateFiles.remove(RESCUED);
+  configureRetention(audit, config.audit.retention);
   const lock = opening.move();
   const signers = new LogSigners(key, audit, catalog);
   return {

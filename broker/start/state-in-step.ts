@@ -56,6 +56,7 @@ export class StateInStep {
       store,
       writes,
       logSize: () => audit.settledSize,
+      logRoot: (size) => audit.reader.unpublishedRoot(size),
       alongside: () => encryptions.mark(counts),
     });
     this.#timer = setInterval(() => this.#keepMark(), MARK_MS).unref();

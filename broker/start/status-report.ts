@@ -45,6 +45,8 @@ export class StatusReport {
     const found: string[] = [];
     if (audit.failure !== undefined) found.push(`audit log: ${audit.failure.message}: key use is stopped`);
     found.push(...this.#parts.sinks.warnings());
+    const { obstacle } = audit.retention;
+    if (obstacle !== undefined) found.push(`audit log: old entries are not archived: ${obstacle}`);
     if (policy.refusal !== '')
       found.push('the policy file is not in force: the policy before it is (see policyRefusal)');
     found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));

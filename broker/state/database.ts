@@ -254,6 +254,7 @@ const MIGRATIONS: readonly string[] = [
   CREATE INDEX bearer_expiry ON bearer (expires);
   CREATE INDEX bearer_rebinds ON bearer (pod, at) WHERE number > 0;
   `,
+  "ALTER TABLE log_progress ADD COLUMN root_hash TEXT NOT NULL DEFAULT '';",
 ];
 
 /** `PRAGMA user_version` of a state that this version has opened. */

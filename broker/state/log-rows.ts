@@ -20,12 +20,27 @@ export class LogRows {
     return row === undefined ? 0 : (row as { entries: number }).entries;
   }
 
-  putProgress(what: string, entries: number): void {
+  /** Root hash, base64, of those entries; empty where it was not noted. */
+  progressRoot(what: string): string {
+    return String(
+      this.#store.sql('SELECT root_hash FROM log_progress WHERE what = ?').get(what)?.['root_hash'] ?? '',
+    );
+  }
+
+  putProgress(what: string, entries: number, rootHash = ''): void {
     this.#store
-      .sql(
-        'INSERT INTO log_progress (what, entries) VALUES (?, ?) ON CONFLICT DO UPDATE SET entries = excluded.entries',
-      )
-      .run(what, entries);
+      .sql('REPLACE INTO log_progress (what, entries, root_hash) VALUES (?, ?, ?)')
+      .run(what, entries, rootHash);
+  }
+
+  /** The first entry that a start would read for any part of the state. */
+  leastProgress(): number {
+    return Number(this.#store.sql('SELECT min(entries) AS least FROM log_progress').get()?.['least'] ?? 0);
+  }
+
+  /** Every part of the state is to be held against the log again, from this entry on. */
+  rewindProgress(entries: number): void {
+    this.#store.sql("UPDATE log_progress SET entries = min(entries, ?), root_hash = ''").run(entries);
   }
 
   /** The newest tree that a log is known to have signed. Never goes back. `rootHash` in base64. */

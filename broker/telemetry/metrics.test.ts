@@ -40,7 +40,7 @@ const sources: MetricSources = {
       restarts: 1,
     },
   ],
-  log: () => ({ entries: 40, signed: 38, isWritable: true }),
+  log: () => ({ entries: 40, signed: 38, isWritable: true, pruned: 0, isRetentionStuck: false }),
   witnessing: () => ({ witnessedSize: 3, witnesses: [{ name: 'w', problem: 'away' }] }),
   isServing: () => true,
   sinks: () => [],
@@ -96,6 +96,8 @@ describe('the metrics', () => {
       lastmile_log_witnessed: 3,
       'lastmile_witness_problem{witness="w"}': 1,
       lastmile_log_writable: 1,
+      lastmile_log_pruned: 0,
+      lastmile_log_retention_stuck: 0,
       lastmile_serving: 1,
       'lastmile_request_duration_seconds_count{method="KeyUse.Sign"}': 1,
     });

@@ -20,7 +20,13 @@ export interface MetricSources {
   }>;
   readonly refusedHandshakes: () => Iterable<readonly [reason: string, count: number]>;
   readonly tokens: () => Iterable<TokenMetrics>;
-  readonly log: () => { readonly entries: number; readonly signed: number; readonly isWritable: boolean };
+  readonly log: () => {
+    readonly entries: number;
+    readonly signed: number;
+    readonly isWritable: boolean;
+    readonly pruned: number;
+    readonly isRetentionStuck: boolean;
+  };
   readonly witnessing: () => {
     readonly witnessedSize: number;
     readonly witnesses: readonly { readonly name: string; readonly problem: string }[];
@@ -205,6 +211,12 @@ export async function startMetrics({
       attributes: { witness: name },
     })),
   );
+  gauge('lastmile.log.pruned', 'Entries that retention has moved to the archive', () => [
+    { value: sources.log().pruned },
+  ]);
+  gauge('lastmile.log.retention.stuck', '1 while entries that are old enough cannot be archived', () => [
+    { value: Number(sources.log().isRetentionStuck) },
+  ]);
   gauge('lastmile.log.writable', '1 while entries can be written', () => [
     { value: Number(sources.log().isWritable) },
   ]);

@@ -520,6 +520,10 @@ export const RULES: Readonly<Record<string, Rule>> = {
       // What it has written in place is durable, as the broker's own files are.
       FILES,
       'broker/audit/tlog/',
+      // It checks, repairs and restores the files of a log while no broker runs.
+      'broker/audit/fsck/',
+      'broker/audit/retention/',
+      'broker/audit/write/',
       // It asks a copy of a log as the broker asks its own.
       ENTRY,
       'broker/audit/question/',

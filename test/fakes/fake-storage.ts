@@ -206,7 +206,7 @@ export class FakeStorage implements Storage {
   async syncDirectory(path: string): Promise<void> {
     await this.#hold();
     await this.#step('syncDirectory', path, () => {
-      const node = path === '.' ? this.#root : this.#find(path);
+      const node = this.#find(path);
       if (!(node instanceof Directory)) throw new StorageError('not-found', path);
       node.durable = new Map(node.entries);
     });
@@ -214,7 +214,7 @@ export class FakeStorage implements Storage {
 
   async list(path: string): Promise<string[]> {
     await this.#alive();
-    const node = path === '.' ? this.#root : this.#find(path);
+    const node = this.#find(path);
     return node instanceof Directory ? [...node.entries.keys()] : [];
   }
 
@@ -318,6 +318,7 @@ export class FakeStorage implements Storage {
   }
 
   #find(path: string): File | Directory | undefined {
+    if (path === '.') return this.#root;
     let node: File | Directory | undefined = this.#root;
     for (const name of path.split('/')) node = node instanceof Directory ? node.entries.get(name) : undefined;
     return node;

@@ -100,6 +100,7 @@ export interface ServeSettings {
   /** By default `serve` of that directory. */
   readonly args?: readonly string[];
   readonly program?: string;
+  readonly startLimitMs?: number;
   /** What it finds open from descriptor 3 on. */
   readonly inherited?: readonly ('ignore' | number)[] | undefined;
 }
@@ -112,7 +113,7 @@ export async function serveInstance(settings: ServeSettings): Promise<RunningIns
   });
   const output = collect(child);
   const closed = once(child, 'close') as Promise<[number | null]>;
-  const tooLate = setTimeout(() => child.kill('SIGKILL'), START_LIMIT_MS);
+  const tooLate = setTimeout(() => child.kill('SIGKILL'), settings.startLimitMs ?? START_LIMIT_MS);
   const ports = await Promise.race([
     servingPorts(child),
     closed.then(([code]) => {

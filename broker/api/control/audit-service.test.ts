@@ -103,6 +103,19 @@ it('a snapshot of the heads is read in pieces, on record, and by no role with a 
   expect(await failureOf(ask())).toMatchObject({ reason: 'POLICY_DENIED' });
 });
 
+it('the entries that retention keeps are read by no role with a scope', async () => {
+  fixture.policy = policyOf(
+    OPERATORS_POLICY.replace('[Admin.*, Audit.*]', '[Audit.*], scope: { trustDomains: [example.org] }'),
+  );
+  const request = codec<object, object>('lastmile.v1.ReadTileRequest').encode({ path: 'pruned' });
+  const answer = operatorHandlers(services).get('/lastmile.v1.Audit/ReadTile')!(
+    callerOf(ALICE),
+    callFor(),
+    request,
+  );
+  expect(await failureOf(answer)).toMatchObject({ reason: 'POLICY_DENIED' });
+});
+
 it('uses of a version are counted and listed within the scope of the role, on record', async () => {
   await fixture.create('app/k', 'ES256');
   const logged = new AuditLogFixture();

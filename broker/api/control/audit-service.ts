@@ -9,6 +9,7 @@ import { KEPT, type KeptEvidence } from '../../audit/evidence/kept-evidence.ts';
 import type { HeadsHistory } from '../../audit/heads/heads-history.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { parseSnapshotPath } from '../../audit/tlog/heads/snapshot.ts';
+import { PRUNED } from '../../audit/tlog/pruned.ts';
 import { Failure } from '../../failure/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { CountUsesRequest__Output } from '../../proto/gen/lastmile/v1/CountUsesRequest.ts';
@@ -143,7 +144,7 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
   serve<ReadTileRequest__Output>('Audit', 'ReadTile', async ({ path, offset, maxBytes }, permission) => {
     const snapshotSize = parseSnapshotPath(path);
     // Hashes may be public; entries and the names of subjects are for those who may see all of them.
-    const isPrivate = path.includes('entries') || snapshotSize !== undefined;
+    const isPrivate = path.includes('entries') || path === PRUNED || snapshotSize !== undefined;
     if (isPrivate && permission.decision.scope !== undefined) {
       throw new Failure(
         'POLICY_DENIED',

@@ -58,6 +58,7 @@ export async function recordRefusal(
 /** What a caller is told of anything that was thrown. */
 export function failureOf(error: unknown): Failure {
   if (!(error instanceof AuditError)) return asFailure(error);
+  if (error.reason === 'CONFLICT') return new Failure(error.reason, error.message, { cause: error });
   // Nothing was in the way of what was asked but a signature of the log's own key.
   if (error.reason === 'KEY_UNUSABLE' || error.reason === 'TOKEN_UNREACHABLE')
     return new Failure(error.reason, error.message, { metadata: { key_of: 'log' }, cause: error });

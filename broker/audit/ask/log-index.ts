@@ -28,7 +28,6 @@ const SCHEMA = `
  * Finds entries without reading all of them.
  *
  * Not a record: it may be deleted, and is built again from the log.
- * Being open, it is locked: two brokers cannot write the same log.
  */
 export class LogIndex {
   readonly search: SearchIndex;
@@ -79,18 +78,28 @@ export class LogIndex {
     for (const row of rows) {
       uses.add(row);
     }
+    this.#advance(last.leaf + 1, last.hash, uses.all());
+    this.search.add(rows);
+  }
+
+  /** Begins anew behind entries that are pruned. @param uses the sums of all of those */
+  beginAt(size: number, lastHash: string, uses: readonly VersionUse[]): void {
+    this.clear();
+    this.#advance(size, lastHash, uses);
+  }
+
+  #advance(size: number, lastHash: string, uses: readonly VersionUse[]): void {
     this.#db.exec('BEGIN');
     try {
-      for (const use of uses.all()) this.#putUse.run({ ...use });
-      this.#putState.run(last.leaf + 1, last.hash);
+      for (const use of uses) this.#putUse.run({ ...use });
+      this.#putState.run(size, lastHash);
       this.#db.exec('COMMIT');
     } catch (error) {
       this.#db.exec('ROLLBACK');
       throw error;
     }
-    this.#size = last.leaf + 1;
-    this.#lastHash = last.hash;
-    this.search.add(rows);
+    this.#size = size;
+    this.#lastHash = lastHash;
   }
 
   /** Forgets the sums, to be made again. Blocks stay: the entries are the same. */

@@ -2,14 +2,15 @@
 
 import { AuditError } from '../entry/entry.ts';
 import type { VersionUse, VersionUses } from '../entry/version-use.ts';
+import { type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
 import type { PublishSchedule } from '../publish/publish-schedule.ts';
 import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
 import type { LoggedEntry, Questions } from '../question/questions.ts';
 import { Search, type SearchOptions } from '../search/search.ts';
-import { TlogError } from '../tlog/hash.ts';
+import { encodeBase64, TlogError } from '../tlog/hash.ts';
 import { KEY_LIST_OPERATION, keyListIn } from '../tlog/key-list.ts';
-import { consistencyProof, inclusionProof } from '../tlog/proof.ts';
-import { MissingError } from '../tlog/published.ts';
+import { consistencyProof, inclusionProof, treeRoot } from '../tlog/proof.ts';
+import { MissingError, PrunedError } from '../tlog/published.ts';
 import { nodesFromTiles, type ReadNode, TILE_WIDTH } from '../tlog/tile.ts';
 import { formatTlogProof } from '../tlog/tlog-proof.ts';
 import { WITNESSED } from '../tlog/witness/cosignature.ts';
@@ -105,8 +106,9 @@ export class LogReader implements VersionUses {
   /** The entry's exact bytes; undefined when there is no such entry (yet). */
   async getEntry(leafIndex: number): Promise<Uint8Array | undefined> {
     if (!this.#has(leafIndex)) return undefined;
-    const unpublished = this.#publisher.unpublishedEntry(leafIndex);
-    if (unpublished !== undefined) return unpublished;
+    const inMemory =
+      this.#publisher.unpublishedEntry(leafIndex) ?? this.#publisher.pruned.current?.entries.get(leafIndex);
+    if (inMemory !== undefined) return inMemory;
     const bundle = await reading(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
     return bundle[leafIndex % TILE_WIDTH];
   }
@@ -185,9 +187,29 @@ export class LogReader implements VersionUses {
     return new Search(this.#index.search, durableEntries(this.#publisher), options);
   }
 
-  /** Durable entries from a leaf index on, oldest first. @throws when a bundle cannot be read */
-  read(fromLeaf: number): AsyncIterable<LoggedEntry> {
-    return readEntriesFrom(this.#publisher, fromLeaf);
+  /**
+   * Durable entries from a leaf index on, oldest first; pruned ones from the archive.
+   * @param onGap for who can do without those that the archive lacks: of them only what the log keeps for good is read
+   * @throws when a bundle cannot be read
+   */
+  read(fromLeaf: number, onGap?: () => void): AsyncIterable<LoggedEntry> {
+    return readEntriesFrom(this.#publisher, fromLeaf, onGap);
+  }
+
+  /** Root hash, base64, of the first `size` durable entries. */
+  async rootAt(size: number): Promise<string> {
+    if (size >= this.#publisher.treeSize) return this.unpublishedRoot(size);
+    return encodeBase64(await reading(treeRoot(size, this.nodes())));
+  }
+
+  /** Likewise, without a turn of the event loop, for a size that is at least the published one. */
+  unpublishedRoot(size: number): string {
+    return encodeBase64(this.#publisher.rootAhead(size));
+  }
+
+  /** Of the ciphertexts of a key's version, those whose entries are pruned; undefined: none. */
+  prunedCiphertexts(key: string, version: number): PrunedSums['ciphertexts'][string] | undefined {
+    return sumsOf(this.#publisher.pruned.current).ciphertexts[`${key}@${version}`];
   }
 
   /** The exact bytes of durable entries from this one on, as many as one read gives: for copying, which need not parse them. */
@@ -242,6 +264,12 @@ async function reading<T>(work: Promise<T>): Promise<T> {
 
 /** Absence, which may be a copy's or a disk's fault, is not called a change. */
 export function missingFrom(cause: MissingError): AuditError {
+  if (cause instanceof PrunedError)
+    return new AuditError(
+      'CONFLICT',
+      `${cause.message}, and the broker's archive does not have what is needed of them`,
+      cause,
+    );
   return new AuditError(
     'AUDIT_INCONSISTENT',
     `the audit log lacks something: ${cause.message}: bring it back from a copy`,

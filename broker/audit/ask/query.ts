@@ -4,7 +4,9 @@ import { type Entry, parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';
 import type { Filter } from '../question/filter.ts';
 import type { LoggedEntry } from '../question/questions.ts';
-import { type EntrySource, keptOf } from '../search/search-index.ts';
+import type { EntrySource } from '../search/search-index.ts';
+import { keptOf } from '../tlog/pruned.ts';
+import { PrunedError } from '../tlog/published.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
 
 export interface EntryFilter extends Filter {
@@ -40,14 +42,22 @@ export function durableEntries(publisher: Publisher): EntrySource {
 }
 
 /** Durable entries from a leaf index on, oldest first, up to those that were durable when it was called. */
-export async function* readEntriesFrom(publisher: Publisher, fromLeaf: number): AsyncGenerator<LoggedEntry> {
+export async function* readEntriesFrom(
+  publisher: Publisher,
+  fromLeaf: number,
+  onGap?: () => void,
+): AsyncGenerator<LoggedEntry> {
   const tail = publisher.unpublishedEntries();
   for (let leaf = fromLeaf; leaf < tail.firstLeaf; ) {
     const bundle = Math.floor(leaf / TILE_WIDTH);
-    const entries = await publisher.readEntries(bundle);
+    const entries = await publisher.readEntries(bundle).catch((error: unknown) => {
+      if (onGap === undefined || !(error instanceof PrunedError)) throw error;
+      onGap();
+      return keptOf(publisher.pruned.current, bundle)!;
+    });
     for (; leaf < Math.min(tail.firstLeaf, bundle * TILE_WIDTH + entries.length); leaf++) {
-      const bytes = entries[leaf % TILE_WIDTH]!;
-      yield { leafIndex: leaf, bytes, entry: parseEntry(bytes) };
+      const bytes = entries[leaf % TILE_WIDTH];
+      if (bytes !== undefined) yield { leafIndex: leaf, bytes, entry: parseEntry(bytes) };
     }
     if (leaf < tail.firstLeaf && leaf < (bundle + 1) * TILE_WIDTH)
       throw new Error(`entry ${leaf} is missing from its bundle`);

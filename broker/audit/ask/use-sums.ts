@@ -9,6 +9,15 @@ export class UseSums {
   /** By key. Every entry of a use passes here, so a key's few sums are searched rather than named by a string made for each. */
   readonly #sums = new Map<string, Sum[]>();
 
+  /** @param earlier sums that it goes on from */
+  constructor(earlier: readonly VersionUse[] = []) {
+    for (const [key, sums] of Map.groupBy(earlier, (sum) => sum.key))
+      this.#sums.set(
+        key,
+        sums.map((sum) => ({ ...sum })),
+      );
+  }
+
   add({ key, operation, time, use }: EntryRow): void {
     if (key === undefined || use === undefined) return;
     const { version, generation, expiresAt } = use;

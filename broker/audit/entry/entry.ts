@@ -119,6 +119,8 @@ export interface Appended {
 type AuditReason =
   | 'AUDIT_UNAVAILABLE'
   | 'AUDIT_INCONSISTENT'
+  /** Nothing is wrong: retention has taken away the entries that were asked for. */
+  | 'CONFLICT'
   /** Entries are written, key use goes on, and nothing signs them: the log has no key, or none that signs. */
   | 'KEY_UNUSABLE'
   /** The same, because the token with its key cannot be reached now. */

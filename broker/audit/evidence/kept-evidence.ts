@@ -9,8 +9,8 @@ import { AuditError, type AuditLog } from '../entry/entry.ts';
 import type { Entry } from '../entry/entry-format.ts';
 import { type AppendFile, readIfPresent, type Storage } from '../write/storage.ts';
 
-const DIRECTORY = 'evidence';
-const FILE_NAME = /^evidence\/[0-9a-f-]+$/;
+export const EVIDENCE = 'evidence';
+export const EVIDENCE_FILE: RegExp = /^evidence\/[0-9a-f-]+$/;
 /** A file is read whole to find one line. */
 const FILE_BYTES = 4 << 20;
 /** Digests that are known to be kept. One that is shown again after so many others, or after a restart, is written again. */
@@ -25,6 +25,8 @@ export class KeptEvidence {
   readonly #kept = new Map<string, Promise<void>>();
   readonly #append = groupCommit((lines: readonly string[]) => this.#write(lines));
   #open: { readonly path: string; readonly file: AppendFile; bytes: number } | undefined;
+  /** UTC. Retention goes by days: each has files and entries of its own, also for evidence that was shown before. */
+  #day = today();
 
   constructor(storage: Storage, audit: Pick<AuditLog, 'append'>) {
     this.#storage = storage;
@@ -34,6 +36,10 @@ export class KeptEvidence {
   /** Resolves when the bytes and their entry are durable. @throws AuditError */
   keep(workload: string, kind: string, bytes: Uint8Array): Promise<void> {
     const digest = hash('sha256', bytes);
+    if (this.#day !== today()) {
+      this.#day = today();
+      this.#kept.clear();
+    }
     let kept = this.#kept.get(digest);
     if (kept === undefined) {
       if (this.#kept.size >= REMEMBERED)
@@ -47,7 +53,7 @@ export class KeptEvidence {
   /** The bytes that an entry `evidence` tells of. @throws AuditError when they are gone or changed */
   async read({ credential: digest, detail }: Entry): Promise<Buffer> {
     const path = String(detail?.['file']);
-    const file = FILE_NAME.test(path) ? await readIfPresent(this.#storage, path) : undefined;
+    const file = EVIDENCE_FILE.test(path) ? await readIfPresent(this.#storage, path) : undefined;
     const line = Buffer.from(file ?? [])
       .toString('latin1')
       .split('\n')
@@ -85,11 +91,12 @@ export class KeptEvidence {
 
   async #write(lines: readonly string[]): Promise<readonly string[]> {
     try {
+      if (this.#open?.path.includes(`/${this.#day}`) === false) await this.close();
       if (this.#open === undefined) {
-        const path = `${DIRECTORY}/${new Date().toISOString().slice(0, 10)}-${randomBytes(8).toString('hex')}`;
-        await this.#storage.makeDirectory(DIRECTORY);
+        const path = `${EVIDENCE}/${this.#day}-${randomBytes(8).toString('hex')}`;
+        await this.#storage.makeDirectory(EVIDENCE);
         this.#open = { path, file: await this.#storage.create(path), bytes: 0 };
-        for (const directory of ['.', DIRECTORY]) await this.#storage.syncDirectory(directory);
+        for (const directory of ['.', EVIDENCE]) await this.#storage.syncDirectory(directory);
       }
       const open = this.#open;
       const bytes = Buffer.from(lines.join(''));
@@ -105,4 +112,8 @@ export class KeptEvidence {
       throw new AuditError('AUDIT_UNAVAILABLE', `evidence cannot be kept: ${String(cause)}`, cause);
     }
   }
+}
+
+function today(): string {
+  return new Date().toISOString().slice(0, 10);
 }

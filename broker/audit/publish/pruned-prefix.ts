@@ -29,12 +29,12 @@ export class PrunedPrefix {
   }
 }
 
-function bundlePath(index: number): string {
+export function bundlePath(index: number): string {
   return tilePath({ level: 'entries', index, width: TILE_WIDTH });
 }
 
 /** @throws TlogError about `name` unless these are the entries of that tile of leaf hashes */
-function requireBundleOf(leaves: Uint8Array, bundle: Uint8Array, name: string): void {
+export function requireBundleOf(leaves: Uint8Array, bundle: Uint8Array, name: string): void {
   if (!equalHashes(Buffer.concat(splitBundle(bundle).map(leafHash)), leaves))
     throw new TlogError(`${name} does not hold the entries that were logged`);
 }

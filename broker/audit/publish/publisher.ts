@@ -148,6 +148,15 @@ export class Publisher {
     this.#signers = signers;
   }
 
+  /** Root hash that the tree will have at a size between `treeSize` and `durableSize`. */
+  rootAhead(size: number): Uint8Array {
+    const edge = this.#edge.clone();
+    for (const { rows } of this.#waiting)
+      for (const { leaf, hash } of rows)
+        if (leaf < size) edge.append(Buffer.from(hash, 'base64url'), () => undefined);
+    return edge.root();
+  }
+
   /** Durable entries, in order. */
   add(batch: Batch): void {
     this.#waiting.push(batch);

@@ -4,11 +4,11 @@ import { DatabaseSync } from 'node:sqlite';
 import type { OwnDatabase } from '../../files/own-database.ts';
 import { openPrivateDatabase } from '../../files/private-database.ts';
 import { treeRoot } from '../tlog/proof.ts';
-import { readPruned } from '../tlog/pruned.ts';
+import { keptOf, readPruned } from '../tlog/pruned.ts';
 import { type PublishedLog, requireTile } from '../tlog/published.ts';
 import { nodesFromTiles, splitBundle, tileWidth } from '../tlog/tile.ts';
 import { BlockStore, INDEX_FORMAT } from './block-store.ts';
-import { type EntrySource, keptOf, SearchIndex } from './search-index.ts';
+import { type EntrySource, SearchIndex } from './search-index.ts';
 
 /** `LMcx`: not the index of a broker, which is refused here. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d6378, tables: ['indexed_tree'] };

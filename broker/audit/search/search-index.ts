@@ -4,7 +4,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { EntryDraft } from '../entry/entry.ts';
 import { type Entry, parseEntry } from '../entry/entry-format.ts';
 import { TlogError } from '../tlog/hash.ts';
-import type { Pruned } from '../tlog/pruned.ts';
 import { MissingError } from '../tlog/published.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
 import { BLOCK_ROWS, type Block, BlockBuilder } from './block.ts';
@@ -17,12 +16,6 @@ export interface EntrySource {
   prunedBefore(): number;
   /** By position in that entry bundle, up to `size()`; undefined where one was pruned. @throws TlogError */
   readBundle(index: number): Promise<readonly (Uint8Array | undefined)[]>;
-}
-
-/** What is kept for good of a pruned entry bundle; undefined when that bundle is not pruned. */
-export function keptOf(pruned: Pruned | undefined, index: number): (Uint8Array | undefined)[] | undefined {
-  if (pruned === undefined || index * TILE_WIDTH >= pruned.size) return undefined;
-  return Array.from({ length: TILE_WIDTH }, (_, i) => pruned.entries.get(index * TILE_WIDTH + i));
 }
 
 /** @throws TlogError */

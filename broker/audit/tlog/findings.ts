@@ -16,6 +16,9 @@ const SEVERITIES = {
   heads: 'problem',
   tile: 'problem',
   root: 'problem',
+  'pruned-file': 'problem',
+  file: 'problem',
+  'missing-file': 'missing',
   'missing-entries': 'missing',
   'missing-tile': 'missing',
   'missing-checkpoint': 'missing',
@@ -23,6 +26,8 @@ const SEVERITIES = {
   'unchecked-heads': 'notice',
   unsigned: 'notice',
   'retired-key': 'notice',
+  pruned: 'notice',
+  'file-notice': 'notice',
   clock: 'notice',
   unwitnessed: 'notice',
 } as const;

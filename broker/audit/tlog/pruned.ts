@@ -2,8 +2,8 @@
 
 import { hash } from 'node:crypto';
 import { parseCount, TlogError } from './hash.ts';
-import type { PublishedLog } from './published.ts';
-import { TILE_WIDTH } from './tile.ts';
+import { type PublishedLog, requireTile } from './published.ts';
+import { splitBundle, TILE_WIDTH } from './tile.ts';
 
 export const PRUNED = 'pruned';
 export const PRUNE_OPERATION = 'log.prune';
@@ -59,6 +59,18 @@ export function parsePruned(bytes: Uint8Array): Pruned {
 export async function readPruned({ read }: Pick<PublishedLog, 'read'>): Promise<Pruned | undefined> {
   const bytes = await read(PRUNED);
   return bytes && parsePruned(bytes);
+}
+
+/** What is kept for good of a pruned entry bundle; undefined when that bundle is not pruned. */
+export function keptOf(pruned: Pruned | undefined, index: number): (Uint8Array | undefined)[] | undefined {
+  if (pruned === undefined || index * TILE_WIDTH >= pruned.size) return undefined;
+  return Array.from({ length: TILE_WIDTH }, (_, i) => pruned.entries.get(index * TILE_WIDTH + i));
+}
+
+/** The entry at `recordedAt`, as the files have it. @throws TlogError */
+export async function recordOf({ recordedAt }: Pruned, log: PublishedLog): Promise<Uint8Array> {
+  const [index, width] = [Math.floor(recordedAt / TILE_WIDTH), (recordedAt % TILE_WIDTH) + 1];
+  return splitBundle(await requireTile(log, { level: 'entries', index, width })).at(-1)!;
 }
 
 /** @param entry the one at `recordedAt` @throws TlogError unless it is the log's own record of exactly this file */

@@ -56,6 +56,14 @@ export class StorageError extends Error {
   }
 }
 
+/** The same files, as verifiers read them. */
+export function filesIn(storage: Storage): {
+  readonly read: (path: string) => Promise<Uint8Array | undefined>;
+  readonly list: Storage['list'];
+} {
+  return { read: (path) => readIfPresent(storage, path), list: (path) => storage.list(path) };
+}
+
 /** The file's bytes, or undefined when there is none. */
 export async function readIfPresent(storage: Storage, path: string): Promise<Uint8Array | undefined> {
   try {

@@ -70,7 +70,7 @@ export async function removeIncoming(storage: Storage): Promise<void> {
     if (/^\d+$/.test(name)) await storage.remove(`${INCOMING}/${name}`);
 }
 
-function parentOf(path: string): string {
+export function parentOf(path: string): string {
   const at = path.lastIndexOf('/');
   return at < 0 ? '.' : path.slice(0, at);
 }

@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path';
 import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { parseNote } from '../../audit/tlog/note.ts';
+import { readPruned } from '../../audit/tlog/pruned.ts';
 import {
   MissingError,
   type PublishedLog,
@@ -137,7 +138,13 @@ async function* readSince(log: ReadableEntries, since: string): AsyncGenerator<u
   const bundle = (index: number): Promise<readonly unknown[]> =>
     index === bundles - 1 ? Promise.resolve(last) : readBundle(log, index, TILE_WIDTH);
   const reading: Promise<readonly unknown[]>[] = [];
-  let next = await firstBundle(bundle, bundles, since);
+  const oldest = ((await readPruned(log))?.size ?? 0) / TILE_WIDTH;
+  const begins = oldest === 0 ? '' : timeOf((await bundle(oldest))[0]);
+  if (since < begins)
+    throw new CliError(EXIT.incomplete, `entries before ${begins} are pruned`, {
+      advice: 'give a later --since, or restore them into a copy of the log',
+    });
+  let next = await firstBundle(bundle, oldest, bundles, since);
   try {
     while (next < bundles || reading.length > 0) {
       while (next < bundles && reading.length < AHEAD) reading.push(bundle(next++));
@@ -161,11 +168,12 @@ async function newest(
 
 async function firstBundle(
   bundle: (index: number) => Promise<readonly unknown[]>,
+  oldest: number,
   bundles: number,
   since: string,
 ): Promise<number> {
   // The last bundle whose first entry is older, so that the wanted entries begin in it or after it.
-  let low = 0;
+  let low = oldest;
   let high = bundles;
   while (high - low > 1) {
     const middle = Math.floor((low + high) / 2);

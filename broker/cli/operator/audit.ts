@@ -23,6 +23,9 @@ import { addAuditTail } from '../audit/query/tail.ts';
 import { addAuditReconcile } from '../audit/reconcile/reconcile.ts';
 import { addAccessReview } from '../audit/review/access-review.ts';
 import { addRelint } from '../audit/review/relint.ts';
+import { addAuditFsck } from '../audit/storage/fsck.ts';
+import { withReceipt } from '../audit/storage/held-entry.ts';
+import { addAuditRestore } from '../audit/storage/restore.ts';
 import { count } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { namedVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
@@ -37,6 +40,7 @@ import { addAuditVerifierKey } from './audit-verifier-key.ts';
 import { addAuditVerify } from './audit-verify.ts';
 
 interface ShowFlags extends ConnectionFlags, TrustFlags {
+  readonly entry?: string;
   readonly receipt?: string;
   readonly policy?: string;
 }
@@ -70,6 +74,8 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditVerifierKey(audit, context);
   addAuditReconcile(audit, context);
   addAuditRotateKey(audit, context);
+  addAuditFsck(audit, context);
+  addAuditRestore(audit, context);
   addAuditAccept(audit, context);
 }
 
@@ -95,6 +101,7 @@ function addShow(audit: Command, context: CliContext): void {
       'One entry, after checking its inclusion in the signed checkpoint, and the approvals that it used: their signatures, by people who were enrolled, over an act that is what was done. Exit code 4 when that does not hold, or cannot be checked whole.',
     )
     .argument('<leaf>', 'index of the entry', count)
+    .option('--entry <file>', 'its exact bytes, kept elsewhere: proves an entry that the broker has pruned')
     .option('--receipt <file>', 'write the receipt (c2sp.org/tlog-proof@v1) here')
     .addOption(
       verifierKeyOption("the log's key, or @FILE, from somebody you trust; default: as the broker names it"),
@@ -112,7 +119,10 @@ function addShow(audit: Command, context: CliContext): void {
       const shown = await atControl(context, flags, async (client) => {
         const verifierKeys = given ?? namedVerifierKeys(await client.audit('GetCheckpoint', {}));
         const read = async (leaf: number): Promise<ProvenEntry> => {
-          const { entry: logged, receipt } = await client.audit('GetEntry', { leafIndex: leaf });
+          const { entry: logged, receipt } =
+            flags.entry !== undefined && leaf === leafIndex
+              ? await withReceipt(context, client, flags.entry, leaf)
+              : await client.audit('GetEntry', { leafIndex: leaf });
           if (!logged) throw new CliError(EXIT.failed, `the log has no entry ${leaf}`);
           const treeSize = checkReceipt(receipt, leafHash(logged.entry), leaf, verifierKeys);
           return {

@@ -5,6 +5,11 @@ import type { KeyVersion } from '../key-catalog.ts';
 
 /** The log, asked newest first. */
 export interface LoggedUses {
+  /** Those whose entries retention has taken away; undefined: none. */
+  prunedCiphertexts?(
+    key: string,
+    version: number,
+  ): { readonly count: number; readonly lastAt: string } | undefined;
   queryPage(
     filter: {
       readonly key: string;
@@ -30,7 +35,7 @@ export interface Outstanding {
 }
 
 interface OutstandingOfWorkload {
-  /** SPIFFE ID; empty: all beyond the first thousand of them. */
+  /** SPIFFE ID; empty: all beyond the first thousand of them; `(pruned entries)`: nobody knows any more. */
   readonly workload: string;
   readonly ciphertexts: number;
   /** RFC 3339: when the last of these was made. */
@@ -51,7 +56,8 @@ const MAX_HELD = 262_144;
  */
 export async function outstandingOf(
   log: LoggedUses,
-  version: Pick<KeyVersion, 'name' | 'version' | 'purpose'>,
+  version: Pick<KeyVersion, 'name' | 'version' | 'purpose'> &
+    Partial<Pick<KeyVersion, 'spec' | 'provenance'>>,
   signal: AbortSignal,
   maxHeld: number = MAX_HELD,
 ): Promise<Outstanding> {
@@ -63,7 +69,15 @@ export async function outstandingOf(
       isWhole = await countShare(log, version, signal, count, maxHeld, (digest) => {
         return Buffer.from(digest, 'base64url').readUInt32BE() % shares === share;
       });
-    if (isWhole) return count.result();
+    if (!isWhole) continue;
+    const pruned = log.prunedCiphertexts?.(version.name, version.version);
+    // Where all its ciphertexts were made here, one that was encrypted anew without an entry of its making is a pruned one.
+    const { spec, provenance } = version;
+    const isAllSeen =
+      spec !== undefined && provenance !== undefined && unseenOf({ ...version, spec, provenance }) === '';
+    if (pruned !== undefined)
+      count.addPruned(pruned.count - (isAllSeen ? count.movedOfUnknownMaking : 0), pruned.lastAt);
+    return count.result();
   }
 }
 
@@ -77,7 +91,7 @@ async function countShare(
   isInShare: (digest: string) => boolean,
 ): Promise<boolean> {
   // Newest first: what was encrypted anew is known before the entry that tells of its making.
-  const moved = new Set<string>();
+  const moved = new Map<string, 'making seen' | 'making not seen'>();
   let before: number | undefined;
   do {
     const page = await log.queryPage(
@@ -93,27 +107,35 @@ async function countShare(
     );
     for (const { entry } of page.entries) {
       const made = entry.output?.sha256;
-      if (entry.version === version && made !== undefined && isInShare(made) && !moved.has(made))
-        count.add(entry);
+      if (entry.version === version && made !== undefined && isInShare(made)) {
+        if (moved.has(made)) moved.set(made, 'making seen');
+        else count.add(entry);
+      }
       const opened = entry.input?.sha256;
       const isAnew = entry.operation === 're-encrypt' && made !== undefined;
       if (!isAnew || opened === undefined || entry.inputs?.['pinned'] !== version || !isInShare(opened))
         continue;
-      moved.add(opened);
+      if (!moved.has(opened)) moved.set(opened, 'making not seen');
       if (moved.size > maxHeld) return false;
     }
     before = page.continueBefore;
   } while (before !== undefined);
+  for (const making of moved.values()) if (making === 'making not seen') count.movedOfUnknownMaking++;
   return true;
 }
 
 class Count {
+  movedOfUnknownMaking = 0;
   readonly #byWorkload = new Map<string, { ciphertexts: number; lastAt: string }>();
 
   add({ subject, time }: Entry): void {
     const workload = this.#byWorkload.has(subject) || this.#byWorkload.size < MAX_WORKLOADS ? subject : '';
     const { ciphertexts, lastAt } = this.#byWorkload.get(workload) ?? { ciphertexts: 0, lastAt: '' };
     this.#byWorkload.set(workload, { ciphertexts: ciphertexts + 1, lastAt: time > lastAt ? time : lastAt });
+  }
+
+  addPruned(ciphertexts: number, lastAt: string): void {
+    if (ciphertexts > 0) this.#byWorkload.set('(pruned entries)', { ciphertexts, lastAt });
   }
 
   result(): Outstanding {
@@ -126,7 +148,12 @@ class Count {
 }
 
 /** Why there may be more that this log does not know, in words; empty: all there is was made through this broker. */
-export function unseenOf({ purpose, spec, provenance, name }: KeyVersion): string {
+export function unseenOf({
+  purpose,
+  spec,
+  provenance,
+  name,
+}: Pick<KeyVersion, 'purpose' | 'spec' | 'provenance' | 'name'>): string {
   if (purpose !== 'encrypt') return '';
   if (spec.type === 'rsa') return `whoever has the public half of ${name} encrypts without asking`;
   return provenance === 'bound' || provenance === 'imported' ? `${name} was used elsewhere before` : '';

@@ -172,6 +172,7 @@ class Log:
     def __init__(self, directory):
         self.directory = directory
         self.tiles = {}
+        self.pruned = 0
 
     def file(self, name):
         path = self.directory / name
@@ -230,10 +231,38 @@ class Log:
         return path[::-1]
 
     def entries(self, size):
+        """Leaf index, leaf hash and bytes of each entry; no bytes where retention took them (broker/audit/retention)."""
+        kept = self.read_pruned(size)
         for index in range((size + TILE - 1) // TILE):
-            width = min(TILE, size - index * TILE)
-            for at, entry in enumerate(self.tile("entries", index, width)[:width]):
-                yield index * TILE + at, entry
+            first, width = index * TILE, min(TILE, size - index * TILE)
+            if first < self.pruned:
+                for leaf, leaf_hash in enumerate(self.tile(0, index, TILE), first):
+                    entry = kept.get(leaf, b"")
+                    yield leaf, sha256(b"\0", entry) if entry else leaf_hash, entry
+                continue
+            for leaf, entry in enumerate(self.tile("entries", index, width)[:width], first):
+                yield leaf, sha256(b"\0", entry), entry
+
+    def read_pruned(self, size):
+        """The entries that retention has kept, by leaf index, if the log has that on record."""
+        data = self.file("pruned")
+        if data is None:
+            return {}
+        try:
+            end, at, body = re.fullmatch(rb"lastmile-pruned-v1 (\d+) (\d+)\n(.*)", data, re.DOTALL).groups()
+            kept = {json.loads(line)["leaf"]: line for line in body.split(b"\n")[1:-1]}
+        except (AttributeError, ValueError, KeyError, TypeError) as error:
+            raise Unproven(4, "the file pruned is malformed") from error
+        self.pruned = int(end)
+        if self.pruned % TILE or not self.pruned <= int(at) < size:
+            raise Unproven(4, "the file pruned does not rest on an entry that the checkpoint covers")
+        index, position = divmod(int(at), TILE)
+        fields = json.loads(self.tile("entries", index, min(TILE, size - index * TILE))[position])
+        detail = fields.get("detail", {})
+        said = fields["subject"], fields["operation"], detail.get("size"), detail.get("sha256")
+        if said != ("lastmile", "log.prune", self.pruned, sha256(body).hex()):
+            raise Unproven(4, f"the file pruned is not the one that entry {int(at)} records")
+        return kept
 
 
 def bundle(data, path):
@@ -346,8 +375,8 @@ def all_of(leaf_hashes):
 def find(log, size, wanted):
     """Entries whose output is one of the wanted digests, the hashes of all entries, and the key lists."""
     marks, found, leaf_hashes, lists = [mark.encode() for mark in [*wanted, "log.key-list"]], [], [], []
-    for leaf, entry in log.entries(size):
-        leaf_hashes.append(sha256(b"\0", entry))
+    for leaf, leaf_hash, entry in log.entries(size):
+        leaf_hashes.append(leaf_hash)
         if not any(mark in entry for mark in marks):
             continue
         fields = json.loads(entry)
@@ -380,21 +409,22 @@ def prove(options):
     wanted = {digest: content for signature, content in signed for digest in digests(signature)}
     try:
         found, leaf_hashes, lists = find(log, size, wanted)
+        if all_of(leaf_hashes) != root:
+            hashes = ", or the hashes of the pruned ones in tile/0 are not" if log.pruned else ""
+            raise Unproven(4, f"the entries are not those that the checkpoint signed{hashes}")
         keys = follow(keys, lists, origin, leaf_hashes)
     except (ValueError, KeyError, TypeError) as error:
         raise Unproven(4, f"an entry cannot be read: {error}") from error
     if not is_signed(note, keys, origin, "the checkpoint"):
         raise Unproven(4, "none of the verifier keys signed the checkpoint" + (", or it was retired" if lists else ""))
-    if lists and all_of(leaf_hashes) != root:
-        raise Unproven(4, "the entries are not those that the checkpoint signed")
     if not found:
-        if all_of(leaf_hashes) != root:
-            raise Unproven(4, "the entries are not those that the checkpoint signed")
+        if log.pruned:
+            raise Unproven(5, f"no entry from {log.pruned} on is of this signature; those before are pruned")
         raise Unproven(1, f"no entry among the first {size} of {origin} is of this signature")
     leaf, entry, fields = found[0]
     path = log.inclusion(leaf, size)
     if root_of(leaf_hashes[leaf], leaf, size, path) != root:
-        raise Unproven(4, f"entry {leaf} is not in the tree that the checkpoint signed")
+        raise Unproven(4, f"entry {leaf} is not in the tree that the checkpoint signed, by the hashes in tile/")
     content = options.message.read_bytes() if options.message else wanted[fields["output"]["sha256"]]
     if content is not None and not is_of(fields, content):
         raise Unproven(1, f"entry {leaf} is of this signature, and of another content than this")

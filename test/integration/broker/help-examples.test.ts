@@ -24,6 +24,8 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'audit evidence': 'needs a workload that has attested',
   'audit monitor': 'does not end',
   'audit origins': 'needs the logs of two brokers',
+  'audit fsck': 'needs an archive',
+  'audit restore': 'needs an archive',
   'audit accept': 'needs a log that was cut, and no broker',
   'approvals watch': 'does not end',
   'approvals accept-state': 'needs a state that the log contradicts',

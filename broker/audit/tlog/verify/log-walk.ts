@@ -5,8 +5,9 @@ import type { Findings } from '../findings.ts';
 import { equalHashes, leafHash, TlogError } from '../hash.ts';
 import { Chains, readFields } from '../heads/chains.ts';
 import { snapshotPath } from '../heads/snapshot.ts';
+import { PRUNED, type Pruned, requireOnRecord } from '../pruned.ts';
 import { type PublishedLog, readTile } from '../published.ts';
-import { splitBundle, splitTile, tilePath, tileWidth } from '../tile.ts';
+import { splitBundle, splitTile, TILE_WIDTH, tilePath, tileWidth } from '../tile.ts';
 import { type HashTile, TreeEdge } from '../tree-edge.ts';
 
 /** A tree that somebody says the log has as its beginning. */
@@ -18,10 +19,19 @@ export interface Held {
   isRefuted?: true;
 }
 
+/** The files of a log, and what a check of the files themselves adds to a walk. */
+export interface WalkedLog extends PublishedLog {
+  /** A pruned entry bundle. Where there is one, its tile of hashes is derived again instead of believed. */
+  readonly readArchived?: ((index: number) => Promise<Uint8Array | undefined>) | undefined;
+  /** Called with each tile as the entries make it, and whether the log has it so. */
+  readonly onTile?: ((tile: HashTile, isPublished: boolean) => Promise<void>) | undefined;
+}
+
 /** One way through the log, from its first entry to its last. */
 export class LogWalk {
   entries = 0;
-  readonly #log: PublishedLog;
+  readonly #log: WalkedLog;
+  readonly #pruned: Pruned | undefined;
   readonly #findings: Findings;
   readonly #held: readonly Held[];
   readonly #treeSize: number;
@@ -32,7 +42,8 @@ export class LogWalk {
   #lastTime = '';
 
   constructor(options: {
-    readonly log: PublishedLog;
+    readonly log: WalkedLog;
+    readonly pruned: Pruned | undefined;
     readonly findings: Findings;
     /** What the log has to have as its beginning. */
     readonly held: readonly Held[];
@@ -41,6 +52,7 @@ export class LogWalk {
     readonly onEntry: ((leafIndex: number, entry: Uint8Array) => void) | undefined;
   }) {
     this.#log = options.log;
+    this.#pruned = options.pruned;
     this.#findings = options.findings;
     this.#held = options.held;
     this.#treeSize = options.treeSize;
@@ -68,7 +80,8 @@ export class LogWalk {
     this.#compare();
     let isWhole = true;
     for (let bundle = 0; isWhole && this.size < treeSize; bundle++) {
-      isWhole = await this.#bundle(bundle, sizes);
+      const isPruned = this.size < (this.#pruned?.size ?? 0);
+      isWhole = await (isPruned ? this.#prunedBundle(bundle) : this.#bundle(bundle, sizes));
       for (const tile of this.#full.splice(0)) await this.#checkTile(tile);
     }
     if (this.size < treeSize && !isWhole)
@@ -105,9 +118,52 @@ export class LogWalk {
     return true;
   }
 
+  /** Goes by its hashes, and holds the entries that were kept of it against them. @returns as `#bundle` */
+  async #prunedBundle(index: number): Promise<boolean> {
+    const name = { level: 0, index, width: TILE_WIDTH };
+    const archived = await this.#log.readArchived?.(index);
+    const leaves =
+      archived === undefined
+        ? await readTile(this.#log, name)
+        : Buffer.concat(splitBundle(archived).map(leafHash));
+    if (leaves === undefined) {
+      this.#findings.add('missing-tile', `${tilePath(name)} is missing`);
+      return false;
+    }
+    for (const hash of splitTile(leaves, TILE_WIDTH)) {
+      const kept = this.#pruned?.entries.get(this.size);
+      if (kept !== undefined && equalHashes(leafHash(kept), hash)) this.#onEntry?.(this.size, kept);
+      else if (kept !== undefined)
+        this.#findings.add(
+          'pruned-file',
+          `the file ${PRUNED} has another entry than ${tilePath(name)}`,
+          this.size,
+        );
+      this.#append(hash);
+    }
+    this.#chains.passOver(this.size);
+    return true;
+  }
+
+  #checkRecord(pruned: Pruned, entry: Uint8Array): void {
+    try {
+      requireOnRecord(pruned, entry);
+      this.#findings.add(
+        'pruned',
+        `entries before ${pruned.size} were pruned, on record: their hashes are checked, their contents are not`,
+        this.size,
+      );
+    } catch (error) {
+      if (!(error instanceof TlogError)) throw error;
+      this.#findings.add('pruned-file', error.message);
+    }
+  }
+
   /** Where entries begin again, a pruned log has a snapshot of the heads. */
   async #resume(): Promise<void> {
     const snapshot = await this.#log.read(snapshotPath(this.size));
+    if (snapshot === undefined && this.size === this.#pruned?.size)
+      this.#findings.add('missing-file', `${snapshotPath(this.size)} is missing`);
     try {
       if (snapshot !== undefined) this.#chains.resume(this.size, snapshot);
     } catch (error) {
@@ -135,6 +191,7 @@ export class LogWalk {
         this.#findings.add('clock', `the clock went back from ${this.#lastTime} to ${time}`, leafIndex);
       this.#lastTime = time;
     }
+    if (leafIndex === this.#pruned?.recordedAt) this.#checkRecord(this.#pruned, bytes);
     this.entries++;
     this.#onEntry?.(leafIndex, bytes);
     this.#append(hash);
@@ -157,8 +214,10 @@ export class LogWalk {
 
   async #checkTile(tile: HashTile): Promise<void> {
     const published = await this.#published(tile);
+    const isPublished = published instanceof Uint8Array && equalHashes(published, tile.bytes);
+    await this.#log.onTile?.(tile, isPublished);
     if (published === undefined) this.#findings.add('missing-tile', `${tilePath(tile)} is missing`);
-    else if (published !== 'malformed' && !equalHashes(published, tile.bytes))
+    else if (published !== 'malformed' && !isPublished)
       this.#findings.add('tile', `${tilePath(tile)} is not what its entries make`);
   }
 

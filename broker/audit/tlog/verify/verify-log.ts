@@ -6,14 +6,15 @@ import { encodeBase64, equalHashes, TlogError } from '../hash.ts';
 import { keyListIn, namesAny, TrustedKeys } from '../key-list.ts';
 import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey } from '../note.ts';
 import { treeRoot } from '../proof.ts';
+import { PRUNED, parsePruned } from '../pruned.ts';
 import { MissingError, type PublishedLog, requireTile } from '../published.ts';
 import { ReconciliationSummary } from '../reconciled/summary.ts';
 import { nodesFromTiles, tileWidth } from '../tile.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
-import { type Held, LogWalk } from './log-walk.ts';
+import { type Held, LogWalk, type WalkedLog } from './log-walk.ts';
 import { readWitnessedTree, reportWitnessedTree, type WitnessReport } from './witnessed-tree.ts';
 
-export interface VerifyLogOptions extends PublishedLog {
+export interface VerifyLogOptions extends WalkedLog {
   /**
    * C2SP vkeys of the log, from which its key lists are followed. Without any, signatures prove nothing, and the report says so.
    */
@@ -45,6 +46,10 @@ export type Verdict = 'sound' | 'incomplete' | 'changed';
 
 export interface LogReport extends WitnessReport {
   readonly origin: string;
+  /** Published entries, pruned ones included. */
+  readonly treeSize: number;
+  /** Of entries before this leaf index the hashes alone were checked. */
+  readonly prunedBefore: number;
   /** Entries read and checked. */
   readonly entries: number;
   /** Subjects whose chains were checked. */
@@ -83,13 +88,24 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const findings = new Findings();
   const keys = parseKeys(verifierKeys, findings);
   const earlier = parseKeys(earlierKeys, findings);
+  const prunedFile = await log.read(PRUNED);
+  let pruned = prunedFile && attempt(findings, 'pruned-file', 'retention', () => parsePruned(prunedFile));
   const witnessed = await readWitnessedTree(log, options.witnessPolicy, findings);
   // The checkpoint first: where the log grows, the tree head that is read after it is never older.
   const signed = await readSigned(log, keys, findings);
   const head = await readTreeHead(log, findings);
   const origin = (head ?? signed.head)?.origin;
   if (signed.head !== undefined && signed.head.origin !== origin)
-    findings.add('other-log', 'the checkpoint is of another log');
+    findings.add('other-log', 'the checkpoint is of another log than the tree head');
+  // Whoever can write the directory can add entries beyond the checkpoint, and so excuse any that they took away.
+  if (pruned !== undefined && pruned.recordedAt >= (signed.head?.treeSize ?? 0)) {
+    findings.add(
+      'missing-checkpoint',
+      `no checkpoint covers entry ${pruned.recordedAt}, which the file ${PRUNED} rests on`,
+    );
+    pruned = undefined;
+  }
+  const prunedBefore = pruned?.size ?? 0;
   const held: Held[] = [];
   if (signed.head !== undefined)
     held.push({ head: signed.head, kind: 'root', otherwise: 'are not what the checkpoint signed' });
@@ -120,6 +136,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const reconciled = new ReconciliationSummary();
   const walk = new LogWalk({
     log,
+    pruned,
     findings,
     held: [...held, ...claimed.map((one) => one.held)],
     treeSize,
@@ -143,7 +160,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const isVouched = (kind: FindingKind, name: string, note: string, others?: readonly VerifierKey[]) =>
     attempt(findings, kind, name, () => {
       const valid = trusted.keysFor(note, others);
-      if (walk.entries < treeSize && !namesAny(note, valid))
+      if (prunedBefore + walk.entries < treeSize && !namesAny(note, valid))
         throw new MissingError(
           'no known key signed it; a key list may be among the entries that are missing',
         );
@@ -182,6 +199,8 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const verdict = findings.has('problem') ? 'changed' : findings.has('missing') ? 'incomplete' : 'sound';
   return {
     origin: origin ?? '',
+    treeSize,
+    prunedBefore,
     entries: walk.entries,
     subjects: walk.subjects,
     commitments: walk.commitments,

@@ -1,0 +1,81 @@
+import { beforeAll, beforeEach, expect, it } from 'vitest';
+import { AgedLog, signatureDraft } from '../../../test/fakes/aged-log.ts';
+import type { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { KeptEvidence } from '../evidence/kept-evidence.ts';
+import { Archive } from '../retention/archive.ts';
+import { fsck, fsckAndRepair } from './fsck.ts';
+
+const aged = new AgedLog();
+let storage: FakeStorage;
+let archived: FakeStorage;
+
+// One entry bundle pruned, one full, a checkpoint behind the tree head, and two entries in a segment alone.
+beforeAll(async () => {
+  const log = await aged.begin();
+  await log.retention.run();
+  await new KeptEvidence(aged.storage, log).keep('spiffe://example.org/a', 'oidc', Buffer.alloc(90));
+  await aged.age(log);
+  log.setSigner(undefined);
+  await log.append(signatureDraft('a', 'unsigned'));
+  await log.publish();
+  await log.heads.saveSnapshot();
+  for (const text of ['one', 'two']) await log.append(signatureDraft('a', text));
+});
+
+beforeEach(() => {
+  [storage, archived] = [aged.storage.afterCrash('all'), aged.archive.afterCrash('all')];
+});
+
+function flip(where: FakeStorage, prefix: string): void {
+  const path = [...where.files().keys()].find((one) => one.startsWith(prefix))!;
+  where.tamper(path, (bytes) => bytes.fill(bytes[20]! ^ 1, 20, 21));
+}
+
+it('counts what a clean directory has', async () => {
+  expect(await fsck(storage, new Archive(archived))).toMatchObject({
+    verdict: 'sound',
+    findings: [],
+    entries: 258,
+    archived: 256,
+    unpublished: 2,
+    tiles: 4,
+  });
+});
+
+it.each([
+  'tile/0/001',
+  'tile/1/000.p/2',
+  'tile/0/002.p/1',
+  'tile/entries/002.p/1',
+  'segments/',
+  'evidence/',
+  'heads/514',
+  '0000000000000000/tile/entries/000',
+  '0000000000000000/seal',
+])('names a flipped bit in %s', async (prefix) => {
+  flip(prefix.startsWith('0') ? archived : storage, prefix);
+  const { verdict, findings } = await fsck(storage, new Archive(archived));
+  expect(verdict).toBe('changed');
+  expect(findings.map(({ message }) => message).join()).toContain(prefix);
+});
+
+it('writes every tile of hashes again, those of pruned entries from the archive alone', async () => {
+  const before = storage.files();
+  for (const path of ['tile/0/000', 'tile/0/001', 'tile/0/002.p/2']) storage.tamper(path, () => undefined);
+  storage.tamper('tile/1/000.p/2', () => undefined);
+  expect(await fsckAndRepair(storage)).toMatchObject({ verdict: 'incomplete', repaired: 0 });
+  expect(await fsckAndRepair(storage, new Archive(archived))).toMatchObject({
+    verdict: 'sound',
+    repaired: 4,
+  });
+  expect([...before].filter(([path, bytes]) => !storage.files().get(path)?.equals(bytes))).toEqual([]);
+});
+
+it('never makes a tile fit a changed entry', async () => {
+  flip(storage, 'tile/entries/001');
+  expect(await fsckAndRepair(storage)).toMatchObject({
+    verdict: 'changed',
+    isRepairable: false,
+    repaired: 0,
+  });
+});

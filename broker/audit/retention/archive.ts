@@ -1,0 +1,112 @@
+/** The directory to which retention moves a log's old entries, in sealed segments. README.md has its layout. */
+
+import { bundlePath } from '../publish/pruned-prefix.ts';
+import { TlogError } from '../tlog/hash.ts';
+import { TILE_WIDTH } from '../tlog/tile.ts';
+import { readIfPresent, type Storage } from '../write/storage.ts';
+import { INCOMING, removeIncoming, WholeFiles } from '../write/whole-files.ts';
+
+const ORIGIN = 'origin';
+const SEAL = /^lastmile-archive-v1\nentries (\d{1,15}) (\d{1,15})\ntimes ([\d:.TZ-]{24}) ([\d:.TZ-]{24})\n$/;
+
+/** Says that a segment is whole. It proves nothing: entries are held against the log's tree whenever they are read. */
+export interface Seal {
+  /** Leaf indexes: of its first entry, and one past its last. */
+  readonly first: number;
+  readonly end: number;
+  /** The earliest and the latest time of its entries, RFC 3339. */
+  readonly from: string;
+  readonly to: string;
+}
+
+/** Of a file in the segment that begins at this leaf index. */
+export function inSegment(first: number, path: string): string {
+  return `${String(first).padStart(16, '0')}/${path}`;
+}
+
+/** Methods throw StorageError. */
+export class Archive {
+  readonly storage: Storage;
+  #files: WholeFiles | undefined;
+  #reading: Promise<unknown> = Promise.resolve();
+  #lastSegment = 0;
+
+  constructor(storage: Storage) {
+    this.storage = storage;
+  }
+
+  /** Of the log whose archive it is; undefined: of none yet. */
+  async origin(): Promise<string | undefined> {
+    const bytes = await readIfPresent(this.storage, ORIGIN);
+    return bytes && Buffer.from(bytes).toString().trimEnd();
+  }
+
+  /** First leaf indexes, ascending. */
+  async segments(): Promise<number[]> {
+    return (await this.storage.list('.'))
+      .filter((name) => /^\d{16}$/.test(name))
+      .sort()
+      .map(Number);
+  }
+
+  /** Undefined: it was not written to its end. @throws TlogError */
+  async seal(first: number): Promise<Seal | undefined> {
+    const path = inSegment(first, 'seal');
+    const bytes = await readIfPresent(this.storage, path);
+    if (bytes === undefined) return undefined;
+    const [, said, end, from = '', to = ''] = SEAL.exec(Buffer.from(bytes).toString()) ?? [];
+    if (Number(said) !== first || first % TILE_WIDTH !== 0 || Number(end) % TILE_WIDTH !== 0)
+      throw new TlogError(`${path} of the archive is malformed`);
+    return { first, end: Number(end), from, to };
+  }
+
+  /** One at a time: an archive on a network that hangs must not take all the threads that write the log. */
+  readBundle(index: number): Promise<Uint8Array | undefined> {
+    const read = () => readIfPresent(this.storage, inSegment(this.#lastSegment, bundlePath(index)));
+    const found = this.#reading.then(async () => {
+      const near = await read();
+      if (near !== undefined) return near;
+      this.#lastSegment = (await this.segments()).findLast((first) => first <= index * TILE_WIDTH) ?? 0;
+      return await read();
+    });
+    this.#reading = Promise.allSettled([found]);
+    return found;
+  }
+
+  /** Before each round of writing. @throws Error when it is another log's, or no place for an archive */
+  async claim(origin: string, requireRunning: () => void): Promise<void> {
+    // Never made here: where a volume is not mounted, the archive would fill the disk below it.
+    if ((await this.storage.identify('.')) === undefined)
+      throw new Error('the directory of the archive does not exist');
+    if ((await this.storage.identify('tile')) !== undefined)
+      throw new Error('the archive is the directory of a log');
+    const owner = (await this.origin()) ?? origin;
+    if (owner !== origin) throw new Error(`the archive is that of ${owner}: each log needs its own`);
+    await this.storage.makeDirectory(INCOMING);
+    await removeIncoming(this.storage);
+    this.#files = new WholeFiles(this.storage, requireRunning);
+    await this.put(ORIGIN, Buffer.from(`${origin}\n`));
+  }
+
+  /** Like `put`, but other bytes under that name stay: after a log was put back, they are all that is left of its lost part. */
+  async putOnce(path: string, bytes: Uint8Array): Promise<void> {
+    const found = await readIfPresent(this.storage, path);
+    if (found !== undefined && Buffer.compare(found, bytes) !== 0)
+      throw new Error(`${path} of the archive differs from the log's: move it aside, and keep it`);
+    await this.put(path, bytes);
+  }
+
+  /** Durable and read back when it resolves. */
+  async put(path: string, bytes: Uint8Array): Promise<void> {
+    await this.#files!.write([{ path, bytes }]);
+    if (Buffer.compare(await this.storage.read(path), bytes) !== 0)
+      throw new Error(`${path} of the archive does not read back as it was written`);
+  }
+
+  putSeal({ first, end, from, to }: Seal): Promise<void> {
+    return this.put(
+      inSegment(first, 'seal'),
+      Buffer.from(`lastmile-archive-v1\nentries ${first} ${end}\ntimes ${from} ${to}\n`),
+    );
+  }
+}

@@ -1,0 +1,257 @@
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { AgedLog, DAY_MS, signatureDraft } from '../../../test/fakes/aged-log.ts';
+import { draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
+import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { outstandingOf } from '../../keys/destruction/outstanding.ts';
+import { lastInLog } from '../../policy-in-force/activations.ts';
+import { Differences } from '../../replay/differences.ts';
+import { replayState } from '../../replay/state-replay.ts';
+import { StateStore } from '../../state/database.ts';
+import { FreezeRows } from '../../state/freeze-rows.ts';
+import type { EntryDraft } from '../entry/entry.ts';
+import { KeptEvidence } from '../evidence/kept-evidence.ts';
+import { fsck } from '../fsck/fsck.ts';
+import type { Sequencer } from '../sequencer.ts';
+import { parseVerifierKey } from '../tlog/note.ts';
+import { parseTlogProof, verifyTlogProof } from '../tlog/tlog-proof.ts';
+import { verifyLog } from '../tlog/verify/verify-log.ts';
+import { filesIn } from '../write/storage.ts';
+import { Archive } from './archive.ts';
+import { restoreArchived } from './restore.ts';
+
+const FIRST = '0000000000000000/tile/entries/000';
+const renamed = (bytes: Buffer) => Buffer.from(bytes.toString('latin1').replace('/old', '/odd'), 'latin1');
+
+let aged: AgedLog;
+beforeEach(() => {
+  aged = new AgedLog();
+});
+afterEach(() => aged.close());
+
+const verify = () => verifyLog({ ...filesIn(aged.storage), verifierKeys: [aged.firstSigner.verifierKey] });
+
+async function pruned(...early: EntryDraft[]): Promise<Sequencer> {
+  const log = await aged.begin(...early);
+  await log.retention.run();
+  expect([log.retention.obstacle, log.reader.prunedBefore]).toEqual([undefined, 256]);
+  return log;
+}
+
+/** Also without its index, which is in memory. */
+async function withoutArchive(log: Sequencer): Promise<Sequencer> {
+  await log.close();
+  aged.archive = new FakeStorage();
+  return await aged.reopen();
+}
+
+describe('a pruned log', () => {
+  it('no longer has the entries, and verifies from its first key, heads included', async () => {
+    const log = await withoutArchive(await pruned(draftOf('a', { peer: '192.0.2.77:1' })));
+    await log.append(signatureDraft('old', 'again'));
+    await log.heads.commit();
+    await log.publish();
+    expect(
+      [...aged.storage.files()].filter(([, bytes]) => bytes.includes('192.0.2.77')).map(([path]) => path),
+    ).toEqual([]);
+    expect(await verify()).toMatchObject({ verdict: 'sound', prunedBefore: 256, commitments: { count: 1 } });
+  });
+
+  it('keeps no copy in the write-ahead segment of a quiet broker', async () => {
+    await pruned(draftOf('a', { peer: '192.0.2.77:1' }));
+    expect([...aged.storage.files().values()].some((bytes) => bytes.includes('192.0.2.77'))).toBe(false);
+  });
+
+  it('reads an entry from the archive, and without it still proves that the entry existed', async () => {
+    let log = await pruned();
+    const entry = (await log.reader.getEntry(7))!;
+    aged.archive.tamper(FIRST, renamed);
+    await expect(log.reader.getEntry(7)).rejects.toThrow(/of the archive does not hold/);
+    log = await withoutArchive(log);
+    await expect(log.reader.getEntry(7)).rejects.toMatchObject({ reason: 'CONFLICT' });
+    const receipt = parseTlogProof((await log.reader.getReceipt(7))!);
+    expect(() => verifyTlogProof(receipt, entry, [parseVerifierKey(aged.signer.verifierKey)])).not.toThrow();
+  });
+
+  it('knows its key lists, the policy in force and how often keys were used, after two prunings', async () => {
+    let log = await pruned({
+      kind: 'policy',
+      subject: 'lastmile',
+      operation: 'activate',
+      decision: 'allow',
+      detail: { after: 'sha256:1' },
+    });
+    await aged.age(log);
+    const uses = await log.reader.versionUses('payments/jwt');
+    await log.retention.run();
+    log = await withoutArchive(log);
+    expect(await log.reader.versionUses('payments/jwt')).toEqual(uses);
+    expect(await log.reader.loadKeyLists()).toHaveLength(1);
+    expect(await lastInLog(log.reader)).toMatchObject({ hash: 'sha256:1' });
+    expect(await log.reader.questions().count({ kind: 'key-use' }, [])).toMatchObject({
+      total: 1,
+      prunedBefore: 512,
+    });
+  });
+
+  it("does not forget a witness's objection", async () => {
+    const objection = { kind: 'log', operation: 'log.witnesses', decision: 'deny' } as const;
+    const log = await pruned({ ...objection, subject: 'lastmile' });
+    expect(await log.reader.query(objection)).toHaveLength(1);
+  });
+
+  it('counts its ciphertexts as outstanding until each is encrypted anew', async () => {
+    const ciphertext = (sha256: string) => ({ kind: 'ciphertext', bytes: 9, sha256 }) as const;
+    const made = (digest: string) =>
+      draftOf('a', { operation: 'encrypt', version: 1, output: ciphertext(digest) });
+    const log = await pruned(made('AAAAAAAA'), made('BBBBBBBB'), made('CCCCCCCC'));
+    await log.append(made('DDDDDDDD'));
+    for (const digest of ['AAAAAAAA', 'AAAAAAAA', 'DDDDDDDD'])
+      await log.append({
+        ...made('EEEEEEEE'),
+        operation: 're-encrypt',
+        version: 2,
+        input: ciphertext(digest),
+        inputs: { pinned: 1 },
+      });
+    const version = {
+      name: 'payments/jwt',
+      version: 1,
+      purpose: 'encrypt',
+      spec: { type: 'aes', bytes: 32 },
+    } as const;
+    const { signal } = new AbortController();
+    expect((await outstandingOf(log.reader, { ...version, provenance: 'generated' }, signal)).total).toBe(2);
+    expect((await outstandingOf(log.reader, { ...version, provenance: 'imported' }, signal)).total).toBe(3);
+  });
+
+  it('is not excused by a record that nobody signed', async () => {
+    const log = await aged.begin();
+    const checkpoint = aged.storage.files().get('checkpoint');
+    await log.retention.run();
+    aged.storage.tamper('checkpoint', () => checkpoint);
+    expect(await verify()).toMatchObject({ verdict: 'incomplete', prunedBefore: 0 });
+  });
+
+  it('does not start on changed totals', async () => {
+    await (await pruned()).close();
+    aged.storage.tamper('pruned', (bytes) => Buffer.from(String(bytes).replace('"uses":254', '"uses":1')));
+    expect((await aged.reopen()).failure?.message).toMatch(/not the one that entry 257 records/);
+  });
+});
+
+describe('the state', () => {
+  const freeze: EntryDraft = {
+    kind: 'freeze',
+    subject: 'spiffe://example.org/admin',
+    operation: 'Admin.Freeze',
+    decision: 'allow',
+    performed: 'yes',
+    detail: { what: 'key', whom: 'payments/jwt', why: 'stolen' },
+  };
+  async function replay(audit: Sequencer, store = new StateStore(':memory:')) {
+    const differences = new Differences();
+    await replayState({ store, audit, differences, labels: new Map() });
+    return { store, differences, freezes: new FreezeRows(store).all().length };
+  }
+
+  it('from before the pruning is put right from the archive, and refused without it', async () => {
+    const log = await pruned(freeze);
+    expect((await replay(log)).freezes).toBe(1);
+    await expect(replay(await withoutArchive(log))).rejects.toThrow(/what they shut out is not known/);
+  });
+
+  it('that has seen as many entries of another history reads the whole log again', async () => {
+    const other = await new AgedLog().begin();
+    const { store } = await replay(other);
+    expect((await replay(other, store)).differences.isOfOtherHistory).toBe(false);
+    expect(await replay(await aged.begin(freeze), store)).toMatchObject({
+      freezes: 1,
+      differences: { isOfOtherHistory: true },
+    });
+  });
+});
+
+it.each<[string, (log: Sequencer) => unknown, RegExp]>([
+  ['is young', () => aged.clock.jump(-3 * DAY_MS), /^$/],
+  [
+    'somebody needs',
+    (log) => log.retention.start(async () => ({ 'a sink': 255 })),
+    /a sink needs the entries from 255 on/,
+  ],
+  ['was changed', () => aged.storage.tamper('tile/entries/000', renamed), /does not hold the entries/],
+  ['cannot be put on a signed record', (log) => log.setSigner(undefined), /not signed/],
+  [
+    "would go to another log's archive",
+    () => new Archive(aged.archive).claim('other', () => undefined),
+    /that of other/,
+  ],
+  [
+    'would go to the log itself',
+    (log) => log.retention.configure({ keepMs: 0, archive: aged.storage }),
+    /directory of a log/,
+  ],
+  [
+    'would replace other archived entries',
+    async () => {
+      const archive = new Archive(aged.archive);
+      await archive.claim(ORIGIN, () => undefined);
+      await archive.put(FIRST, Buffer.from('of a history that was lost'));
+    },
+    /differs from the log's/,
+  ],
+])('nothing is pruned that %s', async (_, prepare, obstacle) => {
+  const log = await aged.begin();
+  await prepare(log);
+  await log.retention.run();
+  expect(log.retention.obstacle ?? '').toMatch(obstacle);
+  expect([log.reader.prunedBefore, aged.storage.files().has('tile/entries/000')]).toEqual([0, true]);
+});
+
+it('evidence leaves with its entry, not before, and is kept again when it is shown on a later day', async () => {
+  onTestFinished(() => void vi.useRealTimers());
+  const log = await aged.begin();
+  const evidence = new KeptEvidence(aged.storage, log);
+  const show = () => {
+    vi.setSystemTime(aged.clock.now());
+    return evidence.keep('spiffe://example.org/a', 'oidc', Buffer.from('{"email":"erika@example.org"}'));
+  };
+  const days = async (storage: FakeStorage) =>
+    (await storage.list('evidence')).map((name) => name.slice(5, 10));
+  await show();
+  aged.clock.jump(10 * DAY_MS);
+  await log.retention.run();
+  expect(await days(aged.storage)).toEqual(['03-11']);
+  await aged.age(log);
+  await show();
+  await log.retention.run();
+  expect([await days(aged.archive), await days(aged.storage)]).toEqual([['03-11'], ['03-31']]);
+  expect((await fsck(aged.storage)).verdict).toBe('sound');
+});
+
+describe('restoring', () => {
+  beforeEach(async () => {
+    const log = await pruned();
+    await aged.age(log);
+    await log.retention.run();
+    await log.close();
+  });
+  const restore = (since?: string) => restoreArchived(aged.storage, new Archive(aged.archive), since);
+
+  it('goes back as far as asked, and leaves a sound log each time', async () => {
+    expect(await restore('2026-03-05')).toEqual({ entries: 256, prunedBefore: 256, isComplete: true });
+    expect(await verify()).toMatchObject({ verdict: 'sound', prunedBefore: 256 });
+    await restore();
+    expect(await verify()).toMatchObject({ verdict: 'sound', prunedBefore: 0 });
+  });
+
+  it('says where the archive ends', async () => {
+    aged.archive.tamper('0000000000000000/seal', () => undefined);
+    expect(await restore()).toEqual({ entries: 256, prunedBefore: 256, isComplete: false });
+  });
+
+  it('refuses entries that are not those of the tree', async () => {
+    aged.archive.tamper(FIRST, renamed);
+    await expect(restore()).rejects.toThrow(FIRST);
+    expect((await verify()).verdict).toBe('sound');
+  });
+});

@@ -1,0 +1,224 @@
+/** Moves entries that are old enough to the archive, on record. The tree stays. README.md argues the order of the steps. */
+
+import { hash } from 'node:crypto';
+import type { LogReader } from '../ask/log-reader.ts';
+import type { AuditLog } from '../entry/entry.ts';
+import { parseEntry } from '../entry/entry-format.ts';
+import { EVIDENCE, KEPT } from '../evidence/kept-evidence.ts';
+import type { HeadsHistory } from '../heads/heads-history.ts';
+import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
+import type { Publisher } from '../publish/publisher.ts';
+import { allEntries } from '../question/questions.ts';
+import { snapshotPath } from '../tlog/heads/snapshot.ts';
+import { formatPruned, PRUNE_OPERATION, PRUNED, parsePruned } from '../tlog/pruned.ts';
+import { splitBundle, TILE_WIDTH } from '../tlog/tile.ts';
+import type { Clock } from '../write/clock.ts';
+import type { Storage } from '../write/storage.ts';
+import { parentOf } from '../write/whole-files.ts';
+import { Archive, inSegment, type Seal } from './archive.ts';
+import { Remains } from './remains.ts';
+
+/** About a million entries. */
+const BUNDLES_PER_SEGMENT = 4096;
+/** By then a new broker serves, and knows how far its sinks have come. */
+const FIRST_ROUND_MS = 60_000;
+const INTERVAL_MS = 600_000;
+
+/** By who needs them, in words, the first entry that has to stay. */
+type Holds = Readonly<Record<string, number>>;
+
+interface RetentionOptions {
+  readonly log: Pick<AuditLog, 'origin' | 'append'> & { readonly reader: LogReader; endSegment(): void };
+  readonly storage: Storage;
+  readonly publisher: Publisher;
+  readonly history: HeadsHistory;
+  readonly clock: Clock;
+  readonly onWarning: (message: string, error: unknown) => void;
+}
+
+export class Retention {
+  readonly #options: RetentionOptions;
+  #settings: { readonly keepMs: number; readonly archive: Archive } | undefined;
+  #holds: (() => Promise<Holds>) | undefined;
+  #running: Promise<unknown> = Promise.resolve();
+  #callOff: (() => void) | undefined;
+  #obstacle: string | undefined;
+  /** Entries before this leaf index are known to have left the directory. */
+  #swept = 0;
+  #isStopped = false;
+
+  constructor(options: RetentionOptions) {
+    this.#options = options;
+    options.publisher.pruned.readArchived = async (index) => await this.#settings?.archive.readBundle(index);
+  }
+
+  /** Why entries that are old enough were not moved in the last round. */
+  get obstacle(): string | undefined {
+    return this.#obstacle;
+  }
+
+  /** From now on pruned entries are read from this archive. Undefined: nothing more is pruned. */
+  configure(settings: { readonly keepMs: number; readonly archive: Storage } | undefined): void {
+    this.#settings = settings && { keepMs: settings.keepMs, archive: new Archive(settings.archive) };
+    this.#obstacle = undefined;
+    this.#runAfter(0);
+  }
+
+  /** Runs at intervals from now on, and whenever it is configured. @param holds asked before each segment */
+  start(holds: () => Promise<Holds>): void {
+    this.#holds = holds;
+    this.#runAfter(FIRST_ROUND_MS);
+  }
+
+  /** A round that is under way ends before its next file: the next broker may have the log. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#callOff?.();
+  }
+
+  /** One round, after the one that is under way. Never rejects: see `obstacle`. */
+  async run(): Promise<void> {
+    this.#running = this.#running
+      .then(() => this.#round())
+      .catch((error: unknown) => {
+        if (this.#isStopped) return;
+        this.#obstacle = error instanceof Error ? error.message : String(error);
+        this.#options.onWarning('old entries of the audit log are not archived', error);
+      });
+    await this.#running;
+  }
+
+  #runAfter(ms: number): void {
+    this.#callOff?.();
+    if (this.#holds === undefined || this.#settings === undefined || this.#isStopped) return;
+    this.#callOff = this.#options.clock.after(ms, () => this.run().then(() => this.#runAfter(INTERVAL_MS)));
+  }
+
+  async #round(): Promise<void> {
+    const settings = this.#settings;
+    if (settings === undefined) return;
+    const { archive, keepMs } = settings;
+    const { log, clock } = this.#options;
+    // Whole days, so that a segment is a day's entries rather than those of one interval.
+    const firstDay = new Date(clock.now() - keepMs).toISOString().slice(0, 10);
+    await archive.claim(log.origin, () => this.#requireRunning());
+    do await this.#sweep();
+    while (settings === this.#settings && (await this.#pruneSegment(archive, firstDay)));
+    await this.#moveEvidence(archive, firstDay);
+  }
+
+  /** @returns whether there was one */
+  async #pruneSegment(archive: Archive, firstDay: string): Promise<boolean> {
+    const { log, storage, publisher, history } = this.#options;
+    const before = publisher.pruned.current;
+    const archived = await this.#archiveBundles(archive, firstDay);
+    if (archived === undefined) return false;
+    const { seal, body } = archived;
+    const { first, end, from, to } = seal;
+    // With these two the log can begin at this segment again, whatever has become of those before it.
+    if (before !== undefined) {
+      await archive.put(inSegment(first, PRUNED), before.bytes);
+      await archive.put(inSegment(first, snapshotPath(first)), await storage.read(snapshotPath(first)));
+    }
+    await archive.putSeal(seal);
+    await history.keepFrom(end);
+    this.#requireRunning();
+    // A quiet broker writes one write-ahead segment for months, and that has the entries too.
+    log.endSegment();
+    const { leafIndex } = await log.append({
+      kind: 'log',
+      subject: 'lastmile',
+      operation: PRUNE_OPERATION,
+      decision: 'allow',
+      detail: { first, size: end, from, to, sha256: hash('sha256', body) },
+    });
+    await log.reader.witnessedCheckpoint(leafIndex + 1);
+    const bytes = formatPruned(end, leafIndex, body);
+    await publisher.files.write([{ path: PRUNED, bytes }]);
+    publisher.pruned.current = parsePruned(bytes);
+    return true;
+  }
+
+  /** Copies the entry bundles that are signed, needed by nobody, and of days before `firstDay`; undefined: there is none. */
+  async #archiveBundles(
+    archive: Archive,
+    firstDay: string,
+  ): Promise<{ seal: Seal; body: Uint8Array } | undefined> {
+    const { storage, publisher } = this.#options;
+    const holds = Object.entries({
+      'the next checkpoint': publisher.checkpoint?.treeSize ?? 0,
+      ...(await this.#holds?.()),
+    });
+    const first = publisher.prunedBefore;
+    const most = Math.min(publisher.treeSize, first + BUNDLES_PER_SEGMENT * TILE_WIDTH);
+    let remains: Remains | undefined;
+    let [end, from, to] = [first, firstDay, ''];
+    this.#obstacle = undefined;
+    for (; end + TILE_WIDTH <= most; end += TILE_WIDTH) {
+      const path = bundlePath(end / TILE_WIDTH);
+      const bundle = await storage.read(path);
+      requireBundleOf(await publisher.readTile(0, end / TILE_WIDTH), bundle, path);
+      const entries = splitBundle(bundle).map((bytes) => ({ bytes, entry: parseEntry(bytes) }));
+      if (entries.some(({ entry }) => entry.time >= firstDay)) break;
+      const hold = holds.find(([, leaf]) => leaf < end + TILE_WIDTH);
+      if (hold !== undefined) {
+        this.#obstacle = `${hold[0]} needs the entries from ${hold[1]} on`;
+        break;
+      }
+      await archive.putOnce(inSegment(first, path), bundle);
+      remains ??= new Remains(publisher.pruned.current);
+      for (const { entry, bytes } of entries) {
+        remains.add(entry, bytes);
+        if (entry.time < from) from = entry.time;
+        if (entry.time > to) to = entry.time;
+      }
+    }
+    return remains && { seal: { first, end, from, to }, body: remains.body() };
+  }
+
+  /** Removes what the file `pruned` has given up. A crash may have left the last segment's, and no earlier one's. */
+  async #sweep(): Promise<void> {
+    const { log, storage, publisher, history } = this.#options;
+    const end = publisher.prunedBefore;
+    if (this.#swept === end) return;
+    const first = Math.max(this.#swept, end - BUNDLES_PER_SEGMENT * TILE_WIDTH);
+    const changed = new Set<string>();
+    for (let leaf = first; leaf < end; leaf += TILE_WIDTH) {
+      this.#requireRunning();
+      const full = bundlePath(leaf / TILE_WIDTH);
+      const partials = (await storage.list(`${full}.p`)).map((width) => `${full}.p/${width}`);
+      for (const path of [full, ...partials]) {
+        if ((await storage.identify(path)) === undefined) continue;
+        await storage.remove(path);
+        changed.add(parentOf(path));
+      }
+    }
+    for (const directory of changed) await storage.syncDirectory(directory);
+    await history.removeBefore(end);
+    await log.reader.forgetPruned();
+    this.#swept = end;
+  }
+
+  /** Its files are named by their day and written one after the other: those before the first that an entry names can go. */
+  async #moveEvidence(archive: Archive, firstDay: string): Promise<void> {
+    const { log, storage } = this.#options;
+    const old = (await storage.list(EVIDENCE)).filter((name) => /^\d/.test(name) && name < firstDay);
+    if (old.length === 0) return;
+    let neededDay = firstDay;
+    for await (const { entry } of allEntries(log.reader.questions(), KEPT, { oldestFirst: true })) {
+      neededDay = String(entry.detail?.['file'])
+        .slice(EVIDENCE.length + 1)
+        .slice(0, 10);
+      break;
+    }
+    for (const name of old.filter((one) => one < neededDay)) {
+      const path = `${EVIDENCE}/${name}`;
+      await archive.putOnce(path, await storage.read(path));
+      await storage.remove(path);
+    }
+  }
+
+  #requireRunning(): void {
+    if (this.#isStopped) throw new Error('the audit log is closed');
+  }
+}

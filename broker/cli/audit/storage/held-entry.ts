@@ -1,0 +1,29 @@
+/** A receipt for an entry that somebody has kept, made of hashes alone: the broker need not have the entry any more. */
+
+import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
+import { parseNote } from '../../../audit/tlog/note.ts';
+import { MAX_ENTRY_BYTES } from '../../../audit/tlog/tile.ts';
+import { formatTlogProof } from '../../../audit/tlog/tlog-proof.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
+import { readWhole } from '../../input/files.ts';
+import { newestCheckpoint } from '../../input/verifier-key.ts';
+import type { CliContext } from '../../shared/context.ts';
+
+/** Answers as `Audit.GetEntry` does; the caller checks the receipt. @param file the entry, with or without a final line break */
+export async function withReceipt(
+  context: CliContext,
+  client: ControlClient,
+  file: string,
+  leafIndex: number,
+): Promise<{ entry: LoggedEntry__Output; receipt: string }> {
+  const bytes = await readWhole(context, file, MAX_ENTRY_BYTES + 1);
+  const { checkpoint, keyLists } = await newestCheckpoint(client);
+  const { treeSize } = parseTreeHead(parseNote(checkpoint).text);
+  const { hashes } = await client.audit('GetProof', { leafIndex, treeSize });
+  const extra = keyLists.length === 0 ? undefined : Buffer.from(keyLists.join(''));
+  return {
+    entry: { leafIndex, entry: bytes.at(-1) === 10 ? bytes.subarray(0, -1) : bytes },
+    receipt: formatTlogProof({ extra, leafIndex, hashes, checkpoint }),
+  };
+}

@@ -1,0 +1,41 @@
+/** `lastmile audit restore`: puts archived entries back into a copy of the log. */
+
+import type { Command } from 'commander';
+import { restoreArchived } from '../../../audit/retention/restore.ts';
+import { moment } from '../../input/moment.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { json, write } from '../../shared/output.ts';
+import { type DirectoryFlags, inDirectories } from './directories.ts';
+
+export function addAuditRestore(audit: Command, context: CliContext): void {
+  audit
+    .command('restore')
+    .description(
+      'Puts pruned entries back from the archive, each held against the tree, so that questions and verifiers can read them. No broker may run on the directory: work on a copy. Exit code 4 when the archive has other entries than were logged, 5 when it lacks some.',
+    )
+    .requiredOption('--directory <dir>', 'a copy of the log')
+    .requiredOption('--archive <dir>', 'its archive')
+    .option('--since <time>', 'only as far back as this: RFC 3339, or so long ago, such as 400d', moment)
+    .option('--json', 'for machines')
+    .addHelpText(
+      'after',
+      '\nExample:\n  lastmile audit restore --directory copy/ --archive /mnt/archive --since 2026-01-01T00:00:00Z\n',
+    )
+    .action(async (flags: DirectoryFlags & { readonly since?: string }) => {
+      const restored = await inDirectories(context, flags, 'write', (storage, archive) =>
+        restoreArchived(storage, archive!, flags.since),
+      );
+      const { entries, prunedBefore, isComplete } = restored;
+      await write(
+        context.stdout,
+        flags.json === true
+          ? json(restored)
+          : `restored ${entries} entries; the log now begins at entry ${prunedBefore}\n`,
+      );
+      if (!isComplete)
+        throw new CliError(
+          EXIT.incomplete,
+          `the archive does not have the entries just before ${prunedBefore}`,
+        );
+    });
+}

@@ -1,0 +1,49 @@
+/** Retention in a broker: its settings, and who may hold old entries back. */
+
+import { OPEN_STATES } from '../../approvals/open-approvals.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import type { LastmileConfig } from '../../config/config.ts';
+import type { ConfigInForce } from '../../in-force/config-in-force.ts';
+import { lastRecord } from '../../noticing/records.ts';
+import { ApprovalRows } from '../../state/approval-rows.ts';
+import type { StateStore } from '../../state/database.ts';
+import { LogRows } from '../../state/log-rows.ts';
+
+interface Parts {
+  readonly signedLog: { readonly audit: Sequencer };
+  readonly configuration: ConfigInForce;
+  readonly sinks: { neededFrom(): number };
+}
+
+/** Before the state is replayed, which may need the archive. */
+export function configureRetention(audit: Sequencer, settings: LastmileConfig['audit']['retention']): void {
+  audit.retention.configure(
+    settings && { keepMs: settings.keepMs, archive: new FileStorage(settings.archive) },
+  );
+}
+
+/** Nothing is pruned that the next start or a sink would read. */
+export function startRetention(
+  { signedLog: { audit }, configuration, sinks }: Parts,
+  store: StateStore,
+): void {
+  configuration.follow(
+    (config) => config.audit.retention,
+    (settings) => configureRetention(audit, settings),
+  );
+  audit.retention.start(async () => ({
+    reconciliation: await lastReconciledAt(audit),
+    'the state': new LogRows(store).leastProgress(),
+    'an open approval': new ApprovalRows(store)
+      .inStates(OPEN_STATES)
+      .reduce((least, row) => Math.min(least, row.openedLeaf ?? least), audit.size),
+    'a sink': sinks.neededFrom(),
+  }));
+}
+
+/** Where the newest record begins: it has the findings that are open, and the next start goes on from it. */
+async function lastReconciledAt({ reader }: Sequencer): Promise<number> {
+  const last = await lastRecord(reader, reader.size, new AbortController().signal);
+  return last === undefined ? reader.size : last.leafIndex + 1 - last.parts.length;
+}

@@ -1,0 +1,114 @@
+// One broker with a past: retention, the commands for its files, and at last its directory is taken away. The cases go in order.
+
+import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { EntryDraft } from '../../../broker/audit/entry/entry.ts';
+import { systemClock } from '../../../broker/audit/write/clock.ts';
+import { type LastmileConfig, loadConfig } from '../../../broker/config/config.ts';
+import { StateStore } from '../../../broker/state/database.ts';
+import { LogRows } from '../../../broker/state/log-rows.ts';
+import { DAY_MS, signatureDraft } from '../../fakes/aged-log.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { openLogOf } from '../../fakes/instance-log.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const PATIENT = { timeout: 30_000 };
+const SIGN = 'sign payments/jwt policy.yaml --as payments';
+
+let instance: RunningInstance;
+let config: LastmileConfig;
+
+const at = (name: string) => join(instance.directory, name);
+const offline = (line: string) => typeIn(instance.directory, line.split(' '));
+const lastmile = (line: string) => offline(`${line} --instance .`);
+const says = (text: string, code = 0) => ({
+  code,
+  [code === 0 ? 'out' : 'err']: expect.stringContaining(text),
+});
+
+/** Writes what `init` has logged once more, a month ago, and 600 uses after it. */
+async function backdate(directory: string): Promise<void> {
+  config = loadConfig(join(directory, 'lastmile.yaml'));
+  const drafts: EntryDraft[] = [];
+  const original = await openLogOf(directory);
+  for await (const { entry } of original.reader.read(1)) if (entry.kind !== 'log') drafts.push(entry);
+  await original.close();
+  for (const path of [config.audit.directory, join(config.state, 'audit-index.db')])
+    rmSync(path, { recursive: true });
+  const store = new StateStore(join(config.state, 'state.db'));
+  new LogRows(store).forgetSignedTree(config.audit.origin);
+  new LogRows(store).rewindProgress(0);
+  store.close();
+  drafts.push(...Array.from({ length: 600 }, (_, i) => signatureDraft('old', String(i))));
+  const log = await openLogOf(directory, { clock: { ...systemClock, now: () => Date.now() - 30 * DAY_MS } });
+  await Promise.all(drafts.map((draft) => log.append(draft)));
+  writeFileSync(join(directory, 'entry.json'), (await log.reader.getEntry(300))!);
+  await log.close();
+}
+
+async function retain(keep: string): Promise<void> {
+  await editYaml(instance, (yaml) => yaml.setIn(['audit', 'retention'], { keep, archive: 'archive' }));
+  expect(await lastmile('config reload')).toMatchObject({ code: 0 });
+}
+
+beforeAll(async () => {
+  instance = await startInstance({ prepare: backdate });
+});
+afterAll(() => instance?.stop());
+
+it('archives old entries after a reload, and says in status why it cannot', async () => {
+  await lastmile('audit checkpoint');
+  await retain('8d');
+  await instance.says(/not archived/);
+  expect(await lastmile('status')).toMatchObject(says('the directory of the archive does not exist'));
+  mkdirSync(at('archive'));
+  await retain('7d');
+  await expect.poll(() => existsSync(join(config.audit.directory, 'tile/entries/001')), PATIENT).toBe(false);
+  expect(await lastmile('audit verify')).toMatchObject(says('entries before 512 were pruned'));
+  expect(await lastmile('audit show 300')).toMatchObject(says('example.org/old'));
+  expect(await lastmile('policy simulate policy.yaml --since 60d')).toMatchObject(says('are pruned', 5));
+});
+
+it('checks the live directory, and repairs and restores only a copy', async () => {
+  const live = `audit fsck --directory ${config.audit.directory} --archive archive`;
+  expect(await offline(live)).toMatchObject(says('the archive has 512 of them'));
+  expect(await offline(`${live} --repair`)).toMatchObject(says('another broker writes', 2));
+  await instance.end();
+  cpSync(config.audit.directory, at('copy'), { recursive: true });
+  expect(await offline('audit restore --directory copy --archive archive')).toMatchObject(
+    says('restored 512 entries'),
+  );
+  writeFileSync(at('copy/tile/0/001'), Buffer.alloc(8192));
+  expect(await offline('audit fsck --directory copy')).toMatchObject(says('--repair', 4));
+  expect(await offline('audit fsck --directory copy --repair')).toMatchObject(says('1 repaired'));
+});
+
+it('starts without archive and indexes, and proves a pruned entry to whoever kept it', async () => {
+  rmSync(at('archive'), { recursive: true });
+  for (const name of ['audit-index.db', 'limits.db']) rmSync(join(config.state, name));
+  instance = await instance.serveAgain();
+  expect(await lastmile(SIGN)).toMatchObject({ code: 0 });
+  expect(await lastmile('status')).toMatchObject(says('limits were counted again without pruned entries'));
+  expect((await lastmile('audit show 300')).err).toContain('entries before 512 are pruned');
+  expect(await lastmile('audit show 300 --entry entry.json')).toMatchObject(
+    says('included in the signed checkpoint'),
+  );
+  expect(await lastmile('audit show 301 --entry entry.json')).toMatchObject(says('does not hold', 4));
+});
+
+it('stops serving when its directory is gone, and goes on once that is back', async () => {
+  renameSync(config.audit.directory, at('away'));
+  await instance.says(/deleted or replaced/);
+  expect((await lastmile(SIGN)).err).toContain('AUDIT_INCONSISTENT');
+  expect((await lastmile('status')).out).toContain('deleted or replaced');
+  await instance.end();
+  const rescued = join(config.state, 'audit-rescued');
+  expect(existsSync(rescued)).toBe(true);
+  renameSync(at('away'), config.audit.directory);
+  instance = await instance.serveAgain();
+  expect(await lastmile('audit verify')).toMatchObject({ code: 0 });
+  expect(existsSync(rescued)).toBe(false);
+  expect((await lastmile('status')).out).not.toContain('the state has seen');
+});
