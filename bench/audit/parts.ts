@@ -1,12 +1,14 @@
 /** The benches of the audit log, by the names that `--only` takes. */
 
 import type { Row } from '../targets.ts';
+import { appendRows } from './append.ts';
 import { bundleRows } from './bundle.ts';
 import { generatedLog } from './generated-log.ts';
 import { impactRows } from './impact.ts';
 import { monitorRows } from './monitor.ts';
 import { indexRows, queryRows } from './questions.ts';
 import { LARGEST, type Sized } from './size.ts';
+import { startRows } from './start.ts';
 
 export const AUDIT_PARTS: Readonly<
   Record<string, (signal: AbortSignal, sized: Sized) => Promise<readonly Row[]>>
@@ -17,6 +19,8 @@ export const AUDIT_PARTS: Readonly<
   'audit-query': queryRows,
   'audit-bundle': bundleRows,
   'audit-impact': impactRows,
+  'audit-append': appendRows,
+  'audit-start': startRows,
 };
 
 /** Runs first, and so is the one that makes the log. */

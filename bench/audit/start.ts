@@ -1,0 +1,65 @@
+/** A whole broker on a large log: the writer's memory while the log grows, and the time from `serve` to serving. */
+
+import { execFile } from 'node:child_process';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { type RunningInstance, serveInstance, startInstance } from '../../test/fakes/instance.ts';
+import { workload } from '../../test/fakes/instance-clients.ts';
+import { Load } from '../../test/fault/broker/harness.ts';
+import { residentMib } from '../linux-processes.ts';
+import { median } from '../statistics.ts';
+import type { Row } from '../targets.ts';
+import { LARGEST, type Sized, sizeName } from './size.ts';
+
+/** Most of a write-ahead segment, which a start after a crash reads whole. */
+const SIGNATURES_BEFORE_KILL = 12_000;
+const PATIENCE_MS = 1_800_000;
+
+export async function startRows(signal: AbortSignal, sized: Sized): Promise<readonly Row[]> {
+  const uses = sized(LARGEST);
+  const size = sizeName(uses);
+  let instance = await startInstance();
+  const { directory } = instance;
+  const restart = async (): Promise<{ seconds: number; mib: number }> => {
+    await instance.end();
+    signal.throwIfAborted();
+    const begun = performance.now();
+    instance = await serveInstance({ parent: dirname(directory), directory, startLimitMs: PATIENCE_MS });
+    return { seconds: (performance.now() - begun) / 1000, mib: residentMib(instance.pid) };
+  };
+  try {
+    const empty = await restart();
+    await instance.end();
+    const args = [join(import.meta.dirname, 'growing-process.ts'), directory, String(uses)];
+    const resident: number[] = JSON.parse(
+      (await promisify(execFile)(process.execPath, args, { signal })).stdout,
+    );
+    const oldState = await restart();
+    const clean = await restart();
+    await killUnderLoad(instance);
+    const killed = await restart();
+    const growth = median(resident.slice(90)) / median(resident.slice(10, 20));
+    return [
+      { measure: `audit_rss_${size}_vs_${sizeName(uses / 5)}`, value: growth, unit: 'ratio' },
+      { measure: `start_rss_${size}_vs_empty`, value: clean.mib / empty.mib, unit: 'ratio' },
+      { measure: 'start_s_empty', value: empty.seconds, unit: 's' },
+      { measure: `start_s_${size}_clean`, value: clean.seconds, unit: 's' },
+      { measure: `start_s_${size}_killed`, value: killed.seconds, unit: 's' },
+      { measure: 'start_entries_per_s_old_state', value: uses / oldState.seconds, unit: '1/s' },
+    ];
+  } finally {
+    await instance.stop();
+  }
+}
+
+async function killUnderLoad(instance: RunningInstance): Promise<void> {
+  const client = await workload(instance, 'payments');
+  const load = new Load(client, 'before the kill', 64);
+  try {
+    await load.more(SIGNATURES_BEFORE_KILL, PATIENCE_MS);
+  } finally {
+    await instance.end('SIGKILL');
+    await load.stop();
+    await client.close();
+  }
+}
