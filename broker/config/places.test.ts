@@ -84,6 +84,7 @@ describe('F4, A12: every text of lastmile.yaml', () => {
       policy: 'policy',
       state: 'state-directory',
       'audit.directory': 'log-directory',
+      'audit.retention.archive': 'log-directory',
       'audit.witnesses.policy': 'witness-policy',
       'audit.witnesses.ca': 'roots',
       'courier.destinations[].webhook.secret.file': 'webhook-secret',
