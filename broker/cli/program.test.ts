@@ -133,6 +133,8 @@ describe('help', () => {
       'audit origins',
       'audit reindex',
       'audit verifier-key',
+      'audit reconcile',
+      'audit acknowledge',
       'audit rotate-key',
       'audit accept',
       'approvals list',

@@ -8,6 +8,10 @@ import { atControl, type ConnectionFlags, withConnection } from '../../shared/co
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { json, printable, table, write } from '../../shared/output.ts';
 
+const LEGEND = `Calls since the broker started. OWN: proofs, canaries, checkpoints. UNREPORTED: by a worker that died. EXCUSED: failed or earlier requests.
+The columns begin and end at different moments, so they may differ; the lines below allow for that.
+`;
+
 export function addAuditReconcile(audit: Command, context: CliContext): void {
   const reconcile = audit
     .command('reconcile')
@@ -54,15 +58,17 @@ function reportText({ tokens, findings, problems }: ReconcileResponse__Output): 
   const counts = table(
     ['TOKEN', 'KEY', 'ENTRIES', 'OWN', 'WORKER', 'UNREPORTED', 'BY TOKEN', 'EXCUSED'],
     tokens.flatMap(({ name, until, keys }) =>
-      keys.map(({ key, entries, own, worker, unreported, token, excused }) => [
-        name,
-        key,
-        entries,
-        own,
-        worker,
-        unreported,
-        ...(until === '' ? ['-', '-'] : [token, excused]),
-      ]),
+      keys
+        .toSorted((a, b) => a.key.localeCompare(b.key, 'en'))
+        .map(({ key, entries, own, worker, unreported, token, excused }) => [
+          name,
+          key,
+          entries,
+          own,
+          worker,
+          unreported,
+          ...(until === '' ? ['-', '-'] : [token, excused]),
+        ]),
     ),
   );
   const open = (comparison: string, name?: string): string =>
@@ -71,7 +77,7 @@ function reportText({ tokens, findings, problems }: ReconcileResponse__Output): 
     )
       ? 'FINDINGS'
       : 'no open finding';
-  return `Calls since the broker started (OWN: proofs, canaries and checkpoints):\n${counts}\n${lines([
+  return `${counts}${LEGEND}\n${lines([
     `${BETWEEN}: ${open(BETWEEN)}`,
     ...tokens.map(({ name, source, since, until }) =>
       until === ''
