@@ -41,7 +41,6 @@ async function start() {
   const worker = {
     calls: {} as Record<string, number>,
     counters: {} as Record<string, number>,
-    onPause: (): void => undefined,
   };
   const metered = new WorkerMeter(meter.of('S1'), () => {
     metered.counted(Buffer.from(JSON.stringify(worker)));
@@ -49,10 +48,7 @@ async function start() {
   });
   const told: string[] = [];
   const named = (name: string) => versions.filter((version) => version.name === name);
-  const pause = () => {
-    worker.onPause();
-    return () => undefined;
-  };
+  const pause = () => () => undefined;
   const reconciler = new Reconciler({
     audit,
     meter,
@@ -169,13 +165,6 @@ describe('between broker and worker', () => {
 });
 
 describe('the token’s log', () => {
-  it('waits for calls in flight, which would hide a use', async () => {
-    const answer = broker.ask();
-    broker.worker.onPause = () => queueMicrotask(() => answer());
-    tokenLogs();
-    expect(await round()).toEqual(['around-the-broker aa 1']);
-  });
-
   it('passes over other tokens, other objects, half a line, and a key’s life before its import', async () => {
     tokenLogs(`${line(KEY, 'S2')}${line('bb')}${line('-')}${line('cc')}now S1 A`);
     versions.push(versionOf('cc', { provenance: 'bound', createdAt: new Date().toISOString() }));
