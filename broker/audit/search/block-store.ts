@@ -2,7 +2,7 @@
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
-import { BLOCK_ROWS, type Block, type BlockBuilder, type Column, EMPTY_COLUMN } from './block.ts';
+import { ALL_FIRST, BLOCK_ROWS, type Block, type BlockBuilder, type Column, EMPTY_COLUMN } from './block.ts';
 
 /** Raised whenever the layout, or what a dimension means, changes: indexes of another format are made anew. */
 export const INDEX_FORMAT = 5;
@@ -126,5 +126,6 @@ function unpack(data: Uint8Array): Uint32Array {
   if (data.length === BLOCK_ROWS) return new Uint32Array(data);
   if (data.length === BLOCK_ROWS * 2) return new Uint32Array(new Uint16Array(data.buffer));
   const codes = new Uint32Array(data.buffer);
-  return codes.length === 1 ? new Uint32Array(BLOCK_ROWS).fill(codes[0]!) : codes;
+  if (codes.length > 1) return codes;
+  return codes[0] === 1 ? ALL_FIRST : new Uint32Array(BLOCK_ROWS).fill(codes[0]!);
 }

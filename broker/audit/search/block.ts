@@ -19,6 +19,14 @@ export interface Column {
 
 export const EMPTY_COLUMN: Column = { codes: new Uint32Array(BLOCK_ROWS), values: [''], parents: [0] };
 
+/** The codes of every stored column whose rows all have its one value, as most have. Never written to. */
+export const ALL_FIRST: Uint32Array = new Uint32Array(BLOCK_ROWS).fill(1);
+
+/** True: all rows have the code of the first. */
+export function isConstant({ codes }: Column): boolean {
+  return codes === ALL_FIRST || codes === EMPTY_COLUMN.codes;
+}
+
 export interface Block {
   readonly firstLeaf: number;
   /** So many of its first entries were pruned when it was made. */

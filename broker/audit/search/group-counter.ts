@@ -1,7 +1,7 @@
 /** Counts the selected rows of blocks by their values in some columns. */
 
 import type { Group } from '../question/questions.ts';
-import { type Block, type Column, valuesAt } from './block.ts';
+import { type Block, type Column, isConstant, valuesAt } from './block.ts';
 
 interface Sum {
   readonly values: readonly string[];
@@ -17,6 +17,23 @@ interface Node {
   readonly values: readonly string[];
   children: Map<string, Node> | undefined;
   sum: Sum | undefined;
+  /** The child that was asked for last: most rows agree in most columns. */
+  lastValue: string | undefined;
+  last: Node | undefined;
+}
+
+function nodeOf(values: readonly string[]): Node {
+  return { values, children: undefined, sum: undefined, lastValue: undefined, last: undefined };
+}
+
+function childOf(node: Node, value: string): Node {
+  if (node.lastValue !== value) {
+    node.children ??= new Map();
+    node.last = node.children.get(value) ?? node.children.getOrInsert(value, nodeOf([...node.values, value]));
+  }
+  // Also when it is equal: the same string is compared faster than an equal one of another block.
+  node.lastValue = value;
+  return node.last!;
 }
 
 /** Of a group in an answer, without its values. */
@@ -26,7 +43,7 @@ const GROUP_BYTES = 80;
 export function combinationsOf(columns: readonly Column[], rows: Uint16Array): Float64Array {
   const ids = new Float64Array(rows.length);
   let span = 1;
-  for (const { codes, values } of columns) {
+  for (const { codes, values } of columns.filter((column) => !isConstant(column))) {
     const { length } = values;
     // Small integers are the fastest keys of a map.
     if (span * length > 2 ** 30) span = renumber(ids);
@@ -47,7 +64,7 @@ function renumber(ids: Float64Array): number {
 export class GroupCounter {
   /** Bytes that further groups may take in an answer. */
   #room: number;
-  readonly #root: Node = { values: [], children: undefined, sum: undefined };
+  readonly #root = nodeOf([]);
   readonly #sums: Sum[] = [];
 
   constructor(maxBytes: number) {
@@ -86,22 +103,19 @@ export class GroupCounter {
 
   /** Adds to `found` the sums below the node in which the row counts. */
   #collect(node: Node, columns: readonly Column[], row: number, found: Sum[]): Sum[] {
-    if (node.values.length === columns.length) {
-      node.sum ??= this.#newSum(node.values);
-      found.push(node.sum);
-      return found;
+    let at = node;
+    for (let level = node.values.length; level < columns.length; level++) {
+      const column = columns[level]!;
+      const code = column.codes[row]!;
+      // Few rows have several values, and only those need a list of them.
+      if (column.parents[code] !== 0) {
+        for (const value of valuesAt(column, row)) this.#collect(childOf(at, value), columns, row, found);
+        return found;
+      }
+      at = childOf(at, column.values[code]!);
     }
-    node.children ??= new Map();
-    for (const value of valuesAt(columns[node.values.length]!, row)) {
-      const child =
-        node.children.get(value) ??
-        node.children.getOrInsert(value, {
-          values: [...node.values, value],
-          children: undefined,
-          sum: undefined,
-        });
-      this.#collect(child, columns, row, found);
-    }
+    at.sum ??= this.#newSum(at.values);
+    found.push(at.sum);
     return found;
   }
 

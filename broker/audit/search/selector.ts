@@ -2,7 +2,7 @@
 
 import type { DigestDimension } from '../question/dimensions.ts';
 import { type Condition, conditionsOf, type Filter } from '../question/filter.ts';
-import { BLOCK_ROWS, type Column, fingerprint } from './block.ts';
+import { BLOCK_ROWS, type Column, fingerprint, isConstant } from './block.ts';
 import type { BlockStore } from './block-store.ts';
 import { type BlockView, isDigest, isPeriod, type Mask } from './block-view.ts';
 
@@ -53,6 +53,7 @@ function allOf(parts: readonly Selector[]): Selector {
 }
 
 function anyOf(parts: readonly Selector[]): Selector {
+  if (parts.length === 1) return parts[0]!;
   return {
     mayMatch: (store, partition) => parts.some((part) => part.mayMatch(store, partition)),
     narrow: not(allOf(parts.map(not))).narrow,
@@ -65,9 +66,14 @@ function not(inner: Selector): Selector {
     async narrow(view, mask) {
       const matching = mask.slice();
       await inner.narrow(view, matching);
-      for (let row = 0; row < BLOCK_ROWS; row++) mask[row]! ^= matching[row]!;
+      toggle(new Int32Array(mask.buffer), new Int32Array(matching.buffer));
     },
   };
+}
+
+/** Four rows at a time. */
+function toggle(mask: Int32Array, rows: Int32Array): void {
+  for (let i = 0; i < mask.length; i++) mask[i]! ^= rows[i]!;
 }
 
 function during({ since, until }: { readonly since: number; readonly until: number }): Selector {
@@ -92,12 +98,17 @@ function withValue({ dimension, values }: Condition): Selector {
   };
 }
 
-function keepWanted({ codes, values, parents }: Column, wanted: ReadonlySet<string>, mask: Mask): void {
+function keepWanted(column: Column, wanted: ReadonlySet<string>, mask: Mask): void {
+  const { codes, values, parents } = column;
   const hits = new Uint8Array(values.length);
   for (let code = 1; code < values.length; code++)
     hits[code] = wanted.has(values[code]!) ? 1 : hits[parents[code]!]!;
   if (wanted.has('')) hits[0] = 1;
-  for (let row = 0; row < BLOCK_ROWS; row++) mask[row]! &= hits[codes[row]!]!;
+  if (isConstant(column) || !hits.includes(1)) {
+    if (hits[codes[0]!] === 0) mask.fill(0);
+    return;
+  }
+  for (let row = 0; row < mask.length; row++) mask[row]! &= hits[codes[row]!]!;
 }
 
 function withDigest(dimension: DigestDimension, values: readonly string[]): Selector {
