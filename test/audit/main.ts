@@ -9,6 +9,7 @@ import { editYaml, putFile } from '../fakes/instance-config.ts';
 import { endPolicyWith } from '../fakes/instance-policy.ts';
 import { attestationOf, FakeIssuer } from '../fakes/issuers.ts';
 import { FakeWitness, witnessPolicyText } from '../fakes/witness.ts';
+import { tamperWithBundle, verifyBundle, writeBundle } from './bundle.ts';
 import { backUp, rollBack, signAroundTheBroker } from './insider.ts';
 import { containThief, findThief, showReport } from './thief.ts';
 import { generateTraffic } from './traffic.ts';
@@ -64,6 +65,11 @@ const traffic = await generateTraffic(instance, github, uses);
 
 await row('find the thief', () => findThief(instance, traffic));
 print(await showReport(instance));
+await row('write a bundle', () => writeBundle(instance, github.spiffeId));
+await row('verify it offline', () => verifyBundle(instance));
+await row('tamper with its parts', () =>
+  tamperWithBundle(instance, values.short ? 1 : Number.POSITIVE_INFINITY),
+);
 await row('sign around the broker', () => signAroundTheBroker(instance, shim));
 await row('see what is replaced', () => containThief(instance));
 await row('roll the log back', () => rollBack(instance));

@@ -38,7 +38,7 @@ export async function findThief(at: At, { runs, honest, stolen, dataKeys }: Traf
 }
 
 export async function showReport(at: At): Promise<string> {
-  return `\n$ lastmile ${IMPACT} runs.txt --limit 5\n\n${await runLastmile(impact(at, '--limit', '5', '--instance', at.directory))}`;
+  return `\n$ lastmile ${IMPACT} runs.txt --limit 6\n\n${await runLastmile(impact(at, '--limit', '6', '--instance', at.directory))}`;
 }
 
 /** Does a part of what the report advises, and asks again. */

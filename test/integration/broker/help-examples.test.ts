@@ -21,6 +21,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'tokens change-pin': 'needs a next PIN',
   'tokens accept': 'needs another token under a known label',
   'policy propose': 'needs governance',
+  'audit impact': 'needs an issuer, and its list of runs',
   'audit evidence': 'needs a workload that has attested',
   'audit monitor': 'does not end',
   'audit origins': 'needs the logs of two brokers',

@@ -45,7 +45,7 @@ function containment({ kind, name }: SuspectReport): string | undefined {
     case 'subject':
       return `Stop the subject: ${lastmile`freeze subject ${name} --reason '…'`}`;
     case 'token':
-      return `Stop the token: ${lastmile`freeze token ${name} --reason '…'`}`;
+      return `Stop the token, and replace it before any key is rotated, or the next version is made on it: ${lastmile`freeze token ${name} --reason '…'`}`;
     default:
       return kind satisfies never;
   }
