@@ -55,7 +55,7 @@ export function addAudit(program: Command, context: CliContext): void {
   const audit = program
     .command('audit')
     .summary('read and verify the log')
-    .description('The log. For auditors.');
+    .description('The log. For auditors; a workload reads its own trail with `mine`.');
   addAuditQuery(audit, context);
   addAuditFind(audit, context);
   addAuditTail(audit, context);

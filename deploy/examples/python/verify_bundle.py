@@ -545,7 +545,7 @@ def read_checkpoint(records, pinned, listed):
                 retired |= ended
                 keys = (keys | {key}) - retired
     with part("checkpoint"):
-        need(note.signers(keys), "no known key signed the checkpoint")
+        need(note.signers(keys), f"no known key signed the checkpoint of {origin}")
     with part("key-list"):
         need(is_continued, "the log does not go on from the tree that a key list was signed over")
     return note, origin, size, root

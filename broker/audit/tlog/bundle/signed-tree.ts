@@ -38,6 +38,8 @@ export async function readSignedTree(
         isContinued &&= verifyConsistency(list.treeSize, head.treeSize, list.rootHash, head.rootHash, hashes);
     });
   }
+  if (keys.current.length === 0)
+    throw new BundleError('checkpoint', `none of the given keys is of the log ${head.origin}`);
   inPart('checkpoint', () => verifyCheckpoint(note, keys.current));
   // After the signature, so that a changed checkpoint is not blamed on a key list.
   if (!isContinued)
