@@ -16,6 +16,12 @@ it('the log of an older version is gone on with', async () => {
   expect(await checkLogFormat(directory)).toBe(true);
 });
 
+it('names the kinds of freezes, so that a version which would ignore one refuses the log', async () => {
+  await claimLogFormat(directory);
+  writeFileSync(file, readFileSync(file, 'utf8').replace(' freeze:rule', ' freeze:omen'));
+  await expect(checkLogFormat(directory)).rejects.toThrow('entries of kind freeze:omen');
+});
+
 it.each([
   ['lastmile 7.0.0\nentries 2\nkinds log\n', 'written by Lastmile 7.0.0, with entries of version 2'],
   ['lastmile 7.0.0\nentries 1\nkinds log omen\n', 'written by Lastmile 7.0.0, with entries of kind omen'],

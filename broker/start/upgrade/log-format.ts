@@ -9,9 +9,12 @@ import { ENTRY_KINDS } from '../../audit/entry/entry-format.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { readIfPresent } from '../../audit/write/storage.ts';
 import { replaceFile } from '../../files/replace-file.ts';
+import { FREEZE_KINDS } from '../../state/freezes.ts';
 import { VERSION } from '../../telemetry/version.ts';
 
 const FILE = 'format';
+/** With the kinds of freezes: a version that lacks one would list it as in force, and allow what it forbids. */
+const KINDS: ReadonlySet<string> = new Set([...ENTRY_KINDS, ...FREEZE_KINDS.map((kind) => `freeze:${kind}`)]);
 
 /**
  * @returns whether the file already names all that this version writes
@@ -30,14 +33,14 @@ export async function checkLogFormat(directory: string): Promise<boolean> {
   const kinds = names.split(' ');
   const unknown = [
     ...(Number(version) > ENTRY_VERSION ? [`entries of version ${version}`] : []),
-    ...kinds.filter((kind) => !ENTRY_KINDS.has(kind)).map((kind) => `entries of kind ${kind}`),
+    ...kinds.filter((kind) => !KINDS.has(kind)).map((kind) => `entries of kind ${kind}`),
   ];
   if (unknown.length > 0)
     throw new AuditError(
       'AUDIT_UNAVAILABLE',
       `the log was written by Lastmile ${writer}, with ${unknown.join(' and ')}, which ${VERSION} does not know: run ${writer} or a later version`,
     );
-  return Number(version) === ENTRY_VERSION && kinds.length === ENTRY_KINDS.size;
+  return Number(version) === ENTRY_VERSION && kinds.length === KINDS.size;
 }
 
 /** For whoever holds the lock of the state, before its first entry. @throws as `checkLogFormat` does, and when it cannot write */
@@ -45,6 +48,6 @@ export async function claimLogFormat(directory: string): Promise<void> {
   if (await checkLogFormat(directory)) return;
   await replaceFile(
     join(directory, FILE),
-    `lastmile ${VERSION}\nentries ${ENTRY_VERSION}\nkinds ${[...ENTRY_KINDS].join(' ')}\n`,
+    `lastmile ${VERSION}\nentries ${ENTRY_VERSION}\nkinds ${[...KINDS].join(' ')}\n`,
   );
 }
