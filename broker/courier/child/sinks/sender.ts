@@ -80,13 +80,15 @@ export class Sender {
     // With jitter: all brokers lose a receiver at the same moment.
     const pauseMs =
       Math.min(this.#sink.intervalMs * 2 ** this.#failures, longestMs) * (1 - Math.random() / 2);
+    // One answer of a proxy must not stop key use for longer than the receiver is away.
+    const askedMs = this.#sink.isMandatory ? Math.min(retryAfterMs, this.#sink.maxLagMs / 4) : retryAfterMs;
     [this.#failure, this.#failures, this.#bytes] = [message, this.#failures + 1, 0];
     this.#pause = setTimeout(
       () => {
         this.#pause = undefined;
         this.#wake();
       },
-      Math.max(pauseMs, retryAfterMs),
+      Math.max(pauseMs, askedMs),
     );
   }
 }

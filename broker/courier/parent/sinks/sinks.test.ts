@@ -19,6 +19,7 @@ let log: Sequencer;
 let directory: string;
 let received: number[];
 let isDown: boolean;
+let retryAfterMs: number | undefined;
 let sender: Sender | undefined;
 let sinks: Sinks | undefined;
 let put: FeedSources['put'];
@@ -27,7 +28,7 @@ beforeEach(async () => {
   fixture = new AuditLogFixture();
   log = await fixture.open();
   directory = mkdtempSync(join(tmpdir(), 'lastmile-sink-'));
-  [received, isDown] = [[], false];
+  [received, isDown, retryAfterMs] = [[], false, undefined];
   put = ({ after }, body) => sender!.put(after, Buffer.from(body ?? []));
 });
 afterEach(async () => {
@@ -46,7 +47,7 @@ async function start(changes: Partial<SinkConfig> = {}): Promise<Sinks> {
   await stop();
   const config = sinkOf({ intervalMs: 5, ...changes });
   sender = new Sender(config, new BatchQueue(directory, config.queueBytes), async (entries) => {
-    if (isDown) throw new DeliveryError('ECONNREFUSED');
+    if (isDown) throw new DeliveryError('ECONNREFUSED', retryAfterMs);
     received.push(...entries.map(({ fields }) => fields.leaf));
   });
   sinks = new Sinks([config], {
@@ -201,6 +202,14 @@ it('a mandatory sink stops key use until it is heard from and beyond its lag, wh
   await caughtUp();
   fixture.clock.jump(60_001);
   expect(running.isStoppingKeyUse, 'an idle log').toBe(false);
+});
+
+it('one `Retry-After` of a mandatory sink does not stop key use for an hour', async () => {
+  [isDown, retryAfterMs] = [true, 3_600_000];
+  await start({ isMandatory: true, maxLagMs: 400 });
+  await until({ state: 'failing' });
+  isDown = false;
+  await caughtUp();
 });
 
 it.each([
