@@ -261,8 +261,11 @@ export interface PolicySet extends ApprovalPolicy {
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];
   /** Ids of the rules, allow and deny, that `decide` considers for this question, whatever its circumstances. */
   concerning(question: KeyUseQuestion): string[];
-  /** Every allow rule by its id, with its `dormant-after` in milliseconds. */
-  readonly allowRules: ReadonlyMap<string, { readonly dormantAfterMs?: number | undefined }>;
+  /** Every allow rule by its id, with its `dormant-after` in milliseconds and its `not-before` in those of the Unix epoch. */
+  readonly allowRules: ReadonlyMap<
+    string,
+    { readonly dormantAfterMs?: number | undefined; readonly notBefore?: number | undefined }
+  >;
   /** The allow rules that name this workload, in the order of the file. */
   ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[];
   /** False: an allow rule of typed signing names the key, so that nobody signs with it what is not understood. */

@@ -22,8 +22,8 @@ const withRules = (...rules: object[]) =>
       })),
     }),
   );
-const policy = { current: withRules({}, { id: 'b' }, { id: 'for-good', 'dormant-after': undefined }) };
 
+let policy: { current: ReturnType<typeof withRules> };
 let fixture: AuditLogFixture;
 let audit: Sequencer;
 let store: StateStore;
@@ -43,6 +43,7 @@ async function frozenAfter(days: number): Promise<string[]> {
 }
 
 beforeEach(async () => {
+  policy = { current: withRules({}, { id: 'b' }, { id: 'for-good', 'dormant-after': undefined }) };
   fixture = new AuditLogFixture();
   audit = await fixture.open();
   store = new StateStore(':memory:');
@@ -83,6 +84,13 @@ it('an unfrozen rule has the whole time again', async () => {
   await freezes.lift(freezes.get('rule', 'a')!);
   expect(await frozenAfter(9)).toEqual(['b']);
   expect(await frozenAfter(1)).toEqual(['a', 'b']);
+});
+
+it('the time of a rule does not run before its `not-before`', async () => {
+  policy.current = withRules({ 'not-before': new Date(fixture.clock.now() + 30 * DAY).toISOString() });
+  expect(await frozenAfter(20)).toEqual([]);
+  expect(await frozenAfter(19)).toEqual([]);
+  expect(await frozenAfter(1)).toEqual(['a']);
 });
 
 it('a clock in doubt freezes nothing', async () => {

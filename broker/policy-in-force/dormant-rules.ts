@@ -55,9 +55,10 @@ export class DormantRules implements AsyncDisposable {
   async #lookAtAll(): Promise<void> {
     const { policy, clock, log } = this.#options;
     for (const [id, rule] of policy.current.allowRules) {
-      if (rule.dormantAfterMs === undefined || clock.now() < (this.#restsUntil.get(rule) ?? 0)) continue;
+      const { dormantAfterMs, notBefore = 0 } = rule;
+      if (dormantAfterMs === undefined || clock.now() < (this.#restsUntil.get(rule) ?? notBefore)) continue;
       try {
-        if (this.#mayAct(id, rule)) await this.#lookAt(id, rule, rule.dormantAfterMs);
+        if (this.#mayAct(id, rule)) await this.#lookAt(id, rule, dormantAfterMs, notBefore);
       } catch (error) {
         if (this.#ended.signal.aborted) return;
         log('warn', 'whether a rule is dormant cannot be settled', { rule: id, error: String(error) });
@@ -77,12 +78,12 @@ export class DormantRules implements AsyncDisposable {
     );
   }
 
-  async #lookAt(id: string, rule: object, dormantAfterMs: number): Promise<void> {
+  async #lookAt(id: string, rule: object, dormantAfterMs: number, notBefore: number): Promise<void> {
     const { audit, clock, freezes, log } = this.#options;
     const signs = await this.#signs(id);
     if (!this.#mayAct(id, rule)) return;
     const now = clock.now();
-    const idleSince = signs.idleSince || now;
+    const idleSince = Math.max(signs.idleSince || now, notBefore);
     const since = new Date(idleSince).toISOString();
     if (now - idleSince >= dormantAfterMs) {
       const why = `dormant: not used since ${since}, and dormant-after is ${formatDuration(dormantAfterMs)}`;

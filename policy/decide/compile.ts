@@ -128,7 +128,12 @@ class CompiledPolicy implements PolicySet {
       decision: Object.freeze({ effect: rule.effect, rule: rule.id, policyHash: hash }),
     }));
     this.allowRules = new Map(
-      loaded.rules.filter(({ effect }) => effect === 'allow').map((rule) => [rule.id, rule]),
+      loaded.rules
+        .filter(({ effect }) => effect === 'allow')
+        .map(({ id, dormantAfterMs, dynamic }) => [
+          id,
+          { dormantAfterMs, notBefore: dynamic?.schedule.notBefore },
+        ]),
     );
     // A role without a scope shows more than one with: it goes first.
     this.#roles = loaded.roles.toSorted(
