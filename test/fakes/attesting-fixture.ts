@@ -80,6 +80,7 @@ export class AttestingFixture extends KeyUseFixture {
         },
       },
       standing: this.keyUse.standing,
+      freezes: this.freezes,
       store,
       audit: this.log,
       storage: this.storage,

@@ -16,6 +16,7 @@ import { Exchange } from '../../identity/credential/exchange.ts';
 import type { Standing } from '../../identity/standing.ts';
 import { hasAuthority, type TrustBundles } from '../../identity/x509/trust-bundle.ts';
 import type { StateStore } from '../../state/database.ts';
+import type { Freezes } from '../../state/freezes.ts';
 import { BearerRows } from '../../state/identity/bearer-rows.ts';
 import { asPort } from '../../state/port.ts';
 
@@ -25,6 +26,7 @@ interface AttestingOptions {
   readonly tls: { readonly bundles: TrustBundles };
   readonly policy: { readonly current: PolicySet };
   readonly standing: Standing;
+  readonly freezes: Pick<Freezes, 'rules'>;
   readonly store: StateStore;
   readonly audit: AuditLog;
   /** The log's directory. */
@@ -40,14 +42,18 @@ export interface Attesting extends AsyncDisposable {
 }
 
 export function openAttesting(options: AttestingOptions): Attesting {
-  const { settings, appraiser, tls, policy, standing, store, audit, storage, clock } = options;
+  const { settings, appraiser, tls, policy, standing, freezes, store, audit, storage, clock } = options;
   const now = () => clock.now();
   const rulesOf = (caller: Caller) =>
-    policy.current.ownRules(caller.identity.spiffeId.id, {
-      ...identityFacts(caller),
-      now: now(),
-      clockDoubtMs: clock.doubtMs(),
-    });
+    policy.current
+      .ownRules(caller.identity.spiffeId.id, {
+        ...identityFacts(caller),
+        now: now(),
+        clockDoubtMs: clock.doubtMs(),
+      })
+      .map((rule) =>
+        freezes.rules.has(rule.id) ? { ...rule, missing: ['the rule is frozen', ...rule.missing] } : rule,
+      );
   const evidence = new KeptEvidence(storage, audit);
   const credentials = new Credentials({
     now,

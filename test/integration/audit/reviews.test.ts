@@ -51,6 +51,9 @@ it('the blast radius has limits, approvals that are given, and frozen rules', as
   );
   await report(`approvals approve ${metadata['approval']} --as ann --jws-key approvers/ann.pem --yes`);
   await report('freeze rule certifies --reason test');
+  expect((await report('identity show --as payments')).rules).toContainEqual(
+    expect.objectContaining({ id: 'certifies', missing: ['the rule is frozen'] }),
+  );
   expect((await type('freeze rule certifeis --reason test')).code).toBe(1);
   expect((await report(`policy blast-radius ${PAYMENTS}`)).workloads).toMatchObject([
     {
