@@ -13,6 +13,7 @@ import { moment } from '../../input/moment.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
+import { beginningOf, requireWholePeriod } from './pruned-period.ts';
 import { type Access, reviewedPolicy, section } from './reviewed-policy.ts';
 
 interface Flags extends LogFlags {
@@ -26,7 +27,7 @@ export function addAccessReview(audit: Command, context: CliContext): void {
   const command = audit
     .command('access-review')
     .description(
-      'Who could use which keys, by the policy, against who did, by the log: unused permissions first. For those who may read the whole log.',
+      'Who could use which keys, by the policy, against who did, by the log: unused permissions first. For those who may read the whole log. Exit code 5 when a part of the period is pruned.',
     )
     .option(
       '--since <time>',
@@ -40,6 +41,7 @@ export function addAccessReview(audit: Command, context: CliContext): void {
         review(context, flags, log, await client?.audit('GetAccess', {})),
       );
       await write(context.stdout, flags.json === true ? json(report) : reviewText(report));
+      requireWholePeriod(report);
     });
   withLogOptions(command, context);
 }
@@ -80,8 +82,8 @@ async function review(context: CliContext, flags: Flags, log: Questions, access:
   return {
     policy: hash,
     since,
-    logBegins: subjects.map(({ firstAt }) => firstAt).sort()[0] ?? '',
     ...coverage,
+    ...(await beginningOf(log, since)),
     keysFrom: access === undefined ? 'log' : 'catalog',
     frozenRules: (access?.frozen ?? []).filter(({ kind }) => kind === 'rule').map(({ subject }) => subject),
     ...reviewAccess(permissions, seen, access === undefined ? Date.now() : Date.parse(access.now)),
