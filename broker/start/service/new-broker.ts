@@ -29,7 +29,7 @@ export async function takeOver(
   control.cameBy(offer);
   const relay = new Relay(peer, () => reached('logging-in', log));
   await using opened = new AsyncDisposableStack();
-  const standby = opened.use(await openStandby(config, offer, relay, log));
+  const standby = opened.use(await openStandby(config, offer, relay, around));
   // Not cut short by a stop, and before anything else can fail: a login that was begun gets its outcome on record.
   const proving = () => Promise.race([standby.report(), peer.gone.then(() => [])]);
   await proving();
@@ -38,6 +38,7 @@ export async function takeOver(
     (open) => open.stop(),
   );
   await standby.tls.startWatching();
+  await standby.catchUp();
   peer.send('ready', { tokens: await proving() });
   reached('ready', log);
   await Promise.race([peer.expect('accept'), link.stopped]);

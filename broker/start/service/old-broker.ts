@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { lastmile } from '../../advice/command.ts';
+import { INDEX_FORMAT } from '../../audit/search/block-store.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../../state/database.ts';
@@ -13,7 +14,7 @@ import { messageOf, reached, type TokenReport, type Upgrade } from '../upgrade/m
 import { writeFor } from '../upgrade/relay.ts';
 import { type Serving, type Surroundings, startServing } from './serving.ts';
 
-/** While it prepares, the new broker is given up after so long without a login or a proof. */
+/** While it prepares, the new broker is given up after so long without a login, a proof or another call. */
 const SILENCE_MS = 60_000;
 /** For a change that is under way, such as the making of a key. */
 const CHANGE_MS = 30_000;
@@ -64,6 +65,7 @@ export async function handOver(
       policyHash: core.policy.current.hash,
       administrators: core.config.administrators,
       issuerKeys: core.issuers.held,
+      indexFormat: INDEX_FORMAT,
     });
     reached('offered', log);
     await untilHolding(peer, core, checkPins);

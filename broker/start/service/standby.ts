@@ -1,12 +1,13 @@
 /**
- * Everything slow about a start, done while another broker serves and without writing to its state or log: the formats are checked,
- * the policy is compiled, the tokens are logged into, the keys proven. `openCore` goes on from here once the lock is free.
+ * Everything slow about a start, done while another broker serves and without changing its state or entries: the formats are checked,
+ * the policy is compiled, the log is indexed, the tokens are logged into, the keys proven.
+ * `openCore` goes on from here once the lock is free.
  */
 
 import { copyFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { commandName, lastmile } from '../../advice/command.ts';
-import { recover } from '../../audit/recovery.ts';
+import { type Recovered, recover } from '../../audit/recovery.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import type { LastmileConfig } from '../../config/config.ts';
@@ -24,7 +25,6 @@ import { KeyRows } from '../../state/key-rows.ts';
 import { SignedTreeMemory } from '../../state/log-rows.ts';
 import { asPort } from '../../state/port.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
-import type { Log } from '../../telemetry/log.ts';
 import { loadMetricsSdk } from '../../telemetry/metrics.ts';
 import { ConfiguredTokens } from '../../tokens/configured-tokens.ts';
 import { SignatureVerifier } from '../../verify/signature-verifier.ts';
@@ -34,15 +34,23 @@ import { verifierKeysIn } from '../signed-log.ts';
 import { describeProgram } from '../software-generation.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
 import type { Offer, TokenReport } from '../upgrade/messages.ts';
+import { NextIndex } from '../upgrade/next-index.ts';
 import type { Relay } from '../upgrade/relay.ts';
+import type { Surroundings } from './serving.ts';
 
 /** The writer removes segments and partial tiles under a reader's hands: only what fails every time is the log's fault. */
 const LOG_READS = 8;
+/** Well within the silence after which the old broker gives this one up. */
+const HEARTBEAT_MS = 5_000;
+/** So many entries may be left to index while requests are held: about a second. */
+const MAX_UNINDEXED = 32_768;
 
 interface Standby extends AsyncDisposable {
   readonly tls: TlsInForce;
   /** Resolves when every token has had its chance, and its keys are proven. */
   report(): Promise<readonly TokenReport[]>;
+  /** Indexes what was logged meanwhile, where the index has a new format. */
+  catchUp(): Promise<void>;
   /** @throws StateError when another broker has the lock */
   lock(handedOverSize: number | undefined): Promise<Prepared>;
 }
@@ -52,7 +60,7 @@ export async function openStandby(
   config: LastmileConfig,
   offer: Offer,
   relay: Relay,
-  log: Log,
+  { link, log }: Surroundings,
 ): Promise<Standby> {
   await using opened = new AsyncDisposableStack();
   if (config.state !== offer.stateDirectory || config.audit.directory !== offer.logDirectory)
@@ -67,6 +75,14 @@ export async function openStandby(
   const catalog = await KeyCatalog.open(asPort(new KeyRows(store)));
   await readLog(config, store, catalog);
   const policy = await compilePolicy(config, offer);
+  const index = opened.use(new NextIndex(offer, heartbeat(relay, link)));
+  const catchUp = async (): Promise<void> => {
+    if (index.isNeeded)
+      await untilCaughtUp(() => readLog(config, store, catalog, (found) => index.extend(found)));
+  };
+  if (index.isNeeded)
+    log('info', 'upgrade: the whole log is read for a new index, while the old broker serves');
+  await catchUp();
   const tls = opened.adopt(await TlsInForce.open({ config, log }), (open) => open.close());
   const issuers = opened.adopt(await IssuersInForce.open({ config, tls, log }, offer.issuerKeys), (open) =>
     open.close(),
@@ -119,8 +135,10 @@ export async function openStandby(
         unusable: [...proven.keys.report(token).unusable],
       }));
     },
+    catchUp,
     lock: async (handedOverSize) => {
       store.switchTo(join(config.state, 'state.db'));
+      await index.install();
       await catalog.reload();
       return { tls, issuers, store, catalog, policy, verifier, writes, handedOverSize, adoptTokens };
     },
@@ -128,8 +146,36 @@ export async function openStandby(
   };
 }
 
-/** What a start checks of the log, to its last entry. */
-async function readLog(config: LastmileConfig, store: StateStore, catalog: KeyCatalog): Promise<void> {
+/** @returns what to call often during long work; it throws when the service is stopping */
+function heartbeat(relay: Relay, link: Surroundings['link']): () => void {
+  let dueAt = 0;
+  return () => {
+    if (link.isStopped) throw new Error('the service is stopping');
+    if (performance.now() < dueAt) return;
+    dueAt = performance.now() + HEARTBEAT_MS;
+    // Earlier versions too take any call as a sign of life. The answer is of no interest.
+    void Promise.allSettled([relay.audit.reader.query({ limit: 1 })]);
+  };
+}
+
+/** @param round indexes what is published, and resolves to how many entries that is in all */
+async function untilCaughtUp(round: () => Promise<number>): Promise<void> {
+  let size = await round();
+  for (let behind = Number.POSITIVE_INFINITY; behind > MAX_UNINDEXED; ) {
+    const added = (await round()) - size;
+    if (added >= behind) throw new Error('the log grows faster than its new index: upgrade under less load');
+    behind = added;
+    size += added;
+  }
+}
+
+/** What a start checks of the log, to its last entry. @returns the number of published entries */
+async function readLog(
+  config: LastmileConfig,
+  store: StateStore,
+  catalog: KeyCatalog,
+  readMore?: (found: Recovered) => Promise<void>,
+): Promise<number> {
   const { origin, directory } = config.audit;
   const known = {
     origin,
@@ -138,8 +184,9 @@ async function readLog(config: LastmileConfig, store: StateStore, catalog: KeyCa
   };
   for (let read = 1; ; read++) {
     try {
-      await recover({ ...known, storage: new FileStorage(directory), isReadOnly: true });
-      return;
+      const found = await recover({ ...known, storage: new FileStorage(directory), isReadOnly: true });
+      await readMore?.(found);
+      return found.published.edge.size;
     } catch (error) {
       if (read === LOG_READS) throw error;
     }

@@ -42,6 +42,8 @@ export interface Offer extends Upgrade {
   readonly administrators: readonly string[];
   /** Absent from an earlier version. */
   readonly issuerKeys?: IssuersInForce['held'];
+  /** Of the log's index. Absent from an earlier version, which wrote no snapshots of heads either. */
+  readonly indexFormat?: number;
 }
 
 export interface TokenReport {
