@@ -52,6 +52,14 @@ async function impact(
   return (await assessImpact(questions, { suspects, limit: 50, ...more }, fixture.clock.now())).report;
 }
 
+function prunedBefore(leaf: number): Questions {
+  const whole = log.reader.questions();
+  return {
+    page: async (...asked) => ({ ...(await whole.page(...asked)), prunedBefore: leaf }),
+    count: async (...asked) => ({ ...(await whole.count(...asked)), prunedBefore: leaf }),
+  };
+}
+
 describe('what is compromised', () => {
   it.each<[string, More]>([
     [THIEF, { subject: id('thief') }],
@@ -297,14 +305,39 @@ describe('a report says that it is incomplete', () => {
     expect(JSON.stringify(report)).not.toContain('secret');
   });
 
+  it('for a window that a copy ends before', async () => {
+    await use('thief');
+    for (const window of [{ since: later() }, { until: later() }])
+      expect((await impact(THIEF, window)).gaps).toEqual([expect.stringContaining('the log ends at')]);
+  });
+
+  it('for an approver, when uses in the window rest on votes that were pruned', async () => {
+    const vote = await own('approval', { approver: 'eve' });
+    await own('approval', { approver: 'eve' });
+    const since = later();
+    await use('api', { inputs: { approval: { id: 'a', votes: [vote] } } });
+    expect((await impact('approver eve', { since }, prunedBefore(vote))).gaps).toEqual([]);
+    expect((await impact('approver eve', { since }, prunedBefore(vote + 1))).gaps).toEqual([
+      expect.stringContaining('votes that were pruned'),
+    ]);
+  });
+
+  it('for a claim that was not recorded yet, and for one mistyped value among several', async () => {
+    await use('ci', showing({}));
+    const since = later();
+    await use('ci', showing({ run_id: '1' }));
+    const gaps = async (values: string[], window = {}) =>
+      (await impact('issuer github', { claims: new Map([['run_id', values]]), ...window })).gaps;
+    expect(await gaps(['1'], { since })).toEqual([]);
+    expect(await gaps(['1'])).toEqual([expect.stringContaining('may not have been recorded')]);
+    expect(await gaps(['1', 'l'], { since })).toEqual([expect.stringContaining('run_id l')]);
+  });
+
   it('for a window that reaches into what was pruned', async () => {
     await use('thief');
     const since = later();
-    const whole = log.reader.questions();
-    const pruned: Questions = {
-      page: async (...asked) => ({ ...(await whole.page(...asked)), prunedBefore: 1 }),
-      count: async (...asked) => ({ ...(await whole.count(...asked)), prunedBefore: 1 }),
-    };
+    await use('api');
+    const pruned = prunedBefore(1);
     expect((await impact(THIEF, {}, pruned)).gaps).toEqual([expect.stringContaining('pruned')]);
     expect((await impact(THIEF, { since }, pruned)).gaps).toEqual([]);
   });

@@ -30,7 +30,7 @@ export async function assessImpact(
 ): Promise<{ readonly report: ImpactReport; readonly affected: Filter }> {
   const { since, until, limit } = question;
   const window = { since, until };
-  const inquiry = await Inquiry.open(log, since);
+  const inquiry = await Inquiry.open(log, window);
   const resolved = await resolveSuspects(inquiry, question);
   const affected = { ...window, ...unionOf(resolved) };
   const all = await tally(inquiry, [affected]);
@@ -70,9 +70,10 @@ export async function assessImpact(
     ...(await followCredentials(inquiry, resolved, affected, window, limit)),
     keys: await affectedKeys(inquiry, resolved, all, window),
   };
-  const { coverage, gaps, notes } = inquiry;
+  const { coverage, endsAt, gaps, notes } = inquiry;
+  const { logSize, prunedBefore } = coverage;
   return {
-    report: { ...window, logSize: coverage.logSize, gaps: [...gaps], notes: [...notes], ...findings },
+    report: { ...window, logSize, endsAt, prunedBefore, gaps: [...gaps], notes: [...notes], ...findings },
     affected,
   };
 }

@@ -12,9 +12,10 @@ import {
   firstEntries,
   type Group,
   MAX_LIMIT,
+  type Page,
   type Questions,
 } from '../audit/question/questions.ts';
-import type { Citation, Span } from './report.ts';
+import type { Citation, Span, Window } from './report.ts';
 
 /** Not by `performed`: a result that is handed out again for a repeated request says `no` there. */
 export const RELEASED: Filter = { kind: 'key-use', decision: 'allow', reason: '' };
@@ -28,24 +29,31 @@ export const USED: Filter = {
 export class Inquiry {
   readonly #log: Questions;
   readonly coverage: Coverage;
+  /** The time of the last entry that the asker sees. */
+  readonly endsAt: string | undefined;
   /** `gaps` and `notes` of the report. */
   readonly gaps: Set<string> = new Set();
   readonly notes: Set<string> = new Set();
 
-  private constructor(log: Questions, coverage: Coverage) {
+  private constructor(log: Questions, last: Page) {
     this.#log = log;
-    this.coverage = coverage;
+    this.coverage = last;
+    this.endsAt = last.entries[0]?.entry.time;
   }
 
-  static async open(log: Questions, since = ''): Promise<Inquiry> {
+  static async open(log: Questions, { since = '', until }: Window): Promise<Inquiry> {
     const coverage = await log.page({}, { limit: 1 });
     const inquiry = new Inquiry(log, coverage);
     inquiry.#check(coverage);
+    const { endsAt } = inquiry;
+    // Last week's copy has nothing of yesterday, which must not read as an all-clear.
+    if (!coverage.scoped && endsAt !== undefined && endsAt < (until ?? since))
+      inquiry.gaps.add(`the log ends at ${endsAt}, and the window reaches beyond that`);
     const from = coverage.prunedBefore;
     if (from > 0) {
       const time = (await firstEntries(log, {}, { from, limit: 1, oldestFirst: true })).entries[0]?.entry
         .time;
-      const pruned = `entries before ${from} were pruned`;
+      const pruned = `entries before #${from}${time === undefined ? '' : ` (${time})`} were pruned`;
       if (time !== undefined && time < since)
         inquiry.notes.add(
           `${pruned}: the window is whole, but earlier uses, freezes and changes of keys are not seen`,

@@ -164,6 +164,10 @@ export interface Split {
 export interface ImpactReport extends Window {
   /** The report is about the entries before this leaf index. */
   readonly logSize: number;
+  /** The time of the last of them that the asker sees. */
+  readonly endsAt: string | undefined;
+  /** Entries before this leaf index are in an archive at best. */
+  readonly prunedBefore: number;
   /** Why more may be affected than the report says. */
   readonly gaps: readonly string[];
   readonly notes: readonly string[];

@@ -100,13 +100,16 @@ async function reachOf(
 
 async function noteLimits(
   inquiry: Inquiry,
-  { kind, aliases }: Suspect,
-  { since, until }: Window,
+  { kind, name, aliases }: Suspect,
+  { since, until, claims }: ImpactQuestion,
 ): Promise<void> {
   if (kind === 'credential' && aliases === undefined)
     inquiry.notes.add(
       'the thief of an X.509-SVID from an ECDSA authority can give it a second fingerprint: name its file to find both',
     );
+  if (kind === 'approver') await notePrunedVotes(inquiry, { since, until });
+  if (kind === 'issuer')
+    for (const claim of claims ?? []) await noteClaim(inquiry, name, claim, { since, until });
   if (kind !== 'ca') return;
   const { total } = await inquiry.count([
     USED,
@@ -116,6 +119,37 @@ async function noteLimits(
     inquiry.gaps.add(
       `an earlier build did not record the CA of ${total} of the uses in the window: ask by workload too`,
     );
+}
+
+/** A use cites its votes by leaf index, and only they name their approvers. */
+async function notePrunedVotes(inquiry: Inquiry, window: Window): Promise<void> {
+  const { prunedBefore } = inquiry.coverage;
+  if (prunedBefore === 0) return;
+  const { groups } = await inquiry.count([{ ...window, not: { vote: '' } }], ['vote']);
+  if (groups.some(({ values }) => Number(values[0]) < prunedBefore))
+    inquiry.gaps.add('entries in the window rest on votes that were pruned: whose they were is not known');
+}
+
+/** Narrowing by a claim leaves out the evidence whose entry lacks it, whatever the token itself said. */
+async function noteClaim(
+  inquiry: Inquiry,
+  issuer: string,
+  [claim, values]: readonly [string, readonly string[]],
+  window: Window,
+): Promise<void> {
+  const dimension = claimDimension(issuer, claim);
+  if (values.length > 1) {
+    const { groups } = await inquiry.count([{ [dimension]: values }], [dimension]);
+    for (const value of new Set(values).difference(new Set(groups.map((group) => group.values[0]))))
+      inquiry.gaps.add(`no entry, at any time, has ${claim} ${value}: check how it is written`);
+  }
+  const lacking: Filter = { [dimension]: '' };
+  const [without] = (await inquiry.count([{ ...window, issuer }, lacking, USED], ['kind'])).groups;
+  if (without === undefined) return;
+  const leftOut = `${without.count} of the uses of ${issuer} in the window have no ${claim} in their entries, and are left out`;
+  // Once it is known to be recorded, its absence is likely the token's own: some claims are optional.
+  if (await inquiry.last([{ issuer, not: lacking }], without.firstLeaf)) inquiry.notes.add(leftOut);
+  else inquiry.gaps.add(`${leftOut}: it may not have been recorded yet, so ask without it too`);
 }
 
 /** Selects by the values that are not on the list, so that a thief who shows a known-good token beside his own is not cleared. */

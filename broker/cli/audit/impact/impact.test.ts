@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
@@ -16,6 +16,11 @@ beforeAll(async () => {
     for (const operation of ['sign', 'sign', 'generate-data-key'])
       await log.append(draftOf('ci', { operation, attested, version: 1, performed: 'yes' }));
   }
+  for (const performed of ['unknown', 'yes'] as const)
+    await log.append(draftOf('operator', { kind: 'method', operation: 'Admin.ImportKey', performed }));
+  await log.publish();
+  await log.append(draftOf('late'));
+  cpSync(cli.path('copy'), cli.path('seized'), { recursive: true });
   await log.close();
 });
 afterAll(() => cli.stop());
@@ -40,6 +45,17 @@ it('gives no all-clear for a mistyped name', async () => {
   expect(code).toBe(5);
   expect(out).toMatch(/^INCOMPLETE: no entry/);
   expect(out).not.toContain('lastmile freeze');
+});
+
+it('puts what a compromised operator has changed into the summary and the steps', async () => {
+  const { out } = await impact('--workload spiffe://example.org/operator');
+  expect(out).toMatch(/Changes attempted: +1 Admin.ImportKey\n.*What is left to do.*Review/s);
+});
+
+it('says that a directory has entries which were never published', async () => {
+  const { err } = await cli.run('audit query --directory seized'.split(' '));
+  expect(err).toMatch(/entries (\d+) to \1 are only in segments/);
+  expect((await impact('--issuer github')).err).toBe('');
 });
 
 it.each([

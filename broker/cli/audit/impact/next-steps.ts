@@ -1,13 +1,25 @@
 /** What is left to do after a compromise, the most urgent first. What the log shows as done is not advised again. */
 
 import { commandName, lastmile } from '../../../advice/command.ts';
-import type { AffectedKey, ImpactReport, SuspectReport } from '../../../impact/report.ts';
+import type { Activity, AffectedKey, ImpactReport, SuspectReport } from '../../../impact/report.ts';
+import { ASK_THE_ARCHIVE } from '../query/asked-log.ts';
 
-export function nextSteps({ suspects, keys, dataKeys, certificates, jwts, uses }: ImpactReport): string[] {
+/** Operators' methods that change something: each has an entry that says it is begun, but for a freeze. */
+export function changesIn({ activity }: ImpactReport): Activity[] {
+  return activity.filter(({ kind, outcome }) =>
+    kind === 'freeze' ? outcome !== 'refused' : kind !== 'key-use' && outcome === 'unknown',
+  );
+}
+
+export function nextSteps(report: ImpactReport): string[] {
+  const { suspects, keys, dataKeys, certificates, jwts, uses } = report;
   // A freeze of an issuer stops many workloads: it is advised only where something was done.
   const open = suspects.filter((one) => one.frozen === undefined && (one.kind !== 'issuer' || one.uses > 0));
   const steps = [
     ...open.map(containment),
+    changesIn(report).length > 0 &&
+      'Review each change, and undo it: what others did by means of it is not in this report. --entries FILE has the details.',
+    report.prunedBefore > 0 && report.gaps.length > 0 && `For what was pruned: ${ASK_THE_ARCHIVE}`,
     dataKeys.count + dataKeys.untraced > 0 &&
       'Encrypt the data of each lost data key under a new one. Rotating the key, or wrapping the data key anew, does not help.',
     certificates.count + certificates.unexamined > 0 &&

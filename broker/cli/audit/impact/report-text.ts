@@ -12,7 +12,7 @@ import type {
   Use,
 } from '../../../impact/report.ts';
 import { fields, printable, table } from '../../shared/output.ts';
-import { nextSteps } from './next-steps.ts';
+import { changesIn, nextSteps } from './next-steps.ts';
 
 type Columns<T> = Readonly<Record<string, (row: T) => string | number | undefined>>;
 /** Keeps so many rows. */
@@ -99,9 +99,10 @@ function summary(report: ImpactReport): string {
   ].join('');
   return fields([
     ['Compromised', suspects.map(({ kind, name }) => `${kind} ${name}${kind === 'issuer' ? narrowed : ''}`)],
+    ['Window', `${since ?? "the log's beginning"} to ${until ?? "the log's end"}`],
     [
-      'Window',
-      `${since ?? "the log's beginning"} to ${until ?? "the log's end"}; the log has ${number(report.logSize)} entries, cited as #LEAF`,
+      'Log',
+      `${number(report.logSize)} entries${report.endsAt === undefined ? '' : ` up to ${second(report.endsAt)}`}, cited as #LEAF; other brokers have their own`,
     ],
     ['Key uses affected', `${number(report.uses)}${cleared}`],
     [
@@ -123,6 +124,12 @@ function summary(report: ImpactReport): string {
     ['MACed', number(report.maced.count)],
     ['Encrypted', number(report.encrypted.count)],
     ['Outcome unknown', number(report.unknown.count)],
+    [
+      'Changes attempted',
+      [...Map.groupBy(changesIn(report), ({ operation }) => operation)]
+        .map(([operation, rows]) => `${number(rows.reduce((sum, { count }) => sum + count, 0))} ${operation}`)
+        .join(', '),
+    ],
     ['Key versions to rotate', standings.join('; ') || 'none'],
   ]);
 }

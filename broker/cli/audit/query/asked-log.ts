@@ -2,10 +2,13 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { commandName } from '../../../advice/command.ts';
 import type { Coverage, Questions } from '../../../audit/question/questions.ts';
 import { type OpenCopy, openCopy } from '../../../audit/search/copy.ts';
 import { Search } from '../../../audit/search/search.ts';
 import { TlogError } from '../../../audit/tlog/hash.ts';
+import type { PublishedLog } from '../../../audit/tlog/published.ts';
+import { readSegment, SEGMENTS, segmentGeneration } from '../../../audit/write/segment.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { publishedBy, publishedIn, readingFailure } from '../../input/log-entries.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
@@ -13,6 +16,8 @@ import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
 import { printable } from '../../shared/output.ts';
 import { brokerQuestions } from './broker-questions.ts';
+
+export const ASK_THE_ARCHIVE: string = `${commandName('audit restore')} puts archived entries into a copy of the log; ask that with --directory`;
 
 export interface LogFlags extends ConnectionFlags {
   readonly directory?: string;
@@ -61,7 +66,13 @@ export async function withLog<T>(
   const warn = (message: string, error: unknown) =>
     context.stderr.write(`${message}: ${printable(String(error))}\n`);
   try {
-    using copy = await openCopy(log, await log.treeSize(), path, warn).catch((cause: unknown) => {
+    const size = await log.treeSize();
+    const end = await endOfSegments(log, warn);
+    if (end > size)
+      context.stderr.write(
+        `entries ${size} to ${end - 1} are only in segments/, and not in this answer: their broker had not published them yet\n`,
+      );
+    using copy = await openCopy(log, size, path, warn).catch((cause: unknown) => {
       if (cause instanceof TlogError || cause instanceof CliError || path === undefined) throw cause;
       throw new CliError(EXIT.usage, `cannot use ${flags.index} as an index: ${(cause as Error).message}`, {
         advice: 'name a new file; one command at a time can use it',
@@ -74,12 +85,31 @@ export async function withLog<T>(
   }
 }
 
+/** The leaf index after the last entry in write-ahead segments. Beyond the tree where the broker runs, or was killed. */
+async function endOfSegments(
+  log: PublishedLog,
+  onWarning: (message: string, error: unknown) => void,
+): Promise<number> {
+  let end = 0;
+  try {
+    for (const name of (await log.list?.(SEGMENTS)) ?? []) {
+      if (segmentGeneration(name) === undefined) continue;
+      const bytes = await log.read(`${SEGMENTS}/${name}`);
+      const last = bytes && readSegment(bytes).batches.at(-1);
+      if (last !== undefined) end = Math.max(end, last.firstLeaf + last.entries.length);
+    }
+  } catch (error) {
+    onWarning(`${SEGMENTS}/ may have later entries than this answer`, error);
+  }
+  return end;
+}
+
 /** A line for each part of the log that an answer is not about; empty when it is about all of it. */
 export function coverageText({ scoped, prunedBefore }: Pick<Coverage, 'scoped' | 'prunedBefore'>): string {
   return (
     (scoped ? 'your role sees only a part of the log, and this answer is about that part\n' : '') +
     (prunedBefore > 0
-      ? `entries before ${prunedBefore} were pruned: this answer may lack some of them\n`
+      ? `entries before ${prunedBefore} were pruned: this answer may lack some of them\n${ASK_THE_ARCHIVE}\n`
       : '')
   );
 }
