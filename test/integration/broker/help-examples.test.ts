@@ -173,7 +173,7 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     const { activations } = JSON.parse(out) as { activations: { policyHash: string }[] };
     here.set('sha256:HEX', activations[0]!.policyHash);
   },
-  'lastmile audit verify --directory': async () => {
+  'lastmile audit verify': async () => {
     expect(await runPatiently(['audit', 'verifier-key', '--out', 'log.vkey'])).toMatchObject({ code: 0 });
     mkdirSync(join(cwd, 'kept'), { recursive: true });
     const kept = await runPatiently(['audit', 'checkpoint', '--out', 'kept/checkpoint.2026-11-01']);

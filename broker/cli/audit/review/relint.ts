@@ -48,7 +48,7 @@ export function addRelint(audit: Command, context: CliContext): void {
       'RFC5280,RFC5480,RFC5891',
     )
     .option('--zlint-config <file>', "zlint's -config")
-    .addHelpText('after', '\nExample:\n  lastmile audit relint --since 90d --certificates issued/\n')
+    .addHelpText('after', '\nExample:\n  lastmile audit relint --since 90d\n')
     .action(async (flags: Flags, asGiven: Command) => {
       requireRange(flags);
       if (
