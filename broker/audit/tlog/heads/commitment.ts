@@ -6,6 +6,8 @@ import { isHashText } from './heads-map.ts';
 export const HEADS_OPERATION = 'log.heads';
 /** After `log.open`, whatever the interval is: until then, a monitor does not know it. */
 export const FIRST_COMMITMENT_WITHIN_MS = 300_000;
+/** How far a broker's clock may be from that of a witness, a monitor or an auditor. */
+export const CLOCK_SKEW_MS = 300_000;
 
 export interface Commitment {
   /** Leaf index of the entry. The map is of all entries before it. */

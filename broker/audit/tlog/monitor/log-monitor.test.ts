@@ -147,6 +147,49 @@ it.each([
   expect([await alarms(), monitor.summary.entries]).toEqual([[], 611]);
 });
 
+function dated(afterMs: number, write: () => Log): Log {
+  now += afterMs;
+  write();
+  now -= afterMs;
+  return log;
+}
+
+it.each(
+  Object.entries({
+    'a true map that closes a period early': () => dated(60_000, () => log.commit()).add(1),
+    'a true map that opens a period late': () => log.add(1) && dated(-60_000, () => log.commit()).add(1),
+    'a use that is dated back': () => dated(-60_000, () => log.add(1)).commit(),
+    'many small steps back': () => [-900, -1800].map((ms) => dated(ms, () => log.add(1)))[0]!,
+    'a use without a time': () => log.add(1, 'a', { time: 'never' }).commit(),
+    'a time in another zone': () => log.add(1, 'a', { time: '2026-03-01T12:00:00+12:00' }).commit(),
+    'a log that is dated ahead': () => dated(301_000, () => log.add(1).commit()),
+  }),
+)('raises a lasting alarm for %s, which keeps a use out of a sound bundle', async (_, forge) => {
+  await forge().publish();
+  await alarms();
+  restart();
+  expect(await alarms()).toEqual(['misdated']);
+});
+
+it('bears a leap second, and raises a step of the clock once', async () => {
+  await dated(-1000, () => log.add(1)).publish();
+  expect(await alarms()).toEqual([]);
+  await dated(-5000, () => log.add(1)).publish();
+  await alarms();
+  await dated(-4000, () => log.add(1)).publish();
+  expect(await alarms()).toEqual(['misdated']);
+});
+
+it('hides no omission behind one that stands, and keeps a bounded number', async () => {
+  for (let leaf = 10; leaf < 40; leaf++) {
+    await log.add(1, 'a', { prev: '' }).publish();
+    await alarms();
+    expect(monitor.alarms.at(-1)?.message).toContain(`entry ${leaf}:`);
+  }
+  expect(monitor.alarms).toHaveLength(20);
+  expect(monitor.alarms[0]?.message).toContain('entry 10:');
+});
+
 describe("a rotation of the log's key", () => {
   const next = makeLogSigner(origin);
   async function handOver(tree = log.tree) {
@@ -174,7 +217,7 @@ describe("a rotation of the log's key", () => {
 });
 
 it('raises silence after the promised interval, also of entries that are dated ahead, and soon after a stop', async () => {
-  await log.add(1, 'a', { time: time(1e9) }).publish();
+  await log.add(1, 'a', { time: time(1000) }).publish();
   await alarms();
   now += 12_000;
   expect(await alarms()).toEqual([]);

@@ -11,7 +11,7 @@ import { MissingError, type PublishedLog, requireTile } from '../published.ts';
 import { nodesFromTiles, tileWidth } from '../tile.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
 import { checkWitnesses, describeWitnessing } from '../witness/quorum.ts';
-import { type Alarm, AlarmError, isLasting } from './alarms.ts';
+import { type Alarm, AlarmError, isLasting, withAlarm } from './alarms.ts';
 import { RecomputedLog, type RecomputedState } from './recomputed-log.ts';
 
 export interface MonitorOptions {
@@ -78,7 +78,7 @@ export class LogMonitor {
     this.#alarms = state?.alarms ?? [];
   }
 
-  /** At most one of each kind; of a lasting kind, the first. */
+  /** Oldest first, as `withAlarm` keeps them. */
   get alarms(): readonly Alarm[] {
     return this.#alarms;
   }
@@ -134,9 +134,7 @@ export class LogMonitor {
   }
 
   #raise(...alarms: (Alarm | undefined)[]): void {
-    for (const alarm of alarms)
-      if (alarm !== undefined && !this.#alarms.some(({ kind }) => kind === alarm.kind))
-        this.#alarms = [...this.#alarms, alarm];
+    for (const alarm of alarms) if (alarm !== undefined) this.#alarms = withAlarm(this.#alarms, alarm);
   }
 
   async #follow(log: PublishedLog): Promise<void> {
@@ -165,20 +163,28 @@ export class LogMonitor {
     this.#recomputed = next;
     this.#checkpoint = note;
     this.#grownAt = this.#options.now();
+    this.#raiseOfEntries(known, findings);
+  }
+
+  /** Of those that were read since `known`. Of one kind the graver comes last, so that it is kept. */
+  #raiseOfEntries(known: RecomputedLog, findings: Findings): void {
+    const { facts, times } = this.#recomputed;
+    const raise = (kind: Alarm['kind'], message: string): void =>
+      this.#raise({ kind, message, checkpoints: [this.#checkpoint] });
+    const { size } = known.edge;
+    const unread = facts.unread - known.facts.unread;
+    if (size > 0 && unread > 0)
+      raise(
+        'omission',
+        `${unread} entries after the first ${size} were pruned before this monitor had read them`,
+      );
     if (findings.has('problem')) {
       const { leafIndex, message } = findings.shown[0]!;
-      this.#raise({
-        kind: 'omission',
-        message: `first at entry ${leafIndex}: ${message}`,
-        checkpoints: [note],
-      });
+      raise('omission', `first at entry ${leafIndex}: ${message}`);
     }
-    const unread = next.facts.unread - known.facts.unread;
-    if (size > 0 && unread > 0)
-      this.#raise({
-        kind: 'omission',
-        message: `${unread} entries were pruned before this monitor had read them`,
-      });
+    // Without the time in it, this is one alarm for as long as the clock is wrong.
+    if (times.isAhead(this.#grownAt)) raise('misdated', "entries are dated ahead of this monitor's clock");
+    if (times.stepsBack !== undefined) raise('misdated', times.stepsBack);
   }
 
   /** Tells a fork from damaged files. What it lets pass is still held against the entries. */

@@ -9,12 +9,14 @@ import { type Pruned, readPruned, requireOnRecord } from '../pruned.ts';
 import { MissingError, type PublishedLog, requireTile } from '../published.ts';
 import { splitBundle, splitTile, TILE_WIDTH, tileWidth } from '../tile.ts';
 import { TreeEdge } from '../tree-edge.ts';
+import { EntryTimes } from './entry-times.ts';
 
 /** Times are as entries have them. */
 interface Facts {
   keyLists: readonly string[];
   /** Entries that were pruned before they could be read. */
   unread: number;
+  /** `EntryTimes.latest`. */
   newestTime: string;
   /** Leaf index of the last `log.open`. */
   openedAt: number;
@@ -40,6 +42,8 @@ export class RecomputedLog {
   readonly edge: TreeEdge;
   readonly chains: Chains;
   readonly facts: Facts;
+  /** Of the entries that this copy has read itself. */
+  readonly times: EntryTimes;
 
   constructor(
     edge: TreeEdge = new TreeEdge(),
@@ -49,6 +53,7 @@ export class RecomputedLog {
     this.edge = edge;
     this.chains = chains;
     this.facts = facts;
+    this.times = new EntryTimes(facts.newestTime);
   }
 
   static from({ size, edge, chains, facts }: RecomputedState): RecomputedLog {
@@ -112,7 +117,8 @@ export class RecomputedLog {
     }
     this.chains.check(entry, hash.toString('base64url'), leaf, findings);
     const { kind, operation, time } = entry;
-    facts.newestTime = time;
+    this.times.add(time, leaf);
+    facts.newestTime = this.times.latest;
     facts.isClosed = kind === 'log' && operation === 'log.close';
     if (kind === 'key-use') {
       if (facts.firstUse === undefined || time < facts.firstUse) facts.firstUse = time;

@@ -3,6 +3,7 @@
 import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { parseDuration } from '../../../../policy/names/duration.ts';
+import { kindsOf } from '../../../audit/tlog/monitor/alarms.ts';
 import { LogMonitor } from '../../../audit/tlog/monitor/log-monitor.ts';
 import { collect, seconds } from '../../input/arguments.ts';
 import { withOrigins } from '../../input/origins.ts';
@@ -34,7 +35,7 @@ export function addAuditMonitor(audit: Command, context: CliContext): void {
   const command = audit
     .command('monitor')
     .description(
-      'Follows logs from another machine: recomputes tree, chains and maps of heads, and raises omission, fork, roll-back, a silent broker and a checkpoint without its witnesses. One line for each event, also with --json. With --once, exit code 4 when an alarm stands.',
+      'Follows logs from another machine: recomputes tree, chains and maps of heads, and raises omission, misdated entries, fork, roll-back, a silent broker and a checkpoint without its witnesses. One line for each event, also with --json. With --once, exit code 4 when an alarm stands.',
     )
     .requiredOption('--state <file>', 'where it remembers what it has verified; made if it is not there')
     .addOption(verifierKeyOption('the key of a log, or @FILE; may be given several times'));
@@ -95,7 +96,7 @@ async function follow(context: CliContext, flags: Flags, command: Command): Prom
         { monitor, source, save, tell: teller(context, flags, log.origin), intervalMs, graceMs, once },
         failed.signal,
       );
-      return monitor.alarms.map(({ kind }) => `${kind} (${log.origin})`);
+      return kindsOf(monitor.alarms).map((kind) => `${kind} (${log.origin})`);
     } catch (error) {
       failed.abort(error);
       return [];

@@ -1,7 +1,7 @@
 /** Checks one log again and again, tells of what changes, and keeps the monitor's state. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Alarm } from '../../../audit/tlog/monitor/alarms.ts';
+import { type Alarm, isLasting, isSameAlarm, kindsOf } from '../../../audit/tlog/monitor/alarms.ts';
 import type { LogMonitor, MonitorSummary } from '../../../audit/tlog/monitor/log-monitor.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError } from '../../shared/context.ts';
@@ -72,7 +72,8 @@ function reporter({ monitor, save, tell }: WatchOptions): () => Promise<void> {
     const raised = without(alarms, told);
     // Told before it is saved: a full disk must not swallow an alarm.
     for (const alarm of raised) await tell({ event: 'alarm', ...alarm });
-    for (const alarm of without(told, alarms)) await tell({ event: 'cleared', ...alarm });
+    for (const alarm of without(told, alarms))
+      if (!isLasting(alarm)) await tell({ event: 'cleared', ...alarm });
     const isDue =
       summary.entries !== saved.entries && now - saved.at >= summary.subjects * SAVE_PAUSE_MS_PER_SUBJECT;
     if (isDue || raised.length > 0) {
@@ -82,10 +83,10 @@ function reporter({ monitor, save, tell }: WatchOptions): () => Promise<void> {
     told = alarms;
     if (now - summedAt < SUMMARY_EVERY_MS) return;
     summedAt = now;
-    await tell({ event: 'checked', ...summary, alarms: alarms.map(({ kind }) => kind) });
+    await tell({ event: 'checked', ...summary, alarms: kindsOf(alarms) });
   };
 }
 
 function without(alarms: readonly Alarm[], others: readonly Alarm[]): Alarm[] {
-  return alarms.filter(({ kind }) => !others.some((other) => other.kind === kind));
+  return alarms.filter((alarm) => !others.some((other) => isSameAlarm(alarm, other)));
 }
