@@ -155,6 +155,12 @@ export function describeBundleVerifier(verify: VerifyBundle): void {
     expect(await by(2, 59)).toMatchObject({ verdict: 'sound' });
     expect(await by(1, 60)).toMatchObject({ part: 'cosignature' });
     expect(await by(3, 50)).toMatchObject({ part: 'period' });
+    // One witness in league with the broker is no quorum for the time either.
+    const early = cosigned(bytes, sample.witnesses.slice(1), Date.parse(minute(50)) / 1000);
+    const trust = { ...keyOf(log), witnessPolicy: sample.trust.witnessPolicy };
+    expect(await verify(cosigned(early, sample.witnesses.slice(0, 1)), trust)).toMatchObject({
+      part: 'period',
+    });
   });
 
   describeApprovals(verify);

@@ -33,6 +33,35 @@ it('ends the period at the present of the slowest clock, and refuses one that ha
   await expect(b.asBroker()({ since: minute(8) })).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
 });
 
+it('does not let a broker end the period long before what was asked for', async () => {
+  await using log = await ExportingLog.open();
+  log.now = minute(20);
+  const fetch = (now: number, to?: string) =>
+    fetchBundle([log.asBroker()], { from: minute(0), to, now: Date.parse(minute(now)) });
+  await expect(fetch(60, minute(21))).rejects.toThrow(`ends the period at ${minute(20)}`);
+  await expect(fetch(26)).rejects.toThrow(`ends the period at ${minute(20)}`);
+  for (const fetched of [fetch(24), fetch(24, minute(90)), fetch(60, minute(20))])
+    await expect(fetched).resolves.toBeDefined();
+});
+
+it.each([
+  ['its beginning', 'heads@1 use@15 heads@5 use@16 heads@25'],
+  ['its end', 'heads@1 use@15 heads@25 use@16 heads@26'],
+  ['its end, with no commitment since', 'heads@1 use@15 heads@25 use@16'],
+])('has every use of the period when the clock went back over %s', async (_, steps) => {
+  await using log = await ExportingLog.open();
+  for (const [what, at] of steps.split(' ').map((step) => step.split('@'))) {
+    log.now = minute(Number(at));
+    await (what === 'use' ? log.use() : log.log.heads.commit());
+  }
+  expect(await ownVerifier(await log.bundle(10, 20), { verifierKeys: log.signer.verifierKey })).toMatchObject(
+    {
+      verdict: 'sound',
+      logs: [{ inPeriod: 2 }],
+    },
+  );
+});
+
 it('refuses a period whose beginning is pruned', async () => {
   await using log = await ExportingLog.open();
   Object.defineProperty(log.log.reader, 'prunedBefore', { value: 256 });

@@ -3,7 +3,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { LogReader } from '../ask/log-reader.ts';
 import type { LogHeads } from '../heads/log-heads.ts';
-import { MAX_LIMIT } from '../question/questions.ts';
+import { firstEntries, MAX_LIMIT } from '../question/questions.ts';
 import { encodeText, formatHashes, formatRecord } from '../tlog/bundle/records.ts';
 import type { Commitment } from '../tlog/heads/commitment.ts';
 import { parseKeyList } from '../tlog/key-list.ts';
@@ -65,9 +65,17 @@ async function begin(
   { subject, since, until: asked }: Period & { subject: string },
   signal: AbortSignal | undefined,
 ) {
-  const first = await heads.before(since);
+  // After the clock went back, entries of the period may lie beyond the commitments that their times alone would choose.
+  const outermost = async (oldestFirst: boolean) => {
+    const filter = { workload: subject, since, until: asked };
+    const { entries } = await firstEntries(reader.questions({ signal }), filter, { limit: 1, oldestFirst });
+    return entries[0]?.leafIndex;
+  };
+  const first = await heads.before(since, await outermost(true));
   if ((first?.leaf ?? 0) < reader.prunedBefore) throw pruned(reader.prunedBefore);
-  const last = (asked === undefined ? undefined : await heads.atOrAfter(asked)) ?? (await heads.commit());
+  const last =
+    (asked === undefined ? undefined : await heads.atOrAfter(asked, await outermost(false))) ??
+    (await heads.commit());
   const until = asked !== undefined && asked < last.time ? asked : last.time;
   if (since >= until) throw new ExportError('REQUEST_INVALID', `the period has to begin before ${until}`);
 

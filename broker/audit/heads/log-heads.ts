@@ -91,15 +91,15 @@ export class LogHeads {
     return this.#next;
   }
 
-  /** The last commitment whose time is before this one. */
-  before(time: string): Promise<Commitment | undefined> {
-    return this.#last({ until: time });
+  /** The last commitment whose time is before this one, of those before the leaf index if one is given. */
+  before(time: string, leafIndex?: number): Promise<Commitment | undefined> {
+    return this.#last({ until: time, before: leafIndex });
   }
 
-  /** The commitment that follows `before(time)`; undefined when there is none yet. */
-  async atOrAfter(time: string): Promise<Commitment | undefined> {
+  /** The commitment that follows both `before(time)` and the leaf index; undefined when there is none yet. */
+  async atOrAfter(time: string, leafIndex = -1): Promise<Commitment | undefined> {
     let found = await this.#last({});
-    let low = ((await this.before(time))?.leaf ?? -1) + 1;
+    let low = Math.max((await this.before(time))?.leaf ?? -1, leafIndex) + 1;
     if (found === undefined || found.leaf < low) return undefined;
     while (low < found.leaf) {
       const middle: number = Math.ceil((low + found.leaf) / 2);
@@ -145,7 +145,7 @@ export class LogHeads {
     return this.#newest;
   }
 
-  async #last(where: { until?: string; before?: number }): Promise<Commitment | undefined> {
+  async #last(where: { until?: string; before?: number | undefined }): Promise<Commitment | undefined> {
     const [found] = await this.#options.reader.query({ ...ENTRY, ...where, limit: 1 });
     return found && commitmentOf(found.entry);
   }

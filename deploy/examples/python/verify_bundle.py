@@ -557,7 +557,8 @@ def check_witnesses(note, policy, to):
         times = {name: time for name, time in times.items() if time}
         is_witnessed = policy.is_quorum(times)
         need(is_witnessed or policy.quorum == "none", "the witnesses that cosigned are no quorum")
-    if is_witnessed and seconds_of(max(times.values())) + CLOCK_SKEW_SECONDS < seconds_of(to):
+    timely = [name for name, time in times.items() if seconds_of(time) + CLOCK_SKEW_SECONDS >= seconds_of(to)]
+    if is_witnessed and not policy.is_quorum(timely):
         raise Refused("period", "the witnesses cosigned before the period was over")
     return {"isWitnessed": is_witnessed, "cosigners": [{"name": name, "time": time} for name, time in times.items()]}
 
@@ -756,7 +757,7 @@ def does_not_prove(report):
         yield f"that no broker was added after {report['origins']['issued']}"
     if any(log["approved"] for log in report["logs"]):
         yield "whose keys those are by the policy, or that it asks for no more votes: this program reads no YAML"
-    yield "that `log.heads` agrees with the rest of the log: a monitor checks that"
+    yield "that `log.heads` agrees with the rest of the log, in its map and its time: a monitor checks that"
     yield "that the broker's clock was right, or that it judged evidence and rules correctly"
     yield "that no key was used without an entry; uses around the broker: not observable in a bundle"
 

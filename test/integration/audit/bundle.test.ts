@@ -124,6 +124,7 @@ it('shows a workload its own uses and counts the rest, unless it is frozen', asy
   const { code, out } = await type('audit mine --as payments --verifier-key @log.vkey --out mine');
   expect(code).toBe(0);
   expect(out).toMatch(/treasury\/moves.*payments\/jwt.*withheld: +5 entries.*proves: .* exactly/s);
+  expect(out).toMatch(/does not prove: .*withheld entry is no use of a key.*audit monitor/s);
   for (const absent of ['billing/secret', people.spiffeId])
     expect(await readFile(path('mine'), 'utf8')).not.toContain(absent);
   expect(JSON.parse((await type('audit mine --as payments --limit 1 --json')).out)).toMatchObject({

@@ -12,6 +12,7 @@ import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {
   entries,
   operator,
+  PAYMENTS,
   type ProfileName,
   readProfile,
   untilStatus,
@@ -133,6 +134,21 @@ test("receipts and the log have their quorum, also after a rotation of the log's
   expect(await byPolicy('audit', 'verify')).toMatchObject({
     code: 0,
     out: expect.stringMatching(/witness: +b, over \d+ entries/),
+  });
+});
+
+test('so have a bundle and what the monitor reads, by the key from before the rotation', async () => {
+  expect(
+    await byPolicy('audit', 'bundle', '--workload', PAYMENTS, '--from', '1h', '--out', file('bundle')),
+  ).toMatchObject({
+    code: 0,
+    out: expect.stringMatching(/cosigned by a \(.*\), b /),
+  });
+  const monitor = () => byPolicy('audit', 'monitor', '--once', '--state', file('monitor.db'));
+  // On a loaded machine the witnesses may take longer than the grace; a lasting alarm would never pass.
+  await expect.poll(monitor, { timeout: 20_000 }).toMatchObject({
+    code: 0,
+    out: expect.stringMatching(/\([1-9]\d* known as witnessed/),
   });
 });
 

@@ -1,17 +1,15 @@
 /** The beginning of a log's section in a bundle: checkpoint, key lists and cosignatures. */
 
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
+import { CLOCK_SKEW_MS } from '../heads/commitment.ts';
 import { TrustedKeys } from '../key-list.ts';
 import { parseNote, type VerifierKey } from '../note.ts';
 import { verifyConsistency } from '../proof.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
-import { checkWitnesses, describeWitnessing, type Witnessing } from '../witness/quorum.ts';
+import { checkWitnesses, describeWitnessing, isQuorum, type Witnessing } from '../witness/quorum.ts';
 import { BundleError, decodeText, inPart, parseHashes, type RecordReader } from './records.ts';
 
 export interface SignedTree extends TreeHead, Pick<Witnessing, 'isWitnessed' | 'cosigners'> {}
-
-/** How far a witness's clock may be behind the broker's. */
-const CLOCK_SKEW_MS = 5 * 60_000;
 
 /**
  * @param keysOf the pinned keys of a log
@@ -50,7 +48,8 @@ export async function readSignedTree(
   const { isMet, isWitnessed, cosigners } = witnessing;
   if (!isMet) throw new BundleError('cosignature', `no quorum: ${describeWitnessing(witnessing)}`);
   // Otherwise a `log.heads` with a future time would close a period before its entries are written.
-  if (isWitnessed && cosigners.every(({ time }) => Date.parse(time) + CLOCK_SKEW_MS < Date.parse(to)))
+  const timely = cosigners.filter(({ time }) => Date.parse(time) + CLOCK_SKEW_MS >= Date.parse(to));
+  if (isWitnessed && !isQuorum(policy.quorum, (witness) => timely.some(({ name }) => name === witness.name)))
     throw new BundleError('period', 'the witnesses cosigned before the period was over');
   return { ...head, isWitnessed, cosigners };
 }

@@ -52,7 +52,8 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       const origins = (await givenOrigins(context, flags))?.note;
       const file = flags.out ?? `audit-${new Date().toISOString().replace(/[-:.]/g, '')}.bundle`;
       const namedKeys = await withBrokers(context, flags, async (brokers) => {
-        const fetched = await fetchBundle(brokers, { ...flags, subject: flags.workload }, origins);
+        const wanted = { ...flags, subject: flags.workload, now: Date.now() };
+        const fetched = await fetchBundle(brokers, wanted, origins);
         // Evidence may say more about people than entries do.
         const bytes = await writeOutput(context, file, fetched.chunks, 0o600);
         await write(context.stderr, `wrote ${file}, ${bytes} bytes\n`);

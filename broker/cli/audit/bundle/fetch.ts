@@ -2,6 +2,7 @@
 
 import { InvalidArgumentError } from 'commander';
 import { bundleFile } from '../../../audit/tlog/bundle/records.ts';
+import { CLOCK_SKEW_MS } from '../../../audit/tlog/heads/commitment.ts';
 import type { TrailPage, TrailQuestion } from '../../../client/trail.ts';
 import { CliError, EXIT } from '../../shared/context.ts';
 
@@ -12,6 +13,8 @@ interface Wanted {
   readonly subject?: string;
   readonly from: string;
   readonly to?: string | undefined;
+  /** Milliseconds of the Unix epoch. Default: the brokers are believed what time it is. */
+  readonly now?: number;
 }
 
 interface FetchedBundle {
@@ -36,11 +39,11 @@ export function bundlePath(text: string): string {
  *
  * @param brokers at least one
  * @param origins the signed list of origins
- * @throws CliError with exit code 2 for an empty period or the same log twice; LastmileError
+ * @throws CliError with exit code 2 for an empty period or the same log twice, 5 when a broker cuts the period short; LastmileError
  */
 export async function fetchBundle(
   brokers: readonly AskForPage[],
-  { subject, from, to }: Wanted,
+  { subject, from, to, now = 0 }: Wanted,
   origins?: string,
 ): Promise<FetchedBundle> {
   if (to !== undefined && from >= to)
@@ -50,6 +53,17 @@ export async function fetchBundle(
     throw new CliError(
       EXIT.usage,
       `two brokers have the same log: ${firsts.map(({ origin }) => origin).join(', ')}`,
+    );
+  // The bundle of a shorter period would be sound, without the uses that were asked about.
+  const past = new Date(now - CLOCK_SKEW_MS).toISOString();
+  const short = firsts.find(({ until }) => until < past && (to === undefined || until < to));
+  if (short !== undefined)
+    throw new CliError(
+      EXIT.incomplete,
+      `${short.origin} ends the period at ${short.until}, earlier than was asked for`,
+      {
+        advice: "compare its clock with this machine's; for the shorter period, give that time as --to",
+      },
     );
   const claim = {
     subject: subject ?? firsts[0]!.subject,

@@ -47,6 +47,7 @@ export function addAuditMine(audit: Command, context: CliContext): void {
         const { chunks, namedKeys } = await fetchBundle([(question) => client.getTrail(question)], {
           from,
           to,
+          now: Date.now(),
         });
         if (out !== undefined) await writeOutput(context, out, chunks, 0o600);
         const believed = { ...trust, verifierKeys: trust.verifierKeys ?? namedKeys };

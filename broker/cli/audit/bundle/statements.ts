@@ -16,6 +16,8 @@ const ATTACHMENTS = [
   ['software', 'the software generation'],
 ] as const;
 
+const NEEDS_MONITOR = `that \`log.heads\` agrees with the rest of the log, in its map and its time: ${commandName('audit monitor')} checks that`;
+
 export const entriesInWords = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`;
 
 export function statementsOf({ logs, origins, to }: ProvenBundle, isKeyFromBroker: boolean): Statements {
@@ -50,7 +52,7 @@ export function statementsOf({ logs, origins, to }: ProvenBundle, isKeyFromBroke
     );
 
   doesNotProve.push(
-    `that \`log.heads\` agrees with the rest of the log: ${commandName('audit monitor')} checks that`,
+    NEEDS_MONITOR,
     "that the broker's clock was right, or that it judged evidence and rules correctly",
     'that no key was used without an entry; uses around the broker: not observable in a bundle',
   );
@@ -60,9 +62,13 @@ export function statementsOf({ logs, origins, to }: ProvenBundle, isKeyFromBroke
 /** Of a workload's own trail, which is of one broker and has no attachments. */
 export function ownStatements({ logs }: ProvenBundle, isKeyFromBroker: boolean): Omit<Statements, 'lacks'> {
   const { proves, doesNotProve } = logStatements(logs, isKeyFromBroker);
+  if (logs.some(({ withheld }) => withheld > 0))
+    doesNotProve.push(
+      'that a withheld entry is no use of a key: one for another subject, or after a failed attempt, is withheld too',
+    );
   return {
     proves,
-    doesNotProve: [...doesNotProve, 'what was done at other brokers: ask each with --target'],
+    doesNotProve: [...doesNotProve, NEEDS_MONITOR, 'what was done at other brokers: ask each with --target'],
   };
 }
 
