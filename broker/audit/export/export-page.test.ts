@@ -1,9 +1,13 @@
 import { buffer } from 'node:stream/consumers';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { ownVerifier } from '../../../test/conformance/bundle-verifier.ts';
-import { ExportingLog, minute } from '../../../test/fakes/exporting-log.ts';
+import { AgedLog, signatureDraft } from '../../../test/fakes/aged-log.ts';
+import { ExportingLog, minute, pagesOf } from '../../../test/fakes/exporting-log.ts';
 import { linesOf } from '../../../test/fakes/tampered-bundle.ts';
 import { fetchBundle } from '../../cli/audit/bundle/fetch.ts';
+import { Archive } from '../retention/archive.ts';
+import { restoreArchived } from '../retention/restore.ts';
+import { systemClock } from '../write/clock.ts';
 import { formatPosition } from './position.ts';
 
 it('goes on over pages, with a policy larger than any and more evidence than is remembered', async () => {
@@ -62,10 +66,36 @@ it.each([
   );
 });
 
-it('refuses a period whose beginning is pruned', async () => {
-  await using log = await ExportingLog.open();
-  Object.defineProperty(log.log.reader, 'prunedBefore', { value: 256 });
-  await expect(log.bundle()).rejects.toMatchObject({ reason: 'CONFLICT' });
+it('says where bundles of a pruned log can begin, and exports an archived period once it is restored', async () => {
+  const aged = new AgedLog();
+  onTestFinished(() => aged.close());
+  let log = await aged.begin();
+  const use = signatureDraft('old', 'again');
+  const verified = async (from: string) => {
+    aged.clock.jump(1000);
+    const { chunks } = await fetchBundle([pagesOf(log, use.subject, new Map())], { from });
+    return await ownVerifier(await buffer(chunks), { verifierKeys: aged.firstSigner.verifierKey });
+  };
+  const earliest = new Date(Date.parse((await log.heads.commit()).time) + 1).toISOString();
+  await log.retention.run();
+  await log.close();
+  log = await aged.reopen();
+  await log.reader.loadKeyLists();
+  await expect(verified(minute(0))).rejects.toMatchObject({
+    reason: 'CONFLICT',
+    message: expect.stringContaining(earliest),
+  });
+  await log.append(use);
+  expect(await verified(earliest)).toMatchObject({ logs: [{ inPeriod: 1 }] });
+
+  await log.close();
+  await restoreArchived(aged.storage, new Archive(aged.archive));
+  log = await aged.open({
+    verifierKeys: [aged.firstSigner.verifierKey],
+    clock: { ...systemClock, now: () => aged.clock.now() },
+  });
+  await log.reader.loadKeyLists();
+  expect(await verified(minute(0))).toMatchObject({ logs: [{ inPeriod: 255 }] });
 });
 
 it("gives nobody else's entries for a made-up page token, and refuses a malformed one", async () => {

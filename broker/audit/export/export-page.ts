@@ -72,7 +72,8 @@ async function begin(
     return entries[0]?.leafIndex;
   };
   const first = await heads.before(since, await outermost(true));
-  if ((first?.leaf ?? 0) < reader.prunedBefore) throw pruned(reader.prunedBefore);
+  if ((first?.leaf ?? 0) < reader.prunedBefore)
+    throw pruned(reader.prunedBefore, await heads.atOrAfter(since, reader.prunedBefore - 1));
   const last =
     (asked === undefined ? undefined : await heads.atOrAfter(asked, await outermost(false))) ??
     (await heads.commit());
@@ -138,9 +139,12 @@ async function fill(
   page.position.from = rest?.from ?? before;
 }
 
-function pruned(prunedBefore: number): ExportError {
+/** @param oldest that the log still has */
+function pruned(prunedBefore: number, oldest?: Commitment): ExportError {
+  const when =
+    oldest === undefined ? 'later' : `at ${new Date(Date.parse(oldest.time) + 1).toISOString()} or later`;
   return new ExportError(
     'CONFLICT',
-    `entries before ${prunedBefore} are pruned: begin the period after the first \`log.heads\` that the log still has`,
+    `entries before ${prunedBefore} are pruned: begin the period ${when}, or restore them as deploy/audit/bundles.md says`,
   );
 }

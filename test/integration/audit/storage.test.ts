@@ -67,6 +67,11 @@ it('archives old entries after a reload, and says in status why it cannot', asyn
   await retain('7d');
   await expect.poll(() => existsSync(join(config.audit.directory, 'tile/entries/001')), PATIENT).toBe(false);
   expect(await lastmile('audit verify')).toMatchObject(says('entries before 512 were pruned'));
+  await lastmile('audit verifier-key --out log.vkey');
+  await lastmile('audit checkpoint --heads');
+  expect(await lastmile('audit monitor --once --state monitor.db --verifier-key @log.vkey')).toMatchObject(
+    says('512 pruned and not read'),
+  );
   expect(await lastmile('audit show 300')).toMatchObject(says('example.org/old'));
   expect(await lastmile('policy simulate policy.yaml --since 60d')).toMatchObject(says('are pruned', 5));
 });
