@@ -6,9 +6,10 @@ import type { LogReader } from '../audit/ask/log-reader.ts';
 import type { AuditLog, EntryDraft } from '../audit/entry/entry.ts';
 import type { Entry } from '../audit/entry/entry-format.ts';
 import type { Differences } from '../replay/differences.ts';
-import { BudgetRows } from '../state/budget-rows.ts';
+import { BudgetRows, type BudgetStore } from '../state/budget-rows.ts';
 import type { StateStore } from '../state/database.ts';
 import { GuardRows } from '../state/guard-rows.ts';
+import { requireSeen } from '../state/log-rows.ts';
 import { asPort } from '../state/port.ts';
 import { RequestRows } from '../state/request-rows.ts';
 import { SqliteWriter } from '../state/writes.ts';
@@ -66,17 +67,20 @@ export async function openConsumption(options: {
       }),
   });
 
-  // Budgets and guards are rows of the state, which has seen all that is pruned. Only the windows of limits can lack something.
-  let hasGap = false;
-  const index = new UsageIndex(join(options.stateDirectory, 'limits.db'));
+  const guards = asPort(new GuardRows(store));
+  const budgets = asPort(new BudgetRows(store));
+  // Of budgets too: they are put right before guards are.
+  const progress = await guards.progress();
+  const onGap = (end: number): void => requireSeen(progress, end);
+  using opening = new DisposableStack();
+  const index = opening.adopt(new UsageIndex(join(options.stateDirectory, 'limits.db')), (open) =>
+    open.close(open.size, clock.steadyNow()),
+  );
   const caughtUp = await index.catchUp(
     {
       origin: audit.origin,
       size: audit.size,
-      read: (fromLeaf) =>
-        usages(audit, fromLeaf, () => {
-          hasGap = true;
-        }),
+      read: (fromLeaf) => usages(audit, fromLeaf, () => index.noteGap()),
       // Entries have no index by time that is quick to ask: the whole log is right, and read once.
       firstLeafSince: () => 0,
     },
@@ -87,23 +91,24 @@ export async function openConsumption(options: {
       why: caughtUp.rebuilt,
       entries: caughtUp.counted,
     });
-  differences.lacksPrunedUsage = hasGap;
+  differences.lacksPrunedUsage = index.hasGap;
+  if (index.hasGap) index.closeGap(await budgetsAfter(budgets, usages(audit, progress, onGap)));
   // A state put back from an old copy has used less of a budget than the log says.
-  const raised = await asPort(new BudgetRows(store)).raise(index.budgetTotals());
+  const raised = await budgets.raise(index.budgetTotals());
   if (raised > 0) differences.add('budget', 'of limits', undefined, raised);
   const writer = new SqliteWriter(store);
   const onError = (message: string, cause: unknown): void => log('error', message, { error: String(cause) });
   const limits = new MemoryLimits({ state: writer, history: index, startedMs: clock.steadyNow(), onError });
 
-  const guards = asPort(new GuardRows(store));
   const check = await checkGuards(guards, {
     size: audit.size,
-    read: (fromLeaf) => guarded(audit, fromLeaf),
+    read: (fromLeaf) => guarded(audit, fromLeaf, onGap),
   });
   if (check.firstMissing !== undefined)
     differences.add('guard', 'of rules', check.firstMissing, check.missing);
   differences.isAheadOfLog ||= check.isAheadOfLog;
 
+  opening.move();
   const requests = asPort(new RequestRows(store));
   let snapshotAt = audit.size;
   const keepUp = async (): Promise<void> => {
@@ -183,6 +188,17 @@ export async function openConsumption(options: {
   };
 }
 
+/** Budgets for life where the log cannot be summed from its beginning. Uses of the state's last second may count twice. */
+async function budgetsAfter(budgets: BudgetStore, unseen: AsyncIterable<LoggedUsage>) {
+  const totals = new Map((await budgets.all()).map((row) => [`${row.counter}\n${row.subject}`, row]));
+  for await (const { charges } of unseen)
+    for (const { counter, subject, amount } of charges.filter(({ perMs }) => perMs === undefined)) {
+      const name = `${counter}\n${subject}`;
+      totals.set(name, { counter, subject, amount: amount + (totals.get(name)?.amount ?? 0) });
+    }
+  return totals.values();
+}
+
 async function timeOfLastEntry(audit: CountedLog): Promise<number | undefined> {
   if (audit.size === 0) return undefined;
   const bytes = await audit.reader.getEntry(audit.size - 1);
@@ -197,7 +213,11 @@ function requireWhole(leafIndex: number, inputs: Entry['inputs']): void {
     throw new Error(`entry ${leafIndex} does not say what it consumed`);
 }
 
-async function* usages(audit: CountedLog, fromLeaf: number, onGap: () => void): AsyncGenerator<LoggedUsage> {
+async function* usages(
+  audit: CountedLog,
+  fromLeaf: number,
+  onGap: (end: number) => void,
+): AsyncGenerator<LoggedUsage> {
   for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, onGap)) {
     requireWhole(leafIndex, entry.inputs);
     if (entry.kind !== 'key-use' || entry.performed === 'no') continue;
@@ -222,8 +242,12 @@ function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUs
   return { leafIndex, timeMs, charges, request: { subject, id: request, digest, rule, isLasting } };
 }
 
-async function* guarded(audit: CountedLog, fromLeaf: number): AsyncGenerator<GuardedEntry> {
-  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, () => undefined)) {
+async function* guarded(
+  audit: CountedLog,
+  fromLeaf: number,
+  onGap: (end: number) => void,
+): AsyncGenerator<GuardedEntry> {
+  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, onGap)) {
     if (entry.kind === 'log' && entry.operation === 'guards.snapshot') {
       for (const { key, ...head } of decodeSnapshot(entry.detail?.['heads']))
         yield { leafIndex, time: entry.time, key, guards: [head] };

@@ -57,6 +57,8 @@ export class Differences {
   isAheadOfLog = false;
   /** The entries that the state has seen are not those of this log. */
   isOfOtherHistory = false;
+  /** Of this log, some before this leaf index were then in no archive. */
+  unreadBefore = 0;
   /** Limits were counted again from the log, without entries that are pruned and in no archive. */
   lacksPrunedUsage = false;
 
@@ -88,7 +90,11 @@ export class Differences {
       );
     if (this.isOfOtherHistory)
       found.push(
-        'the state has seen other entries than the log has: one of them was put back from a copy, and the whole log was read again',
+        'the state has seen other entries than the log has: one of them was put back from a copy, and the log was read again',
+      );
+    if (this.unreadBefore > 0)
+      found.push(
+        `the archive lacks entries before ${this.unreadBefore}: if the two histories part before that, the state may allow what those shut out`,
       );
     if (this.lacksPrunedUsage)
       found.push(

@@ -11,12 +11,12 @@ import type { AuditError, EntryDraft } from '../audit/entry/entry.ts';
 import type { Entry } from '../audit/entry/entry-format.ts';
 import { CertificateRows } from '../state/certificates/certificate-rows.ts';
 import { CrlRows } from '../state/certificates/crl-rows.ts';
-import { StateError, type StateStore } from '../state/database.ts';
+import type { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import { FreezeRows } from '../state/freeze-rows.ts';
 import { BearerRows } from '../state/identity/bearer-rows.ts';
 import { KeyRows } from '../state/key-rows.ts';
-import { LogRows } from '../state/log-rows.ts';
+import { LogRows, requireSeen } from '../state/log-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
 import { MinDecryptRows } from '../state/rotation/min-decrypt-rows.ts';
@@ -51,12 +51,10 @@ interface ReplayedLog {
   readonly reader: {
     /** Durable entries. */
     readonly size: number;
-    /** Entries before this one are in an archive at best. */
-    readonly prunedBefore: number;
     /** Root hash, base64, of so many entries. */
     rootAt(size: number): Promise<string>;
     /** In their order, from this one on. */
-    read(fromLeaf: number, onGap: () => void): AsyncIterable<{ readonly entry: Entry }>;
+    read(fromLeaf: number, onGap: (end: number) => void): AsyncIterable<{ readonly entry: Entry }>;
   };
 }
 
@@ -81,7 +79,7 @@ export async function replayState({ store, audit, differences, labels }: ReplayO
   const rows = new LogRows(store);
   const target = reader.size;
   const root = await reader.rootAt(target);
-  let progress = rows.progress(PROGRESS);
+  const progress = rows.progress(PROGRESS);
   if (progress > target) {
     // An older log has nothing that the state has not seen.
     differences.isAheadOfLog = true;
@@ -89,24 +87,21 @@ export async function replayState({ store, audit, differences, labels }: ReplayO
     return;
   }
   const seen = rows.progressRoot(PROGRESS);
-  if (seen !== '' && seen !== (await reader.rootAt(progress))) {
-    // Nobody knows where the two histories part: the count alone would pass over what this one has shut out.
-    differences.isOfOtherHistory = true;
-    rows.rewindProgress(reader.prunedBefore);
-    progress = rows.progress(PROGRESS);
-  }
-  const refuse = (): never => {
-    throw new StateError(
-      `the state has seen ${progress} entries of the log, those before ${reader.prunedBefore} are pruned, and the archive lacks some in between: what they shut out is not known. Bring the archive back to audit.retention.archive, or a newer state`,
-    );
+  // Nobody knows where two histories part: the count alone would pass over what this one has shut out.
+  const isOther = seen !== '' && seen !== (await reader.rootAt(progress));
+  differences.isOfOtherHistory = isOther;
+  const onGap = (end: number): void => {
+    requireSeen(progress, end);
+    differences.unreadBefore = end;
   };
   const replayers = replayersOf(store, labels);
-  for await (const { entry } of reader.read(progress, refuse)) {
+  for await (const { entry } of reader.read(isOther ? 0 : progress, onGap)) {
     if (entry.leaf >= target) break;
     for (const replayer of replayers) replayer.look(entry);
   }
   store.transaction(() => {
     for (const replayer of replayers) replayer.settle(differences);
+    if (isOther) rows.rewindProgress(differences.unreadBefore);
     rows.putProgress(PROGRESS, target, root);
   });
 }

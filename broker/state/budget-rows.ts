@@ -4,7 +4,7 @@ import type { StateStore } from './database.ts';
 import type { Port } from './port.ts';
 
 /** They are taken as `Claim`s. */
-export type BudgetStore = Port<Pick<BudgetRows, 'used' | 'raise'>>;
+export type BudgetStore = Port<Pick<BudgetRows, 'used' | 'all' | 'raise'>>;
 
 interface BudgetUse {
   readonly counter: string;
@@ -33,6 +33,17 @@ export class BudgetRows {
       .sql('SELECT used FROM limit_budget WHERE counter = ? AND subject = ?')
       .get(counter, subject);
     return row === undefined ? undefined : (row as { used: number }).used;
+  }
+
+  all(): BudgetUse[] {
+    return this.#store
+      .sql('SELECT counter, subject, used FROM limit_budget')
+      .all()
+      .map((row) => ({
+        counter: String(row.counter),
+        subject: String(row.subject),
+        amount: Number(row.used),
+      }));
   }
 
   /** Within a transaction. What keeps it from being taken; undefined: it is. */

@@ -5,7 +5,7 @@
  * before any store but the broker's own disk can be asked.
  */
 
-import type { StateStore } from './database.ts';
+import { StateError, type StateStore } from './database.ts';
 
 export class LogRows {
   readonly #store: StateStore;
@@ -111,4 +111,12 @@ export class SignedTreeMemory {
     this.#unstored = undefined;
     this.#storedAt = this.#now();
   }
+}
+
+/** For pruned entries before `gapEnd` that are in no archive. @throws StateError unless a part of the state at `progress` has seen them */
+export function requireSeen(progress: number, gapEnd: number): void {
+  if (gapEnd > progress)
+    throw new StateError(
+      `the state has seen ${progress} entries of the log, later ones are pruned, and the archive lacks entry ${gapEnd - 1}: what they shut out is not known. Bring the archive back to audit.retention.archive, or a newer state`,
+    );
 }

@@ -189,10 +189,11 @@ export class LogReader implements VersionUses {
 
   /**
    * Durable entries from a leaf index on, oldest first; pruned ones from the archive.
-   * @param onGap for who can do without those that the archive lacks: of them only what the log keeps for good is read
+   * @param onGap for who can do without those that the archive lacks: of them only what the log keeps for good is read.
+   * `end` is the leaf index after them.
    * @throws when a bundle cannot be read
    */
-  read(fromLeaf: number, onGap?: () => void): AsyncIterable<LoggedEntry> {
+  read(fromLeaf: number, onGap?: (end: number) => void): AsyncIterable<LoggedEntry> {
     return readEntriesFrom(this.#publisher, fromLeaf, onGap);
   }
 

@@ -45,14 +45,14 @@ export function durableEntries(publisher: Publisher): EntrySource {
 export async function* readEntriesFrom(
   publisher: Publisher,
   fromLeaf: number,
-  onGap?: () => void,
+  onGap?: (end: number) => void,
 ): AsyncGenerator<LoggedEntry> {
   const tail = publisher.unpublishedEntries();
   for (let leaf = fromLeaf; leaf < tail.firstLeaf; ) {
     const bundle = Math.floor(leaf / TILE_WIDTH);
     const entries = await publisher.readEntries(bundle).catch((error: unknown) => {
       if (onGap === undefined || !(error instanceof PrunedError)) throw error;
-      onGap();
+      onGap((bundle + 1) * TILE_WIDTH);
       return keptOf(publisher.pruned.current, bundle)!;
     });
     for (; leaf < Math.min(tail.firstLeaf, bundle * TILE_WIDTH + entries.length); leaf++) {

@@ -6,6 +6,7 @@ import { clearDamaged, type OwnDatabase } from '../../files/own-database.ts';
 import { openPrivateDatabase } from '../../files/private-database.ts';
 import type { LoggedCharge } from './charges.ts';
 import type { UsageHistory } from './memory-limits.ts';
+import { sliced } from './usage-slices.ts';
 
 /** An entry of the log, as far as limits are concerned. */
 export interface LoggedUsage {
@@ -79,12 +80,11 @@ const SCHEMA = `
     subject TEXT NOT NULL, id TEXT NOT NULL, leaf INTEGER NOT NULL, digest TEXT NOT NULL, rule TEXT NOT NULL,
     lasting INTEGER NOT NULL, until INTEGER NOT NULL, PRIMARY KEY (subject, id)
   ) STRICT, WITHOUT ROWID;
+  CREATE TABLE IF NOT EXISTS gap (id INTEGER PRIMARY KEY);
   CREATE INDEX IF NOT EXISTS request_until ON request (lasting, until);
   CREATE INDEX IF NOT EXISTS usage_end ON usage (last_ms + per_ms) WHERE per_ms > 0;
   INSERT OR IGNORE INTO state VALUES (1, '', 0);
   PRAGMA user_version = ${FORMAT};`;
-// A window is kept in so many slices: a slice counts whole until its last use is old enough.
-const SLICES = 64;
 const LONGEST_BATCH = 5000;
 const MOST_PENDING = 200_000;
 /** How long a request is known after its entry, milliseconds; those that last an hour longer than their rows in the state. */
@@ -142,7 +142,7 @@ export class UsageIndex implements UsageHistory {
     const target = log.size;
     const rebuilt = this.#damage ?? this.#mismatch(log.origin, target);
     if (rebuilt !== undefined) {
-      this.#db.exec('DELETE FROM usage; DELETE FROM request');
+      this.#db.exec('DELETE FROM usage; DELETE FROM request; DELETE FROM gap');
       this.#db.prepare('UPDATE state SET origin = ?, size = 0').run(log.origin);
       this.#size =
         options.reachBackMs === undefined
@@ -261,6 +261,24 @@ export class UsageIndex implements UsageHistory {
       yield { counter: String(row.counter), subject: String(row.subject), amount: Number(row.amount) };
   }
 
+  /** `catchUp` is passing over pruned entries. That is known, also after a crash, until `closeGap`. */
+  noteGap(): void {
+    this.#db.exec('INSERT OR IGNORE INTO gap VALUES (1)');
+  }
+
+  get hasGap(): boolean {
+    return this.#db.prepare('SELECT id FROM gap').get() !== undefined;
+  }
+
+  /** Raises the totals of budgets for life to these, which include the entries that were passed over. */
+  closeGap(totals: Iterable<BudgetTotal>): void {
+    const put = this.#db.prepare(
+      'INSERT INTO usage VALUES (?, ?, 0, 0, 0, 0, ?) ON CONFLICT DO UPDATE SET amount = max(amount, excluded.amount)',
+    );
+    for (const { counter, subject, amount } of totals) put.run(counter, subject, amount);
+    this.#db.exec('DELETE FROM gap');
+  }
+
   /** Removes what no window reaches back to. */
   prune(nowMs: number): void {
     this.#db.prepare('DELETE FROM usage WHERE per_ms > 0 AND last_ms + per_ms <= ?').run(Math.floor(nowMs));
@@ -331,38 +349,6 @@ function tellsNothing({ charges, request }: LoggedUsage): boolean {
 
 function nameOf({ subject, id }: Pick<LoggedRequest, 'subject' | 'id'>): string {
   return `${id} ${subject}`;
-}
-
-interface Row {
-  readonly counter: string;
-  readonly subject: string;
-  readonly perMs: number;
-  readonly slice: number;
-  startMs: number;
-  lastMs: number;
-  amount: number;
-}
-
-/** A row for each slice of each window, without what no window reaches any more: most of what short ones count. */
-function sliced(usages: readonly LoggedUsage[], nowMs: number): Iterable<Row> {
-  const rows = new Map<string, Row>();
-  for (const { timeMs, charges } of usages) {
-    const time = Math.ceil(timeMs);
-    for (const { counter, subject, amount, perMs = 0 } of charges) {
-      if (perMs > 0 && time + perMs <= nowMs) continue;
-      const slice = perMs === 0 ? 0 : Math.floor(time / Math.max(1, Math.floor(perMs / SLICES)));
-      const name = `${perMs} ${slice} ${counter}\n${subject}`;
-      const row = rows.get(name);
-      if (row === undefined) {
-        rows.set(name, { counter, subject, perMs, slice, startMs: time, lastMs: time, amount });
-      } else {
-        row.startMs = Math.min(row.startMs, time);
-        row.lastMs = Math.max(row.lastMs, time);
-        row.amount += amount;
-      }
-    }
-  }
-  return rows.values();
 }
 
 function open(path: string): DatabaseSync {
