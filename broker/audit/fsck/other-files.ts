@@ -6,6 +6,7 @@ import { EVIDENCE_FILE, KEPT } from '../evidence/kept-evidence.ts';
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
 import { TREE_HEAD } from '../publish/publisher.ts';
 import { type Archive, inSegment } from '../retention/archive.ts';
+import { beginningOf } from '../retention/restore.ts';
 import { parseTreeHead } from '../tlog/checkpoint.ts';
 import type { Findings } from '../tlog/findings.ts';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from '../tlog/hash.ts';
@@ -134,11 +135,19 @@ export class OtherFiles {
     const segments = (await archive.segments()).filter((first) => first < prunedBefore);
     const begin = segments[0] ?? prunedBefore;
     if (begin > 0) this.#findings.add('file-notice', `the archive no longer has the entries before ${begin}`);
+    // The entry that records a segment's beginning may be archived itself.
+    const read = async (path: string) => {
+      const tile = parseTilePath(path);
+      const isArchived =
+        tile?.level === 'entries' && tile.width === TILE_WIDTH && tile.index * TILE_WIDTH < prunedBefore;
+      return await (isArchived ? archive.readBundle(tile.index) : this.#log.read(path));
+    };
     let entries = 0;
     for (const [i, first] of segments.entries()) {
       await this.#about('the archive', async () => {
         if ((await archive.seal(first)) === undefined)
           throw new MissingError(`${inSegment(first, 'seal')} is missing`);
+        if (first > 0) await beginningOf({ ...this.#log, read }, archive, first);
       });
       for (
         let index = Math.ceil(first / TILE_WIDTH);

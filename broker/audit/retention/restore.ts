@@ -8,7 +8,7 @@ import { PRUNED, parsePruned, readPruned, recordOf, requireOnRecord } from '../t
 import { MissingError, type PublishedLog, requireTile } from '../tlog/published.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
 import { filesIn, readIfPresent, type Storage } from '../write/storage.ts';
-import { INCOMING, removeIncoming, WholeFiles } from '../write/whole-files.ts';
+import { INCOMING, removeIncoming, type WholeFile, WholeFiles } from '../write/whole-files.ts';
 import { type Archive, inSegment } from './archive.ts';
 
 interface Restored {
@@ -42,14 +42,8 @@ export async function restoreArchived(storage: Storage, archive: Archive, since 
     const seal = await archive.seal(first);
     if (seal === undefined || seal.end < end) break;
     if (seal.to < since) return result(true);
-    const archived = async (path: string) => {
-      const bytes = await readIfPresent(archive.storage, inSegment(first, path));
-      if (bytes === undefined)
-        throw new MissingError(`${inSegment(first, path)} is missing from the archive`);
-      return { path, bytes };
-    };
     for (let index = first / TILE_WIDTH; index < end / TILE_WIDTH; index++) {
-      const bundle = await archived(bundlePath(index));
+      const bundle = await archived(archive, first, bundlePath(index));
       const leaves = await requireTile(log, { level: 0, index, width: TILE_WIDTH });
       requireBundleOf(leaves, bundle.bytes, `${inSegment(first, bundle.path)} of the archive`);
       await files.write([bundle]);
@@ -58,26 +52,27 @@ export async function restoreArchived(storage: Storage, archive: Archive, since 
       await storage.remove(PRUNED);
       await storage.syncDirectory('.');
     } else {
-      const [snapshot, pruned] = [await archived(snapshotPath(first)), await archived(PRUNED)];
-      await requireBeginning(log, first, snapshot.bytes, pruned.bytes);
-      await files.write([snapshot]);
-      await files.write([pruned]);
+      for (const file of await beginningOf(log, archive, first)) await files.write([file]);
     }
     end = first;
   }
   return result(end === 0);
 }
 
-/** @throws TlogError unless the log can begin at `size` with this snapshot of its heads and this file `pruned` */
-async function requireBeginning(
-  log: PublishedLog,
-  size: number,
-  snapshot: Uint8Array,
-  file: Uint8Array,
-): Promise<void> {
-  const pruned = parsePruned(file);
+async function archived(archive: Archive, first: number, path: string): Promise<WholeFile> {
+  const bytes = await readIfPresent(archive.storage, inSegment(first, path));
+  if (bytes === undefined) throw new MissingError(`${inSegment(first, path)} is missing from the archive`);
+  return { path, bytes };
+}
+
+/** The snapshot of heads and the file `pruned` with which the log can begin at `size`, in that order. @throws TlogError */
+export async function beginningOf(log: PublishedLog, archive: Archive, size: number): Promise<WholeFile[]> {
+  const snapshot = await archived(archive, size, snapshotPath(size));
+  const file = await archived(archive, size, PRUNED);
+  const pruned = parsePruned(file.bytes);
   if (pruned.size !== size)
     throw new TlogError(`${inSegment(size, PRUNED)} of the archive is of another segment`);
   requireOnRecord(pruned, await recordOf(pruned, log));
-  Array.from(parseSnapshot(size, snapshot));
+  Array.from(parseSnapshot(size, snapshot.bytes));
+  return [snapshot, file];
 }

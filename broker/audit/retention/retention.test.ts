@@ -169,10 +169,19 @@ describe('the state', () => {
       differences: { isOfOtherHistory: true },
     });
   });
+
+  it('of another history reads the archive too, and says what that lacks', async () => {
+    const other = await new AgedLog().begin();
+    const log = await pruned(freeze);
+    expect((await replay(log, (await replay(other)).store)).freezes).toBe(1);
+    const { differences } = await replay(await withoutArchive(log), (await replay(other)).store);
+    expect(differences.warnings().join()).toContain('entries before 256');
+  });
 });
 
 it.each<[string, (log: Sequencer) => unknown, RegExp]>([
   ['is young', () => aged.clock.jump(-3 * DAY_MS), /^$/],
+  ['is dated far ahead', () => aged.clock.jump(-400 * DAY_MS), /entry 0 is dated/],
   [
     'somebody needs',
     (log) => log.retention.start(async () => ({ 'a sink': 255 })),
@@ -205,6 +214,14 @@ it.each<[string, (log: Sequencer) => unknown, RegExp]>([
   await log.retention.run();
   expect(log.retention.obstacle ?? '').toMatch(obstacle);
   expect([log.reader.prunedBefore, aged.storage.files().has('tile/entries/000')]).toEqual([0, true]);
+});
+
+it('does not take the empty mount point of its archive for a new archive', async () => {
+  const log = await withoutArchive(await pruned());
+  await aged.age(log);
+  await log.retention.run();
+  expect([log.reader.prunedBefore, aged.archive.files().size]).toEqual([256, 0]);
+  expect(log.retention.obstacle).toContain('mounted');
 });
 
 it('evidence leaves with its entry, not before, and is kept again when it is shown on a later day', async () => {
@@ -242,6 +259,22 @@ describe('restoring', () => {
     expect(await verify()).toMatchObject({ verdict: 'sound', prunedBefore: 256 });
     await restore();
     expect(await verify()).toMatchObject({ verdict: 'sound', prunedBefore: 0 });
+  });
+
+  it('works again after the restored log was pruned further', async () => {
+    await restore();
+    const log = await aged.reopen();
+    await aged.age(log);
+    await log.retention.run();
+    await log.close();
+    expect(await restore()).toEqual({ entries: 768, prunedBefore: 0, isComplete: true });
+  });
+
+  it.each(['pruned', 'heads/256'])('needs %s of a segment, so fsck misses it', async (name) => {
+    const verdict = async () => (await fsck(aged.storage, new Archive(aged.archive))).verdict;
+    expect(await verdict()).toBe('sound');
+    aged.archive.tamper(`0000000000000256/${name}`, () => undefined);
+    expect(await verdict()).toBe('incomplete');
   });
 
   it('says where the archive ends', async () => {

@@ -23,6 +23,8 @@ const BUNDLES_PER_SEGMENT = 4096;
 /** By then a new broker serves, and knows how far its sinks have come. */
 const FIRST_ROUND_MS = 60_000;
 const INTERVAL_MS = 600_000;
+/** Retention goes by days, so a clock that is wrong by less does no harm. */
+const CLOCK_TOLERANCE_MS = 86_400_000;
 
 /** By who needs them, in words, the first entry that has to stay. */
 type Holds = Readonly<Record<string, number>>;
@@ -98,9 +100,14 @@ export class Retention {
     const settings = this.#settings;
     if (settings === undefined) return;
     const { archive, keepMs } = settings;
-    const { log, clock } = this.#options;
+    const { log, clock, publisher } = this.#options;
     // Whole days, so that a segment is a day's entries rather than those of one interval.
     const firstDay = new Date(clock.now() - keepMs).toISOString().slice(0, 10);
+    // What is written into an empty mount point is out of sight, and of backups, once the volume is back.
+    if (publisher.prunedBefore > 0 && (await archive.origin()) === undefined)
+      throw new Error(
+        `the archive has no file origin, although entries were archived before: is it mounted? To begin another archive, write ${log.origin} into that file`,
+      );
     await archive.claim(log.origin, () => this.#requireRunning());
     do await this.#sweep();
     while (settings === this.#settings && (await this.#pruneSegment(archive, firstDay)));
@@ -144,13 +151,15 @@ export class Retention {
     archive: Archive,
     firstDay: string,
   ): Promise<{ seal: Seal; body: Uint8Array } | undefined> {
-    const { storage, publisher } = this.#options;
+    const { storage, publisher, clock } = this.#options;
     const holds = Object.entries({
       'the next checkpoint': publisher.checkpoint?.treeSize ?? 0,
       ...(await this.#holds?.()),
     });
     const first = publisher.prunedBefore;
-    const most = Math.min(publisher.treeSize, first + BUNDLES_PER_SEGMENT * TILE_WIDTH);
+    // A log that was restored finds segments ahead of it. Readers take each to end where the next begins.
+    const next = (await archive.segments()).find((begin) => begin > first) ?? Number.POSITIVE_INFINITY;
+    const most = Math.min(publisher.treeSize, next, first + BUNDLES_PER_SEGMENT * TILE_WIDTH);
     let remains: Remains | undefined;
     let [end, from, to] = [first, firstDay, ''];
     this.#obstacle = undefined;
@@ -159,6 +168,11 @@ export class Retention {
       const bundle = await storage.read(path);
       requireBundleOf(await publisher.readTile(0, end / TILE_WIDTH), bundle, path);
       const entries = splitBundle(bundle).map((bytes) => ({ bytes, entry: parseEntry(bytes) }));
+      const ahead = entries.find(
+        ({ entry }) => Date.parse(entry.time) > clock.now() + CLOCK_TOLERANCE_MS,
+      )?.entry;
+      if (ahead !== undefined)
+        this.#obstacle = `entry ${ahead.leaf} is dated ${ahead.time}, and all later ones wait for it`;
       if (entries.some(({ entry }) => entry.time >= firstDay)) break;
       const hold = holds.find(([, leaf]) => leaf < end + TILE_WIDTH);
       if (hold !== undefined) {
