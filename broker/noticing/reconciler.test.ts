@@ -7,6 +7,7 @@ import { AuditLogFixture, draftOf } from '../../test/fakes/audit-log-fixture.ts'
 import type { OwnCount } from '../config/reconciliation.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
 import { Reconciler } from './reconciler.ts';
+import { recordNeededFrom } from './records.ts';
 import { problemsOf } from './warnings.ts';
 
 const GRACE_MS = 1000;
@@ -115,6 +116,14 @@ beforeEach(async () => {
 afterEach(async () => {
   await fixture.close();
   rmSync(join(file, '..'), { recursive: true });
+});
+
+it('holds retention back only with a record that the next broker needs', async () => {
+  const { reader } = broker.audit;
+  expect(await recordNeededFrom(reader)).toBe(reader.size - 1);
+  counts = [];
+  await round();
+  expect(await recordNeededFrom(reader)).toBe(reader.size);
 });
 
 describe('between broker and worker', () => {

@@ -8,7 +8,7 @@ import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { isGivenUp } from '../keys/key-state.ts';
 import type { Log } from '../telemetry/log.ts';
 import { callsOfProof, callsOfUse, type OnCalls } from './entry-calls.ts';
-import { type Finding, findingEntry, lastRecord, recordEntries, type TokenRecord } from './records.ts';
+import { type Finding, findingEntry, lastRecord, recordEntries, stateOf } from './records.ts';
 import { TokenAccount } from './token-account.ts';
 import { inTime, type Pause } from './waiting.ts';
 
@@ -295,16 +295,4 @@ export class Reconciler {
     if (closed !== true || starts > 1 || failedUpgradeFrom !== undefined)
       for (const account of this.#accounts.values()) account.interrupt();
   }
-}
-
-/** What is worth a record when it changes, even if no key was used. Empty: no count is read and no finding is open. */
-function stateOf(records: readonly TokenRecord[]): string {
-  return records
-    .flatMap(({ token, source, since, problem, interrupted, keys }) => [
-      ...(source === undefined ? [] : [token, source, since, problem === undefined, interrupted]),
-      ...keys.flatMap(({ ckaId, open, baseline }) =>
-        open === undefined && baseline === undefined ? [] : ckaId,
-      ),
-    ])
-    .join(' ');
 }

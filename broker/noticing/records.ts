@@ -97,7 +97,7 @@ function split(rows: readonly KeyRow[]): KeyRow[][] {
 
 /** The newest whole record before a leaf index. A token with many keys is in several of `parts`. @throws what reading throws */
 export async function lastRecord(
-  reader: Pick<LogReader, 'query' | 'getEntry'>,
+  reader: Pick<LogReader, 'query' | 'getEntry' | 'prunedBefore'>,
   before: number,
   signal: AbortSignal,
 ): Promise<
@@ -110,10 +110,31 @@ export async function lastRecord(
   if (last === undefined) return undefined;
   const { leafIndex, entry } = last;
   const first = leafIndex + 1 - Number(entry.detail?.['part']);
+  // Only a record without state is pruned while it is the newest.
+  if (first < reader.prunedBefore) return undefined;
   // The log refused the rest of it.
   if (entry.detail?.['part'] !== entry.detail?.['parts']) return await lastRecord(reader, first, signal);
   const parts: (TokenRecord & Circumstances)[] = [];
   for (let leaf = first; leaf <= leafIndex; leaf++)
     parts.push(parseEntry((await reader.getEntry(leaf))!).detail as TokenRecord);
   return { leafIndex, parts };
+}
+
+/** What is worth a record when it changes, even if no key was used. Empty: no count is read and no finding is open. */
+export function stateOf(records: readonly TokenRecord[]): string {
+  return records
+    .flatMap(({ token, source, since, problem, interrupted, keys }) => [
+      ...(source === undefined ? [] : [token, source, since, problem === undefined, interrupted]),
+      ...keys.flatMap(({ ckaId, open, baseline }) =>
+        open === undefined && baseline === undefined ? [] : ckaId,
+      ),
+    ])
+    .join(' ');
+}
+
+/** The first entry that retention has to leave. A record without state holds nothing back: an idle broker never renews it. */
+export async function recordNeededFrom(reader: LogReader): Promise<number> {
+  const { size } = reader;
+  const last = await lastRecord(reader, size, new AbortController().signal);
+  return last === undefined || stateOf(last.parts) === '' ? size : last.leafIndex + 1 - last.parts.length;
 }

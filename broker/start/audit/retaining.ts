@@ -5,7 +5,7 @@ import type { Sequencer } from '../../audit/sequencer.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import type { LastmileConfig } from '../../config/config.ts';
 import type { ConfigInForce } from '../../in-force/config-in-force.ts';
-import { lastRecord } from '../../noticing/records.ts';
+import { recordNeededFrom } from '../../noticing/records.ts';
 import { ApprovalRows } from '../../state/approval-rows.ts';
 import type { StateStore } from '../../state/database.ts';
 import { LogRows } from '../../state/log-rows.ts';
@@ -33,17 +33,11 @@ export function startRetention(
     (settings) => configureRetention(audit, settings),
   );
   audit.retention.start(async () => ({
-    reconciliation: await lastReconciledAt(audit),
+    reconciliation: await recordNeededFrom(audit.reader),
     'the state': new LogRows(store).leastProgress(),
     'an open approval': new ApprovalRows(store)
       .inStates(OPEN_STATES)
       .reduce((least, row) => Math.min(least, row.openedLeaf ?? least), audit.size),
     'a sink': sinks.neededFrom(),
   }));
-}
-
-/** Where the newest record begins: it has the findings that are open, and the next start goes on from it. */
-async function lastReconciledAt({ reader }: Sequencer): Promise<number> {
-  const last = await lastRecord(reader, reader.size, new AbortController().signal);
-  return last === undefined ? reader.size : last.leafIndex + 1 - last.parts.length;
 }

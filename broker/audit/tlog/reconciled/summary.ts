@@ -16,12 +16,20 @@ const SHOWN_FINDINGS = 20;
 
 /** Repeats the broker's word: the token's count is not in the log, so nobody can count again from it. */
 export class ReconciliationSummary {
-  /** Entries of findings, acknowledged or not. */
-  findings = 0;
+  #entries = 0;
+  /** Token, key and kind of the findings that have an entry here. */
+  readonly #entered = new Set<string>();
+  /** Open by the newest record, and without an entry here: that is pruned, or of an earlier time. */
+  #earlier: string[] = [];
   readonly #shown: string[] = [];
   /** By serial: what its newest record says. */
   readonly #tokens = new Map<string, string>();
   #workersUntil: string | undefined;
+
+  /** Entries of findings, acknowledged or not, and earlier findings that are still open. */
+  get findings(): number {
+    return this.#entries + this.#earlier.length;
+  }
 
   /** Takes any entry, oldest first; what is not JSON is the verifier's to report. */
   addBytes(entry: Uint8Array): void {
@@ -38,16 +46,18 @@ export class ReconciliationSummary {
   add(entry: unknown): void {
     const { kind, operation, time, leaf, key, version, detail } = membersOf(entry);
     if (kind !== 'token') return;
-    const { token, name, source, since, until, problem, finding, count } = membersOf(detail);
+    const { token, name, source, since, until, problem, finding, count, ckaId } = membersOf(detail);
     if (operation === RECORD_OPERATION) {
       this.#workersUntil = text(time);
+      this.#addOpen(membersOf(detail));
       const state =
         until === undefined
           ? `not observable on token ${text(name)}`
           : `token ${text(name)} was compared with its ${text(source)} from ${text(since)} to ${text(until)}`;
       this.#tokens.set(text(token), problem === undefined ? state : `${state}; ${text(problem)}`);
     } else if (operation === FINDING_OPERATION) {
-      this.findings += 1;
+      this.#entries += 1;
+      this.#entered.add(`${text(token)} ${text(ckaId)} ${text(finding)}`);
       if (!Object.hasOwn(FINDINGS, text(finding))) return;
       const id = key === undefined ? '' : `${text(key)}#${text(version)}`;
       const what = describeFinding(finding as FindingKind, Number(text(count)), text(name), id);
@@ -55,14 +65,26 @@ export class ReconciliationSummary {
     }
   }
 
+  #addOpen({ token, name, part, keys }: Readonly<Record<string, unknown>>): void {
+    if (part === 1) this.#earlier = [];
+    for (const { ckaId, key = '', open } of Object.values(membersOf(keys)).map(membersOf))
+      for (const [kind, count] of Object.entries(membersOf(open))) {
+        if (!Object.hasOwn(FINDINGS, kind) || this.#entered.has(`${text(token)} ${text(ckaId)} ${kind}`))
+          continue;
+        const what = describeFinding(kind as FindingKind, Number(text(count)), text(name), text(key));
+        this.#earlier.push(`finding: ${what} (earlier, and not acknowledged)`);
+      }
+  }
+
   /** Text from the log is in them: escape it for a terminal. */
   lines(): readonly string[] {
     const tokens = this.#tokens.size === 0 ? ['not observable'] : [...this.#tokens.values()];
-    const more = this.findings - this.#shown.length;
+    const shown = [...this.#earlier.slice(0, SHOWN_FINDINGS), ...this.#shown];
+    const more = this.findings - shown.length;
     return [
       `${BETWEEN}: ${this.#workersUntil === undefined ? 'no comparison on record' : `last compared ${this.#workersUntil}`}`,
       ...tokens.map((state) => `${AROUND}: ${state}`),
-      ...this.#shown,
+      ...shown,
       ...(more === 0 ? [] : [`${more} more findings of reconciliation are not shown`]),
     ];
   }
