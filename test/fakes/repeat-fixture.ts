@@ -54,8 +54,9 @@ class ReadableLog extends FakeLog {
 
   override async append(draft: EntryDraft): Promise<{ readonly leafIndex: number }> {
     this.onAppend(`before the entry of ${draft.operation}`);
-    const appended = await super.append(draft);
+    // First: the entry can be read before its append resolves.
     this.#times.push(new Date().toISOString());
+    const appended = await super.append(draft);
     this.onAppend(`after the entry of ${draft.operation}`);
     return appended;
   }
