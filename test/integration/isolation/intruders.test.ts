@@ -174,9 +174,8 @@ const RESTRAINED = ['verifier', 'gateway', 'control-gateway', 'publication-gatew
 
 /** What each may read before it gives anything up: its own code, and a worker its PIN. */
 const READS: readonly (readonly [role: string, readable: readonly string[]])[] = [
-  // The publication gateway's program lies in the folder of theirs, which they may read whole.
-  ['gateway', ['the code of the gateway', 'the code of the publication-gateway']],
-  ['control-gateway', ['the code of the gateway', 'the code of the publication-gateway']],
+  ['gateway', ['the code of the gateway']],
+  ['control-gateway', ['the code of the gateway']],
   ['publication-gateway', ['the code of the publication-gateway']],
   ['verifier', ['the code of the verifier']],
   ['fetcher', ['the code of the fetcher']],
