@@ -30,10 +30,11 @@ export class ProtocolError extends Error {
 /**
  * Under load a gateway makes much garbage that dies young. With these it keeps 150 MiB instead of 230 resident, and
  * is no slower: one arena, because one thread does the work, and a young generation that fits the caches. Connections that
- * have ended are garbage of the old generation, which V8 by itself first looks for when it has grown far beyond 32 MiB.
+ * have ended are garbage of the old generation, which V8 by itself first looks for when it has grown far beyond 32 MiB,
+ * and then not before it has grown to as much as four times what was alive.
  */
 const MODEST_MEMORY = {
-  flags: ['--max-semi-space-size=4', '--initial-old-space-size=32'],
+  flags: ['--max-semi-space-size=4', '--initial-old-space-size=32', '--heap-growing-percent=60'],
   env: { MALLOC_ARENA_MAX: '1', UV_THREADPOOL_SIZE: '1' },
 } as const;
 
