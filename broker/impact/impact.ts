@@ -39,7 +39,8 @@ export async function assessImpact(
   const read = async (rows: readonly Activity[], filter: Filter, most: number): Promise<Listed<Entry>> => {
     const count = sumOf(rows);
     const before = rows.reduce((end, { lastLeaf }) => Math.max(end, lastLeaf + 1), 0);
-    return { count, listed: await inquiry.entries([affected, filter], Math.min(count, most), before) };
+    // `filter` first: its columns have few values, and where it leaves no row the large ones are not read.
+    return { count, listed: await inquiry.entries([filter, affected], Math.min(count, most), before) };
   };
   const released = (operation: readonly string[], most = limit) =>
     read(

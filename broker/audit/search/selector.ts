@@ -101,8 +101,12 @@ function withValue({ dimension, values }: Condition): Selector {
 function keepWanted(column: Column, wanted: ReadonlySet<string>, mask: Mask): void {
   const { codes, values, parents } = column;
   const hits = new Uint8Array(values.length);
-  for (let code = 1; code < values.length; code++)
-    hits[code] = wanted.has(values[code]!) ? 1 : hits[parents[code]!]!;
+  // A block's values are new strings, and comparing one takes less time than hashing it.
+  const [only] = wanted.size === 1 ? wanted : [];
+  for (let code = 1; code < values.length; code++) {
+    const isWanted = only === undefined ? wanted.has(values[code]!) : values[code] === only;
+    hits[code] = isWanted ? 1 : hits[parents[code]!]!;
+  }
   if (wanted.has('')) hits[0] = 1;
   if (isConstant(column) || !hits.includes(1)) {
     if (hits[codes[0]!] === 0) mask.fill(0);
