@@ -30,6 +30,25 @@ export function openPrivateDatabase(path: string, own: OwnDatabase): DatabaseSyn
   }
 }
 
+/** In SQLite's own temporary file, which has no name and goes with the process. */
+export function openNamelessDatabase(): DatabaseSync {
+  return new DatabaseSync('');
+}
+
+/**
+ * Holds the lock of an empty file that nobody else can open. Node has no flock(2); SQLite takes a lock of fcntl(2), which ends
+ * with its process.
+ *
+ * @throws the system's error; what SQLite throws, SQLITE_BUSY when somebody else has it
+ */
+export function lockPrivateFile(path: string): Disposable {
+  make(path);
+  tighten(path);
+  using opened = new DisposableStack();
+  opened.use(new DatabaseSync(path)).exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');
+  return opened.move();
+}
+
 /** SQLite would make it, and cannot be told with which mode. */
 function make(path: string): void {
   try {

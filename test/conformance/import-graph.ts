@@ -179,7 +179,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/audit/tlog/': { local: ['broker/audit/tlog/'], packages: [], builtins: ['node:crypto'] },
   'broker/audit/entry/': { local: ['broker/audit/tlog/'], packages: [], builtins: [] },
   // What is durable is published, and what is published answers questions: none of them knows the next.
-  'broker/audit/write/': { local: [ENTRY, 'broker/audit/tlog/'], packages: [], builtins: any },
+  'broker/audit/write/': { local: [FILES, ENTRY, 'broker/audit/tlog/'], packages: [], builtins: any },
   'broker/audit/publish/': {
     local: ['broker/audit/write/', ENTRY, 'broker/audit/tlog/'],
     packages: [],

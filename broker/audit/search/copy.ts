@@ -1,8 +1,8 @@
 /** Opens a copy of a log for questions, with a temporary index or one in a file that later questions use again. */
 
-import { DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync } from 'node:sqlite';
 import type { OwnDatabase } from '../../files/own-database.ts';
-import { openPrivateDatabase } from '../../files/private-database.ts';
+import { openNamelessDatabase, openPrivateDatabase } from '../../files/private-database.ts';
 import { treeRoot } from '../tlog/proof.ts';
 import { keptOf, readPruned } from '../tlog/pruned.ts';
 import { type PublishedLog, requireTile } from '../tlog/published.ts';
@@ -38,7 +38,7 @@ export async function openCopy(
       keptOf(pruned, index) ??
       splitBundle(await requireTile(log, { level: 'entries', index, width: tileWidth(treeSize, 0, index) })),
   };
-  const db = path === undefined ? new DatabaseSync('') : openPrivateDatabase(path, OWN);
+  const db = path === undefined ? openNamelessDatabase() : openPrivateDatabase(path, OWN);
   try {
     const store = path === undefined ? new BlockStore(db, 0) : await keptStore(db, log, treeSize);
     return { index: new SearchIndex(store, onWarning), source, [Symbol.dispose]: () => db.close() };

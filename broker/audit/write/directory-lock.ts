@@ -1,8 +1,7 @@
-/** The lock of a log's directory. Node has no flock(2); SQLite takes a lock of fcntl(2), which ends with its process. */
+/** The lock of a log's directory. */
 
-import { chmodSync } from 'node:fs';
 import { join } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
+import { lockPrivateFile } from '../../files/private-database.ts';
 import { AuditError } from '../entry/entry.ts';
 
 export const LOCK = 'lock';
@@ -16,14 +15,9 @@ const SQLITE_BUSY = 5;
  */
 export function lockDirectory(directory: string): Disposable {
   const path = join(directory, LOCK);
-  let db: DatabaseSync | undefined;
   try {
-    db = new DatabaseSync(path);
-    chmodSync(path, 0o600);
-    db.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');
-    return db;
+    return lockPrivateFile(path);
   } catch (cause) {
-    db?.close();
     const message =
       (cause as { errcode?: number }).errcode === SQLITE_BUSY
         ? `another broker writes the audit log in ${directory}: a log has one writer at a time`
