@@ -1,9 +1,14 @@
 #!/usr/bin/env node
 /** The `lastmile` command. With start/ the composition root: it knows everybody, and nobody imports it. */
 
-import { runCli } from './cli/program.ts';
 import { type CliContext, CliError, EXIT } from './cli/shared/context.ts';
-import { INCONSISTENT_LOG } from './cli/shared/failure.ts';
+import { keepHeapModest } from './start/process/heap-flags.ts';
+import { START_VARIABLE } from './start/upgrade/messages.ts';
+
+// Before the rest is loaded, which would be loaded twice. The broker of an upgrade has its flags from the keeper.
+if (process.argv[2] === 'serve' && process.env[START_VARIABLE] === undefined) keepHeapModest(process);
+const { runCli } = await import('./cli/program.ts');
+const { INCONSISTENT_LOG } = await import('./cli/shared/failure.ts');
 
 const context: CliContext = {
   stdout: process.stdout,

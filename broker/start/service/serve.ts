@@ -9,7 +9,6 @@ import { renewSvids } from '../../init/renew.ts';
 import { createLog, fromLevel, type Log } from '../../telemetry/log.ts';
 import { keepProfilesCurrent } from '../client-files.ts';
 import type { Core } from '../core.ts';
-import { keepHeapModest } from '../process/heap-flags.ts';
 import { signalled } from '../process/signalled.ts';
 import { closeSockets, openSockets, type Sockets } from '../process/sockets.ts';
 import { activatedSockets, systemdNotifier } from '../process/systemd.ts';
@@ -172,7 +171,6 @@ export async function serve(configPath: string, stdout: { write(text: string): u
   const start = process.env[START_VARIABLE];
   delete process.env[START_VARIABLE];
   if (start !== undefined) return serveForKeeper(configPath, JSON.parse(start) as Start, createLog());
-  keepHeapModest(process);
   const log = createLog();
   const stopped = signalled(['SIGTERM', 'SIGINT']);
   const service = await startService(configPath, log);
