@@ -21,7 +21,7 @@ tsc -p tsconfig.pages.json --noEmit false --allowImportingTsExtensions false --r
 cp package-lock.json LICENSE dist/
 # For whoever runs it: the unit's Documentation= names them.
 mkdir -p dist/deploy
-cp deploy/*.md dist/deploy/
+cp -r deploy/*.md deploy/audit dist/deploy/
 # The packaged manifest names the built files.
 node -e '
 const manifest = JSON.parse(require("node:fs").readFileSync("package.json", "utf8"));
