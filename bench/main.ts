@@ -81,7 +81,7 @@ process.stdout.on('error', (error) => interrupted.abort(error));
 
 /** Each starts what it needs. */
 const STANDALONE_PARTS: Readonly<
-  Record<string, (signal: AbortSignal, sized: Sized) => Promise<readonly Row[]>>
+  Record<string, (signal: AbortSignal, sized: Sized, program: string | undefined) => Promise<readonly Row[]>>
 > = {
   failover: failoverRows,
   'module-swap': moduleSwapRows,
@@ -160,7 +160,7 @@ async function main(): Promise<void> {
   for (const [name, measure] of Object.entries(STANDALONE_PARTS)) {
     if (!others.includes(name)) continue;
     progress(name);
-    more.push(...(await measure(interrupted.signal, sized)));
+    more.push(...(await measure(interrupted.signal, sized, flags.program && resolve(flags.program))));
   }
   if (others.includes('simulate')) {
     progress('simulate');

@@ -11,7 +11,7 @@ import { LARGEST, type Sized } from './size.ts';
 import { startRows } from './start.ts';
 
 export const AUDIT_PARTS: Readonly<
-  Record<string, (signal: AbortSignal, sized: Sized) => Promise<readonly Row[]>>
+  Record<string, (signal: AbortSignal, sized: Sized, program: string | undefined) => Promise<readonly Row[]>>
 > = {
   'audit-generate': generationRows,
   'audit-monitor': monitorRows,

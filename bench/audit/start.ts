@@ -3,7 +3,7 @@
 import { execFile } from 'node:child_process';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { type RunningInstance, serveInstance, startInstance } from '../../test/fakes/instance.ts';
+import { MAIN, type RunningInstance, serveInstance, startInstance } from '../../test/fakes/instance.ts';
 import { workload } from '../../test/fakes/instance-clients.ts';
 import { Load } from '../../test/fault/broker/harness.ts';
 import { residentMib } from '../linux-processes.ts';
@@ -15,16 +15,25 @@ import { LARGEST, type Sized, sizeName } from './size.ts';
 const SIGNATURES_BEFORE_KILL = 12_000;
 const PATIENCE_MS = 1_800_000;
 
-export async function startRows(signal: AbortSignal, sized: Sized): Promise<readonly Row[]> {
+export async function startRows(
+  signal: AbortSignal,
+  sized: Sized,
+  program: string = MAIN,
+): Promise<readonly Row[]> {
   const uses = sized(LARGEST);
   const size = sizeName(uses);
-  let instance = await startInstance();
+  let instance = await startInstance({ program });
   const { directory } = instance;
   const restart = async (): Promise<{ seconds: number; mib: number }> => {
     await instance.end();
     signal.throwIfAborted();
     const begun = performance.now();
-    instance = await serveInstance({ parent: dirname(directory), directory, startLimitMs: PATIENCE_MS });
+    instance = await serveInstance({
+      parent: dirname(directory),
+      directory,
+      program,
+      startLimitMs: PATIENCE_MS,
+    });
     return { seconds: (performance.now() - begun) / 1000, mib: residentMib(instance.pid) };
   };
   try {
