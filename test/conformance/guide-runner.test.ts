@@ -1,0 +1,62 @@
+/** What runs the documents notices when one of them is wrong. */
+
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, test } from 'vitest';
+import { Guide, missingFrom, type Reader } from '../fakes/guide.ts';
+
+const cwd = mkdtempSync(join(tmpdir(), 'lastmile-guide-'));
+afterAll(() => rmSync(cwd, { recursive: true }));
+
+const block = (language: string, text: string): string => `\`\`\`${language}\n${text}\n\`\`\`\n\n`;
+
+function guideOf(markdown: string, reader: Partial<Reader> = {}): Guide {
+  writeFileSync(join(cwd, 'guide.md'), markdown);
+  return new Guide(join(cwd, 'guide.md'), { cwd, ...reader });
+}
+
+test('variables, the directory, here-documents and continued lines are as in one shell', async () => {
+  const commands =
+    '# a comment\nmkdir in\ncd in\nNAME=WHO\ncat > file <<EOF\nto $NAME\n\nEOF\necho \\\n  "$(cat file)" "$PWD"';
+  const guide = guideOf(block('sh', commands), { fill: { WHO: 'alice' } });
+  expect(await guide.follow()).toBe(`to alice ${cwd}/in\n`);
+});
+
+test('blocks go by their headings, also inside a list, and those that nobody used are named', async () => {
+  const listed = block('sh', 'echo two').replaceAll(/^(?=.)/gm, '   ');
+  const guide = guideOf(
+    `# All\n## One\n${block('', 'echo one')}## Two\n### Inner\n1. Do:\n\n${listed}${block('yaml', 'a: 1')}`,
+  );
+  expect(await guide.follow('Two')).toBe('two\n');
+  await expect(guide.follow('Three')).rejects.toThrow('no block left');
+  expect(guide.left()).toEqual([expect.stringMatching(/:3: echo one$/), expect.stringMatching(/: a: 1$/)]);
+  expect([guide.take('Two'), await guide.next(), guide.left()]).toEqual(['a: 1', 'one\n', []]);
+});
+
+test.each([
+  ['false\ntrue', '', 'ended with 1'],
+  ['false | true', '', 'ended with 1'],
+  ['echo "$UNSET"', '', 'unbound variable'],
+  ['true', '[exit code 3]', 'ended with 0'],
+  ['echo not-serving', 'serving', 'quotes\nserving'],
+  ['lastmile sgin', '', 'ended with 2'],
+])('a document is wrong that has %j print %j', async (commands, quote, why) => {
+  await expect(guideOf(block('sh', commands) + block('text', quote)).next()).rejects.toThrow(why);
+});
+
+test('an exit code is quoted, and a stand-in is given its command', async () => {
+  const guide = guideOf(block('sh', 'systemctl stop x\nexit 3') + block('text', 'stop x\n[exit code 3]'), {
+    instead: { systemctl: (command) => command },
+  });
+  expect(await guide.next()).toBe('systemctl stop x');
+});
+
+test.each([
+  ['a  b\nc 2026-01-01T00:00:00Z 0123456789abcdef', 'a\nb\n… 2027-02-02T10:00:00.5Z ffffffffffff', undefined],
+  ['a\nb', 'b\na', 'a'],
+  ['a\nb', 'a…b', 'a…b'],
+  ['3 keys', '2 keys', '2 keys'],
+])('of %j, quoted as %j, %j is missing', (printed, quote, missing) => {
+  expect(missingFrom(printed, quote)).toBe(missing);
+});

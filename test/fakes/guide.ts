@@ -1,0 +1,225 @@
+/**
+ * Follows a Markdown document as its reader does, and knows which of its code blocks nobody has run.
+ *
+ * - An `sh` block, or one without a language, is commands: bash runs them one by one, with `lastmile` on its path. Variables and
+ *   the working directory last from one to the next. Each has to end with 0.
+ * - A `text` block right below it quotes what they print, on either stream: see {@link missingFrom}. Where its last line is
+ *   `[exit code 3]`, the last command has to end so.
+ * - Any other block is the test's to use, by {@link Guide.take} or {@link Guide.shows}.
+ *
+ * A test ends with `expect(guide.left()).toEqual([])`.
+ */
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import type { Readable } from 'node:stream';
+import { text as textOf } from 'node:stream/consumers';
+import { MAIN } from './instance.ts';
+import { typeIn } from './terminal.ts';
+
+/** Texts of the document, and what stands for each in this run: `SERIAL`, a port, `/opt`. Replaced in quotes too. */
+export type Filling = Readonly<Record<string, string>>;
+
+export interface Reader {
+  readonly cwd: string;
+  /** Beside `PATH`, which is the test's. */
+  readonly env?: Readonly<Record<string, string>>;
+  readonly fill?: Filling;
+  /** The `lastmile` to run. By default that of this tree, and inside the test's process where a command allows it. */
+  readonly program?: string;
+  /** For what no test can run, such as `systemctl`, by how the command begins: does the same, and may say what it prints. */
+  readonly instead?: Readonly<Record<string, (command: string) => unknown>>;
+}
+
+interface Block {
+  /** The headings above it, from the title down. */
+  readonly headings: readonly string[];
+  readonly line: number;
+  readonly language: string;
+  readonly text: string;
+  quote?: string;
+}
+
+interface Ended {
+  readonly code: number | null;
+  readonly printed: string;
+}
+
+const HEADING_OR_BLOCK = /^(#+) ([^\n]+)$|^( *)```(\w*)\n(.*?)\n\3```$/gms;
+/** A line, with those that a backslash or a here-document joins to it. */
+const COMMAND = /^(?:.*\\\n)*.*<<'?(\w+)'?.*\n[\s\S]*?^\1$|^(?:.*\\\n)*.+$/gm;
+const QUOTED = /'[^']*'/g;
+/** Commands that test/fakes/terminal.ts has nothing behind. */
+const NEEDS_A_PROCESS = /^lastmile (serve|init|demo|doctor|backup|restore|audit accept)\b/;
+const TIME = /\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?Z?/;
+const HEX = /\b[0-9a-f]{12,}\b/;
+
+const literal = (text: string): string => text.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&');
+
+function blocksOf(markdown: string): Block[] {
+  const blocks: Block[] = [];
+  let headings: readonly string[] = [];
+  let end = 0;
+  for (const match of markdown.matchAll(HEADING_OR_BLOCK)) {
+    const [whole, level, heading = '', indent = '', language, body = ''] = match;
+    if (level !== undefined) {
+      headings = [...headings.slice(0, level.length - 1), heading];
+      continue;
+    }
+    const text = body.replaceAll(new RegExp(`^${indent}`, 'gm'), '');
+    const above = markdown.slice(end, match.index).trim() === '' ? blocks.at(-1) : undefined;
+    if (language === 'text' && above?.language === 'sh' && above.quote === undefined) above.quote = text;
+    else {
+      const line = markdown.slice(0, match.index).split('\n').length;
+      blocks.push({ headings, line, language: language || 'sh', text });
+    }
+    end = match.index + whole.length;
+  }
+  return blocks;
+}
+
+/**
+ * The first line of `quote` that is not in `printed`, after those before it. A quote may leave out what it likes and fold long
+ * lines; `…` is anything within a line, a time is any time, and twelve or more hexadecimal digits are any such.
+ */
+export function missingFrom(printed: string, quote: string): string | undefined {
+  let rest = printed;
+  for (const line of quote.split('\n').map((each) => each.trim())) {
+    if (line === '') continue;
+    const pattern = line.split(new RegExp(`(${TIME.source}|${HEX.source}|…|\\s+)`)).map((piece, index) => {
+      if (index % 2 === 0) return literal(piece);
+      if (piece === '…') return '.*?';
+      return [TIME, HEX].find((kind) => kind.test(piece))?.source ?? '\\s+';
+    });
+    const found = new RegExp(`(?<!\\S)${pattern.join('')}(?!\\S)`).exec(rest);
+    if (found === null) return line;
+    rest = rest.slice(found.index + found[0].length);
+  }
+  return undefined;
+}
+
+export class Guide {
+  readonly #path: string;
+  readonly #reader: Reader;
+  readonly #left: Block[];
+  #cwd: string;
+  #env: Record<string, string>;
+
+  /** @param path from the root of the repository, or absolute */
+  constructor(path: string, reader: Reader) {
+    this.#path = path;
+    this.#reader = reader;
+    this.#left = blocksOf(readFileSync(new URL(path, new URL('../../', import.meta.url)), 'utf8'));
+    this.#cwd = reader.cwd;
+    this.#env = { PATH: process.env['PATH'] ?? '', ...reader.env };
+  }
+
+  /**
+   * Runs the next block under the heading that begins so; `''` is the whole document. Resolves to what it printed.
+   * @throws Error with the command and its output, when it ends or prints otherwise than the document says
+   */
+  async next(heading = '', fill: Filling = {}): Promise<string> {
+    const block = this.#shift(heading);
+    const where = `${this.#path}:${block.line}`;
+    if (block.language !== 'sh') throw new Error(`${where} is ${block.language}, not commands`);
+    const [, quote = '', exitCode = '0'] =
+      /^(.*?)(?:\[exit code (\d+)\])?$/s.exec(this.#filled(block.quote ?? '', fill)) ?? [];
+    const commands = (this.#filled(block.text, fill).match(COMMAND) ?? []).filter((line) => line[0] !== '#');
+    let all = '';
+    for (const [index, command] of commands.entries()) {
+      const { code, printed } = await this.run(command);
+      if (code !== (index === commands.length - 1 ? Number(exitCode) : 0))
+        throw new Error(`${where}: ${command}\nended with ${code}:\n${printed}`);
+      all += printed;
+    }
+    this.#compare(block, all, quote);
+    return all;
+  }
+
+  /** Runs the blocks under a heading, up to one that is not commands. @throws Error likewise, and where there is none */
+  async follow(heading = '', fill: Filling = {}): Promise<string> {
+    let printed = await this.next(heading, fill);
+    while (this.#under(heading)?.language === 'sh') printed += await this.next(heading, fill);
+    return printed;
+  }
+
+  /** The text of the next block under a heading, which thereby counts as used: a file to write, a query to ask. */
+  take(heading = '', fill: Filling = {}): string {
+    return this.#filled(this.#shift(heading).text, fill);
+  }
+
+  /** Holds the next block under a heading against what was seen elsewhere, as in the broker's log. @throws Error */
+  shows(heading: string, seen: string, fill: Filling = {}): void {
+    const block = this.#shift(heading);
+    this.#compare(block, seen, this.#filled(block.text, fill));
+  }
+
+  /** The blocks that were neither run nor used: place and first line. */
+  left(): readonly string[] {
+    return this.#left.map(({ line, text }) => `${this.#path}:${line}: ${text.split('\n')[0]}`);
+  }
+
+  /** One command in the reader's shell, whether or not the document has it, and however it ends. */
+  async run(command: string): Promise<Ended> {
+    const { program, instead = {} } = this.#reader;
+    const standIn = Object.entries(instead).find(([start]) => command.startsWith(start))?.[1];
+    if (standIn !== undefined) {
+      const printed = await standIn(command);
+      return { code: 0, printed: typeof printed === 'string' ? printed : '' };
+    }
+    const isAlone = command.startsWith('lastmile ') && !/[|&;<>(`]/.test(command.replaceAll(QUOTED, ''));
+    if (!isAlone || program !== undefined || NEEDS_A_PROCESS.test(command)) {
+      const words = [process.execPath, program ?? MAIN].map((word) => `'${word}'`).join(' ');
+      return await this.#inBash(`lastmile() { ${words} "$@"; }`, command);
+    }
+    // A process takes a second to start. Bash still makes the words.
+    const words = await this.#inBash(`lastmile() { printf '%s\\0' "$@"; }`, command);
+    if (words.code !== 0) return words;
+    const { code, out, err } = await typeIn(this.#cwd, words.printed.split('\0').slice(0, -1), '', this.#env);
+    return { code, printed: Buffer.from(out + err, 'latin1').toString('utf8') };
+  }
+
+  async #inBash(lastmile: string, command: string): Promise<Ended> {
+    // Descriptor 3 is closed for the command, so that nothing which it leaves running holds it.
+    const script = `${lastmile}\ntrap 'env -0 >&3' EXIT\nset -aeu -o pipefail\n{\n${command}\n} 2>&1 3>&-`;
+    const child = spawn('bash', ['--norc', '-c', script], {
+      cwd: this.#cwd,
+      env: this.#env,
+      stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
+    });
+    const [[code], out, err, variables = ''] = await Promise.all([
+      once(child, 'close') as Promise<[number | null]>,
+      ...[1, 2, 3].map((descriptor) => textOf(child.stdio[descriptor] as Readable)),
+    ]);
+    const pairs = [...variables.matchAll(/([^=\0]+)=([^\0]*)\0/g)].filter(([, name]) => name !== 'SHLVL');
+    if (pairs.length > 0) this.#env = Object.fromEntries(pairs.map(([, name, value]) => [name, value]));
+    this.#cwd = this.#env['PWD'] ?? this.#cwd;
+    return { code, printed: `${out}${err}` };
+  }
+
+  #under(heading: string): Block | undefined {
+    return this.#left.find(({ headings }) => ['', ...headings].some((each) => each.startsWith(heading)));
+  }
+
+  #shift(heading: string): Block {
+    const block = this.#under(heading);
+    if (block === undefined) throw new Error(`${this.#path} has no block left under "${heading}"`);
+    this.#left.splice(this.#left.indexOf(block), 1);
+    return block;
+  }
+
+  /** In one pass and the longest first, so that what was filled in is not replaced again. */
+  #filled(text: string, fill: Filling): string {
+    const all = { ...this.#reader.fill, ...fill };
+    const names = Object.keys(all).sort((a, b) => b.length - a.length);
+    if (names.length === 0) return text;
+    return text.replaceAll(new RegExp(names.map(literal).join('|'), 'g'), (name) => all[name]!);
+  }
+
+  #compare(block: Block, printed: string, quote: string): void {
+    const missing = missingFrom(printed, quote);
+    if (missing !== undefined)
+      throw new Error(`${this.#path}:${block.line} quotes\n${missing}\nwhich is not in:\n${printed}`);
+  }
+}
