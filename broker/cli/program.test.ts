@@ -12,6 +12,7 @@ import { buildProgram } from './program.ts';
 import type { CliContext } from './shared/context.ts';
 import { formatReport, reportOf } from './shared/failure.ts';
 import { fields, printable, table } from './shared/output.ts';
+import { VERBS } from './verbs.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {
@@ -26,8 +27,17 @@ function leaves(command: Command, path: string[] = []): { path: string; command:
   return below.flatMap((c) => leaves(c, [...path, c.name()]));
 }
 
-describe('help', () => {
-  const all = leaves(buildProgram({ env: {}, cwd: '/' } as unknown as CliContext));
+const programFor = (verb?: string) => buildProgram({ env: {}, cwd: '/' } as unknown as CliContext, verb);
+
+it.each(VERBS)('loads $names without other verbs', async ({ names }) => {
+  for (const name of names) {
+    const { commands } = await programFor(name);
+    expect(commands.flatMap((command) => [command.name(), ...command.aliases()])).toEqual(names);
+  }
+});
+
+describe('help', async () => {
+  const all = leaves(await programFor());
 
   const withDefaults = all.flatMap(({ path, command }) =>
     command.options

@@ -2,39 +2,10 @@
 
 import { Command, CommanderError } from 'commander';
 import { VERSION } from '../telemetry/version.ts';
-import { addApprovals } from './approver/approvals.ts';
-import { addCertificates } from './keys/certificates.ts';
-import { addKeys } from './keys/keys.ts';
-import { addClientVerbs } from './local/client.ts';
-import { addConfig } from './local/config.ts';
-import { addDemo } from './local/demo.ts';
-import { addDoctor } from './local/doctor.ts';
-import { addInit } from './local/init.ts';
-import { addServe } from './local/serve.ts';
-import { addUpgrade } from './local/upgrade.ts';
-import { addAudit } from './operator/audit.ts';
-import { addClock } from './operator/clock.ts';
-import { addFreeze } from './operator/freeze.ts';
-import { addPolicy } from './operator/policy.ts';
-import { addStatus } from './operator/status.ts';
-import { addTokens } from './operator/tokens.ts';
-import { addRotate } from './rotate/rotate.ts';
 import { type CliContext, EXIT } from './shared/context.ts';
 import { formatReport, reportJson, reportOf } from './shared/failure.ts';
 import { json, write } from './shared/output.ts';
-import { addDecrypt } from './workload/decrypt.ts';
-import { addEncrypt } from './workload/encrypt.ts';
-import { addAttest, addIdentity } from './workload/identity.ts';
-import { addMac } from './workload/mac.ts';
-import { addPublicKey } from './workload/public-key.ts';
-import { addRandom } from './workload/random.ts';
-import { addReEncrypt } from './workload/re-encrypt.ts';
-import { addReceipt } from './workload/receipt.ts';
-import { addSign } from './workload/sign.ts';
-import { addSignCertificate } from './workload/sign-certificate.ts';
-import { addSignDsse } from './workload/sign-dsse.ts';
-import { addSignJwt } from './workload/sign-jwt.ts';
-import { addVerify } from './workload/verify.ts';
+import { VERBS } from './verbs.ts';
 
 const EXIT_CODES = `
 Exit codes:
@@ -46,8 +17,12 @@ Exit codes:
   5  a log, or a copy of one, lacks something; nothing that is there is wrong
 `;
 
-/** The `lastmile` command with every verb. Parsing throws CommanderError, CliError or LastmileError: see `runCli`. */
-export function buildProgram(context: CliContext): Command {
+/**
+ * The `lastmile` command. Parsing throws CommanderError, CliError or LastmileError: see `runCli`.
+ *
+ * @param verb loads the module of this verb alone; every verb without it, or for a word that is none
+ */
+export async function buildProgram(context: CliContext, verb?: string): Promise<Command> {
   const program = new Command('lastmile')
     .description(
       'Uses keys on HSMs as an attested workload, and operates the broker that stands before them.',
@@ -62,44 +37,12 @@ export function buildProgram(context: CliContext): Command {
       getErrHelpWidth: () => 100,
     })
     .addHelpText('after', EXIT_CODES);
-  program.commandsGroup('Workloads:');
-  for (const add of [
-    addSign,
-    addSignJwt,
-    addSignCertificate,
-    addSignDsse,
-    addVerify,
-    addEncrypt,
-    addDecrypt,
-    addReEncrypt,
-    addMac,
-    addRandom,
-    addPublicKey,
-    addReceipt,
-    addAttest,
-    addIdentity,
-  ]) {
-    add(program, context);
-  }
-  program.commandsGroup('Operators and auditors:');
-  for (const add of [
-    addStatus,
-    addKeys,
-    addRotate,
-    addCertificates,
-    addTokens,
-    addFreeze,
-    addPolicy,
-    addConfig,
-    addClock,
-    addAudit,
-  ])
-    add(program, context);
-  program.commandsGroup('Approvers:');
-  addApprovals(program, context);
-  program.commandsGroup('The broker:');
-  for (const add of [addInit, addClientVerbs, addServe, addUpgrade, addDemo, addDoctor])
-    add(program, context);
+  const named = VERBS.filter(({ names }) => verb !== undefined && names.includes(verb));
+  const wanted = named.length > 0 ? named : VERBS;
+  for (const { group, add } of await Promise.all(
+    wanted.map(async ({ group, load }) => ({ group, add: await load() })),
+  ))
+    add(program.commandsGroup(group), context);
   return program;
 }
 
@@ -124,7 +67,7 @@ function withoutHelpOfOthers(program: Command, argv: readonly string[]): readonl
  */
 export async function runCli(context: CliContext, argv: readonly string[]): Promise<number> {
   try {
-    const program = buildProgram(context);
+    const program = await buildProgram(context, argv[0]);
     await program.parseAsync([...withoutHelpOfOthers(program, argv)], { from: 'user' });
     return EXIT.ok;
   } catch (error) {

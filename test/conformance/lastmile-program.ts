@@ -3,7 +3,7 @@ import { PassThrough } from 'node:stream';
 import { type Command, CommanderError } from 'commander';
 import { buildProgram } from '../../broker/cli/program.ts';
 
-function program(): Command {
+function program(): Promise<Command> {
   const none = (): Promise<never> =>
     Promise.reject(new Error('a command that was only to be parsed was run'));
   const output = new PassThrough().resume();
@@ -42,7 +42,7 @@ function verbsOf(command: Command, path = ''): readonly Verb[] {
 }
 
 /** Every command and every group of commands. */
-export const VERBS: readonly Verb[] = verbsOf(program());
+export const VERBS: readonly Verb[] = verbsOf(await program());
 
 /** Every option of any command, as `--name`. */
 export const OPTIONS: ReadonlySet<string> = new Set([
@@ -59,7 +59,7 @@ export function words(line: string): readonly string[] {
 
 /** Parses a line as `lastmile` does, and runs nothing. @throws CommanderError with what does not fit */
 export async function parse(line: string): Promise<string> {
-  return await parseWith(program(), line);
+  return await parseWith(await program(), line);
 }
 
 /** The same of a line with `{}` for what is filled in: a name, an operation where there is a choice, a number or a time. */
@@ -75,7 +75,7 @@ export async function parseFilled(line: string): Promise<string> {
 /** The same of a text that names a command and does not say to run it as it stands: it may leave out what is required. */
 export async function parseNamed(line: string): Promise<void> {
   if (VERBS.some(({ path, isGroup }) => isGroup && line === `lastmile ${path}`)) return;
-  const whole = program();
+  const whole = await program();
   for (const { command } of verbsOf(whole)) {
     for (const option of command.options) option.mandatory = false;
     for (const argument of command.registeredArguments) argument.required = false;
