@@ -269,8 +269,12 @@ function readCoseKey(encoded: Uint8Array): string {
   throw new ApproverKeyError('is a passkey of another algorithm than ES256, EdDSA and RS256');
 }
 
-/** A map of whole numbers to whole numbers and bytes (RFC 8949), which is all that a COSE key is. Nothing after it. */
-function readCborMap(encoded: Uint8Array): ReadonlyMap<number, number | Uint8Array> {
+/**
+ * A map of whole numbers to whole numbers and bytes (RFC 8949), which is all that a COSE key is. Nothing after it.
+ *
+ * @throws ApproverKeyError
+ */
+export function readCborMap(encoded: Uint8Array): ReadonlyMap<number, number | Uint8Array> {
   let at = 0;
   const head = (): { readonly type: number; readonly value: number } => {
     const first = encoded[at++];

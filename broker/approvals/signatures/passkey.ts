@@ -1,8 +1,7 @@
 /** Verifies WebAuthn assertions whose challenge is the digest of an act: Web Authentication level 3, section 7.2. */
 
 import { createPublicKey } from 'node:crypto';
-import { verifyAuthenticationResponse } from '@simplewebauthn/server';
-import { decodeCredentialPublicKey } from '@simplewebauthn/server/helpers';
+import { readCborMap } from '../../../policy/load/approver-key.ts';
 import type { Presence } from './sshsig.ts';
 
 /** Where passkeys are used: what authenticators and browsers are held to. */
@@ -70,6 +69,8 @@ async function verified(
   challenge: Uint8Array,
   party: RelyingParty,
 ): Promise<boolean> {
+  // Some 300 modules, which a broker without passkeys never needs. Outside of `try`: a broken installation is no bad signature.
+  const { verifyAuthenticationResponse } = await import('@simplewebauthn/server');
   try {
     const result = await verifyAuthenticationResponse({
       response: {
@@ -116,9 +117,7 @@ function isFromAnotherPage(clientDataJson: string): boolean {
 /** SubjectPublicKeyInfo, DER, of a COSE key. @throws AssertionFormatError */
 export function coseToSpki(publicKey: string): Buffer {
   try {
-    const cose = decodeCredentialPublicKey(
-      new Uint8Array(Buffer.from(publicKey, 'base64url')),
-    ) as unknown as ReadonlyMap<number, unknown>;
+    const cose = readCborMap(Buffer.from(publicKey, 'base64url'));
     const text = (label: number): string => Buffer.from(cose.get(label) as Uint8Array).toString('base64url');
     // RFC 9053, section 7: kty 1 is OKP, 2 is EC2, 3 is RSA.
     const jwk =
