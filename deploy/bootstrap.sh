@@ -4,7 +4,7 @@
 # packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
 #
 # Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--fresh] [-- COMMAND ...]
-#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, rsyslog and syslog-ng (only unpacked),
+#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, rsyslog, syslog-ng and Prometheus (only unpacked),
 #             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
 #   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
@@ -259,10 +259,23 @@ make_npm_packages_ready() {
   exec 9<&-
 }
 
+# Runs the caller's `download`, which leaves packages in the directory $2, and makes the directory $1 of them.
+download_and_unpack() {
+  local root="$1" scratch="$2" package
+  if ! download 2>/dev/null && ! { { apt-get -qq update || sudo -n apt-get -qq update; } >&2 && download; }; then
+    rm -rf "$scratch"
+    say 'apt-get could not download them; run `sudo apt-get update`, then the same command again'
+    exit 1
+  fi
+  for package in "$scratch"/*.deb; do dpkg-deb --extract "$package" "$scratch/root"; done
+  mv "$scratch/root" "$root"
+  rm -rf "$scratch"
+}
+
 # rsyslog and syslog-ng exclude each other, and either would replace the machine's own daemon. So they are unpacked, with the
 # libraries that the machine lacks, and not installed.
 unpack_syslog_daemons() {
-  local root="$PWD/node_modules/.syslog-daemons" scratch wanted package
+  local root="$PWD/node_modules/.syslog-daemons" scratch wanted
   if [ -d "$root" ] || ! command -v apt-get >/dev/null; then return; fi
   say 'unpacking rsyslog and syslog-ng'
   scratch="$(mktemp -d "$root.XXXXXX")"
@@ -273,14 +286,22 @@ unpack_syslog_daemons() {
         $(apt-get --simulate --no-install-recommends install $wanted | awk '$1 == "Inst" { print $2 }')) >&2 || return
     done
   }
-  if ! download 2>/dev/null && ! { { apt-get -qq update || sudo -n apt-get -qq update; } >&2 && download; }; then
-    rm -rf "$scratch"
-    say 'apt-get could not download them; run `sudo apt-get update`, then the same command again'
-    exit 1
-  fi
-  for package in "$scratch"/*.deb; do dpkg-deb --extract "$package" "$scratch/root"; done
-  mv "$scratch/root" "$root"
-  rm -rf "$scratch"
+  download_and_unpack "$root" "$scratch"
+}
+
+# Installed, Debian's package would start a Prometheus on this machine. Its two programs need nothing else of it.
+unpack_prometheus() {
+  local root="$PWD/node_modules/.prometheus" scratch
+  if [ -d "$root" ] || ! command -v apt-get >/dev/null; then return; fi
+  say 'unpacking Prometheus'
+  scratch="$(mktemp -d "$root.XXXXXX")"
+  download() {
+    # promtool is a package of its own from Debian 13 on.
+    # shellcheck disable=SC2046 # one word a package
+    (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download prometheus \
+      $(apt-cache depends prometheus | awk '$2 == "promtool" { print $2; exit }')) >&2
+  }
+  download_and_unpack "$root" "$scratch"
 }
 
 if ! $fresh; then
@@ -292,6 +313,7 @@ if ! $fresh; then
   node_directory="$PWD/node_modules/$node_package/bin"
   make_npm_packages_ready
   if $all; then unpack_syslog_daemons; fi
+  if $all; then unpack_prometheus; fi
   export PATH="$node_directory:$PWD/node_modules/.bin:$PATH"
 fi
 
