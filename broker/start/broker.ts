@@ -334,9 +334,8 @@ export async function openCore(
       }),
   };
   await sinks.settled(SINKS_LIMIT_MS.start);
-  const metrics = await metricsOf(parts);
-  // While it can still be told what was; that nothing is served stays in the file.
-  opened.defer(() => metrics.close());
+  // Their file is closed while it can still be told what was; that nothing is served stays in it.
+  const metrics = await metricsOf(parts, opened);
   opened.defer(issuers.recordTo(audit));
   followConfiguration(parts);
   startRetention(parts, store);
@@ -360,6 +359,8 @@ export async function openCore(
     keys,
     audit,
     policy,
+    metrics,
+    notServing: parts.notServing,
     warnings: () => report.warnings(),
     files: parts.files,
     configuration,

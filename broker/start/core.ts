@@ -8,6 +8,7 @@ import type { KeyCatalog } from '../keys/key-catalog.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
 import type { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import type { StateStore } from '../state/database.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
 import type { Listenable } from './listening.ts';
 import type { Parts } from './parts.ts';
 import type { Writer } from './upgrade/relay.ts';
@@ -15,7 +16,7 @@ import type { Writer } from './upgrade/relay.ts';
 /** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
 export interface Core
   extends Listenable,
-    Pick<Parts, 'tokens' | 'consumers' | 'issuers' | 'attesting' | 'reconciling'> {
+    Pick<Parts, 'tokens' | 'consumers' | 'issuers' | 'attesting' | 'reconciling' | 'notServing'> {
   /** `config` is its `current`. */
   readonly configuration: ConfigInForce;
   readonly administration: KeyAdministration;
@@ -23,6 +24,7 @@ export interface Core
   readonly keys: TokenKeys;
   readonly audit: Sequencer;
   readonly policy: PolicyHolder;
+  readonly metrics: Pick<Metrics, 'text'>;
   readonly warnings: () => readonly string[];
   /** Of files that count from the next start on alone. */
   readonly files: Pick<FilesInForce, 'warnings'>;

@@ -10,7 +10,9 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { type MetricSources, startMetrics } from './metrics.ts';
+import type { MetricSources } from './metric-table.ts';
+import { Metrics } from './metrics.ts';
+import { startMetricsFile } from './metrics-file.ts';
 import { RequestCounter } from './request-counter.ts';
 
 const HOUR_MS = 3_600_000;
@@ -52,26 +54,16 @@ const sources: MetricSources = {
 };
 
 describe('the metrics', () => {
-  it('are each in the file, as Prometheus reads them', async () => {
-    const file = join(directory, 'lastmile.prom');
-    const failures: unknown[] = [];
-    const metrics = await startMetrics({
-      file,
-      intervalMs: HOUR_MS,
-      sources,
-      onFailure: (error) => failures.push(error),
-    });
+  it('are each in the text that Prometheus reads', async () => {
+    const metrics = new Metrics(sources);
+    await metrics.collect();
     metrics.took('KeyUse.Sign', 3);
-    await metrics.write();
     const values = new Map(
-      readFileSync(file, 'utf8')
+      (await metrics.text())
         .split('\n')
         .filter((line) => line !== '' && !line.startsWith('#'))
         .map((line): [string, number] => [
-          line
-            .slice(0, line.lastIndexOf(' '))
-            .replace(/,?otel_scope_name="lastmile"/, '')
-            .replace('{}', ''),
+          line.slice(0, line.lastIndexOf(' ')),
           Number(line.slice(line.lastIndexOf(' ') + 1)),
         ]),
     );
@@ -101,33 +93,32 @@ describe('the metrics', () => {
       lastmile_serving: 1,
       'lastmile_request_duration_seconds_count{method="KeyUse.Sign"}': 1,
     });
-    await metrics.close();
-    expect(failures).toEqual([]);
-    expect(readdirSync(directory)).toEqual(['lastmile.prom']);
   });
 
-  it('N7: tell one state of a token at a time, and whose they are', async () => {
-    const file = join(directory, 'lastmile.prom');
-    let state = 'down';
+  it('N7: tell one state of a token at a time, none of a token that is gone, and whose they are', async () => {
     const [token] = [...sources.tokens()];
-    const failures: unknown[] = [];
-    const metrics = await startMetrics({
-      file,
-      intervalMs: HOUR_MS,
-      sources: { ...sources, tokens: () => [{ ...token!, state }] },
-      onFailure: (error) => failures.push(error),
-    });
-    const told = () =>
-      readFileSync(file, 'utf8').match(/(?<=^lastmile_token_state\{.*state=")\w+(?=".* 1$)/gm);
-    expect(told()).toEqual(['down']);
-    state = 'ready';
-    await metrics.write();
-    expect(told()).toEqual(['ready']);
-    expect(readFileSync(file, 'utf8')).toContain('service_name="lastmile"');
-    await metrics.close();
-    expect(failures).toEqual([]);
+    let tokens = [{ ...token!, state: 'down' }];
+    const metrics = new Metrics({ ...sources, tokens: () => tokens });
+    const told = async () =>
+      (await metrics.text()).match(/(?<=^lastmile_token_state\{.*state=")\w+(?=".* 1$)/gm);
+    expect(await told()).toEqual(['down']);
+    expect(await told()).toEqual(['down']);
+    tokens = [{ ...token!, state: 'ready' }];
+    expect(await told()).toEqual(['ready']);
+    tokens = [];
+    expect(await told()).toBeNull();
+    expect(await metrics.text()).toContain('service_name="lastmile"');
   });
 
+  it('are whole for each of several who collect at once', async () => {
+    const metrics = new Metrics(sources);
+    const [first, ...others] = await Promise.all([metrics.text(), metrics.text(), metrics.text()]);
+    expect(first).toContain('lastmile_serving 1');
+    expect(others).toEqual([first, first]);
+  });
+});
+
+describe('the metrics in a file', () => {
   it('A12: go through no link that somebody else has put there, and can be read whatever the umask', async () => {
     const file = join(directory, 'lastmile.prom');
     const victim = join(directory, 'victim');
@@ -136,10 +127,10 @@ describe('the metrics', () => {
     symlinkSync(victim, file);
     const umask = process.umask(0o077);
     const failures: unknown[] = [];
-    const metrics = await startMetrics({
+    const metrics = await startMetricsFile({
       file,
       intervalMs: HOUR_MS,
-      sources,
+      metrics: new Metrics(sources),
       onFailure: (error) => failures.push(error),
     });
     await metrics.close();
@@ -153,10 +144,10 @@ describe('the metrics', () => {
 
   it('that cannot be written are told of, and nothing else happens', async () => {
     const failures: unknown[] = [];
-    const metrics = await startMetrics({
+    const metrics = await startMetricsFile({
       file: join(directory, 'missing', 'lastmile.prom'),
       intervalMs: HOUR_MS,
-      sources,
+      metrics: new Metrics(sources),
       onFailure: (error) => failures.push(error),
     });
     await metrics.close();
@@ -170,14 +161,14 @@ describe('the metrics', () => {
       writeFileSync(file, theirs);
       const failures: unknown[] = [];
       const onFailure = (error: unknown): void => void failures.push(error);
-      const options = { file, intervalMs: HOUR_MS, sources, onFailure };
-      await (await startMetrics(options)).close();
+      const options = { file, intervalMs: HOUR_MS, metrics: new Metrics(sources), onFailure };
+      await (await startMetricsFile(options)).close();
       expect(readFileSync(file, 'utf8')).toBe(theirs);
       expect(String(failures.at(-1))).toContain('it is left as it is');
 
       failures.length = 0;
       writeFileSync(file, '');
-      for (let restart = 0; restart < 2; restart++) await (await startMetrics(options)).close();
+      for (let restart = 0; restart < 2; restart++) await (await startMetricsFile(options)).close();
       expect(failures).toEqual([]);
       expect(readFileSync(file, 'utf8')).toContain('lastmile_serving');
       expect(readdirSync(directory)).toEqual(['lastmile.prom']);

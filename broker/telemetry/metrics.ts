@@ -1,311 +1,108 @@
-/** The metrics of the broker, as Prometheus reads them. */
+/**
+ * The metrics of the broker, collected by OpenTelemetry's SDK for whoever takes them out: the file, the metrics gateway, the courier.
+ *
+ * The SDK is loaded by the first collection, so that a broker that nobody watches pays nothing. Nothing is registered globally and no
+ * exporter is started: the broker opens neither a listener nor an outbound connection.
+ */
 
-import { lstat } from 'node:fs/promises';
-import type { Attributes } from '@opentelemetry/api';
-import { readContent } from '../files/file-content.ts';
-import { isFileMissing, replaceFile } from '../files/replace-file.ts';
+import type { Histogram } from '@opentelemetry/api';
+import type { ResourceMetrics } from '@opentelemetry/sdk-metrics';
+import { type MetricSources, metricTable } from './metric-table.ts';
 
-/** One value of a metric and what tells it from others of its name. */
-interface Sample {
-  readonly value: number;
-  readonly attributes?: Attributes;
-}
-
-/** Where each metric is read from, when it is asked for. All counts are since the start of the broker. */
-export interface MetricSources {
-  readonly requests: () => Iterable<{
-    readonly method: string;
-    readonly outcome: string;
-    readonly count: number;
-  }>;
-  readonly refusedHandshakes: () => Iterable<readonly [reason: string, count: number]>;
-  readonly tokens: () => Iterable<TokenMetrics>;
-  readonly log: () => {
-    readonly entries: number;
-    readonly signed: number;
-    readonly isWritable: boolean;
-    readonly pruned: number;
-    readonly isRetentionStuck: boolean;
-  };
-  readonly witnessing: () => {
-    readonly witnessedSize: number;
-    readonly witnesses: readonly { readonly name: string; readonly problem: string }[];
-  };
-  readonly isServing: () => boolean;
-  readonly sinks: () => readonly SinkMetrics[];
-  readonly heads: () => { readonly subjects: number; readonly newest: { readonly leaf: number } | undefined };
-  readonly reconciliation: () => { readonly findings: number; readonly problems: number };
-  /** Versions that no token can use now, and those with fewer replicas to use than they were made with. */
-  readonly keys: () => { readonly unusable: number; readonly short: number };
-  /** Of the publication gateway, by HTTP status. */
-  readonly publicationAnswers: () => Iterable<readonly [status: string, count: number]>;
-  /** Uses of emergency access since the start. */
-  readonly emergencyUses: () => number;
-}
-
-interface TokenMetrics {
-  readonly name: string;
-  readonly state: string;
-  /** All that there are. */
-  readonly states: readonly string[];
-  readonly inFlight: number;
-  readonly sessions: number;
-  /** Of its module, per operation. */
-  readonly serviceSeconds: number;
-  /** By CKR name, or by reason. */
-  readonly errors: Iterable<readonly [error: string, count: number]>;
-  readonly restarts: number;
-}
-
-interface SinkMetrics {
-  readonly name: string;
-  readonly state: string;
-  readonly waiting: number;
-  readonly lagSeconds: number;
-  readonly queueBytes: number;
-}
-
-interface MetricsOptions {
-  /** Where the text goes: for the textfile collector of a node exporter, `*.prom`. */
-  readonly file: string;
-  readonly intervalMs: number;
-  readonly sources: MetricSources;
-  readonly onFailure: (error: unknown) => void;
-}
-
-export interface Metrics {
-  /** Milliseconds from a request's arrival in the broker to its answer. */
-  took(method: string, milliseconds: number): void;
-  /** Writes them now, and again at each interval. */
-  write(): Promise<void>;
-  /** Writes them a last time. */
-  close(): Promise<void>;
-}
-
-const MAX_METRICS_BYTES = 16 * 1024 * 1024;
 const LATENCY_SECONDS = [0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 
-/**
- * Every metric of the broker, in the text format of Prometheus, in a file that is replaced whole.
- *
- * A file, because the broker opens neither a listener nor an outbound connection: a node exporter reads it, and its failure is
- * nobody else's. No names of workloads or keys: who used what is the log's to tell, to auditors.
- *
- * OpenTelemetry's SDK, loaded when it is wanted. Every exporter is named here, so that none is taken from the
- * environment: those call out.
- */
-export async function startMetrics({
-  file,
-  intervalMs,
-  sources,
-  onFailure,
-}: MetricsOptions): Promise<Metrics> {
-  const [
-    { NodeSDK },
-    { AggregationType },
-    { PrometheusExporter, PrometheusSerializer },
-    { metrics: globalMetrics },
-  ] = await loadMetricsSdk();
-  const reader = new PrometheusExporter({ preventServerStart: true });
-  const sdk = new NodeSDK({
-    serviceName: 'lastmile',
-    metricReaders: [reader],
-    spanProcessors: [],
-    logRecordProcessors: [],
-    instrumentations: [],
-    resourceDetectors: [],
-    autoDetectResources: false,
-    textMapPropagator: null,
-    views: [
-      {
-        instrumentName: 'lastmile.request.duration.seconds',
-        aggregation: {
-          type: AggregationType.EXPLICIT_BUCKET_HISTOGRAM,
-          options: { boundaries: LATENCY_SECONDS },
-        },
-      },
-    ],
-  });
-  sdk.start();
-  const serializer = new PrometheusSerializer();
-  const meter = globalMetrics.getMeter('lastmile');
-  const counter = (name: string, description: string, read: () => Iterable<Sample>): void =>
-    meter.createObservableCounter(name, { description }).addCallback((result) => {
-      for (const { value, attributes } of read()) result.observe(value, attributes);
-    });
-  const gauge = (name: string, description: string, read: () => Iterable<Sample>): void =>
-    meter.createObservableGauge(name, { description }).addCallback((result) => {
-      for (const { value, attributes } of read()) result.observe(value, attributes);
-    });
-  const ofTokens = (value: (token: TokenMetrics) => number) => () =>
-    [...sources.tokens()].map((token) => ({ value: value(token), attributes: { token: token.name } }));
+interface Sdk {
+  readonly duration: Histogram;
+  collect(): Promise<ResourceMetrics>;
+  serialize(collected: ResourceMetrics): string;
+}
 
-  counter('lastmile.requests', 'Requests answered, by method and outcome', () =>
-    [...sources.requests()].map(({ method, outcome, count }) => ({
-      value: count,
-      attributes: { method, outcome },
-    })),
-  );
-  counter('lastmile.approvals.emergency.uses', 'Uses of emergency access', () => [
-    { value: sources.emergencyUses() },
-  ]);
-  counter('lastmile.handshakes.refused', 'Connections refused before authentication, by reason', () =>
-    [...sources.refusedHandshakes()].map(([reason, value]) => ({ value, attributes: { reason } })),
-  );
-  counter('lastmile.publication.responses', 'Answers of the publication gateway, by HTTP status', () =>
-    [...sources.publicationAnswers()].map(([status, value]) => ({ value, attributes: { status } })),
-  );
-  counter(
-    'lastmile.token.restarts',
-    'Times that a token worker was replaced',
-    ofTokens((t) => t.restarts),
-  );
-  counter('lastmile.token.errors', 'Errors of a token, by CKR name or reason', () =>
-    [...sources.tokens()].flatMap(({ name, errors }) =>
-      [...errors].map(([error, value]) => ({ value, attributes: { token: name, error } })),
-    ),
-  );
-  gauge('lastmile.reconciliation.findings', 'Findings of reconciliation that nobody has acknowledged', () => [
-    { value: sources.reconciliation().findings },
-  ]);
-  gauge('lastmile.reconciliation.problems', 'Counts of uses that cannot be compared in full', () => [
-    { value: sources.reconciliation().problems },
-  ]);
-  // The SDK goes on with the last value of attributes that are no longer told: every state is told, each time.
-  gauge('lastmile.token.state', '1 for the state that a token is in, 0 for all others', () =>
-    [...sources.tokens()].flatMap(({ name, state: now, states }) =>
-      states.map((state) => ({ value: Number(state === now), attributes: { token: name, state } })),
-    ),
-  );
-  gauge(
-    'lastmile.token.operations',
-    'Operations that a token has now',
-    ofTokens((t) => t.inFlight),
-  );
-  gauge(
-    'lastmile.token.sessions',
-    'Sessions that a token has open for operations',
-    ofTokens((t) => t.sessions),
-  );
-  gauge(
-    'lastmile.token.service.seconds',
-    'What an operation takes one session, lately',
-    ofTokens((t) => t.serviceSeconds),
-  );
-  gauge('lastmile.log.entries', 'Durable entries of the log', () => [{ value: sources.log().entries }]);
-  gauge('lastmile.log.subjects', 'Subjects that the log has entries of', () => [
-    { value: sources.heads().subjects },
-  ]);
-  gauge('lastmile.log.committed', 'Entries under the newest log.heads since the start', () => [
-    { value: sources.heads().newest?.leaf ?? 0 },
-  ]);
-  gauge('lastmile.log.signed', 'Entries under the newest signed checkpoint', () => [
-    { value: sources.log().signed },
-  ]);
-  gauge('lastmile.log.witnessed', 'Entries that a quorum of witnesses has cosigned', () => [
-    { value: sources.witnessing().witnessedSize },
-  ]);
-  gauge('lastmile.witness.problem', '1 while a witness needs attention', () =>
-    sources.witnessing().witnesses.map(({ name, problem }) => ({
-      value: Number(problem !== ''),
-      attributes: { witness: name },
-    })),
-  );
-  gauge('lastmile.log.pruned', 'Entries that retention has moved to the archive', () => [
-    { value: sources.log().pruned },
-  ]);
-  gauge('lastmile.log.retention.stuck', '1 while entries that are old enough cannot be archived', () => [
-    { value: Number(sources.log().isRetentionStuck) },
-  ]);
-  gauge('lastmile.log.writable', '1 while entries can be written', () => [
-    { value: Number(sources.log().isWritable) },
-  ]);
-  gauge('lastmile.keys.unusable', 'Key versions that no token can use now', () => [
-    { value: sources.keys().unusable },
-  ]);
-  gauge('lastmile.keys.short', 'Key versions with fewer replicas to use than they were made with', () => [
-    { value: sources.keys().short },
-  ]);
-  const sinkGauge = (name: string, description: string, value: (sink: SinkMetrics) => number): void =>
-    gauge(name, description, () =>
-      sources.sinks().map((sink) => ({ value: value(sink), attributes: { sink: sink.name } })),
-    );
-  sinkGauge('lastmile.sink.ok', '1 while a sink neither fails nor is behind', (s) =>
-    Number(s.state === 'ok'),
-  );
-  sinkGauge('lastmile.sink.waiting', 'Entries that a sink has not got yet', (s) => s.waiting);
-  sinkGauge(
-    'lastmile.sink.lag.seconds',
-    'Age of the oldest entry that waits for a sink',
-    (s) => s.lagSeconds,
-  );
-  sinkGauge('lastmile.sink.queue.bytes', 'Size of the queue of a sink on disk', (s) => s.queueBytes);
-  gauge('lastmile.serving', '1 while keys are used, as grpc.health.v1 says', () => [
-    { value: Number(sources.isServing()) },
-  ]);
-  const duration = meter.createHistogram('lastmile.request.duration.seconds', {
-    description: 'From arrival in the broker to the answer',
-  });
+export class Metrics {
+  readonly #sources: MetricSources;
+  #sdk: Promise<Sdk> | undefined;
+  #duration: Histogram | undefined;
+  #collecting: Promise<ResourceMetrics> | undefined;
 
-  let isOwn = false;
-  async function write(): Promise<void> {
-    if (!isOwn) await requireOwn(file);
-    isOwn = true;
-    const { resourceMetrics, errors } = await reader.collect();
-    if (errors.length > 0) throw errors[0];
-    // Readable for others: nothing in it is secret, and collectors are not root.
-    await replaceFile(file, serializer.serialize(resourceMetrics), {
-      mode: 0o644,
-      throughLink: false,
+  constructor(sources: MetricSources) {
+    this.#sources = sources;
+  }
+
+  /** Milliseconds from a request's arrival in the broker to its answer. Recorded from the first collection on. */
+  took(method: string, milliseconds: number): void {
+    this.#duration?.record(milliseconds / 1000, { method });
+  }
+
+  /** Counters and the histogram are cumulative. Callers at the same time share one collection. @throws what a source throws */
+  collect(): Promise<ResourceMetrics> {
+    this.#collecting ??= this.#started()
+      .then((sdk) => sdk.collect())
+      .finally(() => {
+        this.#collecting = undefined;
+      });
+    return this.#collecting;
+  }
+
+  /** A collection in the text format of Prometheus, version 0.0.4. */
+  async text(): Promise<string> {
+    return (await this.#started()).serialize(await this.collect());
+  }
+
+  #started(): Promise<Sdk> {
+    this.#sdk ??= startSdk(this.#sources).then((sdk) => {
+      this.#duration = sdk.duration;
+      return sdk;
+    });
+    return this.#sdk;
+  }
+}
+
+async function startSdk(sources: MetricSources): Promise<Sdk> {
+  const [sdk, { PrometheusSerializer }, { resourceFromAttributes }] = await loadMetricsSdk();
+  class Reader extends sdk.MetricReader {
+    protected override onForceFlush = (): Promise<void> => Promise.resolve();
+    protected override onShutdown = (): Promise<void> => Promise.resolve();
+  }
+  const reader = new Reader({
+    // A cumulative gauge would go on with the last value of a token, sink or certificate that is gone.
+    aggregationTemporalitySelector: (type) =>
+      type === sdk.InstrumentType.OBSERVABLE_GAUGE
+        ? sdk.AggregationTemporality.DELTA
+        : sdk.AggregationTemporality.CUMULATIVE,
+  });
+  const meter = new sdk.MeterProvider({
+    resource: resourceFromAttributes({ 'service.name': 'lastmile' }),
+    readers: [reader],
+  }).getMeter('lastmile');
+  for (const { name, kind, description, read } of metricTable(sources)) {
+    const instrument =
+      kind === 'counter'
+        ? meter.createObservableCounter(name, { description })
+        : meter.createObservableGauge(name, { description });
+    instrument.addCallback((result) => {
+      for (const { value, attributes } of read()) result.observe(value, attributes);
     });
   }
-  let writing = Promise.resolve();
-  const next = (): Promise<void> => {
-    writing = writing.then(write).catch(onFailure);
-    return writing;
-  };
-  const timer = setInterval(next, intervalMs);
-  timer.unref();
-  await next();
+  // No prefix, no timestamps, no labels of the resource, `target_info`, and no label of the one scope that there is.
+  const serializer = new PrometheusSerializer(undefined, false, undefined, false, true);
   return {
-    took: (method, milliseconds) => duration.record(milliseconds / 1000, { method }),
-    write: next,
-    close: async () => {
-      clearInterval(timer);
-      await next();
-      await sdk.shutdown();
-      globalMetrics.disable();
+    duration: meter.createHistogram('lastmile.request.duration.seconds', {
+      description: 'From arrival in the broker to the answer',
+      advice: { explicitBucketBoundaries: LATENCY_SECONDS },
+    }),
+    collect: async () => {
+      const { resourceMetrics, errors } = await reader.collect();
+      if (errors.length > 0) throw errors[0];
+      return resourceMetrics;
     },
+    serialize: (collected) => serializer.serialize(collected),
   };
 }
 
-/**
- * A file that is something else is not written over: a slip in the configuration costs a line of the log, and no more.
- *
- * @throws Error with what to do
- */
-async function requireOwn(file: string): Promise<void> {
-  // The directory may be somebody else's: what a link leads to is not even looked at, and is not written to either.
-  if ((await lstat(file).catch(notThere))?.isFile() !== true) return;
-  const { bytes, problem } = await readContent(file, MAX_METRICS_BYTES);
-  if (bytes?.length === 0 || /^# HELP lastmile_/m.test(bytes?.toString('latin1') ?? '')) return;
-  throw new Error(
-    problem ||
-      `${file} holds something else than metrics of Lastmile: it is left as it is; name another file`,
-  );
-}
-
-function notThere(error: unknown): undefined {
-  if (!isFileMissing(error)) throw error;
-  return undefined;
-}
-
-/** Takes some hundred milliseconds the first time. */
+/** For who wants the first collection to be quick. */
 export function loadMetricsSdk() {
   return Promise.all([
-    import('@opentelemetry/sdk-node'),
     import('@opentelemetry/sdk-metrics'),
     import('@opentelemetry/exporter-prometheus'),
-    import('@opentelemetry/api'),
+    import('@opentelemetry/resources'),
   ]);
 }

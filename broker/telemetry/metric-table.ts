@@ -1,0 +1,185 @@
+/** Every metric that is read from the broker when it is asked for: its name, its meaning and its labels. */
+
+import type { Attributes } from '@opentelemetry/api';
+
+/** One value of a metric and what tells it from others of its name. */
+interface Sample {
+  readonly value: number;
+  readonly attributes?: Attributes;
+}
+
+/** Where each metric is read from, when it is asked for. All counts are since the start of the broker. */
+export interface MetricSources {
+  readonly requests: () => Iterable<{
+    readonly method: string;
+    readonly outcome: string;
+    readonly count: number;
+  }>;
+  readonly refusedHandshakes: () => Iterable<readonly [reason: string, count: number]>;
+  readonly tokens: () => Iterable<TokenMetrics>;
+  readonly log: () => {
+    readonly entries: number;
+    readonly signed: number;
+    readonly isWritable: boolean;
+    readonly pruned: number;
+    readonly isRetentionStuck: boolean;
+  };
+  readonly witnessing: () => {
+    readonly witnessedSize: number;
+    readonly witnesses: readonly { readonly name: string; readonly problem: string }[];
+  };
+  readonly isServing: () => boolean;
+  readonly sinks: () => readonly SinkMetrics[];
+  readonly heads: () => { readonly subjects: number; readonly newest: { readonly leaf: number } | undefined };
+  readonly reconciliation: () => { readonly findings: number; readonly problems: number };
+  /** Versions that no token can use now, and those with fewer replicas to use than they were made with. */
+  readonly keys: () => { readonly unusable: number; readonly short: number };
+  /** Of the publication gateway, by HTTP status. */
+  readonly publicationAnswers: () => Iterable<readonly [status: string, count: number]>;
+  /** Uses of emergency access since the start. */
+  readonly emergencyUses: () => number;
+}
+
+interface TokenMetrics {
+  readonly name: string;
+  readonly state: string;
+  /** All that there are. */
+  readonly states: readonly string[];
+  readonly inFlight: number;
+  readonly sessions: number;
+  /** Of its module, per operation. */
+  readonly serviceSeconds: number;
+  /** By CKR name, or by reason. */
+  readonly errors: Iterable<readonly [error: string, count: number]>;
+  readonly restarts: number;
+}
+
+interface SinkMetrics {
+  readonly name: string;
+  readonly state: string;
+  readonly waiting: number;
+  readonly lagSeconds: number;
+  readonly queueBytes: number;
+}
+
+interface Metric {
+  /** OpenTelemetry's: Prometheus has underscores for the dots, and `_total` behind a counter. */
+  readonly name: string;
+  readonly kind: 'counter' | 'gauge';
+  readonly description: string;
+  readonly read: () => Iterable<Sample>;
+}
+
+export function metricTable(sources: MetricSources): readonly Metric[] {
+  const table: Metric[] = [];
+  const counter = (name: string, description: string, read: Metric['read']): void =>
+    void table.push({ name, kind: 'counter', description, read });
+  const gauge = (name: string, description: string, read: Metric['read']): void =>
+    void table.push({ name, kind: 'gauge', description, read });
+  const ofTokens = (value: (token: TokenMetrics) => number) => () =>
+    [...sources.tokens()].map((token) => ({ value: value(token), attributes: { token: token.name } }));
+
+  counter('lastmile.requests', 'Requests answered, by method and outcome', () =>
+    [...sources.requests()].map(({ method, outcome, count }) => ({
+      value: count,
+      attributes: { method, outcome },
+    })),
+  );
+  counter('lastmile.approvals.emergency.uses', 'Uses of emergency access', () => [
+    { value: sources.emergencyUses() },
+  ]);
+  counter('lastmile.handshakes.refused', 'Connections refused before authentication, by reason', () =>
+    [...sources.refusedHandshakes()].map(([reason, value]) => ({ value, attributes: { reason } })),
+  );
+  counter('lastmile.publication.responses', 'Answers of the publication gateway, by HTTP status', () =>
+    [...sources.publicationAnswers()].map(([status, value]) => ({ value, attributes: { status } })),
+  );
+  counter(
+    'lastmile.token.restarts',
+    'Times that a token worker was replaced',
+    ofTokens((t) => t.restarts),
+  );
+  counter('lastmile.token.errors', 'Errors of a token, by CKR name or reason', () =>
+    [...sources.tokens()].flatMap(({ name, errors }) =>
+      [...errors].map(([error, value]) => ({ value, attributes: { token: name, error } })),
+    ),
+  );
+  gauge('lastmile.reconciliation.findings', 'Findings of reconciliation that nobody has acknowledged', () => [
+    { value: sources.reconciliation().findings },
+  ]);
+  gauge('lastmile.reconciliation.problems', 'Counts of uses that cannot be compared in full', () => [
+    { value: sources.reconciliation().problems },
+  ]);
+  gauge('lastmile.token.state', '1 for the state that a token is in, 0 for all others', () =>
+    [...sources.tokens()].flatMap(({ name, state: now, states }) =>
+      states.map((state) => ({ value: Number(state === now), attributes: { token: name, state } })),
+    ),
+  );
+  gauge(
+    'lastmile.token.operations',
+    'Operations that a token has now',
+    ofTokens((t) => t.inFlight),
+  );
+  gauge(
+    'lastmile.token.sessions',
+    'Sessions that a token has open for operations',
+    ofTokens((t) => t.sessions),
+  );
+  gauge(
+    'lastmile.token.service.seconds',
+    'What an operation takes one session, lately',
+    ofTokens((t) => t.serviceSeconds),
+  );
+  gauge('lastmile.log.entries', 'Durable entries of the log', () => [{ value: sources.log().entries }]);
+  gauge('lastmile.log.subjects', 'Subjects that the log has entries of', () => [
+    { value: sources.heads().subjects },
+  ]);
+  gauge('lastmile.log.committed', 'Entries under the newest log.heads since the start', () => [
+    { value: sources.heads().newest?.leaf ?? 0 },
+  ]);
+  gauge('lastmile.log.signed', 'Entries under the newest signed checkpoint', () => [
+    { value: sources.log().signed },
+  ]);
+  gauge('lastmile.log.witnessed', 'Entries that a quorum of witnesses has cosigned', () => [
+    { value: sources.witnessing().witnessedSize },
+  ]);
+  gauge('lastmile.witness.problem', '1 while a witness needs attention', () =>
+    sources.witnessing().witnesses.map(({ name, problem }) => ({
+      value: Number(problem !== ''),
+      attributes: { witness: name },
+    })),
+  );
+  gauge('lastmile.log.pruned', 'Entries that retention has moved to the archive', () => [
+    { value: sources.log().pruned },
+  ]);
+  gauge('lastmile.log.retention.stuck', '1 while entries that are old enough cannot be archived', () => [
+    { value: Number(sources.log().isRetentionStuck) },
+  ]);
+  gauge('lastmile.log.writable', '1 while entries can be written', () => [
+    { value: Number(sources.log().isWritable) },
+  ]);
+  gauge('lastmile.keys.unusable', 'Key versions that no token can use now', () => [
+    { value: sources.keys().unusable },
+  ]);
+  gauge('lastmile.keys.short', 'Key versions with fewer replicas to use than they were made with', () => [
+    { value: sources.keys().short },
+  ]);
+  const sinkGauge = (name: string, description: string, value: (sink: SinkMetrics) => number): void =>
+    gauge(name, description, () =>
+      sources.sinks().map((sink) => ({ value: value(sink), attributes: { sink: sink.name } })),
+    );
+  sinkGauge('lastmile.sink.ok', '1 while a sink neither fails nor is behind', (s) =>
+    Number(s.state === 'ok'),
+  );
+  sinkGauge('lastmile.sink.waiting', 'Entries that a sink has not got yet', (s) => s.waiting);
+  sinkGauge(
+    'lastmile.sink.lag.seconds',
+    'Age of the oldest entry that waits for a sink',
+    (s) => s.lagSeconds,
+  );
+  sinkGauge('lastmile.sink.queue.bytes', 'Size of the queue of a sink on disk', (s) => s.queueBytes);
+  gauge('lastmile.serving', '1 while keys are used, as grpc.health.v1 says', () => [
+    { value: Number(sources.isServing()) },
+  ]);
+  return table;
+}
