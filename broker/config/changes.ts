@@ -58,6 +58,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'listen.publication.public_port': ISSUERS,
   'listen.publication.certificate': LIVE,
   'listen.publication.key': LIVE,
+  'listen.metrics': LISTENER,
   administrators: LIVE,
   'attestation.self_signed': LIVE,
   'attestation.audience': LIVE,

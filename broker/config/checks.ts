@@ -54,12 +54,13 @@ function administratorFinding(administrator: string, trustDomain: string): FileF
 }
 
 function checkListeners(document: ConfigDocument, findings: Findings): void {
-  const { workloads, control, pages, publication } = document.listen;
+  const { workloads, control, pages, publication, metrics } = document.listen;
   const addresses = [
     [['workloads'], workloads],
     [['control'], control],
     ...(pages === undefined ? [] : [[['pages', 'address'], pages.address] as const]),
     ...(publication === undefined ? [] : [[['publication', 'address'], publication.address] as const]),
+    ...(metrics === undefined ? [] : [[['metrics'], metrics] as const]),
   ] as const;
   if (document.profile === 'development') {
     for (const [name, address] of addresses) {

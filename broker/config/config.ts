@@ -54,6 +54,8 @@ export interface LastmileConfig {
     readonly pages: HttpsListenerConfig | undefined;
     /** Where public keys are published, for verifiers who are no clients. */
     readonly publication: HttpsListenerConfig | undefined;
+    /** Where scrapers and probes ask, in plain HTTP. */
+    readonly metrics?: ListenAddress | undefined;
   };
   /** Who is told; undefined: nobody. */
   readonly courier:

@@ -17,6 +17,7 @@ const NO_PATHS = [
   'listen.pages.name',
   'listen.publication.address',
   'listen.publication.name',
+  'listen.metrics',
   'administrators[]',
   'attestation.audience',
   'attestation.credential_lifetime',

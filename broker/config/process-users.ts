@@ -31,7 +31,13 @@ export async function processUsers(config: LastmileConfig): Promise<ProcessUsers
   if (isolation.mode === 'users' && roles.gateway === undefined) {
     throw new Error('isolation.mode is `users`, which needs the broker to be started as root');
   }
-  const others = [roles.gateway, roles.controlGateway, roles.courier, roles.publicationGateway];
+  const others = [
+    roles.gateway,
+    roles.controlGateway,
+    roles.courier,
+    roles.publicationGateway,
+    roles.metricsGateway,
+  ];
   return {
     roles,
     workers: await workerUsers(config),

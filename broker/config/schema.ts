@@ -194,6 +194,11 @@ export const configSchema = z.strictObject({
         .describe('Where operators and auditors connect. Keep it on loopback or on a network of their own.'),
       pages: pages.optional(),
       publication: publication.optional(),
+      metrics: listenAddress()
+        .optional()
+        .describe(
+          'Where Prometheus and probes ask for `/metrics`, `/livez` and `/readyz`, such as `127.0.0.1:9464`. Plain HTTP without authentication, served by a process of its own. Without it nothing answers them.',
+        ),
     })
     .prefault({})
     .describe('IP addresses and ports. Port 0 takes any that is free.'),
@@ -343,7 +348,7 @@ export const configSchema = z.strictObject({
       metrics_file: path('metrics')
         .optional()
         .describe(
-          'File for metrics in the text format of Prometheus, for the textfile collector of a node exporter, such as `/var/lib/prometheus/node-exporter/lastmile.prom`. Its directory exists. Without it there are none.',
+          'File for metrics in the text format of Prometheus, for the textfile collector of a node exporter, such as `/var/lib/prometheus/node-exporter/lastmile.prom`. Its directory exists. Without it no file is written.',
         ),
       interval: duration({ min: '1s', max: '1h' }).prefault('15s').describe('How often it is written.'),
       log_level: z

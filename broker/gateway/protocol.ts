@@ -38,9 +38,12 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Answered        | ← gateway | count      | HTTP status: so many requests were answered so since the last such frame |
  * | WantLogFile     | ← gateway | 0          | a `PUBLIC_LOG_PATH`; the next one comes after LogFile |
  * | LogFile         | broker →  | HTTP status | the file |
+ * | Health          | broker →  | renewal    | JSON `string[]`: why no key is used now; answered by `Renewed` |
+ * | Metrics         | broker →  | renewal    | gzip of the text that Prometheus reads; answered by `Renewed` |
  *
- * Those from Documents on are the publication gateway's, which of the others knows those about its listener alone: Configure,
- * Listening, ListenFailed, Refused, Certificates, Limits, Renewed, Accept, Drain.
+ * Those from Documents to LogFile are the publication gateway's, which of the others knows those about its listener alone: Configure,
+ * Listening, ListenFailed, Refused, Certificates, Limits, Renewed, Accept, Drain. Health and Metrics are the metrics gateway's,
+ * which sends Listening, ListenFailed and Renewed, and nothing that a request causes.
  *
  * A message of SignStream is a Request of its own: the stream lives in the gateway, which keeps at most
  * `maxStreamInFlight` of them unanswered and stops reading the stream beyond that, or while its reader is slow.
@@ -77,6 +80,8 @@ export const EdgeFrame = {
   Attested: 29,
   WantLogFile: 30,
   LogFile: 31,
+  Health: 32,
+  Metrics: 33,
 } as const;
 
 /** How a gateway gets its connections. */
@@ -160,6 +165,14 @@ export type GatewayLimits = Pick<
 export interface PublicationConfiguration extends HttpsConfiguration {
   readonly tls: Pick<TlsMaterial, 'certificate' | 'key'>;
   readonly maxConnections: number;
+}
+
+/** What the metrics gateway starts with. */
+export interface MetricsConfiguration {
+  readonly host: string;
+  readonly port: number;
+  /** As in a Health frame. */
+  readonly notServing: readonly string[];
 }
 
 /** Of all documents together, as JSON. */

@@ -5,6 +5,8 @@
 
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 
+export const ENDING = 'the broker is ending';
+
 interface ServingSources {
   readonly isClosing: boolean;
   /** Undefined while entries can be written. */
@@ -19,7 +21,7 @@ interface ServingSources {
 export function obstaclesToServing(sources: ServingSources): readonly string[] {
   const { isClosing, auditFailure, tokens, isTokenFrozen } = sources;
   const found: string[] = [];
-  if (isClosing) found.push('the broker is ending');
+  if (isClosing) found.push(ENDING);
   if (auditFailure !== undefined) found.push(`the log cannot be written: ${auditFailure}`);
   found.push(...(sources.overdueSinks ?? []));
   const states = tokens.map(({ name, state }) => {

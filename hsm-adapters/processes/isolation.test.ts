@@ -131,10 +131,11 @@ describe('user ids', () => {
       users.controlGateway,
       users.courier,
       users.publicationGateway,
+      users.metricsGateway,
       users.worker(0),
       users.worker(1),
     ];
-    expect(all.map((user) => user?.uid)).toEqual([64_000, 64_001, 64_002, 64_003, 64_010, 64_011]);
+    expect(all.map((user) => user?.uid)).toEqual([64_000, 64_001, 64_002, 64_003, 64_007, 64_010, 64_011]);
     expect(isolationReport(all, 0)).toBe('processes isolated by user id');
     expect(() => roleUsers({ isRoot: true, uidBase: 65_500 }).worker(24)).toThrow('nobody');
     expect(() => roleUsers({ isRoot: true, uidBase: 0 })).toThrow('1000');

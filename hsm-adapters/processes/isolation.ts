@@ -11,6 +11,7 @@ import {
   EXTENSION,
   FETCHER_CODE,
   GATEWAY_CODE,
+  METRICS_CODE,
   PUBLICATION_CODE,
   type RoleCode,
   VERIFIER_CODE,
@@ -65,6 +66,11 @@ export function workloadApiFlags(root: string): string[] {
 /** For the publication gateway, as for the other gateways: it reads its own few modules, and no package. */
 export function publicationFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, PUBLICATION_CODE))];
+}
+
+/** For the metrics gateway, which gives up the same as the publication gateway. */
+export function metricsFlags(root: string): string[] {
+  return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, METRICS_CODE))];
 }
 
 /** For the verifier, which never has a network. `fs.read` is dropped once it has loaded. */
@@ -156,6 +162,7 @@ export interface RoleUsers {
   readonly workloadApi: ChildUser | undefined;
   readonly courier: ChildUser | undefined;
   readonly publicationGateway: ChildUser | undefined;
+  readonly metricsGateway: ChildUser | undefined;
   readonly verifier: ChildUser | undefined;
   /** `number` from 0 to 999. `groups` are the names of extra groups that the module needs. */
   worker(number: number, groups?: readonly string[]): ChildUser | undefined;
@@ -176,6 +183,7 @@ export function roleUsers(
       workloadApi: undefined,
       courier: undefined,
       publicationGateway: undefined,
+      metricsGateway: undefined,
       verifier: undefined,
       worker: () => undefined,
     };
@@ -190,6 +198,7 @@ export function roleUsers(
     verifier: { uid: base + 4, gid: base + 4, groups: [] },
     fetcher: { uid: base + 5, gid: base + 5, groups: [] },
     workloadApi: { uid: base + 6, gid: base + 6, groups: [] },
+    metricsGateway: { uid: base + 7, gid: base + 7, groups: [] },
     worker: (number, groups = []) => {
       if (!Number.isInteger(number) || number < 0 || number > 999) {
         throw new Error(`no user id for token worker ${number}`);

@@ -78,6 +78,20 @@ export const PUBLICATION_CODE: RoleCode = {
   packages: [],
 };
 
+export const METRICS_CODE: RoleCode = {
+  own: [
+    'broker/gateway/child/https-listener',
+    'broker/gateway/child/metrics/',
+    'broker/gateway/child/strangers',
+    'broker/gateway/protocol',
+    'broker/gateway/refusal',
+    'broker/identity/identity',
+    'hsm-adapters/processes/',
+    'policy/names/',
+  ],
+  packages: [],
+};
+
 export const FETCHER_CODE: RoleCode = {
   own: [
     'broker/identity/fetch/child/',

@@ -19,6 +19,8 @@ export interface RunningInstance {
   readonly pagesPort: number | undefined;
   /** Where public keys are published; undefined: nowhere. */
   readonly publicationPort: number | undefined;
+  /** Of `listen.metrics`, where there is one. */
+  readonly metricsPort: number | undefined;
   /** The broker's process id. */
   readonly pid: number;
   /** Everything the broker has said so far, both streams. */
@@ -153,7 +155,10 @@ export async function serveInstance(settings: ServeSettings): Promise<RunningIns
   };
 }
 
-type Ports = Pick<RunningInstance, 'workloadsPort' | 'controlPort' | 'pagesPort' | 'publicationPort'>;
+type Ports = Pick<
+  RunningInstance,
+  'workloadsPort' | 'controlPort' | 'pagesPort' | 'publicationPort' | 'metricsPort'
+>;
 
 /** The one line of JSON with which `lastmile serve` says that it takes requests, and where. */
 function servingPorts(child: ChildProcess): Promise<Ports> {
@@ -163,13 +168,20 @@ function servingPorts(child: ChildProcess): Promise<Ports> {
     createInterface({ input: child.stdout }).on('line', (line) => {
       if (!line.startsWith('{"serving":')) return;
       const { serving } = JSON.parse(line) as {
-        serving: { workloads: string; control: string; pages?: string; publication?: string };
+        serving: {
+          workloads: string;
+          control: string;
+          pages?: string;
+          publication?: string;
+          metrics?: string;
+        };
       };
       resolve({
         workloadsPort: portOf(serving.workloads),
         controlPort: portOf(serving.control),
         pagesPort: serving.pages === undefined ? undefined : portOf(serving.pages),
         publicationPort: serving.publication === undefined ? undefined : portOf(serving.publication),
+        metricsPort: serving.metrics === undefined ? undefined : portOf(serving.metrics),
       });
     });
   });

@@ -1,11 +1,17 @@
 /**
  * HTTPS for whoever shows no certificate: browsers on the approvers' pages, and verifiers of what is published. What a
- * stranger can make it hold is bounded here: places, bytes of headers, time.
+ * stranger can make it hold is bounded here: places, bytes of headers, time. Scrapers and probes get the same without TLS.
  */
 
 import { constants } from 'node:crypto';
 import { once } from 'node:events';
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import {
+  createServer as createHttpServer,
+  type Server as HttpServer,
+  type IncomingMessage,
+  type RequestListener,
+  type ServerResponse,
+} from 'node:http';
 import { createServer, type Server } from 'node:https';
 import { type Socket, Server as TcpServer } from 'node:net';
 import { type HttpsConfiguration, httpsAuthority, type Refusal } from '../protocol.ts';
@@ -16,7 +22,14 @@ const REQUEST_LIMIT_MS = 10_000;
 const IDLE_MS = 15_000;
 /** A connection on which nothing moves for so long is ended, also in the midst of an answer. */
 export const SILENCE_MS = 15_000;
-const MAX_HEADER_BYTES = 8 * 1024;
+const HTTP_LIMITS = {
+  maxHeaderSize: 8 * 1024,
+  requestTimeout: REQUEST_LIMIT_MS,
+  headersTimeout: REQUEST_LIMIT_MS,
+  keepAliveTimeout: IDLE_MS,
+  insecureHTTPParser: false,
+  requireHostHeader: true,
+} as const;
 
 /** PEM. */
 export interface HttpsCertificate {
@@ -30,10 +43,9 @@ export interface HttpsHandlers {
   readonly request: RequestListener;
 }
 
-export class HttpsListener {
-  readonly #configuration: HttpsConfiguration;
+export class HttpListener {
   readonly #handlers: HttpsHandlers;
-  readonly #server: Server;
+  readonly #server: HttpServer;
   /**
    * All are strangers here: whoever is somebody says so in a request. No address has a limit of its own, because one may stand
    * for all verifiers behind a proxy: they share the places, and the one with most makes way for others.
@@ -43,45 +55,20 @@ export class HttpsListener {
   readonly #answering = new Set<Socket>();
   /** While it drains: none is left. */
   #answered: (() => void) | undefined;
-  #authority = '';
   #isOpen = false;
 
-  constructor(configuration: HttpsConfiguration, tls: HttpsCertificate, handlers: HttpsHandlers) {
-    this.#configuration = configuration;
+  constructor(handlers: HttpsHandlers, server: HttpServer = createHttpServer(HTTP_LIMITS)) {
     this.#handlers = handlers;
     this.#connections = new Strangers(handlers.maxConnections);
-    this.#server = createServer(
-      {
-        ...secureContext(tls),
-        ALPNProtocols: ['http/1.1'],
-        maxHeaderSize: MAX_HEADER_BYTES,
-        requestTimeout: REQUEST_LIMIT_MS,
-        headersTimeout: REQUEST_LIMIT_MS,
-        keepAliveTimeout: IDLE_MS,
-        handshakeTimeout: 5_000,
-        insecureHTTPParser: false,
-        requireHostHeader: true,
-      },
-      (request, response) => this.#asked(request, response),
-    );
-    this.#server.timeout = SILENCE_MS;
-    this.#server.on('connection', (socket: Socket) => this.#accepted(socket));
-    this.#server.on('tlsClientError', (error, socket) => {
-      handlers.refused(verdictOfTls(error, socket).reason);
-      socket.destroy();
-    });
-    this.#server.on('clientError', (_error, socket) => socket.destroy());
-  }
-
-  /** As `Host` must say it. A name that was made to point here is not ours: it must not be answered as if it were. */
-  get authority(): string {
-    return this.#authority;
+    this.#server = server;
+    server.timeout = SILENCE_MS;
+    server.on('request', (request, response) => this.#asked(request, response));
+    server.on('connection', (socket: Socket) => this.#accepted(socket));
+    server.on('clientError', (_error, socket) => socket.destroy());
   }
 
   /** Accepts from an inherited socket. Rejects with the system's error code. */
   async listen(descriptor: number): Promise<void> {
-    const { port, name, publicPort } = this.#configuration;
-    this.#authority = httpsAuthority(name, publicPort ?? port);
     await once(this.#server.listen({ fd: descriptor }), 'listening');
   }
 
@@ -92,10 +79,6 @@ export class HttpsListener {
 
   resize(maxConnections: number): void {
     this.#connections.most = maxConnections;
-  }
-
-  renew(tls: HttpsCertificate): void {
-    this.#server.setSecureContext(secureContext(tls));
   }
 
   /**
@@ -141,6 +124,36 @@ export class HttpsListener {
     leaving?.destroy();
     if (leaving === socket) this.#handlers.refused('too-many-connections');
     else socket.once('close', () => this.#connections.leave(key, socket));
+  }
+}
+
+export class HttpsListener extends HttpListener {
+  /** As `Host` must say it. A name that was made to point here is not ours: it must not be answered as if it were. */
+  readonly authority: string;
+  readonly #server: Server;
+
+  constructor(
+    { port, name, publicPort }: HttpsConfiguration,
+    tls: HttpsCertificate,
+    handlers: HttpsHandlers,
+  ) {
+    const server = createServer({
+      ...secureContext(tls),
+      ...HTTP_LIMITS,
+      ALPNProtocols: ['http/1.1'],
+      handshakeTimeout: 5_000,
+    });
+    super(handlers, server);
+    this.authority = httpsAuthority(name, publicPort ?? port);
+    this.#server = server;
+    server.on('tlsClientError', (error, socket) => {
+      handlers.refused(verdictOfTls(error, socket).reason);
+      socket.destroy();
+    });
+  }
+
+  renew(tls: HttpsCertificate): void {
+    this.#server.setSecureContext(secureContext(tls));
   }
 }
 

@@ -87,7 +87,7 @@ export class GatewayProcess {
       log,
       maxDeadlineMs,
       tls: () => shared.tls,
-      configure: (tls) => this.#configuration(tls),
+      configure: () => this.#configuration(shared.tls),
       sockets: [shared.socket, ...(shared.pagesSocket === undefined ? [] : [shared.pagesSocket])],
       isWaiting: this.#options.isWaiting,
       onRefused,

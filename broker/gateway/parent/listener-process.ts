@@ -85,16 +85,16 @@ interface ListenerProcessOptions {
   readonly log: Log;
   /** How long it may take to finish what it has. */
   readonly maxDeadlineMs: number;
-  /** In force now. */
-  readonly tls: () => TlsMaterial;
-  /** For a process that has just been started. */
-  readonly configure: (tls: TlsMaterial) => object;
+  /** In force now. Absent for plain HTTP. */
+  readonly tls?: () => TlsMaterial;
+  /** For a process that has just been started, with the certificates that `tls` has at that moment. */
+  readonly configure: () => object;
   /** Its own, then that of the pages. They stay open for as long as a process may be started. */
   readonly sockets: readonly ListeningSocket[];
   /** It accepts no connection until `accept` is called. */
   readonly isWaiting?: boolean | undefined;
-  /** So many connections were refused for this reason since the last call. */
-  readonly onRefused: (reason: Refusal, count: number) => void;
+  /** So many connections were refused for this reason since the last call. Absent where the process may not say so. */
+  readonly onRefused?: (reason: Refusal, count: number) => void;
   /** Any other frame of a process that listens. @throws ProtocolError, which ends the process */
   readonly onFrame: (type: number, id: number, payload: Buffer) => void;
   /** @throws ProtocolError when it does not say all that it should */
@@ -109,7 +109,7 @@ export class ListenerProcess {
   /** Undefined: those of its configuration. */
   #limits: GatewayLimits | undefined;
   #renewals = 0;
-  /** Certificates and limits that the process has been given and has not confirmed yet, by the number of their frame. */
+  /** What the process has been given and has not confirmed yet, by the number of their frame. */
   readonly #renewing = new Map<number, () => void>();
   #isListening = false;
   #isStopping = false;
@@ -164,6 +164,11 @@ export class ListenerProcess {
   }
 
   #renew(type: number, value: object): Promise<void> {
+    return this.deliver(type, Buffer.from(JSON.stringify(value)));
+  }
+
+  /** Sends a frame that is answered by `Renewed`. Resolves with that answer, or when no process listens any more. */
+  deliver(type: number, payload: Uint8Array): Promise<void> {
     const { channel } = this.#child;
     if (!this.#isListening || channel === undefined) return Promise.resolve();
     const renewal = ++this.#renewals;
@@ -176,7 +181,7 @@ export class ListenerProcess {
         clearTimeout(limit);
         resolve();
       });
-      channel.send(type, renewal, Buffer.from(JSON.stringify(value)));
+      channel.send(type, renewal, payload);
     });
   }
 
@@ -217,8 +222,7 @@ export class ListenerProcess {
   }
 
   #configure(channel: FrameChannel): void {
-    const tls = this.#options.tls();
-    this.#configuredTls = tls;
+    this.#configuredTls = this.#options.tls?.();
     const inherited: Inherited = {
       descriptors: this.#options.sockets.map((_, i) => FIRST_SOCKET + i),
       isWaiting: this.#isWaiting,
@@ -226,7 +230,7 @@ export class ListenerProcess {
     channel.send(
       EdgeFrame.Configure,
       0,
-      Buffer.from(JSON.stringify({ ...this.#options.configure(tls), ...this.#limits, ...inherited })),
+      Buffer.from(JSON.stringify({ ...this.#options.configure(), ...this.#limits, ...inherited })),
     );
   }
 
@@ -247,6 +251,7 @@ export class ListenerProcess {
       case EdgeFrame.Refused: {
         const reason = REFUSALS.find((known) => known === payload.toString('utf8'));
         if (reason === undefined) throw new ProtocolError('refused for a reason that there is not');
+        if (this.#options.onRefused === undefined) throw new ProtocolError('counts what nobody asked for');
         this.#options.onRefused(reason, id);
         return;
       }
@@ -276,8 +281,8 @@ export class ListenerProcess {
     this.#options.onListening?.(bound);
     this.#isListening = true;
     // Renewed while it was starting.
-    const tls = this.#options.tls();
-    if (tls !== this.#configuredTls) void this.renewCertificates(tls);
+    const tls = this.#options.tls?.();
+    if (tls !== undefined && tls !== this.#configuredTls) void this.renewCertificates(tls);
     if (this.#limits !== undefined) void this.setLimits(this.#limits);
     this.#log('info', 'listening', { address: bound.address, port: bound.port });
     this.#started?.resolve(bound);

@@ -84,7 +84,7 @@ export class PublicationGateway {
       log,
       maxDeadlineMs: DRAIN_MS,
       tls: () => this.#tls,
-      configure: (tls) => ({ ...configuration, port: this.#socket.port, tls }),
+      configure: () => ({ ...configuration, port: this.#socket.port, tls: this.#tls }),
       sockets: [this.#socket],
       isWaiting: options.isWaiting,
       onRefused: options.onRefused,

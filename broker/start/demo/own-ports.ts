@@ -30,7 +30,7 @@ export async function settlePorts(configPath: string): Promise<readonly Move[]> 
     workloads: listen.workloads.port || DEFAULT_WORKLOADS_PORT,
     control: listen.control.port || DEFAULT_CONTROL_PORT,
   };
-  const others = [listen.pages?.address.port, listen.publication?.address.port];
+  const others = [listen.pages?.address.port, listen.publication?.address.port, listen.metrics?.port];
   const workloads = await nextFreePort(listen.workloads.host, wanted.workloads, [wanted.control, ...others]);
   const control = await nextFreePort(listen.control.host, wanted.control, [workloads, ...others]);
   const moved = [

@@ -10,7 +10,7 @@ import {
   type ListeningSocket,
 } from '../../gateway/parent/listening-sockets.ts';
 
-const LISTENERS = ['workloads', 'control', 'pages', 'publication'] as const;
+const LISTENERS = ['workloads', 'control', 'pages', 'publication', 'metrics'] as const;
 type Listener = (typeof LISTENERS)[number];
 export type Sockets = ReadonlyMap<Listener, ListeningSocket>;
 
@@ -56,7 +56,7 @@ export function openSockets(
   return sockets;
 }
 
-/** Only when this process will start no more gateways: the numbers of the descriptors go to other files. */
-export function closeSockets(sockets: Sockets): void {
-  for (const socket of sockets.values()) socket.close();
+/** Only when this process will start no more gateways on them: the numbers of the descriptors go to other files. */
+export function closeSockets(sockets: Sockets, except?: Listener): void {
+  for (const [listener, socket] of sockets) if (listener !== except) socket.close();
 }

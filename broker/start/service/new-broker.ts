@@ -33,6 +33,7 @@ export async function takeOver(
   // Not cut short by a stop, and before anything else can fail: a login that was begun gets its outcome on record.
   const proving = () => Promise.race([standby.report(), peer.gone.then(() => [])]);
   await proving();
+  around.metricsListener?.starting({ isWaiting: true });
   const gateways = opened.adopt(
     await Gateways.start({ config, tls: standby.tls, sockets, isWaiting: true, log }),
     (open) => open.stop(),

@@ -75,6 +75,7 @@ export async function handOver(
     return fail(serving, messageOf(error));
   }
 
+  around.metricsListener?.hold();
   await gateways.finish(core, GRACE_MS);
   reached('finished', log);
   // All is closed even so, and the new broker finds in the log what could not be written beside it.
@@ -94,7 +95,12 @@ export async function handOver(
   );
   const ended = Promise.all([unpublished, gateways.stop(), core.close()]);
   try {
-    if (problem === undefined) return undefined;
+    if (problem === undefined) {
+      // At once: a scraper that reached both in turn would see its counters begin again and again.
+      await around.metricsListener?.close();
+      return undefined;
+    }
+    around.metricsListener?.starting({ isWaiting: false });
     // A start would fail, and the service would end with it. Connections wait meanwhile.
     for (
       let full = await fullDisk(core);

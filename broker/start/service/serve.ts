@@ -16,6 +16,7 @@ import { Control } from '../upgrade/control.ts';
 import { Keeper } from '../upgrade/keeper.ts';
 import { Link } from '../upgrade/link.ts';
 import { type FromKeeper, messageOf, START_VARIABLE, type Start } from '../upgrade/messages.ts';
+import { MetricsListener } from './metrics-listener.ts';
 import { takeOver } from './new-broker.ts';
 import { handOver } from './old-broker.ts';
 import { type Serving, type Surroundings, startServing, stopLimitOf, stopServing } from './serving.ts';
@@ -53,12 +54,13 @@ export async function startService(configPath: string, log: Log): Promise<Servic
   const around = surroundings(config, { link: keeper.link, sockets, installed, program, log });
   await using opened = new AsyncDisposableStack();
   opened.defer(() => closeSockets(sockets));
+  opened.defer(() => around.metricsListener?.close());
   const serving = opened.adopt(await startServing(config, around, false), (open) =>
     stopServing(open, around),
   );
   if (config.profile === 'development') await keepProfilesCurrent(config, addresses, log);
   opened.move();
-  const ended = keeper.keep(run(serving, around));
+  const ended = keeper.keep(run(serving, around).finally(() => around.metricsListener?.close()));
   return {
     addresses,
     warnings: serving.core.warnings(),
@@ -83,9 +85,12 @@ function surroundings(
   own: { link: Link; sockets: Sockets; installed: string; program: string; log: Log },
 ): Surroundings {
   const stop = (): void => own.link.post({ type: 'stop' });
+  const leveled = fromLevel(config.logLevel, own.log);
+  const socket = own.sockets.get('metrics');
   return {
     ...own,
-    ...fromLevel(config.logLevel, own.log),
+    ...leveled,
+    metricsListener: socket && new MetricsListener(config, socket, leveled.log),
     control: new Control({ ...own, isProduction: config.profile === 'production', stop }),
   };
 }
@@ -125,6 +130,8 @@ async function serveForKeeper(configPath: string, start: Start, log: Log): Promi
       program: process.argv[1]!,
       log,
     });
+    await using opened = new AsyncDisposableStack();
+    opened.defer(() => around.metricsListener?.close());
     const offer = start.hasPeer ? await peer.expect('offer') : undefined;
     const serving =
       offer === undefined ? await startServing(config, around, true) : await takeOver(config, offer, around);

@@ -11,6 +11,7 @@ import { closeSockets, type Sockets } from '../process/sockets.ts';
 import type { ServingPublication } from '../publication.ts';
 import type { Control } from '../upgrade/control.ts';
 import type { Link } from '../upgrade/link.ts';
+import type { MetricsListener } from './metrics-listener.ts';
 
 /** For requests that have come to leave for a token, when no broker follows. */
 const STOP_GRACE_MS = 5_000;
@@ -23,6 +24,7 @@ export interface Surroundings {
   readonly link: Link;
   readonly sockets: Sockets;
   readonly control: Control;
+  readonly metricsListener: MetricsListener | undefined;
   readonly log: Log;
   readonly setLogLevel: (level: LogLevel) => void;
 }
@@ -47,6 +49,8 @@ export async function startServing(
 ): Promise<Serving> {
   const { sockets, control, log } = around;
   await using opened = new AsyncDisposableStack();
+  // First: a long start, such as one that reads the whole log, is not to be taken for a dead broker.
+  around.metricsListener?.starting({ isWaiting: false });
   const core = opened.adopt(await openCore(config, log, { control }), (open) => open.close());
   await core.announce();
   const gateways = opened.adopt(
@@ -68,7 +72,7 @@ export async function startServing(
 export async function beginServing(
   core: Core,
   gateways: Gateways,
-  { link, sockets, log, setLogLevel }: Surroundings,
+  { link, sockets, metricsListener, log, setLogLevel }: Surroundings,
   isListening = true,
 ): Promise<Serving> {
   await core.policy.startWatching();
@@ -78,7 +82,8 @@ export async function beginServing(
     isWaiting: isListening,
   });
   const all = publication === undefined ? gateways.all : [...gateways.all, publication.gateway];
-  core.listensThrough(all);
+  const watching = await metricsListener?.watch(core);
+  core.listensThrough(watching === undefined ? all : [...all, watching]);
   const { configuration } = core;
   configuration.follow(
     ({ limits, attestation }) => ({ ...limits, allowsSelfSigned: attestation.selfSigned }),
@@ -103,11 +108,12 @@ export async function beginServing(
 /** Stops accepting, lets calls finish, closes the log, and ends every process. */
 export async function stopServing(
   { core, gateways, publication }: Serving,
-  { sockets }: Surroundings,
+  { sockets, metricsListener }: Surroundings,
 ): Promise<void> {
+  metricsListener?.ending();
   const finished = Promise.all([gateways.finish(core, STOP_GRACE_MS), publication?.stop()]);
   // New connections are refused from here on, and go to another replica, instead of waiting for nobody.
-  closeSockets(sockets);
+  closeSockets(sockets, 'metrics');
   await finished;
   await gateways.stop();
   await core.close();

@@ -88,7 +88,7 @@ export async function openStandby(
     open.close(),
   );
   await describeProgram();
-  if (config.telemetry.metricsFile !== undefined) await loadMetricsSdk();
+  if ((config.telemetry.metricsFile ?? config.listen.metrics) !== undefined) await loadMetricsSdk();
   const verifier = opened.adopt(new SignatureVerifier({ isIdleInline: true }), (open) => open.close());
   const writes = new RestrictionWrites();
   const users = await processUsers(config);

@@ -9,6 +9,7 @@ import {
   entryUrl,
   fetcherFlags,
   gatewayFlags,
+  metricsFlags,
   publicationFlags,
   treeRoot,
   verifierFlags,
@@ -112,6 +113,12 @@ describe.each([
     role: 'publication gateway',
     program: 'broker/gateway/child/publication/publication',
     flags: () => publicationFlags(root),
+    served: [],
+  },
+  {
+    role: 'metrics gateway',
+    program: 'broker/gateway/child/metrics/metrics',
+    flags: () => metricsFlags(root),
     served: [],
   },
   {

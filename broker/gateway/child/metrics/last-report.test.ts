@@ -1,0 +1,66 @@
+import { gunzipSync, gzipSync } from 'node:zlib';
+import { beforeEach, expect, it } from 'vitest';
+import { LastReport } from './last-report.ts';
+
+const TEXT = 'lastmile_serving 1\n';
+
+let now = 0;
+let report: LastReport;
+beforeEach(() => {
+  now = 1_000_000;
+  report = new LastReport(() => now);
+  report.takeHealth([]);
+});
+
+const get = (url: string, headers = {}, method = 'GET') => report.answer({ method, url, headers });
+const statuses = () => ['/livez', '/readyz', '/metrics'].map((path) => get(path).status);
+
+it('a broker that does not serve is alive, and says why it is not ready', () => {
+  report.takeMetrics(gzipSync(TEXT));
+  report.takeHealth(['the log cannot be written', 'no token serves: a is down']);
+  expect(statuses()).toEqual([200, 503, 200]);
+  expect(String(get('/readyz?verbose').body)).toBe('the log cannot be written\nno token serves: a is down\n');
+});
+
+it('a silent broker is neither alive nor ready, until it speaks again', () => {
+  report.takeMetrics(gzipSync(TEXT));
+  now += 4_999;
+  expect(statuses()).toEqual([200, 200, 200]);
+  now += 1;
+  expect(statuses()).toEqual([503, 503, 503]);
+  expect(String(get('/livez').body)).toContain('has said nothing for 5 s');
+  report.takeHealth([]);
+  expect(statuses()).toEqual([200, 200, 200]);
+});
+
+it('metrics that are not there yet, or are collected no more, are not served', () => {
+  expect(statuses()).toEqual([200, 200, 503]);
+  report.takeMetrics(gzipSync(TEXT));
+  now += 30_000;
+  report.takeHealth([]);
+  expect(statuses()).toEqual([200, 200, 503]);
+});
+
+it.each([
+  [undefined, false],
+  ['gzip', true],
+  ['br, GZIP; q=0.5', true],
+  ['gzip;q=0', false],
+  ['identity', false],
+])('Accept-Encoding %j gets gzip: %j', (accepted, isCompressed) => {
+  report.takeMetrics(gzipSync(TEXT));
+  const { headers, body } = get('/metrics', { 'accept-encoding': accepted });
+  expect(headers['content-encoding']).toBe(isCompressed ? 'gzip' : undefined);
+  expect(String(isCompressed ? gunzipSync(body) : body)).toBe(TEXT);
+});
+
+it('anything else is refused', () => {
+  const refused = [
+    get('/'),
+    get('/metrics/'),
+    get('/livez', {}, 'POST'),
+    get('/livez', { 'content-length': '1' }),
+    get('/livez', { 'transfer-encoding': 'chunked' }),
+  ];
+  expect(refused.map(({ status }) => status)).toEqual([404, 404, 405, 400, 400]);
+});

@@ -1,0 +1,119 @@
+/** `listen.metrics` through the life of one service: the tests run in order, and the last one ends it. */
+
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import { setTimeout as pause } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { upgrade } from '../../fakes/builds.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { operator, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
+import { editYaml, reload } from '../../fakes/instance-config.ts';
+import { probe, scrapeValue } from '../../fakes/scraper.ts';
+
+const SIGNED = 'lastmile_requests_total{method="KeyUse.Sign",outcome="OK"}';
+const OK = [200, 'ok\n'];
+
+let instance: RunningInstance;
+beforeAll(async () => {
+  instance = await startInstance({
+    prepare: async (directory) => {
+      await editYaml({ directory }, (yaml) => {
+        yaml.setIn(['listen', 'metrics'], '127.0.0.1:0');
+        yaml.set('telemetry', yaml.createNode({ interval: '1s' }));
+      });
+    },
+  });
+});
+afterAll(() => instance?.stop());
+
+const soon = <T>(ask: () => Promise<T>) => expect.poll(ask, { timeout: 30_000, interval: 50 });
+
+async function sign(): Promise<void> {
+  await using client = await workload(instance, 'payments');
+  await client.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('x') });
+}
+
+async function gatewayProcess() {
+  await using admin = await operator(instance);
+  return (await status(admin)).processes.find(({ role }) => role === 'metrics-gateway')!;
+}
+
+it('is ready and has metrics once the broker says that it serves, in a process without privileges', async () => {
+  expect([await probe(instance, '/livez'), await probe(instance, '/readyz')]).toEqual([OK, OK]);
+  expect(await scrapeValue(instance, 'lastmile_serving')).toBe(1);
+  await sign();
+  await soon(() => scrapeValue(instance, SIGNED)).toBe(1);
+  const { pid } = await gatewayProcess();
+  const uid = process.getuid!() || 64_007;
+  expect(readFileSync(`/proc/${pid}/status`, 'utf8')).toContain(`Uid:\t${uid}\t${uid}\t${uid}`);
+});
+
+it('is alive and not ready while no token serves, for the reason that `status` gives', async () => {
+  await using admin = await operator(instance);
+  for (const token of ['a', 'b']) {
+    const stranded = tokenOf(await status(admin), token).soleKeys.length;
+    await admin.admin('DrainToken', { token, reason: 'test', stranded });
+  }
+  await soon(() => probe(instance, '/readyz')).toEqual([503, `${(await status(admin)).notServing[0]}\n`]);
+  expect(await probe(instance, '/livez')).toEqual(OK);
+  await soon(() => scrapeValue(instance, 'lastmile_serving')).toBe(0);
+  for (const token of ['a', 'b']) await admin.admin('UndrainToken', { token, reason: 'test' });
+  await soon(() => probe(instance, '/readyz')).toEqual(OK);
+});
+
+it('is neither alive nor ready while the broker is stopped, and needs no broker to answer a storm', async () => {
+  process.kill(instance.pid, 'SIGSTOP');
+  onTestFinished(() => void process.kill(instance.pid, 'SIGCONT'));
+  const silent = Array.from({ length: 400 }, () => connect(instance.metricsPort!, '127.0.0.1').resume());
+  onTestFinished(() => silent.forEach((socket) => void socket.destroy()));
+  // More than there are places: the oldest make way, and a probe gets in.
+  await Promise.all(silent.slice(0, 100).map((socket) => once(socket, 'close')));
+  const storm = await Promise.all(Array.from({ length: 100 }, () => probe(instance, '/metrics')));
+  expect(storm.filter(([code]) => code !== 200 && code !== 503)).toEqual([]);
+  const hangs = [503, expect.stringContaining('it hangs or is stopped')];
+  await soon(() => probe(instance, '/livez')).toEqual(hangs);
+  expect([await probe(instance, '/readyz'), await probe(instance, '/metrics')]).toEqual([hangs, hangs]);
+  process.kill(instance.pid, 'SIGCONT');
+  await soon(() => probe(instance, '/readyz')).toEqual(OK);
+});
+
+it('goes on counting when its process is replaced and when lastmile.yaml is reloaded', async () => {
+  process.kill((await gatewayProcess()).pid, 'SIGKILL');
+  await instance.says(/"process":"metrics-gateway".*gateway ended|gateway ended.*metrics-gateway/);
+  expect(await probe(instance, '/readyz')).toEqual(OK);
+  await editYaml(instance, (yaml) => yaml.setIn(['telemetry', 'metrics_file'], 'lastmile.prom'));
+  await using admin = await operator(instance);
+  await reload(admin);
+  await sign();
+  await soon(() =>
+    scrapeValue(instance, 'lastmile_request_duration_seconds_count{method="KeyUse.Sign"}'),
+  ).toBe(2);
+});
+
+it('answers every probe with ready throughout an upgrade, and then tells of the new broker', async () => {
+  const before = await gatewayProcess();
+  const answers = new Set<string>();
+  let isOver = false;
+  const upgraded = upgrade(instance).finally(() => {
+    isOver = true;
+  });
+  while (!isOver) {
+    answers.add(String(await probe(instance, '/readyz')));
+    await pause(10);
+  }
+  expect(await upgraded).toMatchObject({ code: 0 });
+  expect([...answers]).toEqual([String(OK)]);
+  expect((await gatewayProcess()).pid).not.toBe(before.pid);
+  await sign();
+  await soon(() => scrapeValue(instance, SIGNED)).toBe(1);
+});
+
+it('is alive and not ready during a drain, and gone with the broker', async () => {
+  await using admin = await operator(instance);
+  await admin.admin('DrainBroker', { reason: 'test', afterSeconds: 3600 });
+  await soon(() => probe(instance, '/readyz')).toEqual([503, 'the broker is ending\n']);
+  expect(await probe(instance, '/livez')).toEqual(OK);
+  expect(await instance.end()).toBe(0);
+  await expect(probe(instance, '/livez')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+});
