@@ -38,8 +38,12 @@ export const UNKNOWN_KEY_WITHIN_RULES = 'payments/bench/x';
 const CREATE_KEY_LIMIT_MS = 30_000;
 
 /** @param program the `lastmile` to run, such as a build's; by default the one of this tree */
-export async function startBenchInstance(program?: string): Promise<RunningInstance> {
-  const instance = await startInstance({ prepare: addRules, program });
+export async function startBenchInstance(
+  program?: string,
+  alsoPrepare?: (directory: string) => Promise<void>,
+): Promise<RunningInstance> {
+  const prepare = (directory: string) => addRules(directory).then(() => alsoPrepare?.(directory));
+  const instance = await startInstance({ prepare, program });
   try {
     await using operator = await connectControl(connection(instance, 'operator'));
     for (const { key, algorithm, verify } of FULL_PATH_KEYS) {

@@ -2,9 +2,11 @@ import type { RunningInstance } from '../test/fakes/instance.ts';
 import { connection, FULL_PATH_KEYS, type FullPathKey, startBenchInstance } from './bench-instance.ts';
 import { BenchChild } from './child.ts';
 import type { Sample } from './closed-loop.ts';
-import { brokerProcesses, cpuMs, type MeasuredProcess, residentMib } from './linux-processes.ts';
+import { brokerProcesses, type MeasuredProcess, proportionalMib, threadsOf } from './linux-processes.ts';
 import type { LoadRequest } from './load-generator.ts';
+import { ModuleTime } from './probe/module-time.ts';
 import type { Content, Load } from './scenarios.ts';
+import { verifyMicros } from './verify-time.ts';
 
 /** By role; workers together. */
 export type ByRole = Readonly<Record<string, number>>;
@@ -12,28 +14,41 @@ export type ByRole = Readonly<Record<string, number>>;
 export interface FullPathSample extends Sample {
   /** Microseconds of processor time for each operation, by role; the load generator is `load`. */
   readonly cpuUsPerOperation: ByRole;
+  /** The same by role and kind of thread, such as `broker files`. */
+  readonly threadUsPerOperation: ByRole;
+  /** Voluntary context switches, by role and kind of thread; without the load generator. */
+  readonly switchesPerOperation: ByRole;
+  /** The part of the workers' time that is spent in `C_SignInit` and `C_Sign`. */
+  readonly moduleUsPerOperation: number;
+  /** One verification of P-256, right after the run. */
+  readonly verifyUs: number;
 }
 
 /** All of it: SDK, TLS, gateway, broker with policy, verification and a durable log, worker, token. */
 export class FullPath {
   readonly #instance: RunningInstance;
   readonly #load: BenchChild<LoadRequest>;
+  readonly #module: ModuleTime;
   /** Results that were given out and found good. */
   #checked = 0;
 
-  private constructor(instance: RunningInstance, load: BenchChild<LoadRequest>) {
+  private constructor(instance: RunningInstance, load: BenchChild<LoadRequest>, module: ModuleTime) {
     this.#instance = instance;
     this.#load = load;
+    this.#module = module;
   }
 
   /** @param program as of `startBenchInstance` */
   static async open(program?: string): Promise<FullPath> {
-    const instance = await startBenchInstance(program);
+    using unopened = new DisposableStack();
+    const module = unopened.use(new ModuleTime());
+    const instance = await startBenchInstance(program, (directory) => module.install(directory));
+    unopened.move();
     const load = new BenchChild<LoadRequest>(new URL('load-generator.ts', import.meta.url));
     const signingKeys = FULL_PATH_KEYS.filter(({ algorithm }) => algorithm !== 'A256GCM').map(
       ({ key }) => key,
     );
-    const path = new FullPath(instance, load);
+    const path = new FullPath(instance, load, module);
     try {
       await load.request({ kind: 'connect', options: connection(instance, 'payments'), signingKeys });
     } catch (error) {
@@ -54,8 +69,11 @@ export class FullPath {
     seconds: number,
     content: Content = 'message',
   ): Promise<FullPathSample> {
-    const processes = this.#processes();
-    const before = processes.map(({ pid }) => cpuMs(pid));
+    const processes = [...this.processes, { pid: this.#load.pid, role: 'load' }];
+    const threads = () =>
+      processes.flatMap(({ pid, role }) => threadsOf(pid).map((use) => ({ ...use, role })));
+    const before = new Map(threads().map((thread) => [thread.id, thread]));
+    const inModule = this.#module.micros;
     const sample = await this.#load.request<Sample>({
       kind: 'run',
       key,
@@ -65,10 +83,23 @@ export class FullPath {
       inFlight,
       seconds,
     });
-    const used = processes.map(({ pid }, index) => cpuMs(pid) - before[index]!);
+    const used = threads().map(({ id, role, kind, micros, switches }) => ({
+      role,
+      thread: `${role} ${kind}`,
+      micros: (micros - (before.get(id)?.micros ?? 0)) / sample.operations,
+      switches: (switches - (before.get(id)?.switches ?? 0)) / sample.operations,
+    }));
+    const measured = {
+      cpuUsPerOperation: sums(used.map(({ role, micros }) => [role, micros])),
+      threadUsPerOperation: sums(used.map(({ thread, micros }) => [thread, micros])),
+      switchesPerOperation: sums(
+        used.filter(({ role }) => role !== 'load').map(({ thread, switches }) => [thread, switches]),
+      ),
+      moduleUsPerOperation: (this.#module.micros - inModule) / sample.operations,
+      verifyUs: verifyMicros(),
+    };
     this.#checked += await this.#load.request<number>({ kind: 'check' });
-    const cpuUsPerOperation = byRole(processes, (index) => (1000 * used[index]!) / sample.operations);
-    return { ...sample, cpuUsPerOperation };
+    return { ...sample, ...measured };
   }
 
   /** What the broker said last, for whoever looks into failures. */
@@ -81,24 +112,25 @@ export class FullPath {
     return this.#load.request({ kind: 'refusals', keys, calls });
   }
 
-  /** MiB, without the load generator. */
-  resident(): ByRole {
-    const processes = brokerProcesses(this.#instance.pid);
-    return byRole(processes, (index) => residentMib(processes[index]!.pid));
+  /** The broker and its children. */
+  get processes(): readonly MeasuredProcess[] {
+    return brokerProcesses(this.#instance.pid);
+  }
+
+  /** MiB of PSS, without the load generator. */
+  memory(): ByRole {
+    return sums(this.processes.map(({ pid, role }) => [role, proportionalMib(pid)]));
   }
 
   async close(): Promise<void> {
     await this.#load.stop();
     await this.#instance.stop();
-  }
-
-  #processes(): readonly MeasuredProcess[] {
-    return [...brokerProcesses(this.#instance.pid), { pid: this.#load.pid, role: 'load' }];
+    this.#module[Symbol.dispose]();
   }
 }
 
-function byRole(processes: readonly MeasuredProcess[], value: (index: number) => number): ByRole {
-  const sums: Record<string, number> = {};
-  for (const [index, { role }] of processes.entries()) sums[role] = (sums[role] ?? 0) + value(index);
-  return sums;
+function sums(values: readonly (readonly [name: string, value: number])[]): ByRole {
+  const all: Record<string, number> = {};
+  for (const [name, value] of values) all[name] = (all[name] ?? 0) + value;
+  return all;
 }

@@ -24,13 +24,15 @@ import { exchangeRows } from './identity/exchange.ts';
 import { handshakeRows } from './identity/handshake.ts';
 import { identitiesRows } from './identity/identities.ts';
 import { moduleSwapRows } from './module-swap.ts';
+import { policyReloadRows } from './policy-reload.ts';
+import { PROFILED_ROLES, profiles } from './probe/profile.ts';
 import { proofRows } from './proof.ts';
 import { publishedKeysRows } from './published-keys.ts';
 import { RawPkcs11 } from './raw-pkcs11.ts';
 import { fsyncMs, realFileSystem } from './real-file-system.ts';
-import { machineLine, otherTable, rowsOf, scenarioTable, targetTable } from './report.ts';
+import { machineLine, otherTable, rowsOf, scenarioTable, targetTable, threadTable } from './report.ts';
 import { rotationRows } from './rotation.ts';
-import { SCENARIOS, type Scenario } from './scenarios.ts';
+import { type Load, SCENARIOS, type Scenario } from './scenarios.ts';
 import { simulationRows } from './simulate.ts';
 import { slowTokenRows } from './slow-token.ts';
 import type { Row } from './targets.ts';
@@ -39,18 +41,21 @@ import { upgradeRows } from './upgrade.ts';
 import { WorkerPath } from './worker-path.ts';
 
 /** `npm run bench`: what is measured, and how, is described in README.md. */
-const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE]
+const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE] [--profile ROLE]
 
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
   --long        go on to a million operations before memory is looked at, and give audit logs their full size
   --entries N   of the largest audit log: 100,000 by default, 10 million with --long
   --program FILE  the lastmile to measure, such as dist/broker/main.js; by default this tree's
+  --profile ROLE  instead of the numbers, the twenty heaviest functions of ${PROFILED_ROLES.join(', ')} in each scenario of the full path
 `;
 
 const MILLION = 1_000_000;
+/** By then heaps and caches have their size. */
+const SETTLED_OPERATIONS = 200_000;
 const REFUSED_CALLS = 10_000;
 /** Lines of the broker's log that are shown when requests failed. */
 const LAST_WORDS = 5;
@@ -67,10 +72,12 @@ const { values: flags } = parseArgs({
     long: { type: 'boolean', default: false },
     entries: { type: 'string' },
     program: { type: 'string' },
+    profile: { type: 'string' },
     help: { type: 'boolean', short: 'h', default: false },
   },
 });
 
+const program = flags.program && resolve(flags.program);
 const interrupted = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.once(signal, () => interrupted.abort(new Error(`ended by ${signal}`)));
@@ -93,6 +100,7 @@ const STANDALONE_PARTS: Readonly<
   proof: proofRows,
   'published-keys': publishedKeysRows,
   'config-reload': configReloadRows,
+  'policy-reload': policyReloadRows,
   rotation: rotationRows,
   upgrade: upgradeRows,
   handshake: handshakeRows,
@@ -143,6 +151,17 @@ async function main(): Promise<void> {
   const fsync = fsyncMs(place);
   say(`${machineLine()}; fsync ${fsync.toFixed(2)} ms`);
 
+  if (flags.profile !== undefined) {
+    if (!PROFILED_ROLES.includes(flags.profile))
+      throw new Error(`--profile wants one of ${PROFILED_ROLES.join(', ')}`);
+    const whole = scenarios.filter((scenario) => scenario.part === 'full');
+    for await (const text of profiles(flags.profile, whole, seconds * rounds, program)) {
+      interrupted.signal.throwIfAborted();
+      say(text);
+    }
+    return;
+  }
+
   await using resources = new AsyncDisposableStack();
   const parts = await openParts(scenarios, others, resources);
   const samples = await takeRounds(parts, scenarios, seconds, rounds);
@@ -160,7 +179,7 @@ async function main(): Promise<void> {
   for (const [name, measure] of Object.entries(STANDALONE_PARTS)) {
     if (!others.includes(name)) continue;
     progress(name);
-    more.push(...(await measure(interrupted.signal, sized, flags.program && resolve(flags.program))));
+    more.push(...(await measure(interrupted.signal, sized, program)));
   }
   if (others.includes('simulate')) {
     progress('simulate');
@@ -176,8 +195,9 @@ async function main(): Promise<void> {
   }
   say('');
   say(`${scenarioTable(samples, rows)}\n`);
+  if (parts.full !== undefined) say(`${threadTable(rows)}\n`);
   say(
-    `${otherTable([...more, ...rows.filter(({ measure }) => measure.startsWith('worker_path') && measure.endsWith('vs_raw'))])}\n`,
+    `${otherTable([...more, ...rows.filter(({ measure }) => /^worker_path.*vs_raw$|_vs_echo_p99_/.test(measure))])}\n`,
   );
   say(targetTable(rows));
   if (flags.json !== undefined) await writeFile(flags.json, `${JSON.stringify(rows, null, 2)}\n`);
@@ -221,7 +241,7 @@ async function openParts(
     echo: needs('echo') ? closing(await GrpcEcho.open()) : undefined,
     full:
       needs('full') || others.includes('refusals') || others.includes('memory')
-        ? closing(await FullPath.open(flags.program === undefined ? undefined : resolve(flags.program)))
+        ? closing(await FullPath.open(program))
         : undefined,
   };
 }
@@ -284,31 +304,37 @@ async function refusalRows(full: FullPath): Promise<readonly Row[]> {
 }
 
 async function memoryRows(full: FullPath): Promise<readonly Row[]> {
-  const total = (resident: ByRole) => Object.values(resident).reduce((sum, mib) => sum + mib, 0);
-  const key = FULL_PATH_KEYS[0];
+  const total = (memory: ByRole) => Object.values(memory).reduce((sum, mib) => sum + mib, 0);
+  let slice = 0;
+  const goOnTo = async (goal: number) => {
+    while (full.checkedResults < goal) {
+      interrupted.signal.throwIfAborted();
+      progress(`memory: ${full.checkedResults} operations of ${goal}`);
+      const load: Load =
+        slice++ % 2 === 0 ? { mode: 'stream', inFlight: 256 } : { mode: 'unary', inFlight: 64 };
+      await full.run(FULL_PATH_KEYS[0], load, SLICE_SECONDS);
+    }
+    return { operations: full.checkedResults, memory: full.memory() };
+  };
   // Two looks, with work between them: what grows does so from one to the other.
-  const first = { operations: full.checkedResults, mib: total(full.resident()) };
-  const goal = flags.long ? MILLION : full.checkedResults + 1;
-  for (let slice = 0; full.checkedResults < goal; slice += 1) {
-    interrupted.signal.throwIfAborted();
-    progress(`memory: ${full.checkedResults} operations of ${goal}`);
-    if (slice % 2 === 0) await full.run(key, { mode: 'stream', inFlight: 256 }, SLICE_SECONDS);
-    else await full.run(key, { mode: 'unary', inFlight: 64 }, SLICE_SECONDS);
-  }
-  const resident = full.resident();
-  const operations = full.checkedResults;
-  const mib = total(resident);
-  const growth = ((mib - first.mib) * 100_000) / (operations - first.operations);
+  const first = await goOnTo(flags.long ? SETTLED_OPERATIONS : 0);
+  const { operations, memory } = await goOnTo(Math.max(flags.long ? MILLION : 0, first.operations + 1));
+  const mib = total(memory);
+  const growth = ((mib - total(first.memory)) * 100_000) / (operations - first.operations);
   return [
-    ...Object.entries(resident).map(([role, value]) => ({
-      measure: `rss_mib_${role.replaceAll('-', '_')}`,
+    ...Object.entries(memory).map(([role, value]) => ({
+      measure: `pss_mib_${role.replaceAll('-', '_')}`,
       value,
       unit: 'MiB',
     })),
-    { measure: 'rss_total_mib', value: mib, unit: 'MiB' },
-    { measure: 'rss_total_mib_operations', value: operations, unit: '1' },
-    { measure: 'rss_growth_mib_per_100k_ops', value: growth, unit: 'MiB' },
-    ...(operations >= MILLION ? [{ measure: 'rss_total_mib_after_1m_ops', value: mib, unit: 'MiB' }] : []),
+    { measure: 'pss_total_mib', value: mib, unit: 'MiB' },
+    { measure: 'pss_total_mib_operations', value: operations, unit: '1' },
+    ...(operations >= MILLION
+      ? [
+          { measure: 'pss_total_mib_after_1m_ops', value: mib, unit: 'MiB' },
+          { measure: 'pss_growth_mib_per_100k_ops', value: growth, unit: 'MiB' },
+        ]
+      : []),
   ];
 }
 

@@ -1,7 +1,7 @@
 /** The processor time that `proof: required` adds to a request in the broker, in P-256 verifications. */
 
-import { createPrivateKey, generateKeyPairSync, sign, verify } from 'node:crypto';
-import { readdirSync, readFileSync } from 'node:fs';
+import { createPrivateKey, generateKeyPairSync } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { unaryProof } from '../broker/client/proof/make-proof.ts';
@@ -9,8 +9,10 @@ import { codec } from '../broker/proto/codec.ts';
 import { signWithKey } from '../broker/proto/key-signature.ts';
 import { startInstance } from '../test/fakes/instance.ts';
 import { operator, PAYMENTS, rawCall, rawClient, readProfile } from '../test/fakes/instance-clients.ts';
+import { cpuMs } from './linux-processes.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
+import { verifyMicros } from './verify-time.ts';
 
 const ROUNDS = 10;
 const WARM_UP_ROUNDS = 3;
@@ -24,23 +26,6 @@ const RULES = `
 const { encode } = codec<object, object>('lastmile.v1.SignRequest');
 const message = Buffer.from('a message');
 const stranger = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-
-/** Of all threads. `cpuMs` counts in steps of 10 ms, which is a tenth of what a round's proofs cost. */
-function cpuUs(pid: number): number {
-  const tasks = `/proc/${pid}/task`;
-  return readdirSync(tasks).reduce(
-    (sum, task) => sum + Number.parseInt(readFileSync(join(tasks, task, 'schedstat'), 'utf8'), 10) / 1000,
-    0,
-  );
-}
-
-function verifyUs(): number {
-  const signature = sign('sha256', message, stranger.privateKey);
-  const before = process.threadCpuUsage();
-  for (let i = 0; i < CALLS; i++) verify('sha256', message, stranger.publicKey, signature);
-  const { user, system } = process.threadCpuUsage(before);
-  return (user + system) / CALLS;
-}
 
 export async function proofRows(signal: AbortSignal): Promise<readonly Row[]> {
   await using stack = new AsyncDisposableStack();
@@ -72,7 +57,7 @@ export async function proofRows(signal: AbortSignal): Promise<readonly Row[]> {
   };
   /** Proofs are made beforehand: a slower client means smaller batches, which cost the broker more with or without proofs. */
   const brokerUs = async (proofs: readonly string[]): Promise<number> => {
-    const before = cpuUs(instance.pid);
+    const before = cpuMs(instance.pid);
     let left = CALLS;
     await Promise.all(
       Array.from({ length: IN_FLIGHT }, async () => {
@@ -82,7 +67,7 @@ export async function proofRows(signal: AbortSignal): Promise<readonly Row[]> {
         }
       }),
     );
-    return (cpuUs(instance.pid) - before) / CALLS;
+    return (1000 * (cpuMs(instance.pid) - before)) / CALLS;
   };
 
   const added: number[] = [];
@@ -98,7 +83,7 @@ export async function proofRows(signal: AbortSignal): Promise<readonly Row[]> {
     if (answer.reason !== 'PROOF_INVALID') accepted++;
     if (round < 0) continue;
     added.push(withProof - without);
-    ratios.push((withProof - without) / verifyUs());
+    ratios.push((withProof - without) / verifyMicros(message));
   }
   return [
     { measure: 'proof_added_us', value: median(added), unit: 'µs' },

@@ -2,7 +2,7 @@ import { availableParallelism, cpus } from 'node:os';
 import { BENCH_ALGORITHMS, type FullPathAlgorithm } from './algorithms.ts';
 import { FULL_PATH_KEYS } from './bench-instance.ts';
 import type { Sample } from './closed-loop.ts';
-import type { FullPathSample } from './full-path.ts';
+import type { ByRole, FullPathSample } from './full-path.ts';
 import { keyPrefix, LOADS, loadName, SCENARIOS, type Scenario } from './scenarios.ts';
 import { median, rate, ratio, summarise } from './statistics.ts';
 import { short, table } from './table.ts';
@@ -17,16 +17,19 @@ export function rowsOf(samples: Samples): readonly Row[] {
     ...SCENARIOS.flatMap((scenario) => scenarioRows(scenario, samples.get(scenario.name) ?? [])),
     ...ceilingRows(samples),
     ...addedLatencyRows(samples),
+    ...tailRows(samples),
+    ...ownCostRows(samples),
   ];
 }
 
 function scenarioRows({ name, part }: Scenario, samples: readonly Sample[]): readonly Row[] {
   if (samples.length === 0) return [];
-  const { operationsPerSecond, p50Ms, p99Ms, failures } = summarise(samples);
+  const { operationsPerSecond, p50Ms, p99Ms, p999Ms, failures } = summarise(samples);
   return [
     { measure: `${name}_ops_per_s`, value: operationsPerSecond, unit: '1/s' },
     { measure: `${name}_p50_ms`, value: p50Ms, unit: 'ms' },
     { measure: `${name}_p99_ms`, value: p99Ms, unit: 'ms' },
+    { measure: `${name}_p999_ms`, value: p999Ms, unit: 'ms' },
     ...(part === 'full'
       ? [
           { measure: `${name}_failures`, value: failures, unit: '1' },
@@ -37,12 +40,45 @@ function scenarioRows({ name, part }: Scenario, samples: readonly Sample[]): rea
 }
 
 function cpuRows(name: string, samples: readonly FullPathSample[]): readonly Row[] {
-  const roles = [...new Set(samples.flatMap(({ cpuUsPerOperation }) => Object.keys(cpuUsPerOperation)))];
-  return roles.map((role) => ({
-    measure: `${name}_cpu_us_per_op_${role.replaceAll('-', '_')}`,
-    value: median(samples.map(({ cpuUsPerOperation }) => cpuUsPerOperation[role] ?? 0)),
-    unit: 'us',
-  }));
+  const rows = (what: string, unit: string, of: (sample: FullPathSample) => ByRole): Row[] =>
+    [...new Set(samples.flatMap((sample) => Object.keys(of(sample))))].map((part) => ({
+      measure: `${name}_${what}_per_op_${part.replaceAll(/[- ]/g, '_')}`,
+      value: median(samples.map((sample) => of(sample)[part] ?? 0)),
+      unit,
+    }));
+  return [
+    ...rows('cpu_us', 'us', (sample) => ({
+      ...sample.cpuUsPerOperation,
+      ...sample.threadUsPerOperation,
+      module: sample.moduleUsPerOperation,
+    })),
+    ...rows('switches', '1', (sample) => sample.switchesPerOperation),
+  ];
+}
+
+/** What Lastmile itself costs, in numbers that no machine's speed changes. */
+function ownCostRows(samples: Samples): readonly Row[] {
+  const row = (measure: string, scenario: string, unit: string, of: (sample: FullPathSample) => number) => {
+    const taken = samples.get(scenario) as readonly FullPathSample[] | undefined;
+    return taken === undefined ? [] : [{ measure, value: median(taken.map(of)), unit }];
+  };
+  const total = (parts: ByRole) => Object.values(parts).reduce((sum, part) => sum + part, 0);
+  const ownPerVerify = ({ cpuUsPerOperation, moduleUsPerOperation, verifyUs }: FullPathSample) =>
+    (total({ ...cpuUsPerOperation, load: 0 }) - moduleUsPerOperation - verifyUs) / verifyUs;
+  return [
+    ...row('own_per_verify_stream256', 'es256_stream256', 'ratio', ownPerVerify),
+    ...row('own_per_verify_unary64', 'es256_unary64', 'ratio', ownPerVerify),
+    ...row('switches_per_op_at_1', 'es256_unary1', '1', (sample) => total(sample.switchesPerOperation)),
+  ];
+}
+
+function tailRows(samples: Samples): readonly Row[] {
+  return [1, 16, 64].flatMap((inFlight) => {
+    const [full, echo] = ['es256', 'echo'].map((name) => samples.get(`${name}_unary${inFlight}`));
+    if (full === undefined || echo === undefined) return [];
+    const value = summarise(full).p99Ms / summarise(echo).p99Ms;
+    return { measure: `es256_p99_vs_echo_p99_at_${inFlight}`, value, unit: 'ratio' };
+  });
 }
 
 function ceilingRows(samples: Samples): readonly Row[] {
@@ -86,7 +122,10 @@ function addedLatencyRows(samples: Samples): readonly Row[] {
   );
   if (full === undefined || echo === undefined || raw === undefined) return [];
   const value = summarise(full).p50Ms - summarise(echo).p50Ms - summarise(raw).p50Ms;
-  return [{ measure: 'es256_added_p50_ms_at_1', value, unit: 'ms' }];
+  return [
+    { measure: 'es256_added_p50_ms_at_1', value, unit: 'ms' },
+    { measure: 'es256_added_vs_echo_p50_at_1', value: value / summarise(echo).p50Ms, unit: 'ratio' },
+  ];
 }
 
 /** Median, and what the rounds differed by: a wide range means that the machine was busy with something else. */
@@ -103,17 +142,45 @@ export function scenarioTable(samples: Samples, rows: readonly Row[]): string {
         `${short(Math.min(...rates))}..${short(Math.max(...rates))}`,
         value(`${name}_p50_ms`),
         value(`${name}_p99_ms`),
+        value(`${name}_p999_ms`),
         value(`${name}_vs_raw`),
         value(`${name}_vs_echo`),
         ...CPU_ROLES.map((role) => value(`${name}_cpu_us_per_op_${role}`)),
       ],
     ];
   });
-  const header = ['', 'ops/s', 'rounds', 'p50 ms', 'p99 ms', 'vs raw', 'vs echo'];
+  const header = ['', 'ops/s', 'rounds', 'p50 ms', 'p99 ms', 'p99.9 ms', 'vs raw', 'vs echo'];
   return table([...header, ...CPU_ROLES.map((role) => `${role.replace('token_', '')} µs/op`)], lines);
 }
 
 const CPU_ROLES = ['broker', 'gateway', 'token_worker', 'load'];
+
+/** By their names in measures, and in the table. */
+const THREADS = {
+  broker_main: 'broker',
+  broker_verification: 'verifying',
+  broker_files: 'files',
+  broker_helpers: 'collector',
+  gateway_main: 'gateway',
+  gateway_helpers: 'collector',
+  token_worker_main: 'worker',
+  token_worker_files: 'its pool',
+  module: 'in C_Sign',
+};
+
+/** For each operation of the full path: microseconds of processor time and, in brackets, voluntary switches. */
+export function threadTable(rows: readonly Row[]): string {
+  const values = new Map(rows.map(({ measure, value }) => [measure, value]));
+  const lines = SCENARIOS.filter(({ name }) => values.has(`${name}_cpu_us_per_op_module`)).map(({ name }) => [
+    name,
+    ...Object.keys(THREADS).map((thread) => {
+      const switches = values.get(`${name}_switches_per_op_${thread}`);
+      const micros = values.get(`${name}_cpu_us_per_op_${thread}`)?.toFixed(0) ?? '-';
+      return switches === undefined ? micros : `${micros} (${switches.toFixed(1)})`;
+    }),
+  ]);
+  return table(['µs/op (switches)', ...Object.values(THREADS)], lines);
+}
 
 export function targetTable(rows: readonly Row[]): string {
   return table(

@@ -13,6 +13,8 @@ export type Scenario = { readonly name: string } & (
   | { readonly part: 'full'; readonly keyIndex: number; readonly load: Load; readonly content: Content }
 );
 
+export type FullScenario = Extract<Scenario, { readonly part: 'full' }>;
+
 /** What a request to sign holds. */
 export type Content = 'message' | 'digest';
 

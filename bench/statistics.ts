@@ -7,6 +7,7 @@ export interface Summary {
   /** Over the operations of all rounds together. */
   readonly p50Ms: number;
   readonly p99Ms: number;
+  readonly p999Ms: number;
   readonly operations: number;
   readonly failures: number;
 }
@@ -24,6 +25,7 @@ export function summarise(samples: readonly Sample[]): Summary {
     operationsPerSecond: median(samples.map(rate)),
     p50Ms: percentile(latencies, 0.5),
     p99Ms: percentile(latencies, 0.99),
+    p999Ms: percentile(latencies, 0.999),
     operations: total,
     failures: samples.reduce((sum, { failures }) => sum + countOf(failures), 0),
   };

@@ -14,7 +14,11 @@ function everything(rounds: number): Map<string, Sample[]> {
         seconds: 1,
         latenciesMs: Float64Array.of(1 + index),
         failures: {},
-        cpuUsPerOperation: { broker: 7, 'token-worker': 8 },
+        cpuUsPerOperation: { broker: 7, 'token-worker': 8, load: 100 },
+        threadUsPerOperation: { 'broker main': 7 },
+        switchesPerOperation: { 'broker main': 2, 'broker files': 1.5 },
+        moduleUsPerOperation: 5,
+        verifyUs: 4,
       })),
     ]),
   );
@@ -50,12 +54,14 @@ const APART = [
   'audit_rss_10m_vs_2m',
   'start_s_10m_clean',
   'start_s_10m_killed',
-  'rss_total_mib_after_1m_ops',
+  'pss_total_mib_after_1m_ops',
+  'pss_growth_mib_per_100k_ops',
   'impact_s_10m',
   'refusal_median_ratio',
   'decision_us_p50_1k_rules',
   'decision_10k_vs_10_rules',
   'load_10k_rules_s',
+  'load_10k_rules_longest_stop_ms',
   'bundle_verify_s_1m',
   'simulate_1m_s',
 ];
@@ -76,6 +82,8 @@ describe('targets', () => {
     expect(value('es256_unary64_vs_echo')).toBe(speed('es256_unary64') / speed('echo_unary64'));
     expect(value('rs256_stream64_vs_raw')).toBe(speed('rs256_stream64') / speed('raw_rs256_two_processes'));
     expect(value('es256_stream256_cpu_us_per_op_token_worker')).toBe(8);
+    expect(value('own_per_verify_stream256')).toBe((7 + 8 - 5 - 4) / 4);
+    expect(value('switches_per_op_at_1')).toBe(3.5);
     const p50 = (name: string) => samples.get(name)![0]!.latenciesMs[0]!;
     expect(value('es256_added_p50_ms_at_1')).toBe(
       p50('es256_unary1') - p50('echo_unary1') - p50('raw_es256_alone'),

@@ -1,0 +1,44 @@
+/** `--profile ROLE`: where the main thread of a role spends its time in one scenario. */
+
+import { FULL_PATH_KEYS } from '../bench-instance.ts';
+import { FullPath } from '../full-path.ts';
+import type { FullScenario } from '../scenarios.ts';
+import { short, table } from '../table.ts';
+import { heaviestFunctions } from './heaviest.ts';
+import { Probe } from './probe.ts';
+
+export const PROFILED_ROLES: readonly string[] = ['broker', 'gateway', 'token-worker'];
+const SHOWN = 20;
+const WARM_UP_SECONDS = 3;
+
+/** A table for each scenario. Times are by the wall clock: a busy machine makes all of them longer. */
+export async function* profiles(
+  role: string,
+  scenarios: readonly FullScenario[],
+  seconds: number,
+  program: string | undefined,
+): AsyncIterable<string> {
+  using probe = new Probe(program);
+  await using stack = new AsyncDisposableStack();
+  const full = stack.adopt(await FullPath.open(probe.program), (open) => open.close());
+  const pids = full.processes.filter((one) => one.role === role).map(({ pid }) => pid);
+  for (const { name, keyIndex, load, content } of scenarios) {
+    const run = (length: number) => full.run(FULL_PATH_KEYS[keyIndex]!, load, length, content);
+    await run(WARM_UP_SECONDS);
+    const before = full.checkedResults;
+    const seen = await probe.during(pids, () => run(seconds), { isProfiled: true });
+    const operations = full.checkedResults - before;
+    const functions = heaviestFunctions(seen.flatMap(({ profile }) => profile ?? []));
+    const total = functions.reduce((sum, { micros }) => sum + micros, 0);
+    const pauses = seen.flatMap(({ collectionsMs }) => collectionsMs);
+    const sum = (values: readonly number[]) => values.reduce((all, value) => all + value, 0);
+    const lines = functions
+      .slice(0, SHOWN)
+      .map(({ name, micros }) => [name, short(micros / operations), short((100 * micros) / total)]);
+    yield `${role}, ${name}: ${operations} operations, ${short(total / operations)} µs each on the main thread
+collector: ${pauses.length} pauses, ${short((1000 * sum(pauses)) / operations)} µs an operation, the longest ${short(Math.max(0, ...pauses))} ms
+heap ${short(sum(seen.map(({ heapMib }) => heapMib)))} MiB, buffers ${short(sum(seen.map(({ buffersMib }) => buffersMib)))} MiB
+
+${table(['', 'µs/op', '%'], lines)}\n`;
+  }
+}
