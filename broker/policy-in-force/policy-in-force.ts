@@ -33,7 +33,7 @@ import {
 import { type PolicyHistoryStore, policyHash, writePolicyFile } from './history.ts';
 import { profileFindings } from './profile-check.ts';
 import { showPolicyChange } from './proposal.ts';
-import { type PolicyReading, readPolicy } from './reader.ts';
+import { compileInSlices, type PolicyReading, readPolicy } from './reader.ts';
 
 interface PolicyHolderOptions {
   readonly file: string;
@@ -307,7 +307,7 @@ export class PolicyHolder {
         );
       }
       const reading = await this.#read(bytes, this.#policy.hash);
-      const policy = asRequest('policy refused', () => compileLoadedPolicy(reading.loaded, hash));
+      const policy = await compileInSlices(reading.loaded, hash).catch(asRequest);
       const governed = this.#governed(policy, reading, by);
       // Where people have agreed already, it stays theirs to be used.
       const { id, isApproved } =
@@ -378,7 +378,7 @@ export class PolicyHolder {
       this.#inTurn(async () => {
         const { objections, loaded } = await this.tryAdministrators(administrators);
         if (loaded === undefined || objections.length > 0) throw new Error(objections.join('; '));
-        const policy = compileLoadedPolicy(loaded, this.#policy.hash);
+        const policy = await compileInSlices(loaded, this.#policy.hash);
         await new Promise<void>((decided) => {
           const commit = (): void => {
             this.#options = { ...this.#options, administrators };
@@ -415,7 +415,7 @@ export class PolicyHolder {
     }
     const reading = await this.#read(bytes, before);
     const { loaded, differences } = reading;
-    const policy = compileLoadedPolicy(loaded, hash);
+    const policy = await compileInSlices(loaded, hash);
     const governed = this.#governed(policy, reading, by);
     for (const warning of loaded.warnings)
       this.#options.log('warn', 'in the policy that comes into force', { what: formatSourceIssue(warning) });
@@ -574,13 +574,9 @@ const GOVERNED =
   'the policy file is not the policy in force, and `governance` lets no file change it: propose it, or put the file back';
 
 /** A policy with mistakes, as who handed it in is told. */
-function asRequest<T>(what: string, compile: () => T): T {
-  try {
-    return compile();
-  } catch (cause) {
-    if (!(cause instanceof PolicyError)) throw cause;
-    throw new Failure('REQUEST_INVALID', `${what}: ${cause.message}`, { cause });
-  }
+function asRequest(cause: unknown): never {
+  if (!(cause instanceof PolicyError)) throw cause;
+  throw new Failure('REQUEST_INVALID', `policy refused: ${cause.message}`, { cause });
 }
 
 function tooLarge(file: string): LoadedPolicy {

@@ -1,8 +1,14 @@
-/** Reads a policy in a thread of its own, from the broker's side. */
+/** Takes up a policy while the broker serves: it is read in a thread of its own, and compiled in slices. */
 
+import { deserialize } from 'node:v8';
 import { Worker } from 'node:worker_threads';
+import { policySetOf } from '../../policy/decide/compile.ts';
+import { RuleTable } from '../../policy/decide/rule-table.ts';
+import type { PolicySet } from '../../policy/decision.ts';
 import type { LoadedPolicy, PolicyOptions } from '../../policy/load/load.ts';
+import type { LoadedRule } from '../../policy/load/load-rule.ts';
 import type { SeveralKeys } from '../keys/public-keys.ts';
+import { inSlices } from './in-slices.ts';
 
 export interface PolicyToRead {
   readonly bytes: Uint8Array;
@@ -21,12 +27,22 @@ export interface PolicyReading {
   readonly differences: readonly string[];
 }
 
+/** What the thread answers. A message is unpacked in one go, which of ten thousand rules takes a quarter of a second. */
+export interface PackedReading {
+  /** Without rules. */
+  readonly reading: PolicyReading;
+  /** Lists of a few rules each, as `v8.serialize` writes them. */
+  readonly pieces: readonly Uint8Array[];
+}
+
 /** Started from source or from a build, with the extension that this very file has. */
 const ENTRY = new URL(
   import.meta.url.endsWith('.ts') ? './reader-thread.ts' : './reader-thread.js',
   import.meta.url,
 );
 const MAX_HEAP_MIB = 1024;
+/** Parsing makes a tree of short-lived objects many times the size of the text. */
+const YOUNG_HEAP_MIB = 192;
 const LIMIT_MS = 60_000;
 
 /**
@@ -36,14 +52,28 @@ const LIMIT_MS = 60_000;
  * @throws Error when the thread ended without an answer, as for lack of memory
  */
 export async function readPolicy(policy: PolicyToRead): Promise<PolicyReading> {
+  const { reading, pieces } = await askThread(policy);
+  const rules: LoadedRule[] = [];
+  await inSlices(pieces, (piece) => rules.push(...(deserialize(piece) as LoadedRule[])));
+  return { ...reading, loaded: { ...reading.loaded, rules } };
+}
+
+/** `compileLoadedPolicy`, while another policy goes on deciding. @throws PolicyError */
+export async function compileInSlices(loaded: LoadedPolicy, hash: string): Promise<PolicySet> {
+  const table = new RuleTable(hash);
+  await inSlices(loaded.rules, (rule) => table.add(rule));
+  return policySetOf(loaded, table);
+}
+
+async function askThread(policy: PolicyToRead): Promise<PackedReading> {
   const worker = new Worker(ENTRY, {
     name: 'policy-reader',
     env: {},
     execArgv: [],
     workerData: policy,
-    resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MIB },
+    resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MIB, maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
   });
-  const answer = Promise.withResolvers<PolicyReading>();
+  const answer = Promise.withResolvers<PackedReading>();
   worker.once('message', answer.resolve);
   worker.once('messageerror', answer.reject);
   worker.once('error', answer.reject);

@@ -14,7 +14,6 @@ import {
   type Operation,
   type OwnRule,
   type PolicySet,
-  TYPED_OPERATIONS,
 } from '../decision.ts';
 import { type LoadedPolicy, type LoadedRole, loadPolicy, type PolicyOptions } from '../load/load.ts';
 import { termsByKey } from '../load/load-keys.ts';
@@ -37,7 +36,8 @@ import {
 } from './deciding-rule.ts';
 import { intersection, subjectsQuestion } from './delegation.ts';
 import { decideNow, makePlan, type Plan } from './plan.ts';
-import { RequestView, RuleAtMoment } from './rule-at-moment.ts';
+import { RequestView } from './rule-at-moment.ts';
+import { RuleTable } from './rule-table.ts';
 
 interface CompileOptions extends PolicyOptions {
   /** `sha256:<hex>` of the bytes; the caller makes it. */
@@ -56,8 +56,22 @@ export function compilePolicy(bytes: Uint8Array, options: CompileOptions): Polic
  * @throws PolicyError
  */
 export function compileLoadedPolicy(loaded: LoadedPolicy, hash: string): PolicySet {
+  const table = new RuleTable(hash);
+  for (const rule of loaded.rules) table.add(rule);
+  return policySetOf(loaded, table);
+}
+
+/**
+ * For who fills the table a few rules at a time.
+ *
+ * @param table has every rule of `loaded`, in order
+ * @throws PolicyError
+ */
+export function policySetOf(loaded: LoadedPolicy, table: RuleTable): PolicySet {
   if (loaded.issues.length > 0) throw new PolicyError(loaded.issues);
-  return new CompiledPolicy(loaded, hash);
+  // A deny rule that is left out would allow.
+  if (table.rules.length !== loaded.rules.length) throw new RangeError('not every rule is in the table');
+  return new CompiledPolicy(loaded, table);
 }
 
 const MEMO_IDENTITIES = 8192;
@@ -95,10 +109,10 @@ class CompiledPolicy implements PolicySet {
   readonly #rules: readonly DecidingRule[];
   readonly #roles: readonly LoadedRole[];
   readonly #defaultDeny: Decision;
-  readonly #byWorkload = new PatternIndex();
-  readonly #byKey = new PatternIndex();
+  readonly #byWorkload: PatternIndex;
+  readonly #byKey: PatternIndex;
   readonly #byMember = new PatternIndex();
-  readonly #byTypedKey = new PatternIndex();
+  readonly #byTypedKey: PatternIndex;
   readonly #byWeighted = new PatternIndex();
   readonly #weights: readonly number[];
   readonly #profiles: ReadonlyMap<string, CertificateProfile>;
@@ -107,7 +121,8 @@ class CompiledPolicy implements PolicySet {
   readonly #identities = new RecentMemo<ReadonlySet<number>>(MEMO_IDENTITIES);
   readonly #pairs = new RecentMemo<PairRules>(MEMO_PAIRS);
 
-  constructor(loaded: LoadedPolicy, hash: string) {
+  constructor(loaded: LoadedPolicy, table: RuleTable) {
+    const { hash } = table;
     this.hash = hash;
     this.ruleCount = loaded.rules.length;
     this.#defaultDeny = Object.freeze({ effect: 'deny', rule: '', policyHash: hash });
@@ -122,32 +137,16 @@ class CompiledPolicy implements PolicySet {
         [...(spiffeId === undefined ? [] : [spiffeId]), ...alsoRequestsAs].map(parseSpiffeIdPattern),
       ]),
     );
-    this.#rules = loaded.rules.map((rule) => ({
-      ...rule,
-      dynamic: rule.dynamic === undefined ? undefined : new RuleAtMoment(rule.dynamic),
-      decision: Object.freeze({ effect: rule.effect, rule: rule.id, policyHash: hash }),
-    }));
-    this.allowRules = new Map(
-      loaded.rules
-        .filter(({ effect }) => effect === 'allow')
-        .map(({ id, dormantAfterMs, dynamic }) => [
-          id,
-          { dormantAfterMs, notBefore: dynamic?.schedule.notBefore },
-        ]),
-    );
+    this.#rules = table.rules;
+    this.#byWorkload = table.byWorkload;
+    this.#byKey = table.byKey;
+    this.#byTypedKey = table.byTypedKey;
+    this.allowRules = table.allowRules;
+    this.observing = Object.freeze(table.observing);
     // A role without a scope shows more than one with: it goes first.
     this.#roles = loaded.roles.toSorted(
       (a, b) => Number(a.scope !== undefined) - Number(b.scope !== undefined) || compareText(a.id, b.id),
     );
-    for (const rule of this.#rules) {
-      for (const pattern of rule.workloads) this.#byWorkload.add(pattern, rule.index);
-      const isTyped =
-        rule.effect === 'allow' && TYPED_OPERATIONS.some((typed) => rule.operations.includes(typed));
-      for (const pattern of rule.keys) {
-        this.#byKey.add(pattern, rule.index);
-        if (isTyped) this.#byTypedKey.add(pattern, rule.index);
-      }
-    }
     this.#weights = loaded.weights.map(({ weight }) => weight);
     for (const [i, { workloads }] of loaded.weights.entries()) {
       for (const pattern of workloads) this.#byWeighted.add(pattern, i);
@@ -156,11 +155,6 @@ class CompiledPolicy implements PolicySet {
     this.publications = loaded.keys.flatMap(({ publication }) => publication ?? []);
     this.certificateProfiles = loaded.certificateProfiles;
     this.#profiles = new Map(loaded.certificateProfiles.map((profile) => [profile.id, profile]));
-    this.observing = Object.freeze(
-      loaded.rules.flatMap(({ id, dynamic }) =>
-        dynamic?.observeUntil === undefined ? [] : [{ rule: id, until: dynamic.observeUntil }],
-      ),
-    );
     for (const [i, role] of this.#roles.entries()) {
       for (const pattern of role.members) this.#byMember.add(pattern, i);
     }
