@@ -10,6 +10,15 @@ beforeEach(async () => {
 });
 afterEach(() => fixture.close());
 
+it('the backlog tells what waits for votes, and since when, from what is approved', async () => {
+  expect(fixture.service.backlog()).toEqual({ pending: 0, approved: 0, since: undefined });
+  const id = await fixture.ask();
+  await fixture.approve(id, 0);
+  expect(fixture.service.backlog()).toEqual({ pending: 1, approved: 0, since: expect.any(Number) });
+  await fixture.approve(id, 1);
+  expect(fixture.service.backlog()).toEqual({ pending: 0, approved: 1, since: undefined });
+});
+
 describe('a rule', () => {
   it('that has changed voids what was approved under it', async () => {
     const id = await fixture.ask();

@@ -185,6 +185,18 @@ export class ApprovalService implements Approvals, AskedApprovals {
     return this.#lists.list(approver, all, limit);
   }
 
+  /** How many are open, and when the oldest that lacks votes was asked for, in milliseconds of the Unix epoch. */
+  backlog(): { readonly pending: number; readonly approved: number; readonly since: number | undefined } {
+    let pending = 0;
+    let since: number | undefined;
+    for (const { isApproved, row } of this.#open.values()) {
+      if (isApproved) continue;
+      pending += 1;
+      since = Math.min(since ?? row.openedAt, row.openedAt);
+    }
+    return { pending, approved: this.#open.size - pending, since };
+  }
+
   /** The open approvals that people have agreed to: their requesters need ask nobody. */
   granted(): { readonly id: string; readonly act: Act }[] {
     return [...this.#open.values()]

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CertificateFixture, DAY, issue, NOW, ROOT, SELF } from '../../test/fakes/certificate-fixture.ts';
 import { typedSigner } from '../../test/fakes/typed-signer.ts';
-import { issuerKeyWarnings, issuerObjection, issuerWarnings } from './issuer-terms.ts';
+import { issuerKeyWarnings, issuerObjection, issuerTerms, issuerWarnings } from './issuer-terms.ts';
 import { profileFindingsOf } from './profile-check.ts';
 
 /** F5: what ends is told of before it is an error, by file and profile. */
@@ -37,6 +37,15 @@ const warnings = async (
   );
 
 describe('F5: the issuer of a certificate profile', () => {
+  it('has for each key the term of its renewed certificate, before a gap and after the end too', async () => {
+    const pems = [certificate(0, 90), certificate(80, 200), certificate(300, 400), certificate(0, 30, next)];
+    const profile = fixture.web({ issuer: (await Promise.all(pems)).join('') });
+    const ends = (at: number) => issuerTerms(profile, days(at)).map(({ notAfter }) => notAfter);
+    expect(ends(10)).toEqual([days(200), days(30)]);
+    expect(ends(500)).toEqual([days(400), days(30)]);
+    expect(ends(250), 'in the gap, none is valid').toEqual([days(200), days(30)]);
+  });
+
   it('is told of from a third of its life on, and again when it has ended', async () => {
     const issuer = await certificate(0, 90);
     expect(await warnings(issuer, 59)).toEqual([]);

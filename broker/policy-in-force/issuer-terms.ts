@@ -56,6 +56,16 @@ export function issuerWarnings(profile: CertificateProfile, now: number): readon
   });
 }
 
+/** For each key of the profile's issuer, the certificate with which its issuing ends or has ended. One that has never begun has none. */
+export function issuerTerms(profile: CertificateProfile, now: number): readonly Term[] {
+  return issuerKeys(profile).flatMap(({ terms }) => {
+    const { end, lifetimeMs } = coverage(terms, now);
+    if (end !== undefined) return { notBefore: end - lifetimeMs, notAfter: end };
+    const ended = terms.filter(({ notAfter }) => notAfter < now);
+    return ended.sort((a, b) => a.notAfter - b.notAfter).slice(-1);
+  });
+}
+
 /**
  * An issuer that is another key on each of its tokens needs a certificate of each: without one, a token can sign nothing
  * of the profile. Lines for people, as above.

@@ -334,8 +334,9 @@ export async function openCore(
       }),
   };
   await sinks.settled(SINKS_LIMIT_MS.start);
+  const report = new StatusReport(parts);
   // Their file is closed while it can still be told what was; that nothing is served stays in it.
-  const metrics = await metricsOf(parts, opened);
+  const metrics = await metricsOf(parts, report, opened);
   opened.defer(issuers.recordTo(audit));
   followConfiguration(parts);
   startRetention(parts, store);
@@ -343,7 +344,6 @@ export async function openCore(
   opened.defer(() => {
     isClosing = true;
   });
-  const report = new StatusReport(parts);
   const closing = workers.move();
   const writing = closing.use(opened.move());
   closing.defer(() => witnessing.flush());

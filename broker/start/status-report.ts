@@ -36,6 +36,10 @@ export class StatusReport {
     this.#gateways = gateways;
   }
 
+  gatewayProcesses(): ReturnType<Gateway['processes']> {
+    return this.#gateways.flatMap((gateway) => gateway.processes());
+  }
+
   /** What an operator should know and may have to change, in words; also what protects less than it may seem to. */
   warnings(): readonly string[] {
     const { config, tls, users, catalog, keys, policy, consumption, approvals, pagesAndCourier } =
@@ -140,18 +144,8 @@ export class StatusReport {
       sinks: this.#parts.sinks.status(),
       processes: [
         processStatus('broker', process.pid, process.getuid?.() ?? 0, 'running', 0),
-        ...this.#gateways.flatMap((gateway) =>
-          gateway
-            .processes()
-            .map((child) =>
-              processStatus(
-                child.name,
-                child.pid,
-                child.uid,
-                child.isListening ? 'listening' : 'starting',
-                child.restarts,
-              ),
-            ),
+        ...this.gatewayProcesses().map(({ name, pid, uid, isListening, restarts }) =>
+          processStatus(name, pid, uid, isListening ? 'listening' : 'starting', restarts),
         ),
         ...tokens.map((token) =>
           processStatus(

@@ -1,6 +1,12 @@
-/** Every metric that is read from the broker when it is asked for: its name, its meaning and its labels. */
+/**
+ * Every metric that is read from the broker when it is asked for: its name, its meaning and its labels.
+ *
+ * The value of a label comes from a closed list or from the operator's own files, never from a request. None names a workload or a
+ * key: who used what is the log's to tell, to auditors.
+ */
 
 import type { Attributes } from '@opentelemetry/api';
+import { VERSION } from './version.ts';
 
 /** One value of a metric and what tells it from others of its name. */
 interface Sample {
@@ -38,6 +44,39 @@ export interface MetricSources {
   readonly publicationAnswers: () => Iterable<readonly [status: string, count: number]>;
   /** Uses of emergency access since the start. */
   readonly emergencyUses: () => number;
+  /** By reason, each of them from the start: an alert has to see the first one come. */
+  readonly wrongHolders: () => Readonly<Record<string, number>>;
+  /** Operations that wait for a session of any token. */
+  readonly queued: () => number;
+  readonly gateways: () => Iterable<{ readonly name: string; readonly restarts: number }>;
+  readonly approvals: () => {
+    readonly pending: number;
+    readonly approved: number;
+    readonly oldestPendingSeconds: number;
+    readonly isStopped: boolean;
+  };
+  readonly courier: () => { readonly queued: number; readonly lost: number };
+  /** For each source, such as `broker.certificate`, the certificate that ends first. Milliseconds of the Unix epoch. */
+  readonly certificates: () => Iterable<{
+    readonly source: string;
+    readonly notBefore: number;
+    readonly notAfter: number;
+  }>;
+  /** Without those that cannot be asked now. */
+  readonly disks: () => Promise<readonly DiskMetrics[]>;
+  /** By the kind of file: whether what is written differs from what the broker goes by. */
+  readonly filesNotInForce: () => Promise<Readonly<Record<string, boolean>>>;
+  /** By the part of the broker: how many warnings `status` has of it. */
+  readonly problems: () => Readonly<Record<string, number>>;
+  /** By kind. */
+  readonly freezes: () => Readonly<Record<string, number>>;
+  readonly rotations: () => Readonly<Record<'running' | 'paused' | 'stopped', number>>;
+}
+
+interface DiskMetrics {
+  readonly directory: string;
+  readonly freeBytes: number;
+  readonly sizeBytes: number;
 }
 
 interface TokenMetrics {
@@ -67,7 +106,7 @@ interface Metric {
   readonly name: string;
   readonly kind: 'counter' | 'gauge';
   readonly description: string;
-  readonly read: () => Iterable<Sample>;
+  readonly read: () => Iterable<Sample> | Promise<Iterable<Sample>>;
 }
 
 export function metricTable(sources: MetricSources): readonly Metric[] {
@@ -181,5 +220,89 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
   gauge('lastmile.serving', '1 while keys are used, as grpc.health.v1 says', () => [
     { value: Number(sources.isServing()) },
   ]);
+  counter('lastmile.wrong.holders', 'Credentials and bearer tokens shown by another than their holder', () =>
+    labelled('reason', sources.wrongHolders()),
+  );
+  gauge('lastmile.queue.waiting', 'Operations that wait for a free session of a token', () => [
+    { value: sources.queued() },
+  ]);
+  counter('lastmile.gateway.restarts', 'Times that a gateway process was replaced', () =>
+    [...sources.gateways()].map(({ name, restarts }) => ({ value: restarts, attributes: { gateway: name } })),
+  );
+  gauge('lastmile.approvals.open', 'Open approvals: pending wait for votes, approved can be used', () => {
+    const { pending, approved } = sources.approvals();
+    return labelled('state', { pending, approved });
+  });
+  gauge('lastmile.approvals.pending.age.seconds', 'Age of the oldest approval that waits for votes', () => [
+    { value: sources.approvals().oldestPendingSeconds },
+  ]);
+  gauge('lastmile.approvals.stopped', '1 while no approval is used because state and log disagree', () => [
+    { value: Number(sources.approvals().isStopped) },
+  ]);
+  gauge('lastmile.courier.queued', 'Notices that wait for a webhook or hook', () => [
+    { value: sources.courier().queued },
+  ]);
+  counter('lastmile.courier.lost', 'Notices that were given up', () => [{ value: sources.courier().lost }]);
+  gauge('lastmile.certificate.expiry.timestamp.seconds', 'When a certificate ends, in Unix time', () =>
+    [...sources.certificates()].map(({ source, notAfter }) => ({
+      value: notAfter / 1000,
+      attributes: { source },
+    })),
+  );
+  gauge('lastmile.certificate.lifetime.seconds', 'Whole period of validity of that certificate', () =>
+    [...sources.certificates()].map(({ source, notBefore, notAfter }) => ({
+      value: (notAfter - notBefore) / 1000,
+      attributes: { source },
+    })),
+  );
+  const ofDisks = (value: (disk: DiskMetrics) => number) => async () =>
+    (await sources.disks()).map((disk) => ({
+      value: value(disk),
+      attributes: { directory: disk.directory },
+    }));
+  gauge(
+    'lastmile.disk.free.bytes',
+    'Free space on the file system of a directory',
+    ofDisks((disk) => disk.freeBytes),
+  );
+  gauge(
+    'lastmile.disk.size.bytes',
+    'Size of that file system',
+    ofDisks((disk) => disk.sizeBytes),
+  );
+  gauge('lastmile.file.not.in.force', '1 while a file was refused, or is not taken up yet', async () =>
+    labelled('file', await sources.filesNotInForce()),
+  );
+  gauge('lastmile.problems', 'Warnings that status has of a part', () =>
+    labelled('part', sources.problems()),
+  );
+  gauge('lastmile.freezes', 'Freezes in force', () => labelled('kind', sources.freezes()));
+  gauge('lastmile.rotations', 'Rotations under way: stopped ones cannot take their next step', () =>
+    labelled('state', sources.rotations()),
+  );
+  gauge('lastmile.build.info', 'Always 1: the versions that run', () => [
+    { value: 1, attributes: { version: VERSION, node: process.versions.node } },
+  ]);
+  gauge('lastmile.process.start.time.seconds', 'When the broker process began, in Unix time', () => [
+    { value: Math.floor(performance.timeOrigin / 1000) },
+  ]);
+  counter(
+    'lastmile.process.cpu.seconds',
+    'Processor time of the broker process, without its children',
+    () => {
+      const { user, system } = process.cpuUsage();
+      return [{ value: (user + system) / 1e6 }];
+    },
+  );
+  gauge('lastmile.process.resident.memory.bytes', 'Resident memory of the broker process', () => [
+    { value: process.memoryUsage.rss() },
+  ]);
   return table;
+}
+
+function labelled(label: string, values: Readonly<Record<string, number | boolean>>): readonly Sample[] {
+  return Object.entries(values).map(([name, value]) => ({
+    value: Number(value),
+    attributes: { [label]: name },
+  }));
 }

@@ -10,7 +10,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { MetricSources } from './metric-table.ts';
+import { type MetricSources, metricTable } from './metric-table.ts';
 import { Metrics } from './metrics.ts';
 import { startMetricsFile } from './metrics-file.ts';
 import { RequestCounter } from './request-counter.ts';
@@ -45,12 +45,23 @@ const sources: MetricSources = {
   log: () => ({ entries: 40, signed: 38, isWritable: true, pruned: 0, isRetentionStuck: false }),
   witnessing: () => ({ witnessedSize: 3, witnesses: [{ name: 'w', problem: 'away' }] }),
   isServing: () => true,
-  sinks: () => [],
+  sinks: () => [{ name: 's', state: 'behind', waiting: 9, lagSeconds: 61, queueBytes: 512 }],
   heads: () => ({ subjects: 3, newest: { leaf: 30 } }),
   reconciliation: () => ({ findings: 1, problems: 0 }),
   keys: () => ({ unusable: 1, short: 4 }),
   emergencyUses: () => 2,
   publicationAnswers: () => new Map([['304', 5]]),
+  wrongHolders: () => ({ EVIDENCE_REPLAYED: 0 }),
+  queued: () => 7,
+  gateways: () => [{ name: 'gateway-1', restarts: 2 }],
+  approvals: () => ({ pending: 3, approved: 1, oldestPendingSeconds: 90, isStopped: false }),
+  courier: () => ({ queued: 6, lost: 1 }),
+  certificates: () => [{ source: 'broker.certificate', notBefore: 1_000_000, notAfter: 4_600_000 }],
+  disks: async () => [{ directory: 'log', freeBytes: 10, sizeBytes: 100 }],
+  filesNotInForce: async () => ({ policy: true, configuration: false }),
+  problems: () => ({ clock: 1 }),
+  freezes: () => ({ workload: 2 }),
+  rotations: () => ({ running: 4, paused: 0, stopped: 1 }),
 };
 
 describe('the metrics', () => {
@@ -91,6 +102,21 @@ describe('the metrics', () => {
       lastmile_log_pruned: 0,
       lastmile_log_retention_stuck: 0,
       lastmile_serving: 1,
+      lastmile_queue_waiting: 7,
+      'lastmile_gateway_restarts_total{gateway="gateway-1"}': 2,
+      'lastmile_approvals_open{state="pending"}': 3,
+      'lastmile_approvals_open{state="approved"}': 1,
+      lastmile_approvals_pending_age_seconds: 90,
+      lastmile_courier_queued: 6,
+      lastmile_courier_lost_total: 1,
+      'lastmile_certificate_expiry_timestamp_seconds{source="broker.certificate"}': 4600,
+      'lastmile_certificate_lifetime_seconds{source="broker.certificate"}': 3600,
+      'lastmile_disk_free_bytes{directory="log"}': 10,
+      'lastmile_disk_size_bytes{directory="log"}': 100,
+      'lastmile_file_not_in_force{file="policy"}': 1,
+      'lastmile_file_not_in_force{file="configuration"}': 0,
+      'lastmile_rotations{state="stopped"}': 1,
+      'lastmile_sink_ok{sink="s"}': 0,
       'lastmile_request_duration_seconds_count{method="KeyUse.Sign"}': 1,
     });
   });
@@ -108,6 +134,20 @@ describe('the metrics', () => {
     tokens = [];
     expect(await told()).toBeNull();
     expect(await metrics.text()).toContain('service_name="lastmile"');
+  });
+
+  it('are those of the reference in deploy/observability.md, with their types, labels and meanings', async () => {
+    const metrics = new Metrics(sources);
+    await metrics.collect();
+    metrics.took('KeyUse.Sign', 3);
+    const text = await metrics.text();
+    const rows = [...text.matchAll(/^# HELP (lastmile_\w+) (.*)\n# TYPE \1 (\w+)\n\w+(.*) \S+$/gm)].map(
+      ([, name, help, type, labels]) =>
+        `| \`${name}\` | ${type} | ${[...labels!.matchAll(/(\w+)="/g)].map(([, label]) => `\`${label}\``).join(', ')} | ${help} |`,
+    );
+    expect(rows).toHaveLength(metricTable(sources).length + 1);
+    const page = readFileSync(new URL('../../deploy/observability.md', import.meta.url), 'utf8');
+    expect(page.match(/^\| `lastmile_.*/gm)?.sort()).toEqual(rows.sort());
   });
 
   it('are whole for each of several who collect at once', async () => {

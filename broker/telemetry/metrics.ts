@@ -78,8 +78,8 @@ async function startSdk(sources: MetricSources): Promise<Sdk> {
       kind === 'counter'
         ? meter.createObservableCounter(name, { description })
         : meter.createObservableGauge(name, { description });
-    instrument.addCallback((result) => {
-      for (const { value, attributes } of read()) result.observe(value, attributes);
+    instrument.addCallback(async (result) => {
+      for (const { value, attributes } of await read()) result.observe(value, attributes);
     });
   }
   // No prefix, no timestamps, no labels of the resource, `target_info`, and no label of the one scope that there is.

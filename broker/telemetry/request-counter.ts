@@ -6,13 +6,13 @@ export class RequestCounter {
    * @param method as in an entry's operation, `KeyUse.Sign`
    * @param outcome `OK`, or the reason that the caller was told
    */
-  count(method: string, outcome: string): void {
+  count(method: string, outcome: string, times = 1): void {
     let outcomes = this.#counts.get(method);
     if (outcomes === undefined) {
       outcomes = new Map();
       this.#counts.set(method, outcomes);
     }
-    outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1);
+    outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + times);
   }
 
   get(method: string, outcome: string): number {

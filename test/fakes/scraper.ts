@@ -3,7 +3,7 @@
 import { get } from 'node:http';
 import { text } from 'node:stream/consumers';
 
-export interface Sample {
+interface Sample {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly value: number;

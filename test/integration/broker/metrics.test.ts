@@ -1,8 +1,12 @@
-import { appendFile, readFile, stat } from 'node:fs/promises';
+import { X509Certificate } from 'node:crypto';
+import { appendFile, readFile, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { METHODS } from '../../../broker/proto/methods.ts';
+import { REASONS } from '../../../broker/proto/reasons.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { refusal, workload } from '../../fakes/instance-clients.ts';
+import { operator, rawCall, rawClient, refusal, workload } from '../../fakes/instance-clients.ts';
+import { samplesOf } from '../../fakes/scraper.ts';
 
 let instance: RunningInstance;
 let file: string;
@@ -20,7 +24,26 @@ beforeAll(async () => {
 
 afterAll(() => instance?.stop());
 
-it('the metrics tell what was asked for, and name no workload and no key', async () => {
+/** Says `chosen` wherever a caller can say something. */
+async function callWithChosenNames(): Promise<void> {
+  const raw = rawClient(instance, 'payments', 'target');
+  await using client = await workload(instance, 'payments');
+  try {
+    const headers = { 'lastmile-credential': 'chosen', 'user-agent': 'chosen' };
+    for (const path of ['/lastmile.v1.KeyUse/chosen"} 1', '/chosen/Sign', '/lastmile.v1.KeyUse/Mac'])
+      expect((await rawCall(raw, path, Buffer.from('chosen'), 30_000, headers)).code).not.toBe(0);
+    await rawCall(raw, '/grpc.health.v1.Health/Check', Buffer.from('\n\x06chosen'));
+    for (const key of ['chosen/key', 'chosen"} 1\nlastmile_serving{a="'])
+      await refusal(client.getPublicKey({ key }));
+  } finally {
+    raw.close();
+  }
+}
+
+it('the metrics tell what was asked for, and name no workload, no key and nothing that a caller chose', async () => {
+  await using admin = await operator(instance);
+  await admin.admin('Freeze', { kind: 'workload', subject: 'spiffe://example.org/chosen', reason: 'chosen' });
+  await callWithChosenNames();
   expect((await stat(file)).isFile(), 'before the first request').toBe(true);
   const client = await workload(instance, 'payments');
   try {
@@ -49,5 +72,20 @@ it('the metrics tell what was asked for, and name no workload and no key', async
   expect(value('lastmile_log_entries')).toBeGreaterThan(4);
   expect(value('lastmile_serving'), 'after its end').toBe(0);
   expect(value('lastmile_token_sessions', 'token="a"')).toBeGreaterThan(0);
-  expect(text).not.toMatch(/spiffe:|payments|billing/);
+  expect(value('lastmile_freezes', 'kind="workload"')).toBe(1);
+  const shown = new X509Certificate(await readFile(join(instance.directory, 'pki/broker.crt')));
+  expect(value('lastmile_certificate_expiry_timestamp_seconds', 'source="broker.certificate"')).toBe(
+    shown.validToDate.getTime() / 1000,
+  );
+  const { blocks, bsize } = await statfs(instance.directory);
+  expect(value('lastmile_disk_size_bytes', 'directory="log"')).toBe(blocks * bsize);
+
+  expect(text).not.toMatch(/spiffe:|payments|billing|chosen/);
+  const known = [...METHODS.map(({ service, name }) => `${service}.${name}`), ...REASONS, 'OK'];
+  const told = samplesOf(text).flatMap(({ labels: { method, outcome } }) => [
+    method ?? 'OK',
+    outcome ?? 'OK',
+  ]);
+  expect(told).toEqual(expect.arrayContaining(['KeyUse.Mac', 'KeyUse.GetPublicKey']));
+  expect(told.filter((one) => !known.includes(one))).toEqual([]);
 });
