@@ -7,6 +7,7 @@ import type { PinReference, TokenConfig } from '../../hsm-adapters/adapter.ts';
 import { parseYamlSource, type YamlPath, type YamlSource } from '../../policy/source/source.ts';
 import { formatSourceIssue, type SourceIssue } from '../../policy/source/source-issue.ts';
 import { readSource } from '../../policy/source/source-schema.ts';
+import { commandName } from '../advice/command.ts';
 import { readWitnessPolicyFile, type WitnessPolicyFile } from '../audit/witness/policy-file.ts';
 import type { Destination } from '../courier/protocol.ts';
 import type { SinkConfig } from '../courier/sink-protocol.ts';
@@ -159,10 +160,18 @@ function readBytes(path: string): Uint8Array {
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
     throw new ConfigError(
-      [{ file: path, line: 1, column: 1, path: '', message: `cannot be read: ${why}` }],
+      [{ file: path, line: 1, column: 1, path: '', message: `cannot be read: ${why}${remedyFor(cause)}` }],
       cause,
     );
   }
+}
+
+function remedyFor(cause: unknown): string {
+  const { code } = cause as NodeJS.ErrnoException;
+  if (code === 'EACCES')
+    return `; this is user id ${process.getuid?.()}: run the command as the file's owner, or as root`;
+  if (code !== 'ENOENT') return '';
+  return `; put it there (in a container: mount its directory), or have ${commandName('init')} write one: with --production, or for development without`;
 }
 
 /**

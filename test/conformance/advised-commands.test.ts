@@ -9,7 +9,7 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
 /** Options of Node, and of what else is started; no command of ours has them, and none has to. */
 const FOREIGN =
-  /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|no-parallel-scavenge|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check)$/;
+  /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|no-parallel-scavenge|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check|cap-add|user|volume)$/;
 
 describe('N15: what a text of the product tells people to run is a command line that is taken', () => {
   const found = productFiles(ROOT).map((path) => ({

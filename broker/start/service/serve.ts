@@ -19,6 +19,7 @@ import { type FromKeeper, messageOf, START_VARIABLE, type Start } from '../upgra
 import { MetricsListener } from './metrics-listener.ts';
 import { takeOver } from './new-broker.ts';
 import { handOver } from './old-broker.ts';
+import { ownPrivileges, requirePrivileges, requireWritable } from './preconditions.ts';
 import { type Serving, type Surroundings, startServing, stopLimitOf, stopServing } from './serving.ts';
 
 /** The brokers that follow one another behind the same sockets, as their first process sees them. */
@@ -76,6 +77,12 @@ export async function startService(configPath: string, log: Log): Promise<Servic
 
 async function configure(configPath: string, log: Log): Promise<LastmileConfig> {
   const config = loadConfig(configPath);
+  requirePrivileges(config.isolation, ownPrivileges());
+  for (const [key, path] of [
+    ['state', config.state],
+    ['audit.directory', config.audit.directory],
+  ] as const)
+    requireWritable(key, path);
   if (config.profile === 'development') await renew(config.directory, log);
   return config;
 }
