@@ -50,6 +50,21 @@ describe('C8: what keeps a worker’s user from its token', () => {
     ]);
   });
 
+  test('has a remedy: the directory of tokens is given away, and nothing above or beside it', async () => {
+    const remedies = async () => (await obstaclesTo(token(), STRANGER)).map(({ remedy }) => remedy);
+    chmodSync(join(directory, 'tokens', 'one'), 0o700);
+    expect(await remedies()).toEqual([
+      expect.stringContaining(`\`chown -R 64010:64010 ${directory}/tokens\``),
+    ]);
+    chmodSync(join(directory, 'tokens', 'one'), 0o755);
+    for (const name of ['softhsm2.conf', '.']) {
+      chmodSync(join(directory, name), 0o700);
+      expect(await remedies()).toEqual([undefined]);
+    }
+    rmSync(join(directory, 'module.so'));
+    expect(await remedies()).toContainEqual(expect.stringContaining('add it to the image'));
+  });
+
   test('is not its own group, nor one that it keeps', async () => {
     chmodSync(join(directory, 'tokens'), 0o750);
     const { gid } = statSync(join(directory, 'tokens'));

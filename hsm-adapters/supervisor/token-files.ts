@@ -22,6 +22,8 @@ export interface Obstacle {
   readonly is: 'closed' | 'missing';
   /** A sentence without its full stop. */
   readonly says: string;
+  /** What an operator does about it, where that is certain. */
+  readonly remedy?: string;
 }
 
 interface Store {
@@ -31,6 +33,8 @@ interface Store {
    * relative name from there, whatever is above.
    */
   readonly from: string;
+  /** The module's own configuration says that tokens are here, and so nothing else is. */
+  readonly isTokens?: true;
 }
 
 /** Directories and files that the tokens are in, or that say where: as far as variables and profile tell. */
@@ -48,7 +52,7 @@ export async function storesOf({ profile, directory, environment }: TokenPlace):
   if (known === undefined) return stores;
   const file = storeAt(environment[known.variable] ?? known.file);
   const named = await settingIn(file.path, known.setting);
-  return [...stores, file, ...(named === undefined ? [] : [storeAt(named)])];
+  return [...stores, file, ...(named === undefined ? [] : [{ ...storeAt(named), isTokens: true as const }])];
 }
 
 /**
@@ -72,7 +76,8 @@ export async function obstaclesTo(
     if (obstacle !== undefined) found.set(obstacle.path, obstacle);
   };
   const { module, directory } = token;
-  add(await obstacleAt({ path: module, from: '/' }, who, READ));
+  const ofModule = await obstacleAt({ path: module, from: '/' }, who, READ);
+  add(ofModule?.is === 'missing' ? { ...ofModule, remedy: BRING_MODULE } : ofModule);
   // Entered before the worker becomes its user.
   add(await obstacleAt({ path: directory, from: '/' }, ourselves, ENTER));
   const stores = await storesOf(token);
@@ -80,8 +85,19 @@ export async function obstaclesTo(
   const last = stores.at(-1);
   if (purpose === 'write' && last !== undefined) add(await obstacleAt(last, who, READ | WRITE));
   for (const store of stores)
-    for await (const obstacle of obstaclesIn(store, who, STORE_DEPTH)) add(obstacle);
+    for await (const obstacle of obstaclesIn(store, who, STORE_DEPTH)) add(withOwner(obstacle, store, who));
   return [...found.values()];
+}
+
+const BRING_MODULE =
+  'install the module there (in a container: add it to the image, or mount it), or correct `module`';
+
+/** Only a directory of tokens is given away: whatever lies above it is others' too. */
+function withOwner(obstacle: Obstacle, { path, isTokens }: Store, { uid, gid }: ChildUser): Obstacle {
+  if (isTokens !== true || obstacle.is !== 'closed' || !`${obstacle.path}/`.startsWith(`${path}/`))
+    return obstacle;
+  const commands = `\`chown -R ${uid}:${gid} ${path}\` and \`chmod -R u+rwX ${path}\``;
+  return { ...obstacle, remedy: `if no other user has tokens there, run ${commands}` };
 }
 
 /** SoftHSM: a directory of tokens, each a directory of objects. */

@@ -64,7 +64,10 @@ export class TokenStatus {
     if (phase.kind === 'blocked') return phase.advice;
     if (phase.kind === 'down' || phase.kind === 'starting') {
       const cause = phase.kind === 'down' ? phase.cause : this.#lastCause;
-      const obstacles = this.#obstacles.map(({ says }) => says);
+      const obstacles = [
+        ...this.#obstacles.map(({ says }) => says),
+        ...new Set(this.#obstacles.flatMap(({ remedy }) => remedy ?? [])),
+      ];
       if (failures > 1) {
         const last = cause === undefined ? '' : `, the last time: ${cause}`;
         // What is closed is the whole reason; what is missing may be one of several.
