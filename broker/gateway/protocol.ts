@@ -18,9 +18,10 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | RequestWithMetadata | ← gateway | request | the same, with u16be length · credential · u16be length · proof before the protobuf bytes |
  * | Attested        | broker →  | connection | ASCII SPIFFE ID: a connection with a self-signed certificate counts under it from now on |
  * | Cancel          | ← gateway | request    | – |
- * | Reply           | broker →  | request    | protobuf bytes |
+ * | Reply           | broker →  | request    | protobuf bytes; for a health check, followed by why it is not serving, in printable ASCII |
  * | Failure         | broker →  | request    | u8 gRPC code · i32be milliseconds until a retry, or -1 · u16be message length · message · google.rpc.Status bytes |
  * | Refused         | ← gateway | count      | UTF-8 reason: so many handshakes were refused since the last such frame |
+ * | Shed            | ← gateway | count      | u8 method · ASCII reason: so many calls were refused by the gateway itself since the last such frame |
  * | Certificates    | broker →  | renewal    | JSON `TlsMaterial`: for new connections |
  * | Accept          | broker →  | 0          | –: a gateway that was started `isWaiting` accepts connections from now on |
  * | Limits          | broker →  | renewal    | JSON `GatewayLimits`: for new connections and calls; answered by `Renewed` |
@@ -82,6 +83,7 @@ export const EdgeFrame = {
   LogFile: 31,
   Health: 32,
   Metrics: 33,
+  Shed: 35,
 } as const;
 
 /** How a gateway gets its connections. */
@@ -200,6 +202,10 @@ export function logFileHeaders(
 /** What the publication gateway answers with: counted by these. */
 export const ANSWERS = ['200', '304', '400', '404', '405', '421', '503'] as const;
 export type Answer = (typeof ANSWERS)[number];
+
+/** Why a gateway refuses a call without the broker. */
+export const SHED_REASONS = ['BUSY', 'REQUEST_INVALID', 'DEADLINE_EXCEEDED'] as const;
+export type ShedReason = (typeof SHED_REASONS)[number];
 
 /** What precedes the message in a Failure. */
 export const FAILURE_HEADER_BYTES = 7;

@@ -361,6 +361,7 @@ export async function openCore(
     policy,
     metrics,
     notServing: parts.notServing,
+    requests: parts.requests,
     warnings: () => report.warnings(),
     files: parts.files,
     configuration,

@@ -14,6 +14,7 @@ import { IdentityError } from '../identity/identity.ts';
 import type { TlsChange, TlsInForce } from '../in-force/tls-in-force.ts';
 import { TrustedConnections } from '../in-force/trusted-connections.ts';
 import type { Log } from '../telemetry/log.ts';
+import type { RequestCounter } from '../telemetry/request-counter.ts';
 import type { PagesAndCourier, PagesWiring } from './pages-and-courier.ts';
 import type { Sockets } from './process/sockets.ts';
 import { within } from './process/within.ts';
@@ -32,6 +33,8 @@ export interface Listenable {
   readonly router: (connections: ConnectionControl) => Router;
   readonly refused: (reason: Refusal, count: number) => void;
   readonly refusedPeer: (peer: RefusedPeer) => void;
+  /** For those that a gateway refuses by itself; the router counts all others. */
+  readonly requests: Pick<RequestCounter, 'count'>;
   /** What people outside see of approvals. */
   readonly pagesAndCourier: PagesAndCourier;
   readonly pages: () => PagesWiring | undefined;
@@ -187,6 +190,8 @@ async function startGroup(
     onRequest: (request, reply) => router.handle(request, reply),
     onCancel: (reply) => router.cancel(reply),
     onRefused: refused,
+    onShed: ({ service, name }, reason, count) =>
+      void answering.promise.then(({ core }) => core.requests.count(`${service}.${name}`, reason, count)),
     onRefusedPeer: (peer) => void answering.promise.then(({ core }) => core.refusedPeer(peer)),
     onPage: pages && ((call) => answering.promise.then(({ desk }) => desk!.onPage(call))),
     onPagesGone: () => void answering.promise.then(({ desk }) => desk?.onPagesGone()),

@@ -94,7 +94,7 @@ export function routerOf(
     ]),
     audit,
     prove: new Proofs(() => parts.tls.brokerId).prove,
-    serving: () => ({ keyUse: parts.notServing().length === 0 }),
+    notServing: parts.notServing,
     onEnd: ({ service, name }, reason, milliseconds) => {
       parts.requests.count(`${service}.${name}`, reason ?? 'OK');
       metrics.took(`${service}.${name}`, milliseconds);

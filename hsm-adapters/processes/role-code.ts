@@ -17,6 +17,7 @@ export interface RoleCode {
 
 export const GATEWAY_CODE: RoleCode = {
   own: [
+    'broker/gateway/child/answering',
     'broker/gateway/child/arrivals',
     'broker/gateway/child/auditor-tiles',
     'broker/gateway/child/calls',

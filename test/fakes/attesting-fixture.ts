@@ -104,7 +104,7 @@ export class AttestingFixture extends KeyUseFixture {
       onAuthenticated: (connection, spiffeId) => this.told.push(`${connection} is ${spiffeId}`),
       onOverQuota: (connection) => this.told.push(`close ${connection}`),
       onInternalError: (_method, error) => this.told.push(String(error)),
-      serving: () => ({ keyUse: true }),
+      notServing: () => [],
     });
     for (const [connection, connected] of this.#connections.entries())
       this.#router.opened(connection, connected);

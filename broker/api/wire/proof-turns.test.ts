@@ -14,7 +14,7 @@ it("A4: a thousand proofs of one workload are not verified before another's one,
     audit: new FakeLog(),
     onOverQuota: () => undefined,
     onInternalError: () => undefined,
-    serving: () => ({ keyUse: true }),
+    notServing: () => [],
     prove: (caller, _key, { proof }) => {
       verified.push(proof);
       return caller;

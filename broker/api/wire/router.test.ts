@@ -71,7 +71,8 @@ beforeEach(() => {
     audit: log,
     onOverQuota: (connection) => closed.push(connection),
     onInternalError: (method, error) => internal.push([method, error]),
-    serving: () => ({ keyUse: isServing }),
+    notServing: () =>
+      isServing ? [] : ['the log cannot be written: /var/lib/x', 'sink ü is behind; 3 wait'],
     onEnd: ({ name }, reason) => ended.push([name, reason]),
   });
   router.opened(CONNECTION, callerOf());
@@ -93,9 +94,10 @@ describe('a probe', () => {
   };
   const told = (status: number) => [
     {
-      ok: Buffer.from(
-        codec<object, object>('grpc.health.v1.HealthCheckResponse').encode({ status }),
-      ).toString(),
+      ok:
+        Buffer.from(
+          codec<object, object>('grpc.health.v1.HealthCheckResponse').encode({ status }),
+        ).toString() + (status === 1 ? '' : 'the log cannot be written; sink ? is behind'),
     },
   ];
 
@@ -265,6 +267,7 @@ describe('bytes of requests that wait', () => {
     const over = ask('Sign', megabytes(1));
     await over.arrived;
     expect(over.sent).toMatchObject([{ code: 8, reason: 'BUSY', metadata: { performed: 'no' } }]);
+    expect(ended).toEqual([[expect.any(String), 'BUSY']]);
     const quiet = ask('Sign', megabytes(16), 8);
     release();
     await Promise.all([...waiting, quiet].map(({ arrived }) => arrived));

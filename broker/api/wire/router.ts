@@ -16,7 +16,7 @@ import {
   type IncomingRequest,
   type KeyUseHandlers,
 } from './handler.ts';
-import { checkHealth, type Serving } from './health.ts';
+import { checkHealth } from './health.ts';
 import { Unreadable } from './messages.ts';
 import { failureOf, recordRefusal } from './refusal-entry.ts';
 import { encodeStatus, NO_SUCH_SERVICE, wireStatus } from './status.ts';
@@ -39,7 +39,7 @@ interface RouterOptions extends Authenticating {
   /** The connection is to be closed: its workload floods the log with refusals, or it goes on calling after its last credential. */
   readonly onOverQuota: (connection: number) => void;
   readonly onInternalError: (method: string, error: unknown) => void;
-  readonly serving: () => Serving;
+  readonly notServing: () => readonly string[];
   /**
    * Hears how every request ended, every message of a stream on its own, probes excepted.
    * `reason`: what the caller was told; undefined when it was served.
@@ -198,6 +198,7 @@ export class Router {
     const size = bytesOf(request);
     if (!this.#take(id, size, method)) {
       refuse(reply, new Failure('BUSY', 'too many bytes of requests are waiting: slow down and try again'));
+      if (method.service !== 'Health') this.#options.onEnd?.(method, 'BUSY', 0);
       return;
     }
     const begun = performance.now();
@@ -378,7 +379,7 @@ export class Router {
 
   #health(payload: Uint8Array, reply: Reply): void {
     try {
-      const bytes = checkHealth(this.#options.serving(), payload);
+      const bytes = checkHealth(this.#options.notServing(), payload);
       if (bytes === undefined)
         reply.fail(NO_SUCH_SERVICE.code, NO_SUCH_SERVICE.message, encodeStatus(NO_SUCH_SERVICE));
       else reply.ok(bytes);

@@ -127,6 +127,16 @@ function unary(name: 'Sign' | 'WatchKeys' = 'Sign'): FakeCall {
 const requests = () => sent.filter(({ type }) => type === EdgeFrame.Request);
 const cancels = () => sent.filter(({ type }) => type === EdgeFrame.Cancel).map(({ id }) => id);
 
+it('calls that are refused here are told to the broker as one count', () => {
+  for (let i = 0; i < MOST + 3; i++) begin('Sign');
+  calls.sweep(performance.now());
+  calls.sweep(performance.now());
+  const { number } = methods.get('/lastmile.v1.KeyUse/Sign')!;
+  expect(sent.filter(({ type }) => type === EdgeFrame.Shed)).toEqual([
+    { type: EdgeFrame.Shed, id: 3, payload: Buffer.concat([Buffer.of(number), Buffer.from('BUSY')]) },
+  ]);
+});
+
 describe('a request', () => {
   it('is the connection, the method, the time left and the bytes', () => {
     unary();

@@ -17,6 +17,7 @@ import {
   MAX_METADATA_BYTES,
   REQUEST_HEADER_BYTES,
 } from '../protocol.ts';
+import { Answering, ShedCalls } from './answering.ts';
 import type { Arrivals } from './arrivals.ts';
 import type { Listener } from './listener.ts';
 import { type CallFailure, DEADLINE, DRAINING, failure, pushBack, TOO_LARGE } from './local-failures.ts';
@@ -76,6 +77,7 @@ export class Calls implements Desk {
   readonly #channel: Pick<FrameChannel, 'send' | 'pendingBytes'>;
   readonly #listener: Pick<Listener, 'find'>;
   readonly #arrivals: Pick<Arrivals, 'take' | 'leave'>;
+  readonly #shed: ShedCalls;
   readonly #waiting = new Map<number, Waiting>();
   readonly #open = new Set<OpenCall>();
   readonly #header = Buffer.alloc(REQUEST_HEADER_BYTES);
@@ -94,6 +96,7 @@ export class Calls implements Desk {
   ) {
     this.configuration = configuration;
     this.#channel = channel;
+    this.#shed = new ShedCalls(channel);
     this.#listener = listener;
     this.#arrivals = arrivals;
   }
@@ -210,6 +213,7 @@ export class Calls implements Desk {
 
   /** To be called about twice a second. */
   sweep(now: number): void {
+    this.#shed.flush();
     for (const [id, { call, deadline }] of this.#waiting) {
       if (now - deadline < DEADLINE_GRACE_MS) continue;
       this.cancel(id);
@@ -246,9 +250,10 @@ export class Calls implements Desk {
     if (client !== '') this.#channel.send(EdgeFrame.Client, connection.number, Buffer.from(client));
     connection.hasSpoken = true;
     const context = { connection, method, arrival, callDeadline: Number(call.getDeadline()) };
-    if (!method.streaming) call.start(new UnaryCall(this, call, context));
+    const answering = new Answering(call, method, this.#shed);
+    if (!method.streaming) call.start(new UnaryCall(this, answering, context));
     else if (this.#draining) call.sendStatus(DRAINING);
-    else call.start(new StreamCall(this, call, context));
+    else call.start(new StreamCall(this, answering, context));
   }
 }
 

@@ -3,6 +3,7 @@
 import { Metadata, status } from '@grpc/grpc-js';
 import protobuf from 'protobufjs/minimal.js';
 import { retryAfterMs } from '../../proto/retry-advice.ts';
+import type { ShedReason } from '../protocol.ts';
 
 /**
  * The few refusals that a gateway makes by itself, because the request cannot or may not travel to the broker.
@@ -12,19 +13,21 @@ export interface CallFailure {
   readonly code: status;
   readonly details: string;
   readonly metadata: Metadata;
+  /** What the call is counted as. Undefined where the broker may have had it, and counts it itself. */
+  readonly shedAs?: ShedReason | undefined;
 }
 
 /** Nothing of a request that is refused here was performed, unless the broker had it. */
 function local(
   code: status,
-  reason: string,
+  reason: ShedReason,
   message: string,
   performed: 'no' | 'unknown' = 'no',
 ): CallFailure {
   const afterMs = retryAfterMs({ reason, performed, metadata: {} });
   const made = failure(code, message, encodeStatus(code, message, reason, performed, afterMs));
   if (afterMs !== undefined) pushBack(made, afterMs);
-  return made;
+  return { ...made, shedAs: performed === 'no' ? reason : undefined };
 }
 
 /**

@@ -1,9 +1,10 @@
 /** The calls that are open in a gateway: the bytes, messages and time that each may take, and how each of them ends. */
 
-import { Metadata, type ServerInterceptingCallInterface, status } from '@grpc/grpc-js';
+import { Metadata, status } from '@grpc/grpc-js';
 import { MAX_FRAME_BYTES } from '../../../hsm-adapters/processes/frame-channel.ts';
 import type { Method } from '../../proto/methods.ts';
 import { type GatewayConfiguration, MAX_METADATA_BYTES, REQUEST_HEADER_BYTES } from '../protocol.ts';
+import type { Transport } from './answering.ts';
 import { type Arrival, Lengths } from './arrivals.ts';
 import type { Connection } from './listener.ts';
 import {
@@ -118,7 +119,7 @@ function deadlineOf({ callDeadline }: CallContext, maxDeadlineMs: number): numbe
 }
 
 /** What carries a unary call: gRPC, or plain HTTP for the files of the log. */
-type UnaryTransport = Pick<ServerInterceptingCallInterface, 'startRead' | 'sendMessage' | 'sendStatus'>;
+type UnaryTransport = Omit<Transport, 'sendMetadata'>;
 
 /** One request, one answer. */
 export class UnaryCall implements OpenCall {
@@ -236,7 +237,7 @@ export class UnaryCall implements OpenCall {
 /** Many requests, each with its answer, in any order; at most so many at a time. */
 export class StreamCall implements OpenCall {
   readonly #desk: Desk;
-  readonly #call: ServerInterceptingCallInterface;
+  readonly #call: Transport;
   readonly #context: CallContext;
   readonly #holding: Holding;
   readonly #inFlight = new Set<number>();
@@ -252,7 +253,7 @@ export class StreamCall implements OpenCall {
   #draining = false;
   #ended = false;
 
-  constructor(desk: Desk, call: ServerInterceptingCallInterface, context: CallContext) {
+  constructor(desk: Desk, call: Transport, context: CallContext) {
     this.#desk = desk;
     this.#call = call;
     this.#context = context;

@@ -17,6 +17,7 @@ import {
   REFUSALS,
   REQUEST_HEADER_BYTES,
   type RefusedPeer,
+  SHED_REASONS,
   type TlsMaterial,
 } from '../protocol.ts';
 import type { GatewayOptions, Peer, Responder } from './gateway-supervisor.ts';
@@ -182,6 +183,9 @@ export class GatewayProcess {
       case EdgeFrame.RefusedPeer:
         this.#options.onRefusedPeer(readRefusedPeer(payload));
         return;
+      case EdgeFrame.Shed:
+        this.#shed(id, payload);
+        return;
       case EdgeFrame.Draining:
         if (this.#onDraining === undefined) throw new ProtocolError('drains without having been told to');
         this.#onDraining();
@@ -193,6 +197,14 @@ export class GatewayProcess {
       default:
         throw new ProtocolError(`frame of unknown type ${type}`);
     }
+  }
+
+  #shed(count: number, payload: Buffer): void {
+    const method = methodByNumber(payload.readUInt8(0));
+    const reason = SHED_REASONS.find((known) => known === payload.toString('latin1', 1));
+    if (method === undefined || !this.#admits(method) || reason === undefined)
+      throw new ProtocolError('counts refusals of a method or for a reason that there is not');
+    this.#options.onShed?.(method, reason, count);
   }
 
   #cancelled(id: number): void {

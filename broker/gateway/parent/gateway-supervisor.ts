@@ -2,6 +2,7 @@
 
 import type { ChildUser, RestartPolicy } from '../../../hsm-adapters/processes/child-process.ts';
 import type { ListenAddress } from '../../config/values.ts';
+import type { Method } from '../../proto/methods.ts';
 import type { PageAnswer, PageCall } from '../../proto/page-calls.ts';
 import type { Log } from '../../telemetry/log.ts';
 import type {
@@ -10,6 +11,7 @@ import type {
   GatewayLimits,
   Refusal,
   RefusedPeer,
+  ShedReason,
   TlsMaterial,
 } from '../protocol.ts';
 import { GatewayProcess, type Shared } from './gateway-process.ts';
@@ -49,6 +51,8 @@ export interface GatewayEvents {
   onRefused(reason: Refusal, count: number): void;
   /** One of those, while there are few. Text of strangers, bounded. */
   onRefusedPeer(peer: RefusedPeer): void;
+  /** So many calls were refused by the gateway itself since the last call. */
+  onShed?: ((method: Method, reason: ShedReason, count: number) => void) | undefined;
   /** Something that the approvers' pages ask for. Absent where there are no pages. */
   onPage?: ((call: PageCall) => Promise<PageAnswer>) | undefined;
   /** The process that served the pages is gone: what it knew of sign-ins may be known to others. */

@@ -1,4 +1,5 @@
-import type { Client } from '@grpc/grpc-js';
+import { once } from 'node:events';
+import type { Client, StatusObject } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { codec } from '../../../broker/proto/codec.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
@@ -42,6 +43,20 @@ afterAll(async () => {
 async function check(client: Client, service: string): Promise<string> {
   const answer = await rawCall(client, '/grpc.health.v1.Health/Check', request.encode({ service }));
   return answer.code === 0 ? `${response.decode(answer.ok!).status}` : `code ${answer.code}`;
+}
+
+/** The trailer of a check of the whole broker. */
+async function reasons(client: Client): Promise<unknown> {
+  const asIs = (bytes: Buffer): Buffer => bytes;
+  const call = client.makeUnaryRequest(
+    '/grpc.health.v1.Health/Check',
+    asIs,
+    asIs,
+    Buffer.alloc(0),
+    () => undefined,
+  );
+  const [{ metadata }] = (await once(call, 'status')) as [StatusObject];
+  return metadata.get('lastmile-not-serving');
 }
 
 describe('grpc.health.v1', () => {
@@ -88,6 +103,7 @@ describe('grpc.health.v1', () => {
       expect(await check(onWorkloads, '')).toBe(`${NOT_SERVING}`);
       expect(await check(onWorkloads, 'lastmile.v1.KeyUse')).toBe(`${NOT_SERVING}`);
       expect(await check(onControl, 'lastmile.v1.Admin')).toBe(`${SERVING}`);
+      expect(await reasons(onWorkloads)).toEqual(['no token serves']);
       // N8: `status` says the same, and why.
       expect(await status(client)).toMatchObject({
         state: 'not-serving',
@@ -96,6 +112,7 @@ describe('grpc.health.v1', () => {
       for (const { name } of tokens) await client.admin('UndrainToken', { token: name, reason: 'test' });
       await untilStatus(client, (now) => now.tokens.every(({ state }) => state === 'ready'));
       expect(await check(onControl, '')).toBe(`${SERVING}`);
+      expect(await reasons(onControl)).toEqual([]);
     } finally {
       client.close();
     }

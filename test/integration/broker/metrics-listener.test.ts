@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { upgrade } from '../../fakes/builds.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
+import { operator, rawCall, rawClient, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
 import { probe, scrapeValue } from '../../fakes/scraper.ts';
 
@@ -47,6 +47,14 @@ it('is ready and has metrics once the broker says that it serves, in a process w
   const { pid } = await gatewayProcess();
   const uid = process.getuid!() || 64_007;
   expect(readFileSync(`/proc/${pid}/status`, 'utf8')).toContain(`Uid:\t${uid}\t${uid}\t${uid}`);
+});
+
+it('counts a call that its gateway has refused, of which the broker saw nothing', async () => {
+  const raw = rawClient(instance, 'payments', 'target');
+  onTestFinished(() => raw.close());
+  const tooLarge = await rawCall(raw, '/lastmile.v1.KeyUse/Sign', Buffer.alloc(2_500_000), 30_000);
+  expect(tooLarge.details).toContain('larger than 1 MiB');
+  await soon(() => scrapeValue(instance, SIGNED.replace('OK', 'REQUEST_INVALID'))).toBe(1);
 });
 
 it('is alive and not ready while no token serves, for the reason that `status` gives', async () => {

@@ -162,6 +162,7 @@ describe('a gateway that was taken over is ended', () => {
       'frame(4, 1, peer); frame(7, 1, request(1, 1).subarray(0, 8));',
       /header/,
     ],
+    ['when it makes up the label of a metric', 'workload', "frame(35, 1, '\\x01mine');", /counts refusals/],
     ['when it counts refusals that there are not', 'workload', "frame(11, 1, 'because');", /reason/],
     ['when it sends what only the broker sends', 'workload', "frame(9, 1, 'x');", /unknown type/],
     ['when it says twice that it listens', 'workload', LISTENING, /listens/],
