@@ -120,9 +120,10 @@ export function checkImportedNext(
   options: KeyOptions,
   modulusBits: number,
 ): NewKeyRequest {
-  const { id, name, algorithms, verify, rawSigning } = replaceable(catalog, options.key);
+  const { id, name, algorithms, verify, rawSigning, decryptOnly } = replaceable(catalog, options.key);
   const settings = settingsFrom({ ...options, verify: options.verify || verify, rawSigning }, modulusBits);
-  if (settings.spec.type === 'aes')
+  // A key that only decrypts, as after a restore, loses nothing by it.
+  if (settings.spec.type === 'aes' && !decryptOnly)
     throw invalid(
       'how often an AES key was used elsewhere is unknown: it would decrypt, and encrypt nothing',
     );
