@@ -1,16 +1,20 @@
 /** Opens the log of an instance whose broker does not run, to give it a past. The next broker signs what was added. */
 
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 import type { AuditLogOptions } from '../../broker/audit/options.ts';
 import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
+import { systemClock } from '../../broker/audit/write/clock.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';
 import { loadConfig } from '../../broker/config/config.ts';
 import { KeyCatalog } from '../../broker/keys/key-catalog.ts';
 import { verifierKeysIn } from '../../broker/start/signed-log.ts';
 import { StateStore } from '../../broker/state/database.ts';
 import { KeyRows } from '../../broker/state/key-rows.ts';
+import { LogRows } from '../../broker/state/log-rows.ts';
 import { asPort } from '../../broker/state/port.ts';
+import { DAY_MS, signatureDraft } from './aged-log.ts';
 
 export async function openLogOf(directory: string, more: Partial<AuditLogOptions> = {}): Promise<Sequencer> {
   const config = loadConfig(join(directory, 'lastmile.yaml'));
@@ -25,4 +29,24 @@ export async function openLogOf(directory: string, more: Partial<AuditLogOptions
     limits: { giveUpMs: 120_000 },
     ...more,
   });
+}
+
+/** Writes what `init` has logged once more, a month ago, and 600 uses after it. `entry.json` gets entry 300. */
+export async function backdate(directory: string): Promise<void> {
+  const config = loadConfig(join(directory, 'lastmile.yaml'));
+  const drafts: EntryDraft[] = [];
+  const original = await openLogOf(directory);
+  for await (const { entry } of original.reader.read(1)) if (entry.kind !== 'log') drafts.push(entry);
+  await original.close();
+  for (const path of [config.audit.directory, join(config.state, 'audit-index.db')])
+    rmSync(path, { recursive: true });
+  const store = new StateStore(join(config.state, 'state.db'));
+  new LogRows(store).forgetSignedTree(config.audit.origin);
+  new LogRows(store).rewindProgress(0);
+  store.close();
+  drafts.push(...Array.from({ length: 600 }, (_, i) => signatureDraft('old', String(i))));
+  const log = await openLogOf(directory, { clock: { ...systemClock, now: () => Date.now() - 30 * DAY_MS } });
+  await Promise.all(drafts.map((draft) => log.append(draft)));
+  writeFileSync(join(directory, 'entry.json'), (await log.reader.getEntry(300))!);
+  await log.close();
 }

@@ -3,15 +3,10 @@
 import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { EntryDraft } from '../../../broker/audit/entry/entry.ts';
-import { systemClock } from '../../../broker/audit/write/clock.ts';
 import { type LastmileConfig, loadConfig } from '../../../broker/config/config.ts';
-import { StateStore } from '../../../broker/state/database.ts';
-import { LogRows } from '../../../broker/state/log-rows.ts';
-import { DAY_MS, signatureDraft } from '../../fakes/aged-log.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { openLogOf } from '../../fakes/instance-log.ts';
+import { backdate } from '../../fakes/instance-log.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
 const PATIENT = { timeout: 30_000 };
@@ -28,26 +23,6 @@ const says = (text: string, code = 0) => ({
   [code === 0 ? 'out' : 'err']: expect.stringContaining(text),
 });
 
-/** Writes what `init` has logged once more, a month ago, and 600 uses after it. */
-async function backdate(directory: string): Promise<void> {
-  config = loadConfig(join(directory, 'lastmile.yaml'));
-  const drafts: EntryDraft[] = [];
-  const original = await openLogOf(directory);
-  for await (const { entry } of original.reader.read(1)) if (entry.kind !== 'log') drafts.push(entry);
-  await original.close();
-  for (const path of [config.audit.directory, join(config.state, 'audit-index.db')])
-    rmSync(path, { recursive: true });
-  const store = new StateStore(join(config.state, 'state.db'));
-  new LogRows(store).forgetSignedTree(config.audit.origin);
-  new LogRows(store).rewindProgress(0);
-  store.close();
-  drafts.push(...Array.from({ length: 600 }, (_, i) => signatureDraft('old', String(i))));
-  const log = await openLogOf(directory, { clock: { ...systemClock, now: () => Date.now() - 30 * DAY_MS } });
-  await Promise.all(drafts.map((draft) => log.append(draft)));
-  writeFileSync(join(directory, 'entry.json'), (await log.reader.getEntry(300))!);
-  await log.close();
-}
-
 async function retain(keep: string): Promise<void> {
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'retention'], { keep, archive: 'archive' }));
   expect(await lastmile('config reload')).toMatchObject({ code: 0 });
@@ -55,6 +30,7 @@ async function retain(keep: string): Promise<void> {
 
 beforeAll(async () => {
   instance = await startInstance({ prepare: backdate });
+  config = loadConfig(at('lastmile.yaml'));
 });
 afterAll(() => instance?.stop());
 
