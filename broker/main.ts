@@ -58,6 +58,14 @@ const context: CliContext = {
     const { acceptLog } = await import('./start/accept-log.ts');
     return explained(() => acceptLog(configPath, reason));
   },
+  backups: async () => {
+    const { create, verify, restore } = (await import('./start/backup/backups.ts')).BACKUPS;
+    return {
+      create: (options) => explained(() => create(options)),
+      verify: (directory, keys) => explained(() => verify(directory, keys)),
+      restore: (options) => explained(() => restore(options)),
+    };
+  },
   demo: async (options) => {
     const { demonstrate } = await import('./start/demo/demo.ts');
     await explained(() => demonstrate(options, process.stdout));

@@ -6,7 +6,12 @@ import { type AskedLog, serveQuestions } from './control/audit/question-service.
 import { serveReconciliation } from './control/audit/reconciliation-service.ts';
 import { type ReviewServices, serveReviews } from './control/audit/review-service.ts';
 import { type AuditServices, serveAudit } from './control/audit-service.ts';
-import { type BrokerControl, serveBroker } from './control/broker-service.ts';
+import {
+  type BrokerControl,
+  type StateSnapshots,
+  serveBroker,
+  serveSnapshots,
+} from './control/broker-service.ts';
 import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
 import { type OperatorConfiguration, serveConfiguration } from './control/config-service.ts';
@@ -47,6 +52,7 @@ export interface OperatorServices
   readonly policies: () => PolicyVersions;
   readonly configuration: () => OperatorConfiguration;
   readonly clock: OperatorClock;
+  readonly snapshots?: StateSnapshots | undefined;
   readonly reconciler?: Reconciler | undefined;
   /** Absent where no service runs, as in `lastmile init`. */
   readonly control?: BrokerControl | undefined;
@@ -83,6 +89,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveConfiguration(methods, services.configuration);
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);
+  if (services.snapshots !== undefined) serveSnapshots(methods, services.snapshots);
   serveQuestions(methods, services.reader);
   serveExport(methods, services);
   serveAudit(methods, services);

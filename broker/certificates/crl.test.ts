@@ -6,6 +6,7 @@ import { formatEntry, parseEntry } from '../audit/entry/entry-format.ts';
 import { profileFindingsOf } from '../policy-in-force/profile-check.ts';
 import { CertificateReplay } from '../replay/certificates.ts';
 import { Differences } from '../replay/differences.ts';
+import { RestoreRows } from '../state/backup/restore-rows.ts';
 import { CertificateRows } from '../state/certificates/certificate-rows.ts';
 import { CrlRows } from '../state/certificates/crl-rows.ts';
 import { StateStore } from '../state/database.ts';
@@ -223,6 +224,17 @@ describe('an issuer', () => {
     });
     expect(await failureOf(ca.issue())).toMatchObject({ reason: 'BUSY', performed: 'yes' });
     expect(await ca.verdict(await ca.issue())).toBe('good');
+  });
+
+  it('after a restore is signed anew at once, with a number above any of the old log', async () => {
+    await revokeLeaf();
+    const restores = new RestoreRows(ca.store);
+    const numberFloor = Date.now() * 1000;
+    restores.leaveLog();
+    restores.put({ origin: 'new', predecessor: 'old', at: '', numberFloor, sums: '' });
+    await ca.restart(ca.store);
+    await ca.pass(0);
+    expect([await ca.verdict(leaf), number() > numberFloor]).toEqual(['revoked', true]);
   });
 
   it('A2: with an older state loses no certificate and no revocation, and serves no older CRL', async () => {

@@ -23,6 +23,8 @@ export interface CrlOptions {
   readonly crlStore: CrlStore;
   readonly signing: Pick<OwnSigning, 'objection' | 'sign'>;
   readonly audit: { readonly size: number };
+  /** Added to the size of a log that follows another, whose CRLs verifiers have seen. */
+  readonly numberFloor?: number;
   /** Milliseconds of the Unix epoch, and how far that may be wrong. */
   readonly clock: { now(): number; doubtMs(): number };
   readonly log: Log;
@@ -107,7 +109,7 @@ export class Crl {
   }
 
   async #sign({ issuer, version, profile }: IssuerKey, covers: number, validityMs: number): Promise<void> {
-    const { store, crlStore, signing, audit, clock } = this.#options;
+    const { store, crlStore, signing, audit, clock, numberFloor = 0 } = this.#options;
     const [{ crlEntries, tbsCrl }, { signed }] = await Promise.all([
       import('./tbs-crl.ts'),
       import('../typed/der.ts'),
@@ -126,7 +128,7 @@ export class Crl {
       after = rows[PAGE - 1]?.change as number | undefined;
     }
     // Each CRL has an entry before it is served: the size of the log grows from one to the next, whatever the state has lost.
-    const number = Math.max(audit.size, this.#number + 1);
+    const number = Math.max(numberFloor + audit.size, this.#number + 1);
     const jose = version.algorithms[0]!;
     const message = tbsCrl({ issuer, jose, number, thisUpdate, nextUpdate, entries: Buffer.concat(pages) });
     const detail = { path: this.owner.path, profile: profile.id, number, revoked, nextUpdate };

@@ -166,6 +166,9 @@ describe('help', async () => {
       'serve',
       'upgrade',
       'drain',
+      'backup create',
+      'backup verify',
+      'restore',
       'demo',
       'doctor',
     ]);
@@ -238,6 +241,8 @@ describe('help', async () => {
         serve [options]                         run the broker
         upgrade [options]                       replace the running broker, or roll that back
         drain [options]                         take the broker out of service, and end it
+        backup                                  copy state and log, or verify such a copy
+        restore [options] <backup>              go on from a backup
         demo [options]                          see it work
         doctor [options]                        find out what a PKCS#11 module can do
 

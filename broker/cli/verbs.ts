@@ -56,6 +56,8 @@ export const VERBS: readonly Verbs[] = [
   broker('client', async () => (await import('./local/client.ts')).addClientVerbs),
   broker('serve', async () => (await import('./local/serve.ts')).addServe),
   broker('upgrade drain', async () => (await import('./local/upgrade.ts')).addUpgrade),
+  broker('backup', async () => (await import('./backup/backup.ts')).addBackup),
+  broker('restore', async () => (await import('./backup/restore.ts')).addRestore),
   broker('demo', async () => (await import('./local/demo.ts')).addDemo),
   broker('doctor', async () => (await import('./local/doctor.ts')).addDoctor),
 ];

@@ -102,7 +102,7 @@ export async function openConsumption(options: {
 
   const check = await checkGuards(guards, {
     size: audit.size,
-    read: (fromLeaf) => guarded(audit, fromLeaf, onGap),
+    read: (fromLeaf) => guardedIn(audit.reader.read(fromLeaf, onGap)),
   });
   if (check.firstMissing !== undefined)
     differences.add('guard', 'of rules', check.firstMissing, check.missing);
@@ -242,12 +242,11 @@ function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUs
   return { leafIndex, timeMs, charges, request: { subject, id: request, digest, rule, isLasting } };
 }
 
-async function* guarded(
-  audit: CountedLog,
-  fromLeaf: number,
-  onGap: (end: number) => void,
+/** Those of the entries that tell of guarded values. @throws Error */
+export async function* guardedIn(
+  entries: AsyncIterable<{ readonly leafIndex: number; readonly entry: Entry }>,
 ): AsyncGenerator<GuardedEntry> {
-  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, onGap)) {
+  for await (const { leafIndex, entry } of entries) {
     if (entry.kind === 'log' && entry.operation === 'guards.snapshot') {
       for (const { key, ...head } of decodeSnapshot(entry.detail?.['heads']))
         yield { leafIndex, time: entry.time, key, guards: [head] };

@@ -1,6 +1,7 @@
 /** Tells SQLite files of ours from those that something else has made. */
 
 import { closeSync, openSync, readSync, renameSync, rmSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import type { DatabaseSync } from 'node:sqlite';
 
 /** What an SQLite file of ours is known by: its place alone makes it nobody's to change, drop tables in, or remove. */
@@ -42,7 +43,7 @@ export function claimDatabase(db: DatabaseSync, file: string, own: OwnDatabase):
  * whose it is gets another name beside.
  */
 export function clearDamaged(file: string, own: OwnDatabase): void {
-  if (headerId(file) === own.applicationId) {
+  if (headerOf(file)?.applicationId === own.applicationId) {
     for (const suffix of ['', '-wal', '-shm']) rmSync(file + suffix, { force: true });
     return;
   }
@@ -61,7 +62,13 @@ const MAGIC = 'SQLite format 3\0';
 /** Of `application_id` in the header of a database (sqlite.org/fileformat2.html, section 1.3), big-endian. */
 const ID_OFFSET = 68;
 
-function headerId(file: string): number | undefined {
+/** Of `user_version`, likewise. */
+const VERSION_OFFSET = 60;
+
+/** Undefined: it is no database. Not for one that this process has open: closing the file would end its locks. */
+export function headerOf(
+  file: string,
+): { readonly applicationId: number; readonly userVersion: number } | undefined {
   const header = Buffer.alloc(100);
   const descriptor = openSync(file, 'r');
   try {
@@ -69,5 +76,15 @@ function headerId(file: string): number | undefined {
   } finally {
     closeSync(descriptor);
   }
-  return header.toString('latin1', 0, MAGIC.length) === MAGIC ? header.readUInt32BE(ID_OFFSET) : undefined;
+  if (header.toString('latin1', 0, MAGIC.length) !== MAGIC) return undefined;
+  return { applicationId: header.readUInt32BE(ID_OFFSET), userVersion: header.readUInt32BE(VERSION_OFFSET) };
+}
+
+/** Gives a database that nobody has open another `application_id`, and changes no other byte. Durable when it resolves. */
+export async function putApplicationId(file: string, applicationId: number): Promise<void> {
+  await using handle = await open(file, 'r+');
+  const bytes = Buffer.alloc(4);
+  bytes.writeUInt32BE(applicationId);
+  await handle.write(bytes, 0, bytes.length, ID_OFFSET);
+  await handle.sync();
 }

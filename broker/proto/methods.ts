@@ -95,6 +95,7 @@ const ADMIN = [
   'RollBackBroker',
   'GetUpgrade',
   'DrainBroker',
+  'SnapshotState',
   'DiffConfiguration',
   'ReloadConfiguration',
   'CheckPolicy',

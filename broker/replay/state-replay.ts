@@ -106,7 +106,8 @@ export async function replayState({ store, audit, differences, labels }: ReplayO
   });
 }
 
-function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): readonly Replayer[] {
+/** @param labels as in `ReplayOptions` */
+export function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): readonly Replayer[] {
   const keys = new KeyRows(store);
   const tokens = new TokenRows(store);
   return [

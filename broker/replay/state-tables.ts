@@ -182,6 +182,16 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     der: held('certificates'),
   },
   limit_budget: { counter: key, subject: key, used: held('budgets') },
+  limit_spent: {
+    counter: harmless('is written with a row of `restore`, without which the broker does not start'),
+  },
+  restore: {
+    origin: harmless('a log that a restore began is refused with a state that lacks its row'),
+    predecessor: harmless('never changes'),
+    at: harmless('never changes'),
+    number_floor: harmless('never changes'),
+    sums: harmless('never change'),
+  },
   guard_history: {
     id: key,
     guard: key,

@@ -17,6 +17,7 @@ import { KeyRows } from '../state/key-rows.ts';
 import { LogRows, SignedTreeMemory } from '../state/log-rows.ts';
 import { PolicyRows } from '../state/policy-rows.ts';
 import { asPort } from '../state/port.ts';
+import { requireWritableLog } from './backup/in-broker/restored.ts';
 import { verifierKeysIn } from './signed-log.ts';
 import { checkLogFormat } from './upgrade/log-format.ts';
 
@@ -59,6 +60,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
   const { origin, directory } = config.audit;
   const store = new StateStore(join(config.state, 'state.db'));
   try {
+    requireWritableLog(config, store);
     await checkLogFormat(directory);
     using _lock = lockDirectory(directory);
     const remembered = new SignedTreeMemory(store, origin).last;

@@ -15,6 +15,7 @@ import type { TlsInForce } from '../in-force/tls-in-force.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { Publication } from '../keys/publication/publication.ts';
 import type { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
+import { RestoreRows } from '../state/backup/restore-rows.ts';
 import { CertificateRows } from '../state/certificates/certificate-rows.ts';
 import { CrlRows } from '../state/certificates/crl-rows.ts';
 import type { StateStore } from '../state/database.ts';
@@ -33,6 +34,8 @@ interface PublicationServiceOptions {
   readonly certificates: Certificates;
   readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
   readonly signedLog: Pick<SignedLog, 'audit' | 'signers'>;
+  /** See `RestoreRow`. */
+  readonly numberFloor: number;
   readonly clock: { now(): number; doubtMs(): number };
   readonly log: Log;
 }
@@ -45,12 +48,13 @@ export interface ServingPublication {
 /** Issued certificates with their CRLs, and the service that publishes them and the keys. `opened` closes both. */
 export function openPublishing(
   opened: AsyncDisposableStack,
-  options: Omit<PublicationServiceOptions, 'certificates'> & {
+  options: Omit<PublicationServiceOptions, 'certificates' | 'numberFloor'> & {
     readonly store: StateStore;
     readonly keyUse: KeyUse;
   },
 ): { readonly certificates: Certificates; readonly publication: PublicationService } {
   const { store, catalog, policy, keyUse, signedLog, clock, log } = options;
+  const numberFloor = new RestoreRows(store).last()?.numberFloor ?? 0;
   const certificates = new Certificates({
     store: asPort(new CertificateRows(store)),
     crlStore: asPort(new CrlRows(store)),
@@ -58,13 +62,14 @@ export function openPublishing(
     profiles: () => policy.current.certificateProfiles,
     signing: keyUse.ownSigning,
     audit: signedLog.audit,
+    numberFloor,
     clock,
     after: (milliseconds, run) => systemClock.after(milliseconds, run),
     log,
   });
   opened.defer(() => certificates.close());
   policy.follow(() => void certificates.refresh(true));
-  const publication = new PublicationService({ ...options, certificates });
+  const publication = new PublicationService({ ...options, certificates, numberFloor });
   opened.defer(() => publication.close());
   return { certificates, publication };
 }
@@ -83,6 +88,7 @@ export class PublicationService {
       policy: () => policy.current,
       signer: () => signedLog.signers.statements(),
       audit: signedLog.audit,
+      numberFloor: options.numberFloor,
       now: () => clock.now(),
       after: (milliseconds, body) => systemClock.after(milliseconds, body),
       log,

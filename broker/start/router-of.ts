@@ -90,6 +90,7 @@ export function routerOf(
         administrators: () => parts.configuration.current.administrators,
         clock: consumption.clock,
         control: parts.control,
+        snapshots: parts.state.snapshots,
       }),
     ]),
     audit,

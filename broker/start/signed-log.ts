@@ -15,6 +15,7 @@ import type { StateStore } from '../state/database.ts';
 import { SignedTreeMemory } from '../state/log-rows.ts';
 import type { Log } from '../telemetry/log.ts';
 import { configureRetention } from './audit/retaining.ts';
+import { requireWritableLog } from './backup/in-broker/restored.ts';
 
 export interface SignedLog {
   readonly audit: Sequencer;
@@ -59,6 +60,7 @@ export async function openSignedLog(options: {
       log('warn', 'the newest signed tree cannot be remembered', { error: String(error) });
     }
   };
+  requireWritableLog(config, store);
   using opening = new DisposableStack();
   opening.use(lockDirectory(config.audit.directory));
   const stateFiles = new FileStorage(config.state);

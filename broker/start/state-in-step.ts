@@ -1,5 +1,6 @@
 /** The state, held against the log when the broker starts, and marked as agreeing with it while it runs. */
 
+import type { StateSnapshots } from '../api/control/broker-service.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { EncryptionCounter } from '../keys/gcm-uses.ts';
@@ -9,11 +10,13 @@ import type { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { Log } from '../telemetry/log.ts';
+import { goOnFromRestore, restoreWarnings } from './backup/in-broker/restored.ts';
+import { stateSnapshots } from './backup/in-broker/snapshots.ts';
 
 const MARK_MS = 1000;
 
 interface StateInStepOptions {
-  readonly config: Pick<LastmileConfig, 'tokens'>;
+  readonly config: Pick<LastmileConfig, 'tokens' | 'state'>;
   readonly store: StateStore;
   readonly audit: Sequencer;
   readonly log: Log;
@@ -21,9 +24,15 @@ interface StateInStepOptions {
   readonly writes: RestrictionWrites;
 }
 
+/** Of the tokens that are configured by label, by name. */
+export function labelsOf({ tokens }: Pick<LastmileConfig, 'tokens'>): ReadonlyMap<string, string> {
+  return new Map(tokens.flatMap(({ name, label }) => (label === undefined ? [] : [[name, label] as const])));
+}
+
 export class StateInStep {
   /** What differed; others that hold rows of theirs against the log add to it. */
   readonly differences = new Differences();
+  readonly snapshots: StateSnapshots;
   readonly #options: StateInStepOptions;
   #mark: StateMark | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -31,6 +40,7 @@ export class StateInStep {
 
   private constructor(options: StateInStepOptions) {
     this.#options = options;
+    this.snapshots = stateSnapshots(options.config.state, options.store, options.audit);
   }
 
   /**
@@ -41,10 +51,8 @@ export class StateInStep {
   static async open(options: StateInStepOptions): Promise<StateInStep> {
     const { config, store, audit } = options;
     const state = new StateInStep(options);
-    const labels = new Map(
-      config.tokens.flatMap(({ name, label }) => (label === undefined ? [] : [[name, label] as const])),
-    );
-    await replayState({ store, audit, differences: state.differences, labels });
+    await goOnFromRestore(store, audit);
+    await replayState({ store, audit, differences: state.differences, labels: labelsOf(config) });
     return state;
   }
 
@@ -71,7 +79,7 @@ export class StateInStep {
   }
 
   warnings(): readonly string[] {
-    return this.differences.warnings();
+    return [...this.differences.warnings(), ...restoreWarnings(this.#options.store)];
   }
 
   /** Before the log is closed. */

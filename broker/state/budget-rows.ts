@@ -49,11 +49,18 @@ export class BudgetRows {
   /** Within a transaction. What keeps it from being taken; undefined: it is. */
   take(claim: BudgetClaim): 'used-up' | 'too-many-subjects' | undefined {
     const { counter, subject, amount, max, maxSubjects } = claim;
+    if (this.#store.sql('SELECT 1 FROM limit_spent WHERE counter = ?').get(counter) !== undefined)
+      return 'used-up';
     const used = this.used(counter, subject);
     if (used === undefined && this.#subjects(counter) >= maxSubjects) return 'too-many-subjects';
     if ((used ?? 0) + amount > max) return 'used-up';
     if (amount > 0) this.#add(claim);
     return undefined;
+  }
+
+  /** For every subject and for good, whatever `max` becomes. */
+  spend(counter: string): void {
+    this.#store.sql('INSERT INTO limit_spent VALUES (?) ON CONFLICT DO NOTHING').run(counter);
   }
 
   giveBack({ counter, subject, amount }: BudgetUse): void {

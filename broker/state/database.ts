@@ -10,7 +10,8 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { backup, type DatabaseSync, type StatementSync } from 'node:sqlite';
 import { withoutArguments } from '../../hsm-adapters/pin-command-name.ts';
-import { ForeignDatabaseError, type OwnDatabase } from '../files/own-database.ts';
+import { commandName } from '../advice/command.ts';
+import { ForeignDatabaseError, headerOf, type OwnDatabase } from '../files/own-database.ts';
 import { openPrivateDatabase } from '../files/private-database.ts';
 import { VERSION } from '../telemetry/version.ts';
 
@@ -255,6 +256,11 @@ const MIGRATIONS: readonly string[] = [
   CREATE INDEX bearer_rebinds ON bearer (pod, at) WHERE number > 0;
   `,
   "ALTER TABLE log_progress ADD COLUMN root_hash TEXT NOT NULL DEFAULT '';",
+  // Logs that a restore from a backup has begun, and the budgets of which nobody knew then how much was used.
+  `CREATE TABLE restore (origin TEXT PRIMARY KEY, predecessor TEXT NOT NULL, at TEXT NOT NULL,
+    number_floor INTEGER NOT NULL, sums TEXT NOT NULL) STRICT;
+  CREATE TABLE limit_spent (counter TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+  `,
 ];
 
 /** `PRAGMA user_version` of a state that this version has opened. */
@@ -276,6 +282,9 @@ const RENAME_PIN_COMMANDS = `
 
 /** `LMst`. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d7374, tables: ['key_version', 'freeze', 'login_attempt'] };
+
+/** `PRAGMA application_id` of a state that a broker can open, and of one in a backup, `LMbk`, which no version does. */
+export const STATE_IDS = { live: OWN.applicationId, backup: 0x4c4d626b } as const;
 
 export class StateStore {
   #db!: DatabaseSync;
@@ -381,6 +390,10 @@ export async function removeStateCopy(file: string): Promise<void> {
 
 function notOpened(file: string, cause: unknown): StateError {
   if (cause instanceof StateError) return cause;
+  if (cause instanceof ForeignDatabaseError && headerOf(file)?.applicationId === STATE_IDS.backup)
+    return new StateError(
+      `\`${file}\` was copied from a backup, and would allow again what was used up since: remove the copy, and see ${commandName('restore')}`,
+    );
   if (cause instanceof ForeignDatabaseError) return new StateError(cause.message, { cause });
   return new StateError(`state at \`${file}\` cannot be opened: is another broker running on it?`, { cause });
 }

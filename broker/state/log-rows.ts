@@ -5,6 +5,7 @@
  * before any store but the broker's own disk can be asked.
  */
 
+import { commandName } from '../advice/command.ts';
 import { StateError, type StateStore } from './database.ts';
 
 export class LogRows {
@@ -117,6 +118,6 @@ export class SignedTreeMemory {
 export function requireSeen(progress: number, gapEnd: number): void {
   if (gapEnd > progress)
     throw new StateError(
-      `the state has seen ${progress} entries of the log, later ones are pruned, and the archive lacks entry ${gapEnd - 1}: what they shut out is not known. Bring the archive back to audit.retention.archive, or a newer state`,
+      `the state has seen ${progress} entries of the log, later ones are pruned, and the archive lacks entry ${gapEnd - 1}: what they shut out is not known. Bring the archive back to audit.retention.archive, or a newer state: ${commandName('restore')} takes one from a backup, or goes on without those entries`,
     );
 }

@@ -120,6 +120,7 @@ const ADMIN_METHODS = [
   'Admin.RollBackBroker',
   'Admin.GetUpgrade',
   'Admin.DrainBroker',
+  'Admin.SnapshotState',
   'Admin.DiffConfiguration',
   'Admin.ReloadConfiguration',
   'Admin.CheckPolicy',

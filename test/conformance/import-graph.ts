@@ -218,6 +218,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: any,
   },
   'broker/state/rotation/': { local: ['broker/state/', ...CONTRACT], packages: [], builtins: [] },
+  'broker/state/backup/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/identity/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/certificates/': { local: ['broker/state/'], packages: [], builtins: [] },
   // Holds what the state says against what the log has: it knows both, and nobody who goes by either.
@@ -630,6 +631,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: any,
   },
+  // The manifest of a backup is a file that anybody may have written.
+  'broker/start/backup/': { local: ['broker/', 'policy/'], packages: ['zod'], builtins: any },
   'broker/main.ts': {
     local: [
       'broker/start/',

@@ -21,6 +21,7 @@ function program(): Promise<Command> {
     demo: none,
     doctor: none,
     acceptLog: none,
+    backups: none,
     checkConfig: none,
   });
 }

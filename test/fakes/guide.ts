@@ -51,7 +51,7 @@ const HEADING_OR_BLOCK = /^(#+) ([^\n]+)$|^( *)```(\w*)\n(.*?)\n\3```$/gms;
 const COMMAND = /^(?:.*\\\n)*.*<<'?(\w+)'?.*\n[\s\S]*?^\1$|^(?:.*\\\n)*.+$/gm;
 const QUOTED = /'[^']*'/g;
 /** Commands that test/fakes/terminal.ts has nothing behind. */
-const NEEDS_A_PROCESS = /^lastmile (serve|init|demo|doctor|backup|restore|audit accept)\b/;
+const NEEDS_A_PROCESS = /^lastmile (serve|init|demo|doctor|audit accept)\b/;
 const TIME = /\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?Z?/;
 const HEX = /\b[0-9a-f]{12,}\b/;
 

@@ -11,6 +11,7 @@ import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
+import { RestoreRows } from '../../broker/state/backup/restore-rows.ts';
 import { CertificateRows } from '../../broker/state/certificates/certificate-rows.ts';
 import { CrlRows } from '../../broker/state/certificates/crl-rows.ts';
 import { StateStore } from '../../broker/state/database.ts';
@@ -182,6 +183,7 @@ export class KeyUseFixture {
       profiles: () => this.policy.certificateProfiles,
       signing: this.keyUse.ownSigning,
       audit: this.log,
+      numberFloor: new RestoreRows(store).last()?.numberFloor ?? 0,
       clock: { now: () => this.clock.now(), doubtMs: () => 0 },
       after: (milliseconds, run) => this.clock.after(milliseconds, run),
       log: (level, message, fields) => void this.lines.push({ level, message, fields }),

@@ -41,6 +41,7 @@ async function run(
     addClient: addClientTo,
     doctor: none,
     acceptLog: none,
+    backups: async () => (await import('../../broker/start/backup/backups.ts')).BACKUPS,
     checkConfig,
     demo: none,
   };

@@ -16,6 +16,14 @@ export interface BrokerControl {
   warnings(): readonly string[];
 }
 
+/** Copies of the state, for backups. */
+export interface StateSnapshots {
+  /** `file` is a name in the state's directory, `sha256` hex. @throws Failure CONFLICT */
+  take(): Promise<{ readonly file: string; readonly sha256: string }>;
+  /** Resolves when all entries until now are in the log's files, or cannot be brought there. */
+  publish(): Promise<unknown>;
+}
+
 const MAX_DRAIN_SECONDS = 3600;
 
 export function serveBroker({ serve, change, position }: OperatorMethods, broker: BrokerControl): void {
@@ -43,5 +51,20 @@ export function serveBroker({ serve, change, position }: OperatorMethods, broker
       broker.drain(afterSeconds * 1000),
     );
     return { log: position(leafIndex) };
+  });
+}
+
+export function serveSnapshots(
+  { serve, change, position }: OperatorMethods,
+  snapshots: StateSnapshots,
+): void {
+  serve('Admin', 'SnapshotState', async (_, permission) => {
+    const { value: file, leafIndex } = await change(permission, {}, async (note) => {
+      const { file, sha256 } = await snapshots.take();
+      note({ sha256 });
+      return file;
+    });
+    await snapshots.publish();
+    return { file, log: position(leafIndex) };
   });
 }

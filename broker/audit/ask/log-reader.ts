@@ -2,7 +2,7 @@
 
 import { AuditError } from '../entry/entry.ts';
 import type { VersionUse, VersionUses } from '../entry/version-use.ts';
-import { type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
+import { joinSums, type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
 import type { PublishSchedule } from '../publish/publish-schedule.ts';
 import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
 import type { LoggedEntry, Questions } from '../question/questions.ts';
@@ -37,6 +37,7 @@ export class LogReader implements VersionUses {
   readonly #schedule: Pick<PublishSchedule, 'checkpointCovering'>;
   #keyLists: readonly string[] = [];
   #cosigning: Cosigning | undefined;
+  #inherited: PrunedSums = sumsOf(undefined);
 
   constructor(publisher: Publisher, index: LogIndex, schedule: Pick<PublishSchedule, 'checkpointCovering'>) {
     this.#publisher = publisher;
@@ -208,9 +209,14 @@ export class LogReader implements VersionUses {
     return encodeBase64(this.#publisher.rootAhead(size));
   }
 
+  /** Totals of the logs that this one follows after a restore: they count like those of pruned entries. */
+  inherit(sums: PrunedSums): void {
+    this.#inherited = sums;
+  }
+
   /** Of the ciphertexts of a key's version, those whose entries are pruned; undefined: none. */
   prunedCiphertexts(key: string, version: number): PrunedSums['ciphertexts'][string] | undefined {
-    return sumsOf(this.#publisher.pruned.current).ciphertexts[`${key}@${version}`];
+    return joinSums(this.#inherited, sumsOf(this.#publisher.pruned.current)).ciphertexts[`${key}@${version}`];
   }
 
   /** The exact bytes of durable entries from this one on, as many as one read gives: for copying, which need not parse them. */
@@ -238,7 +244,7 @@ export class LogReader implements VersionUses {
       for await (const { entry } of this.read(this.#index.size))
         if (entry.key === key) later.add(rowOf(entry, ''));
     }
-    return [...indexed, ...later.all()];
+    return [...this.#inherited.uses.filter((use) => use.key === key), ...indexed, ...later.all()];
   }
 
   #has(leafIndex: number): boolean {

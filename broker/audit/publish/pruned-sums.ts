@@ -13,3 +13,11 @@ export interface PrunedSums {
 export function sumsOf(pruned: Pruned | undefined): PrunedSums {
   return pruned === undefined ? { uses: [], ciphertexts: {} } : JSON.parse(pruned.sums);
 }
+
+/** The totals of two stretches of entries that do not overlap. */
+export function joinSums(earlier: PrunedSums, later: PrunedSums): PrunedSums {
+  const ciphertexts = { ...earlier.ciphertexts };
+  for (const [id, { count, lastAt }] of Object.entries(later.ciphertexts))
+    ciphertexts[id] = { count: count + (ciphertexts[id]?.count ?? 0), lastAt };
+  return { uses: [...earlier.uses, ...later.uses], ciphertexts };
+}

@@ -2,7 +2,7 @@
 
 import { UseSums } from '../ask/use-sums.ts';
 import { type Entry, parseEntry } from '../entry/entry-format.ts';
-import { sumsOf } from '../publish/pruned-sums.ts';
+import { type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
 import { KEY_LIST_OPERATION } from '../tlog/key-list.ts';
 import { type Pruned, prunedBody } from '../tlog/pruned.ts';
 import { rowOf } from '../write/batch.ts';
@@ -12,6 +12,7 @@ const KEPT_FOR_GOOD: ReadonlySet<string> = new Set([
   `log ${KEY_LIST_OPERATION}`,
   'log log.key',
   'log log.accept',
+  'log log.restore',
   'log log.witnesses',
   'policy activate',
   'software-generation start',
@@ -47,8 +48,11 @@ export class Remains {
 
   /** The file `pruned` after its first line. */
   body(): Uint8Array {
-    const sums = { uses: this.#uses.all(), ciphertexts: Object.fromEntries(this.#ciphertexts) };
-    return prunedBody(JSON.stringify(sums), this.#entries);
+    return prunedBody(JSON.stringify(this.sums()), this.#entries);
+  }
+
+  sums(): PrunedSums {
+    return { uses: this.#uses.all(), ciphertexts: Object.fromEntries(this.#ciphertexts) };
   }
 
   /** @returns whether it is a login to another token than its name stood for: a state that lacks the serial asks the log */

@@ -2,6 +2,7 @@
 
 import type { Readable, Writable } from 'node:stream';
 import type { PolicyCheck } from '../../../policy/load/check.ts';
+import type { Backups } from './backups.ts';
 import type { DoctorOptions, DoctorReport } from './doctor-report.ts';
 
 /** What `lastmile` commands may touch: handed in by main.ts, and by tests. */
@@ -25,6 +26,8 @@ export interface CliContext {
     readonly policy?: string | undefined;
     readonly kept: string;
   }>;
+  /** Loads what makes, verifies and restores backups. */
+  backups(): Promise<Backups>;
   /** Checks a lastmile.yaml and the files that it names. `sha256` is hex. */
   checkConfig(file: string): Promise<{ readonly sha256: string; readonly warnings: readonly string[] }>;
   /** Makes a development instance. */

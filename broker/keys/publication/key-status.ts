@@ -47,6 +47,8 @@ export interface KeyStatusListOptions {
   /** Undefined while the log has no key. */
   readonly signer: () => StatementSigner | undefined;
   readonly audit: Pick<AuditLog, 'append'>;
+  /** Added to the leaf indexes of a log that follows another, whose lists verifiers have seen. */
+  readonly numberFloor?: number;
   /** Milliseconds of the Unix epoch. */
   readonly now: () => number;
   /** @returns what calls it off */
@@ -168,7 +170,7 @@ export class KeyStatusList {
     const logKey = signer();
     if (logKey === undefined) throw new Error('the log has no key');
     const { publicKey } = logKey;
-    const number = await this.#number(statuses);
+    const number = (this.#options.numberFloor ?? 0) + (await this.#number(statuses));
     const iat = Math.floor(now() / 1000);
     const claims = { iss: this.#issuer, iat, exp: iat + LIST_MS / 1000, number, keys: statuses };
     // `EdDSA`: the name that all libraries know. The explicit type keeps it from being taken for any other JWT (RFC 8725,

@@ -143,6 +143,8 @@ import type { RotationPlan as _lastmile_v1_RotationPlan, RotationPlan__Output as
 import type { RotationPlanSettings as _lastmile_v1_RotationPlanSettings, RotationPlanSettings__Output as _lastmile_v1_RotationPlanSettings__Output } from './lastmile/v1/RotationPlanSettings.ts';
 import type { RuleExplanation as _lastmile_v1_RuleExplanation, RuleExplanation__Output as _lastmile_v1_RuleExplanation__Output } from './lastmile/v1/RuleExplanation.ts';
 import type { SinkStatus as _lastmile_v1_SinkStatus, SinkStatus__Output as _lastmile_v1_SinkStatus__Output } from './lastmile/v1/SinkStatus.ts';
+import type { SnapshotStateRequest as _lastmile_v1_SnapshotStateRequest, SnapshotStateRequest__Output as _lastmile_v1_SnapshotStateRequest__Output } from './lastmile/v1/SnapshotStateRequest.ts';
+import type { SnapshotStateResponse as _lastmile_v1_SnapshotStateResponse, SnapshotStateResponse__Output as _lastmile_v1_SnapshotStateResponse__Output } from './lastmile/v1/SnapshotStateResponse.ts';
 import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest, StartRotationPlanRequest__Output as _lastmile_v1_StartRotationPlanRequest__Output } from './lastmile/v1/StartRotationPlanRequest.ts';
 import type { StartRotationPlanResponse as _lastmile_v1_StartRotationPlanResponse, StartRotationPlanResponse__Output as _lastmile_v1_StartRotationPlanResponse__Output } from './lastmile/v1/StartRotationPlanResponse.ts';
 import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest, SuspendKeyVersionRequest__Output as _lastmile_v1_SuspendKeyVersionRequest__Output } from './lastmile/v1/SuspendKeyVersionRequest.ts';
@@ -315,6 +317,8 @@ export interface ProtoGrpcType {
       RotationPlanSettings: MessageTypeDefinition<_lastmile_v1_RotationPlanSettings, _lastmile_v1_RotationPlanSettings__Output>
       RuleExplanation: MessageTypeDefinition<_lastmile_v1_RuleExplanation, _lastmile_v1_RuleExplanation__Output>
       SinkStatus: MessageTypeDefinition<_lastmile_v1_SinkStatus, _lastmile_v1_SinkStatus__Output>
+      SnapshotStateRequest: MessageTypeDefinition<_lastmile_v1_SnapshotStateRequest, _lastmile_v1_SnapshotStateRequest__Output>
+      SnapshotStateResponse: MessageTypeDefinition<_lastmile_v1_SnapshotStateResponse, _lastmile_v1_SnapshotStateResponse__Output>
       StartRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanRequest__Output>
       StartRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanResponse__Output>
       SuspendKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionRequest__Output>

@@ -34,6 +34,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   serve: 'is what runs',
   upgrade: 'needs a second build',
   drain: 'ends the instance',
+  restore: 'needs a machine without a state',
   demo: 'is npm start itself',
   doctor: 'needs no instance',
 };

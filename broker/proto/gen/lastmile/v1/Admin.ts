@@ -116,6 +116,8 @@ import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyReques
 import type { RotateKeyResponse as _lastmile_v1_RotateKeyResponse, RotateKeyResponse__Output as _lastmile_v1_RotateKeyResponse__Output } from '../../lastmile/v1/RotateKeyResponse.ts';
 import type { RotateLogKeyRequest as _lastmile_v1_RotateLogKeyRequest, RotateLogKeyRequest__Output as _lastmile_v1_RotateLogKeyRequest__Output } from '../../lastmile/v1/RotateLogKeyRequest.ts';
 import type { RotateLogKeyResponse as _lastmile_v1_RotateLogKeyResponse, RotateLogKeyResponse__Output as _lastmile_v1_RotateLogKeyResponse__Output } from '../../lastmile/v1/RotateLogKeyResponse.ts';
+import type { SnapshotStateRequest as _lastmile_v1_SnapshotStateRequest, SnapshotStateRequest__Output as _lastmile_v1_SnapshotStateRequest__Output } from '../../lastmile/v1/SnapshotStateRequest.ts';
+import type { SnapshotStateResponse as _lastmile_v1_SnapshotStateResponse, SnapshotStateResponse__Output as _lastmile_v1_SnapshotStateResponse__Output } from '../../lastmile/v1/SnapshotStateResponse.ts';
 import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest, StartRotationPlanRequest__Output as _lastmile_v1_StartRotationPlanRequest__Output } from '../../lastmile/v1/StartRotationPlanRequest.ts';
 import type { StartRotationPlanResponse as _lastmile_v1_StartRotationPlanResponse, StartRotationPlanResponse__Output as _lastmile_v1_StartRotationPlanResponse__Output } from '../../lastmile/v1/StartRotationPlanResponse.ts';
 import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest, SuspendKeyVersionRequest__Output as _lastmile_v1_SuspendKeyVersionRequest__Output } from '../../lastmile/v1/SuspendKeyVersionRequest.ts';
@@ -647,6 +649,15 @@ export interface AdminClient extends grpc.Client {
   rotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
   rotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
   
+  SnapshotState(argument: _lastmile_v1_SnapshotStateRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
+  SnapshotState(argument: _lastmile_v1_SnapshotStateRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
+  SnapshotState(argument: _lastmile_v1_SnapshotStateRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
+  SnapshotState(argument: _lastmile_v1_SnapshotStateRequest, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
+  snapshotState(argument: _lastmile_v1_SnapshotStateRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
+  snapshotState(argument: _lastmile_v1_SnapshotStateRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
+  snapshotState(argument: _lastmile_v1_SnapshotStateRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
+  snapshotState(argument: _lastmile_v1_SnapshotStateRequest, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
+  
   StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
   StartRotationPlan(argument: _lastmile_v1_StartRotationPlanRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_StartRotationPlanResponse__Output>): grpc.ClientUnaryCall;
@@ -836,6 +847,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   RotateLogKey: grpc.handleUnaryCall<_lastmile_v1_RotateLogKeyRequest__Output, _lastmile_v1_RotateLogKeyResponse>;
   
+  SnapshotState: grpc.handleUnaryCall<_lastmile_v1_SnapshotStateRequest__Output, _lastmile_v1_SnapshotStateResponse>;
+  
   StartRotationPlan: grpc.handleUnaryCall<_lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse>;
   
   SuspendKeyVersion: grpc.handleUnaryCall<_lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse>;
@@ -912,6 +925,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   RollBackRotation: MethodDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse__Output>
   RotateKey: MethodDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse__Output>
   RotateLogKey: MethodDefinition<_lastmile_v1_RotateLogKeyRequest, _lastmile_v1_RotateLogKeyResponse, _lastmile_v1_RotateLogKeyRequest__Output, _lastmile_v1_RotateLogKeyResponse__Output>
+  SnapshotState: MethodDefinition<_lastmile_v1_SnapshotStateRequest, _lastmile_v1_SnapshotStateResponse, _lastmile_v1_SnapshotStateRequest__Output, _lastmile_v1_SnapshotStateResponse__Output>
   StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>
   SuspendKeyVersion: MethodDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse__Output>
   SwapModule: MethodDefinition<_lastmile_v1_SwapModuleRequest, _lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleRequest__Output, _lastmile_v1_SwapModuleResponse__Output>

@@ -1,0 +1,96 @@
+/** `lastmile backup`: makes a backup of state and log, and verifies one. */
+
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import type { BackupReport } from '../shared/backups.ts';
+import { atControl, type ConnectionFlags, jsonOption, withConnection } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { refuseGiven } from '../shared/dropped.ts';
+import { fields, json, write } from '../shared/output.ts';
+
+/** For a state of some gigabytes. */
+const SNAPSHOT_SECONDS = 600;
+
+const SIGNED = {
+  'log and state': 'log and state, by the given key',
+  log: 'the log, by the given key; no checkpoint covers the state',
+  'not checked': 'not checked: no --verifier-key was given',
+} as const;
+
+export function addBackup(program: Command, context: CliContext): void {
+  const backup = program
+    .command('backup')
+    .summary('copy state and log, or verify such a copy')
+    .description('Backups of the state and the log. They hold no key and no PIN: see deploy/backup.md.');
+
+  const create = backup
+    .command('create')
+    .description(
+      "Copies state and log into a new directory while the broker serves, and verifies the copy. Run it on the broker's machine, as a user who can read both. For operators.",
+    )
+    .argument('<directory>', 'is made; its parent exists')
+    .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
+    .option('--stopped', 'no broker runs, and none is asked; none can start meanwhile')
+    .addHelpText('after', '\nExample:\n  lastmile backup create sunday.backup\n')
+    .action(
+      async (
+        directory: string,
+        flags: ConnectionFlags & { readonly config?: string; readonly stopped?: boolean },
+        asGiven: Command,
+      ) => {
+        if (flags.stopped === true)
+          refuseGiven(
+            asGiven,
+            ['as', 'target', 'control', 'brokerId', 'certificate', 'privateKey', 'trustBundle'],
+            'with --stopped no broker is asked',
+          );
+        const snapshot = async () => {
+          const { file, log } = await atControl(context, flags, (client) =>
+            client.admin('SnapshotState', {}),
+          );
+          return { file, leafIndex: log?.leafIndex ?? 0 };
+        };
+        const report = await (await context.backups()).create({
+          configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
+          directory: resolve(context.cwd, directory),
+          snapshot: flags.stopped === true ? undefined : snapshot,
+        });
+        await write(context.stdout, flags.json === true ? json(report) : fields(rowsOf(directory, report)));
+      },
+    );
+  withConnection(create, context, SNAPSHOT_SECONDS);
+
+  backup
+    .command('verify')
+    .description(
+      'Checks a backup without restoring it: every file against the manifest, the log from its entries, and the state against the entry that has its digest. Needs no broker, and writes nothing. Exit code 4 when something has changed, 5 when something is missing.',
+    )
+    .argument('<directory>', 'the backup')
+    .addOption(
+      verifierKeyOption('a key of the log, or @FILE: without one damage is found, and forgery is not'),
+    )
+    .addOption(jsonOption())
+    .addHelpText('after', '\nExample:\n  lastmile backup verify sunday.backup\n')
+    .action(async (directory: string, flags: { readonly verifierKey: string[]; readonly json?: boolean }) => {
+      const keys = await givenVerifierKeys(context, flags.verifierKey);
+      const report = await (await context.backups()).verify(resolve(context.cwd, directory), keys);
+      const text = fields([
+        ...rowsOf(directory, report),
+        ['signed', SIGNED[report.signed]],
+        ['result', 'sound'],
+      ]);
+      await write(context.stdout, flags.json === true ? json(report) : text);
+    });
+}
+
+function rowsOf(directory: string, report: BackupReport): (readonly [string, string])[] {
+  const { origin, createdAt, entries, prunedBefore, files, bytes } = report;
+  return [
+    ['backup', directory],
+    ['made', createdAt],
+    ['log', `${origin}, ${entries} entries`],
+    ['pruned', prunedBefore === 0 ? '' : `${prunedBefore} of them, which only the archive has`],
+    ['files', `${files}, ${bytes} bytes`],
+  ];
+}

@@ -1,0 +1,250 @@
+/**
+ * Takes a state from the log that it knew to a new one. What can be read of the old log puts it right, as at any start. Whatever
+ * came after that is unknown, so everything that can be used up counts as used up.
+ */
+
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { loadPolicy } from '../../../policy/load/load.ts';
+import type { LoadedRule } from '../../../policy/load/load-rule.ts';
+import { PolicyError } from '../../../policy/source/source-issue.ts';
+import { OPEN_STATES } from '../../approvals/open-approvals.ts';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import { joinSums, sumsOf } from '../../audit/publish/pruned-sums.ts';
+import { Remains } from '../../audit/retention/remains.ts';
+import type { Restricted } from '../../cli/shared/backups.ts';
+import { CliError, EXIT } from '../../cli/shared/context.ts';
+import type { LastmileConfig } from '../../config/config.ts';
+import { checkGuards } from '../../consumption/guards/guards-against-log.ts';
+import { guardedIn } from '../../consumption/open-consumption.ts';
+import { PolicyHistory, policyHash } from '../../policy-in-force/history.ts';
+import { Differences } from '../../replay/differences.ts';
+import { replayersOf } from '../../replay/state-replay.ts';
+import { ApprovalRows } from '../../state/approval-rows.ts';
+import { RestoreRows } from '../../state/backup/restore-rows.ts';
+import { BudgetRows } from '../../state/budget-rows.ts';
+import type { StateStore } from '../../state/database.ts';
+import { FreezeRows } from '../../state/freeze-rows.ts';
+import { GuardRows } from '../../state/guard-rows.ts';
+import { KeyRows } from '../../state/key-rows.ts';
+import { LogRows } from '../../state/log-rows.ts';
+import { type KnownPolicy, PolicyRows } from '../../state/policy-rows.ts';
+import { asPort } from '../../state/port.ts';
+import { DestructionRows } from '../../state/rotation/destruction-rows.ts';
+import { PlanRows } from '../../state/rotation/plan-rows.ts';
+import { RotationRows } from '../../state/rotation/rotation-rows.ts';
+import { labelsOf } from '../state-in-step.ts';
+import { type OldEntry, type OldLog, oldEntries } from './old-log.ts';
+
+export interface Succession {
+  readonly restricted: Restricted;
+  /** The last entry of the old log that was read. */
+  readonly knownUntil: { readonly leafIndex: number; readonly time: string };
+  readonly gaps: readonly (readonly [number, number])[];
+  /** In force in the new log; undefined: the file decides at the first start. */
+  readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
+}
+
+interface Activation extends KnownPolicy {
+  /** No checkpoint covers its entry. */
+  readonly isUnsigned?: boolean;
+}
+
+/** The uses that another log tells of cite no software generation of this one. */
+const NO_GENERATION = Number.MAX_SAFE_INTEGER;
+
+/** @param next the log that begins, and when (RFC 3339) @throws CliError as `oldEntries` does */
+export async function succeed(
+  config: LastmileConfig,
+  store: StateStore,
+  old: OldLog,
+  next: { readonly origin: string; readonly at: string },
+): Promise<Succession> {
+  const { sums, activations, lostVersions, ...read } = await replayOldLog(config, store, old);
+  const { policy, lostPolicy, rules } = await policiesOf(config, store, activations);
+  const restores = new RestoreRows(store);
+  const before = restores.last();
+  const restricted = store.transaction(() => {
+    const taken = { ...closeWhatCounts(store, rules, next.at), ...holdWhatGoesOn(store) };
+    new PolicyRows(store).settle(policy);
+    restores.stopEncrypting();
+    restores.leaveLog();
+    const uses = sums.uses.map((use) => ({ ...use, generation: NO_GENERATION }));
+    restores.put({
+      ...next,
+      predecessor: old.origin,
+      // Microseconds since 1970: no log has grown by an entry in each. The other term is for a clock that is behind.
+      numberFloor: Math.max(Date.parse(next.at) * 1000, (before?.numberFloor ?? 0) + 2 ** 40),
+      sums: JSON.stringify(
+        joinSums(before === undefined ? sumsOf(undefined) : JSON.parse(before.sums), { ...sums, uses }),
+      ),
+    });
+    return { ...taken, decryptOnly: restores.keysToRotate(), lostVersions, lostPolicy };
+  });
+  return { ...read, restricted, policy };
+}
+
+async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldLog) {
+  const { pruned, checkpoint } = old.recovered.published;
+  const progress = new LogRows(store).progress('state');
+  const replayers = replayersOf(store, labelsOf(config));
+  const keys = new KeyRows(store);
+  const remains = new Remains(pruned);
+  const gaps: (readonly [number, number])[] = [];
+  const lost = new Map<string, unknown>();
+  /** Those that the state has not seen. */
+  const activations: Activation[] = [];
+  let knownUntil = { leafIndex: -1, time: '' };
+  const look = ({ leafIndex, entry, bytes }: OldEntry): void => {
+    const isPruned = leafIndex < (pruned?.size ?? 0);
+    if (!isPruned) {
+      remains.add(entry, bytes);
+      const expected = Math.max(progress, knownUntil.leafIndex + 1);
+      if (leafIndex > expected) gaps.push([expected, leafIndex - 1]);
+      knownUntil = { leafIndex, time: entry.time };
+    }
+    if (leafIndex < progress) return;
+    for (const replayer of replayers) replayer.look(entry);
+    const isUnsigned = leafIndex >= (checkpoint?.treeSize ?? 0);
+    activations.push(...activatedBy(entry).map((policy) => ({ ...policy, isUnsigned })));
+    const { version, state } = (entry.detail?.['settings'] ?? {}) as { version?: unknown; state?: unknown };
+    if (
+      entry.key !== undefined &&
+      typeof version === 'number' &&
+      keys.settings(entry.key, version) === undefined
+    )
+      lost.set(`${entry.key}#${version}`, state);
+  };
+  // One reading serves guards and the rest: a sink's lines may come through a pipe.
+  async function* looked(fromLeaf: number): AsyncGenerator<OldEntry> {
+    for await (const one of oldEntries(old)) {
+      look(one);
+      if (one.leafIndex >= fromLeaf) yield one;
+    }
+  }
+  await checkGuards(asPort(new GuardRows(store)), {
+    size: Number.MAX_SAFE_INTEGER,
+    read: (fromLeaf) => guardedIn(looked(fromLeaf)),
+  });
+  store.transaction(() =>
+    new RestoreRows(store).keepingNumbersFree(() => {
+      const differences = new Differences();
+      for (const replayer of replayers) replayer.settle(differences);
+    }),
+  );
+  return {
+    sums: remains.sums(),
+    activations,
+    knownUntil,
+    gaps,
+    lostVersions: [...lost].map(([id, state]) => `${id} (${state})`),
+  };
+}
+
+function activatedBy({ kind, operation, decision, detail }: Entry): readonly KnownPolicy[] {
+  if (kind !== 'policy' || operation !== 'activate' || decision !== 'allow') return [];
+  return [{ hash: String(detail?.['after']), isGoverned: detail?.['governed'] === true }];
+}
+
+/** The newest policy whose text is at hand, and the rules of every policy that may have been in force since the backup. */
+async function policiesOf(config: LastmileConfig, store: StateStore, activations: readonly Activation[]) {
+  const history = await PolicyHistory.open(join(config.state, 'policies'));
+  const file = await readFile(config.policy);
+  const { inForce } = new PolicyRows(store).known();
+  const known: readonly Activation[] = inForce === undefined ? activations : [inForce, ...activations];
+  let rules = rulesOf(file, config.policy);
+  let policy: Succession['policy'];
+  /** Those after `policy`. */
+  let missing: KnownPolicy[] = [];
+  for (const one of known) {
+    // Whoever could add an entry could add a text beside it: such a one counts with the operator's own file alone.
+    const kept = one.isUnsigned === true ? undefined : await history.read(one.hash);
+    const bytes = one.hash === policyHash(file) ? file : kept;
+    if (bytes === undefined) {
+      missing.push(one);
+      continue;
+    }
+    const own = rulesOf(bytes, one.hash);
+    rules = [...rules, ...own];
+    await history.keep(bytes);
+    policy = { hash: one.hash, isGoverned: one.isGoverned, rules: own.length };
+    missing = [];
+  }
+  const last = missing.at(-1);
+  // To go on with the file would be a way around governance.
+  if (last?.isGoverned === true && policy?.isGoverned !== true)
+    throw new CliError(
+      EXIT.usage,
+      `the policy ${last.hash} came into force with \`governance\`, and its text is not in the backup`,
+      {
+        advice: `put that text into ${config.policy}, and run this again`,
+      },
+    );
+  return { policy, rules, lostPolicy: last?.hash ?? '' };
+}
+
+/** @throws PolicyError: a policy with a mistake has no rules, and none of its budgets would be spent */
+function rulesOf(bytes: Uint8Array, file: string): readonly LoadedRule[] {
+  const { rules, issues } = loadPolicy(bytes, { file, isInForce: true });
+  if (issues.length > 0) throw new PolicyError(issues);
+  return rules;
+}
+
+function closeWhatCounts(store: StateStore, rules: readonly LoadedRule[], at: string) {
+  const approvals = new ApprovalRows(store);
+  const ending = {
+    state: 'expired',
+    reason: 'the state was restored from a backup',
+    by: 'lastmile',
+    at: Date.parse(at),
+  } as const;
+  const open = approvals.inStates(OPEN_STATES);
+  approvals.close(open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined })));
+
+  const budgets = new BudgetRows(store);
+  const freezes = new FreezeRows(store);
+  const spent = new Set<string>();
+  const frozen = new Set(freezes.all().flatMap(({ kind, subject }) => (kind === 'rule' ? [subject] : [])));
+  const guarded = new Set<string>();
+  // Those of rules that are gone, too: they may come back.
+  for (const { counter } of budgets.all()) budgets.spend(counter);
+  for (const { id, dynamic } of rules) {
+    for (const limit of dynamic?.limits.filter(({ perMs }) => perMs === undefined) ?? []) {
+      budgets.spend(limit.id);
+      spent.add(id);
+    }
+    if ((dynamic?.guards.length ?? 0) > 0 && !frozen.has(id)) guarded.add(id);
+  }
+  const reason = 'restored from a backup: its guards do not know what was signed since';
+  for (const subject of guarded) freezes.put({ kind: 'rule', subject, reason, by: 'lastmile', since: at });
+  return {
+    voidApprovals: open.length,
+    spentRules: [...spent],
+    frozenRules: [...guarded],
+    freezes: freezes.all().length,
+  };
+}
+
+/** What the broker would go on with by itself, and an operator may have stopped since. */
+function holdWhatGoesOn(store: StateStore) {
+  const rotations = new RotationRows(store);
+  // The last step takes a version out of use, and a queued key waits for its plan.
+  const running = rotations.all().filter(({ step }) => step === 'prepare' || step === 'activate');
+  for (const row of running) rotations.change({ ...row, isPaused: true });
+  const plans = new Set(
+    rotations.all().flatMap(({ plan, step }) => (plan === '' || step === 'deactivate' ? [] : [plan])),
+  );
+  for (const id of plans) new PlanRows(store).pause(id, true);
+  const destructions = new DestructionRows(store);
+  const keys = new KeyRows(store);
+  const due = destructions
+    .all()
+    .filter(({ key, version }) => keys.settings(key, version)?.state === 'destroy-scheduled');
+  // Without a plan the broker makes one, with the whole time to take it back.
+  for (const { key, version } of due) destructions.end(key, version);
+  return {
+    pausedRotations: running.map(({ key }) => key),
+    pausedPlans: [...plans],
+    delayedDestructions: due.map(({ key, version }) => `${key}@${version}`),
+  };
+}

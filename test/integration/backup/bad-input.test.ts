@@ -1,0 +1,319 @@
+/** Backups that are damaged, restores that are interrupted or misdirected, and a state that is lost after its log was pruned. */
+
+import { execFileSync, spawn } from 'node:child_process';
+import { hash } from 'node:crypto';
+import { once } from 'node:events';
+import {
+  appendFileSync,
+  chownSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { openAuditLog } from '../../../broker/audit/sequencer.ts';
+import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
+import type { RestoreReport } from '../../../broker/cli/shared/backups.ts';
+import { acceptLog } from '../../../broker/start/accept-log.ts';
+import { goOnFromRestore } from '../../../broker/start/backup/in-broker/restored.ts';
+import { STATE_SCHEMA, StateStore } from '../../../broker/state/database.ts';
+import { KeyRows } from '../../../broker/state/key-rows.ts';
+import { DestructionRows } from '../../../broker/state/rotation/destruction-rows.ts';
+import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { backdate } from '../../fakes/instance-log.ts';
+import { makeLogSigner } from '../../fakes/log-signer.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { until } from '../../fault/broker/harness.ts';
+
+const ORIGIN = 'example.org/lastmile/development';
+const STATE = 'state/state.db';
+const RESTORE = 'restore late --reason test';
+
+let instance: RunningInstance;
+let directory: string;
+
+const at = (name: string) => join(directory, name);
+const lastmile = (line: string) => typeIn(directory, line.split(' '), '', { LASTMILE_INSTANCE: directory });
+const refused = (code: number, text: string | RegExp) => ({
+  code,
+  err: typeof text === 'string' ? expect.stringContaining(text) : expect.stringMatching(text),
+});
+
+async function done(line: string): Promise<string> {
+  const { code, out, err } = await lastmile(line);
+  expect(code, err).toBe(0);
+  return out;
+}
+
+const restored = async (line: string) => JSON.parse(await done(`${line} --json`)) as Required<RestoreReport>;
+
+/** Another lastmile.yaml, whose state and log are below `name`. @returns the option that names it */
+async function machine(name: string): Promise<string> {
+  cpSync(at('lastmile.yaml'), at(`${name}.yaml`));
+  const edit: Parameters<typeof editYaml>[1] = (yaml) => {
+    yaml.set('state', `${name}/state`);
+    yaml.setIn(['audit', 'directory'], `${name}/log`);
+    yaml.deleteIn(['audit', 'retention']);
+  };
+  await editYaml(instance, edit, `${name}.yaml`);
+  return `--config ${name}.yaml`;
+}
+
+/** Changes a file of the backup `bad`, and its manifest with it. */
+function forge(path: string, change: (bytes: Buffer) => unknown): void {
+  const bytes = readFileSync(at(`bad/${path}`));
+  change(bytes);
+  writeFileSync(at(`bad/${path}`), bytes);
+  const manifest = JSON.parse(readFileSync(at('bad/manifest.json'), 'utf8'));
+  manifest.files[path].sha256 = hash('sha256', bytes);
+  writeFileSync(at('bad/manifest.json'), JSON.stringify(manifest));
+}
+
+function inManifest(from: string, to: string): void {
+  writeFileSync(at('bad/manifest.json'), readFileSync(at('bad/manifest.json'), 'utf8').replace(from, to));
+}
+
+beforeAll(async () => {
+  instance = await startInstance({
+    prepare: async (own) => {
+      directory = own;
+      await backdate(directory);
+      await done('backup create early --stopped');
+    },
+  });
+  await done('audit verifier-key --out log.vkey');
+  mkdirSync(at('archive'));
+  await editYaml(instance, (yaml) => yaml.setIn(['audit', 'retention'], { keep: '7d', archive: 'archive' }));
+  await done('config reload');
+  await until('the log is pruned', () => !existsSync(at('audit/tile/entries/001')), 60_000);
+  await done('keys create spare/key --purpose sign --algorithm ES256');
+  await done('keys deactivate spare/key@1 --reason test');
+  await done('keys destroy spare/key@1 --reason test');
+  await done('backup create late');
+  await done('freeze key payments/jwt --reason after-the-backup');
+}, 120_000);
+afterAll(() => instance?.stop());
+
+it('writes over no backup, takes no lock from a broker, and leaves nothing of one that fails', async () => {
+  expect(await lastmile('backup create late')).toMatchObject(refused(2, 'no backup is written over'));
+  expect(await lastmile('backup create state/inside')).toMatchObject(refused(2, 'would be lost with it'));
+  expect(await lastmile('backup create no/parent')).toMatchObject(refused(1, 'ENOENT'));
+  await expect(lastmile('backup create failed --stopped')).rejects.toThrow('another broker writes');
+  expect(await lastmile(`backup create failed ${await machine('elsewhere')}`)).toMatchObject(
+    refused(1, 'it has another state'),
+  );
+  expect(existsSync(at('failed'))).toBe(false);
+  await expect(lastmile(RESTORE)).rejects.toThrow('another broker writes');
+});
+
+describe('a backup that is not what was written is neither sound nor restored', () => {
+  it.each<[string, () => void, number, string]>([
+    ['no manifest', () => rmSync(at('bad/manifest.json')), 5, 'was not made or copied to its end'],
+    ['half a manifest', () => truncateSync(at('bad/manifest.json'), 300), 4, 'manifest.json is damaged'],
+    ['a path that leads out', () => inManifest('log/format', 'state/../../format'), 4, 'is damaged'],
+    ['a missing tile', () => rmSync(at('bad/log/tile/0/001')), 5, 'log/tile/0/001 is missing'],
+    ['a state cut short', () => truncateSync(at(`bad/${STATE}`), 4096), 5, `${STATE} has 4096 of`],
+    ['a byte more', () => appendFileSync(at(`bad/${STATE}`), 'x'), 4, `${STATE} has another digest`],
+    [
+      'a forged state',
+      () => forge(STATE, (bytes) => bytes.write('x', 5000)),
+      4,
+      `with the digest of ${STATE}`,
+    ],
+    ['a forged tile', () => forge('log/tile/0/001', (bytes) => bytes.fill(0, 0, 32)), 4, 'does not verify'],
+    [
+      'a newer schema',
+      () => forge(STATE, (bytes) => bytes.writeUInt32BE(STATE_SCHEMA + 1, 60)),
+      1,
+      `has schema ${STATE_SCHEMA + 1}`,
+    ],
+    ['a newer format', () => inManifest('backup-v1', 'backup-v2'), 1, 'or a later version'],
+  ])('%s', async (_, damage, code, text) => {
+    rmSync(at('bad'), { recursive: true, force: true });
+    cpSync(at('late'), at('bad'), { recursive: true });
+    damage();
+    for (const line of ['backup verify bad', `restore bad --reason test ${await machine('untouched')}`])
+      expect(await lastmile(line)).toMatchObject(refused(code, text));
+    expect(existsSync(at('untouched'))).toBe(false);
+  });
+
+  it('nor is one that another key has signed, or whose state nothing signs', async () => {
+    const stranger = makeLogSigner(ORIGIN).verifierKey;
+    expect(await lastmile(`backup verify late --verifier-key ${stranger}`)).toMatchObject(
+      refused(4, 'does not verify'),
+    );
+    cpSync(at('late'), at('bad'), { recursive: true });
+    inManifest('snapshotEntry', 'leftOut');
+    expect(await lastmile('restore bad --reason test --verifier-key @log.vkey')).toMatchObject(
+      refused(4, 'and not its state'),
+    );
+  });
+});
+
+it('gives each restore of one backup its own origin, and lets none encrypt or destroy', async () => {
+  const origins = new Set([ORIGIN]);
+  for (const name of ['one', 'two']) {
+    const { origin, newLog } = await restored(`${RESTORE} ${await machine(name)}`);
+    origins.add(origin);
+    expect(newLog).toMatchObject({
+      decryptOnly: ['payments/data'],
+      delayedDestructions: ['spare/key@1'],
+      freezes: 0,
+      gaps: [],
+    });
+    const store = new StateStore(at(`${name}/${STATE}`));
+    const found = [
+      new KeyRows(store).settings('payments/data', 1)?.decryptOnly,
+      new DestructionRows(store).all(),
+    ];
+    store.close();
+    expect(found).toEqual([true, []]);
+  }
+  expect(origins.size).toBe(3);
+  expect(await lastmile(`${RESTORE} --config one.yaml`)).toMatchObject(refused(2, 'writes over nothing'));
+});
+
+it.runIf(process.geteuid?.() === 0)("writes nothing into another user's directory", async () => {
+  mkdirSync(at('other/state'), { recursive: true });
+  chownSync(at('other/state'), 12_345, 12_345);
+  expect(await lastmile(`${RESTORE} ${await machine('other')}`)).toMatchObject(
+    refused(2, 'belongs to uid 12345'),
+  );
+});
+
+it('refuses lines that are not of the log, and leaves the directories empty', async () => {
+  const line = `${RESTORE} --entries lines ${await machine('lines-of')}`;
+  for (const [origin, text] of [
+    ['another/log', `has no entry of ${ORIGIN}`],
+    [ORIGIN, 'with its leaf hash in line 2'],
+  ] as const) {
+    writeFileSync(
+      at('lines'),
+      `{"half\n${JSON.stringify({ origin, leafHash: 'x', entry: { leaf: 9999 } })}\n`,
+    );
+    expect(await lastmile(line)).toMatchObject(refused(2, text));
+    expect(readdirSync(at('lines-of/state'))).toEqual([]);
+  }
+});
+
+it('believes no entry that was added to a signed backup, and no policy that such an entry names', async () => {
+  rmSync(at('bad'), { recursive: true });
+  cpSync(at('late'), at('bad'), { recursive: true });
+  const text = `${readFileSync(at('policy.yaml'), 'utf8')}# of a forger\n`;
+  const [storage, after] = [new FileStorage(at('bad/log')), `sha256:${hash('sha256', text)}`];
+  const verifierKeys = [readFileSync(at('log.vkey'), 'utf8').trim()];
+  const log = await openAuditLog({ storage, origin: ORIGIN, verifierKeys, indexPath: at('forger.db') });
+  const { leafIndex } = await log.append({
+    kind: 'policy',
+    subject: 'lastmile',
+    operation: 'activate',
+    decision: 'allow',
+    detail: { after, governed: true },
+  });
+  await log.close();
+  const policy = `state/policies/${after.slice('sha256:'.length)}.yaml`;
+  writeFileSync(at(`bad/${policy}`), text);
+  const manifest = JSON.parse(readFileSync(at('bad/manifest.json'), 'utf8'));
+  manifest.files = Object.fromEntries(
+    [STATE, policy].map((path) => {
+      const bytes = readFileSync(at(`bad/${path}`));
+      return [path, { bytes: bytes.length, sha256: hash('sha256', bytes) }];
+    }),
+  );
+  writeFileSync(at('bad/manifest.json'), JSON.stringify(manifest));
+  const line = `restore bad --reason test ${await machine('forged')}`;
+  expect(await lastmile(line)).toMatchObject(refused(2, `${after} came into force with`));
+  expect((await restored(`${line} --verifier-key @log.vkey`)).newLog.knownUntil.leafIndex).toBeLessThan(
+    leafIndex,
+  );
+});
+
+it('lets nobody write the log after a restore that was killed, and begins it again', async () => {
+  const line = `${RESTORE} ${await machine('killed')}`;
+  // It waits for lines that never come, with the state in its place and nothing taken away yet.
+  execFileSync('mkfifo', [at('pipe')]);
+  const child = spawn(process.execPath, [MAIN, ...line.split(' '), '--entries', 'pipe'], {
+    cwd: directory,
+    stdio: 'ignore',
+  });
+  const ended = once(child, 'close');
+  await until('the state is open', () => existsSync(at(`killed/${STATE}-wal`)), 60_000).finally(() =>
+    child.kill('SIGKILL'),
+  );
+  await ended;
+  await expect(acceptLog(at('killed.yaml'), 'why not')).rejects.toThrow('has not ended: run the same');
+  expect((await restored(line)).newLog.decryptOnly).toEqual(['payments/data']);
+}, 120_000);
+
+describe('with the state lost, the log pruned and its archive deleted', () => {
+  beforeAll(async () => {
+    await instance.end();
+    renameSync(at('state'), at('survivor'));
+    rmSync(at('archive/0000000000000000'), { recursive: true });
+  });
+
+  it("neither accepts nor keeps a backup's log, nor shares the old archive with a new one", async () => {
+    renameSync(at('audit'), at('own-log'));
+    expect(await lastmile(RESTORE)).toMatchObject(refused(2, 'the new log needs its own'));
+    expect(await lastmile(`${RESTORE} --keep-log`)).toMatchObject(refused(2, 'holds no log'));
+    cpSync(at('late/log'), at('audit'), { recursive: true });
+    await expect(lastmile(`${RESTORE} --keep-log`)).rejects.toThrow('is from a backup');
+    cpSync(at('survivor'), at('state'), { recursive: true });
+    await expect(acceptLog(at('lastmile.yaml'), 'why not')).rejects.toThrow('would sign a second history');
+    for (const name of ['audit', 'state']) rmSync(at(name), { recursive: true });
+    renameSync(at('own-log'), at('audit'));
+  });
+
+  it('takes a state that has survived in place of the older one', async () => {
+    expect((await restored(`${RESTORE} --state survivor ${await machine('stated')}`)).newLog.freezes).toBe(1);
+    expect(await lastmile(`${RESTORE} --state one/state ${await machine('mixed')}`)).toMatchObject(
+      refused(2, 'is not that of the log'),
+    );
+  });
+
+  it('does not let the state from before a restore go on with the log that it began', async () => {
+    const origin = readFileSync(at('one/log/treehead'), 'utf8').split('\n')[0]!;
+    const log = await openAuditLog({
+      storage: new FileStorage(at('one/log')),
+      origin,
+      indexPath: at('one/state/audit-index.db'),
+    });
+    const store = new StateStore(at('survivor/state.db'));
+    await expect(goOnFromRestore(store, log)).rejects.toThrow('this state is from before it');
+    store.close();
+    await log.close();
+  });
+
+  it('goes on from a backup older than the pruning only as a new log, and says what it could not read', async () => {
+    expect(await lastmile('restore early --reason test --keep-log')).toMatchObject(
+      refused(1, /255 is pruned and in no archive.*--log/s),
+    );
+    const { newLog } = await restored(`restore early --reason test --log audit ${await machine('anew')}`);
+    expect(newLog).toMatchObject({
+      gaps: [[0, 511]],
+      freezes: 1,
+      lostVersions: ['spare/key#1 (destroy-scheduled)'],
+    });
+    expect(await lastmile(`${RESTORE} --log early/log ${await machine('shorter')}`)).toMatchObject(
+      refused(4, 'were signed'),
+    );
+  });
+
+  it('starts on the same log from a backup that has seen the pruned entries, and freezes what was frozen since', async () => {
+    expect(await restored(`${RESTORE} --keep-log`)).toEqual({
+      origin: ORIGIN,
+      leafIndex: expect.any(Number),
+    });
+    instance = await instance.serveAgain();
+    expect(await done('freezes')).toContain('after-the-backup');
+    await done('encrypt payments/data policy.yaml --as payments');
+  }, 120_000);
+});

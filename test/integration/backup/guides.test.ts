@@ -1,0 +1,275 @@
+/** deploy/backup.md and deploy/runbooks/machine-lost.md, each command as it is written: a backup under load, a loss, a restore. */
+
+import { execFileSync } from 'node:child_process';
+import {
+  appendFileSync,
+  chmodSync,
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+} from 'node:fs';
+import { get } from 'node:https';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text as textOf } from 'node:stream/consumers';
+import { decodeJwt } from 'jose';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { Guide } from '../../fakes/guide.ts';
+import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance.ts';
+import {
+  BILLING,
+  entries,
+  operator,
+  PAYMENTS,
+  refusal,
+  status,
+  workload,
+} from '../../fakes/instance-clients.ts';
+import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
+import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { descendants, isRunning, KEY, Load, until } from '../../fault/broker/harness.ts';
+
+const ORIGIN = 'example.org/lastmile/development';
+const DATA = 'payments/data';
+const EARLIER = 'spiffe://example.org/ns/earlier/sa/frozen';
+const RULES = `
+  - { id: releases, workloads: ["${PAYMENTS}"], keys: [release/key], operations: [sign], limits: [{ max: 5, per: life, by: key }] }
+  - { id: settles, workloads: ["${PAYMENTS}"], keys: [settle/key], operations: [sign-jwt], guards: [{ monotonic: request.jwt.seq }] }
+  - { id: agreed, workloads: ["${PAYMENTS}"], keys: [agreed/key], operations: [sign], quorum: { approvals: 1, of: people, within: 1h, uses: 3 } }
+keys: [{ id: published, keys: [settle/key], publish: { as: payments } }]
+groups: { people: [alice] }
+approvers:
+`;
+
+const work = mkdtempSync(join(tmpdir(), 'lastmile-backup-'));
+/** The new machine: other paths, and the same tokens. */
+const machine = join(work, 'machine');
+const sunday = join(work, 'sunday');
+const message = Buffer.from('a message');
+const ciphertexts: Uint8Array[] = [];
+let alice: InstancePerson;
+let old: RunningInstance;
+let restored: RunningInstance | undefined;
+let client: LastmileClient;
+let admin: ControlClient;
+let origin: string;
+let before: { readonly approval: string; readonly number: number; readonly policy: string };
+
+const fill = { '/mnt/backup': work, '/etc/lastmile': machine, 'example.org/lastmile/1': ORIGIN };
+const runbook = new Guide('deploy/runbooks/machine-lost.md', {
+  cwd: work,
+  env: { LASTMILE_INSTANCE: machine },
+  fill,
+  instead: { 'systemctl start': start },
+});
+const page = new Guide('deploy/backup.md', { cwd: work, fill });
+
+const sign = (key: string) => client.sign({ key, algorithm: 'ES256', message });
+const settle = (seq: number) => client.signJwt({ key: 'settle/key', claims: { seq }, lifetimeSeconds: 60 });
+const encrypt = async () =>
+  ciphertexts.push((await client.encrypt({ key: DATA, plaintext: message })).ciphertext);
+const serve = () => serveInstance({ parent: machine, directory: machine });
+
+async function connectTo(instance: RunningInstance): Promise<void> {
+  client?.close();
+  admin?.close();
+  [client, admin] = await Promise.all([workload(instance, 'payments'), operator(instance)]);
+}
+
+async function start(): Promise<void> {
+  restored = await serve();
+  await connectTo(restored);
+}
+
+async function typed(at: RunningInstance, ...words: string[]): Promise<string> {
+  const { code, out, err } = await typeIn(work, words, '', { LASTMILE_INSTANCE: at.directory });
+  expect(code, err).toBe(0);
+  return out;
+}
+
+/** Of the list of key states, which verifiers refuse when it is lower than one that they have seen. */
+async function listNumber({ directory, publicationPort }: RunningInstance): Promise<number> {
+  const ca = readFileSync(join(directory, 'pki/ca.crt'));
+  let list = '';
+  await until('a list of key states', async () => {
+    list = await new Promise((resolve, reject) => {
+      const url = `https://localhost:${publicationPort}/key-status.jwt`;
+      get(url, { ca, agent: false }, (answer) => resolve(textOf(answer))).on('error', reject);
+    });
+    return list.startsWith('ey');
+  });
+  return Number(decodeJwt(list)['number']);
+}
+
+beforeAll(async () => {
+  // The courier and the token workers have users of their own.
+  chmodSync(work, 0o755);
+  mkdirSync(join(work, 'sink'));
+  chmodSync(join(work, 'sink'), 0o1777);
+  old = await startInstance({
+    prepare: async (directory) => {
+      alice = await makePerson(directory, 'alice');
+      const governance = 'governance: { approvals: 1, of: people, within: 1h }\n';
+      appendFileSync(join(directory, 'policy.yaml'), RULES + alice.block + governance);
+      await editYaml({ directory }, (yaml) => {
+        const tls = { certificate: 'pki/broker.crt', key: 'pki/broker.key' };
+        yaml.setIn(['listen', 'publication'], { address: '127.0.0.1:0', name: 'localhost', ...tls });
+        yaml.setIn(
+          ['audit', 'sinks'],
+          [{ name: 'file', format: 'jsonl', file: join(work, 'sink/audit.jsonl') }],
+        );
+      });
+    },
+  });
+  await connectTo(old);
+  for (const key of ['release/key', 'settle/key', 'agreed/key'])
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+}, 120_000);
+
+afterAll(async () => {
+  client?.close();
+  admin?.close();
+  await Promise.all([old?.stop(), restored?.end()]);
+  rmSync(work, { recursive: true });
+});
+
+it('backs up a broker under load, in the middle of a rotation, and fails no request', async () => {
+  await Promise.all([sign('release/key'), settle(7), encrypt()]);
+  const { approval = '' } = (await refusal(sign('agreed/key'))).metadata;
+  await typed(old, 'approvals', 'approve', approval, '--as', 'alice', '--jws-key', alice.keyFile, '--yes');
+  await sign('agreed/key');
+  await admin.admin('Freeze', { kind: 'workload', subject: EARLIER, reason: 'before the backup' });
+  await typed(old, 'keys', 'rotate', KEY, '--overlap', '1h', '--reason', 'yearly');
+  before = {
+    approval,
+    number: await listNumber(old),
+    policy: (await admin.admin('GetPolicy', {})).policyHash,
+  };
+  await using auditor = await operator(old, 'auditor');
+  expect((await refusal(auditor.admin('SnapshotState', {}))).reason).toBe('POLICY_DENIED');
+
+  const load = new Load(client, 'backup', 4);
+  await load.more(300);
+  const released = load.held.at(-1)!.leafIndex;
+  await page.run(`export LASTMILE_INSTANCE=${old.directory}`);
+  const printed = await page.next('Make one');
+  await load.more(20);
+  await load.stop();
+  expect(load.errors).toEqual([]);
+  const size = Number(/(\d+) entries/.exec(printed)?.[1]);
+  expect([released < size, size <= load.held.at(-1)!.leafIndex]).toEqual([true, true]);
+  await page.next('Verify one');
+  expect(readdirSync(join(old.directory, 'state')).filter((name) => name.startsWith('snapshot'))).toEqual([]);
+}, 120_000);
+
+it('has no PIN and no private key in the backup', () => {
+  const all = execFileSync('find', [sunday, '-type', 'f', '-exec', 'cat', '{}', '+'], { maxBuffer: 2 ** 28 });
+  const pins = ['a', 'b'].map((name) =>
+    readFileSync(join(old.directory, `secrets/token-${name}.pin`), 'utf8').trim(),
+  );
+  expect([PAYMENTS, 'PRIVATE KEY', ...pins].filter((text) => all.includes(text))).toEqual([PAYMENTS]);
+});
+
+it('loses the machine after more has happened, and starts on no backup that is copied into place', async () => {
+  await settle(8);
+  await typed(old, 'keys', 'rotate', DATA, '--reason', 'after the backup');
+  await encrypt();
+  await admin.admin('Freeze', { kind: 'workload', subject: BILLING, reason: 'the last entry' });
+  const lines = join(work, 'sink/audit.jsonl');
+  await until('the sink has all', () => readFileSync(lines, 'utf8').includes('the last entry'), 60_000);
+  const processes = descendants(old.pid);
+  await old.end('SIGKILL');
+  await until('its processes have ended', () => !processes.some(isRunning), 60_000);
+  cpSync(lines, join(work, 'audit.jsonl'));
+  execFileSync('cp', ['-a', old.directory, machine]);
+  const wipe = () => execFileSync('rm', ['-r', 'state', 'audit'], { cwd: machine });
+  wipe();
+
+  cpSync(join(sunday, 'state'), join(machine, 'state'), { recursive: true });
+  cpSync(join(sunday, 'log'), join(machine, 'audit'), { recursive: true });
+  await expect(serve()).rejects.toThrow(/state\.db` was copied from a backup.*`lastmile restore`/);
+  wipe();
+}, 120_000);
+
+it('restores as a new origin that names the old', async () => {
+  origin = /^origin: +(\S+)/.exec(await runbook.next('1.'))![1]!;
+  await expect(serve()).rejects.toThrow(`has ended with a restore: set audit.origin to ${origin}`);
+  await runbook.next('2.', { NEW_ORIGIN: origin });
+  const [entry] = await entries(admin, { operation: 'log.restore' });
+  const checkpoint = readFileSync(join(sunday, 'log/checkpoint'), 'utf8');
+  expect(entry?.detail).toMatchObject({
+    why: 'machine lost, INC-77',
+    predecessor: { origin: ORIGIN, checkpoint },
+  });
+  expect((await sign(KEY)).log.origin).toBe(origin);
+  expect(await listNumber(restored!)).toBeGreaterThan(before.number);
+}, 120_000);
+
+it('keeps freezes and governance; approvals are void, budgets spent, and AES keys only decrypt', async () => {
+  expect((await runbook.next('3.')).split('\n').filter((line) => line.startsWith('workload'))).toEqual([
+    expect.stringContaining(EARLIER),
+    expect.stringContaining(BILLING),
+  ]);
+  const policy = readFileSync(join(machine, 'policy.yaml'), 'utf8');
+  await putFile(restored!, 'policy.yaml', policy.replace(/^governance.*/m, ''));
+  expect((await refusal(admin.admin('ReloadPolicy', {}))).message).toContain('governance');
+  await putFile(restored!, 'policy.yaml', policy);
+  expect((await admin.admin('GetPolicy', {})).policyHash).toBe(before.policy);
+
+  const asked = await refusal(sign('agreed/key'));
+  expect([asked.reason, asked.metadata['approval'] === before.approval]).toEqual([
+    'APPROVAL_REQUIRED',
+    false,
+  ]);
+  expect((await refusal(sign('release/key'))).reason).toBe('RATE_LIMITED');
+  expect((await refusal(settle(9))).reason).toBe('POLICY_DENIED');
+  expect((await refusal(encrypt())).reason).toBe('KEY_UNUSABLE');
+  expect((await status(admin)).warnings.join('\n')).toContain(
+    `nothing is encrypted with ${DATA}: \`lastmile rotate start`,
+  );
+  expect(await typed(restored!, 'keys', 'outstanding', `${DATA}@1`)).toContain('(pruned entries)');
+});
+
+it('opens every ciphertext and encrypts again; a guard knows the value that only the sink had', async () => {
+  await runbook.next('4.');
+  await runbook.follow('5.');
+  const isWarned = async () =>
+    (await status(admin)).warnings.some((text) => text.includes('nothing is encrypted'));
+  await until('the plan has ended', async () => !(await isWarned()), 60_000);
+  const { versions } = await admin.admin('GetKey', { key: DATA });
+  expect(versions.map(({ replicas }) => replicas.length)).toEqual([2, 1, 2]);
+  await encrypt();
+  for (const ciphertext of ciphertexts)
+    expect(Buffer.from((await client.decrypt({ key: DATA, ciphertext })).plaintext)).toEqual(message);
+  expect((await refusal(settle(8))).message).toContain('the number has to rise');
+  await settle(9);
+}, 120_000);
+
+it('changes the PINs, verifies both logs and backs up', async () => {
+  for (const name of ['a', 'b']) await putFile(restored!, `secrets/${name}.next`, `another-pin-${name}`);
+  await editYaml(restored!, (yaml) => {
+    for (const [i, name] of ['a', 'b'].entries())
+      yaml.setIn(['tokens', i, 'next_pin'], { file: `secrets/${name}.next` });
+  });
+  await reload(admin);
+  for (const step of ['6.', '7.', '8.']) await runbook.next(step);
+  expect(runbook.left()).toEqual([]);
+}, 120_000);
+
+it('goes on with the same log where only the state is lost', async () => {
+  await admin.admin('Freeze', { kind: 'key', subject: KEY, reason: 'after the second backup' });
+  await restored!.end();
+  rmSync(join(machine, 'state'), { recursive: true });
+  await page.run(`export LASTMILE_INSTANCE=${machine}`);
+  await page.next('Only the state');
+  await start();
+  expect((await refusal(sign(KEY))).reason).toBe('KEY_UNUSABLE');
+  expect((await client.encrypt({ key: DATA, plaintext: message })).log.origin).toBe(origin);
+  expect(page.left()).toEqual([]);
+}, 120_000);
