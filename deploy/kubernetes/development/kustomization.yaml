@@ -1,0 +1,20 @@
+# The same pod with a software token, whose PIN everybody knows: for trying out, never for keys that matter.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: lastmile-development
+bases:
+  - ../base
+patchesStrategicMerge:
+  - software-token.yaml
+images:
+  - { name: lastmile, newTag: softhsm }
+configMapGenerator:
+  - name: lastmile
+    files: [lastmile.yaml, policy.yaml]
+secretGenerator:
+  - name: lastmile-pins
+    literals: [token-a=development]
+  - name: lastmile-hsm-client
+    literals: [softhsm2.conf=directories.tokendir = /var/lib/lastmile/tokens]
+generatorOptions:
+  disableNameSuffixHash: true
