@@ -2,8 +2,12 @@
 # Builds pkcs11js, the one native add-on, for the node that is first on the PATH: with the headers that stand beside it
 # and the node-gyp of our lockfile. Whoever leaves that to npm gets the node-gyp and the headers of npm's own Node, and an
 # add-on that crashes in ours. Silent and quick when it is built already.
+#
+# Usage: bash deploy/addon.sh [DIRECTORY]   the one whose node_modules/ has pkcs11js; default: this clone
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+gyp="$PWD/node_modules/node-gyp/bin/node-gyp.js"
+cd "${1:-.}"
 
 read -r version prefix < <(node -p '`${process.version}-${process.arch} ${path.resolve(process.execPath, "../..")}`')
 if [ "${version%%.*}" != v26 ]; then
@@ -24,7 +28,7 @@ trap 'rm -f "$messages"' EXIT
 # What npm's configuration says of headers (nodedir, target, disturl) would be taken from the environment.
 if ! (
   while read -r name; do unset "$name"; done < <(compgen -e | grep -i '^npm_\(package_\)\?config_')
-  cd node_modules/pkcs11js && node ../node-gyp/bin/node-gyp.js rebuild --nodedir="$prefix"
+  cd node_modules/pkcs11js && node "$gyp" rebuild --nodedir="$prefix"
 ) >"$messages" 2>&1 </dev/null; then
   cat "$messages" >&2
   echo 'addon: pkcs11js could not be built; the reason is above' >&2

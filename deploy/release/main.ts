@@ -1,0 +1,62 @@
+/** `npm run package`, `package:sign` and `package:verify`: their arguments, and what they print. See deploy/release.md. */
+
+import { createPrivateKey, createPublicKey, type KeyObject } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { Command, CommanderError } from 'commander';
+import { makeRelease } from './package.ts';
+import { ENVELOPE_FILE, signRelease, verifyRelease } from './provenance.ts';
+import { ReleaseError } from './release-error.ts';
+
+/** npm runs a script in the clone's root; paths are meant from where it was called. */
+const at = (path: string): string => resolve(process.env['INIT_CWD'] ?? '.', path);
+const say = (lines: readonly string[]): void => void process.stdout.write(`${lines.join('\n')}\n`);
+
+function keysIn(file: string, read: (pem: string) => KeyObject): readonly [KeyObject, ...KeyObject[]] {
+  try {
+    const [first, ...more] =
+      readFileSync(at(file), 'utf8').match(/-----BEGIN ([A-Z ]*KEY)-----[\s\S]*?-----END \1-----/g) ?? [];
+    if (first === undefined) throw new Error('it holds no key in PEM');
+    return [read(first), ...more.map(read)];
+  } catch (error) {
+    const why = error instanceof Error ? error.message : String(error);
+    throw new ReleaseError('KEY_UNUSABLE', `${file} cannot be read as a key: ${why}`, error);
+  }
+}
+
+const program = new Command('release').exitOverride();
+const verb = (name: string, description: string): Command =>
+  program.command(name).description(description).argument('[directory]', 'of the release', 'release');
+
+verb('package', 'Makes the package of this commit, its SBOM and its provenance.').action(
+  (directory: string) => say(makeRelease(at(directory)).map((name) => join(directory, name))),
+);
+
+verb('sign', 'Signs the provenance with a key in a file. `lastmile sign-dsse` does it with one in an HSM.')
+  .requiredOption('--key <file>', 'private key, PEM, not encrypted')
+  .action((directory: string, { key }: { key: string }) => {
+    signRelease(at(directory), keysIn(key, createPrivateKey)[0]);
+    say([join(directory, ENVELOPE_FILE)]);
+  });
+
+verb('verify', 'Checks the signature of the provenance, and every file against it.')
+  .requiredOption('--public-key <file>', 'public key, PEM; of several in the file, one has to have signed')
+  .option('--commit <id>', 'the commit that it has to be built from, in full')
+  .action((directory: string, flags: { publicKey: string; commit?: string }) => {
+    const { commit, files } = verifyRelease(
+      at(directory),
+      keysIn(flags.publicKey, createPublicKey),
+      flags.commit,
+    );
+    say([`verified: built from commit ${commit}`, ...files.map(({ name, sha256 }) => `${sha256}  ${name}`)]);
+  });
+
+try {
+  program.parse();
+} catch (error) {
+  if (error instanceof CommanderError) process.exitCode = error.exitCode === 0 ? 0 : 2;
+  else if (error instanceof ReleaseError) {
+    process.stderr.write(`${error.reason}: ${error.message}\n`);
+    process.exitCode = 1;
+  } else throw error;
+}

@@ -1,0 +1,137 @@
+/**
+ * Makes the package of a commit, its SBOM and its provenance. No byte of them depends on the directory, the user, the
+ * umask or the clock: only on the commit, on Node and on the tools that the provenance names.
+ */
+
+import { spawnSync } from 'node:child_process';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { digestOf, STATEMENT_FILE, statementOf } from './provenance.ts';
+import { ReleaseError } from './release-error.ts';
+import { sbomOf } from './sbom.ts';
+
+const ROOT = fileURLToPath(new URL('../../', import.meta.url));
+const ADDON = 'node_modules/pkcs11js/build/Release/pkcs11.node';
+
+/** What would change what compiler, linker, tar or gzip write, and would not be in the provenance. */
+const TOOL_SETTINGS = /^(CC|CXX|LINK|(C|CXX|CPP|LD)FLAGS|GYP_\w+|TAR_OPTIONS|GZIP|POSIXLY_CORRECT)$/;
+
+/**
+ * @param directory absolute; it is made, whole or not at all
+ * @returns the names of its files
+ * @throws ReleaseError
+ */
+export function makeRelease(directory: string): readonly string[] {
+  if (process.platform !== 'linux')
+    throw new ReleaseError('BUILD_FAILED', 'the package is for Linux, and is made there');
+  if (existsSync(directory))
+    throw new ReleaseError('DIRECTORY_TAKEN', `${directory} is there already: move it away, or name another`);
+  const { commit, seconds } = committedSource();
+  const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string };
+  const top = `lastmile-${version}`;
+  const platform = `linux-${process.arch}`;
+  const archive = `${top}-${platform}.tar.gz`;
+  const sbom = `${top}-${platform}.cdx.json`;
+
+  mkdirSync(dirname(directory), { recursive: true });
+  const scratch = mkdtempSync(`${directory}.`);
+  try {
+    const tree = join(scratch, top);
+    const made = join(scratch, 'made');
+    mkdirSync(made);
+    run('bash', ['deploy/build.sh', tree]);
+    installDependencies(join(scratch, 'dependencies'), tree);
+    run('tar', [
+      ...['--create', '--format=gnu', '--sort=name', '--hard-dereference', `--mtime=@${seconds}`],
+      ...['--owner=0', '--group=0', '--numeric-owner', '--mode=a-st,u+rw,go=rX'],
+      // Not Node's zlib, whose output depends on the processor.
+      ...['--use-compress-program=gzip --no-name', '--file', join(made, archive), '-C', scratch, top],
+    ]);
+    const write = (name: string, document: object): void =>
+      writeFileSync(join(made, name), `${JSON.stringify(document, null, 2)}\n`);
+    write(sbom, sbomOf(tree, { sha256: digestOf(join(made, archive)), seconds }));
+    write(
+      STATEMENT_FILE,
+      statementOf(made, [archive, sbom], {
+        commit,
+        platform,
+        inputs: { 'package-lock.json': join(ROOT, 'package-lock.json'), node: process.execPath },
+        tools: Object.fromEntries(
+          ['node', 'g++', 'ld', 'tar', 'gzip'].map((tool) => [
+            tool,
+            run(tool, ['--version']).split('\n')[0]!,
+          ]),
+        ),
+      }),
+    );
+    renameSync(made, directory);
+    return [archive, sbom, STATEMENT_FILE];
+  } finally {
+    rmSync(scratch, { recursive: true });
+  }
+}
+
+/** The provenance names a commit: anything else in the clone would go into the package under its name. */
+function committedSource(): { readonly commit: string; readonly seconds: number } {
+  if (!existsSync(join(ROOT, '.git')))
+    throw new ReleaseError(
+      'SOURCE_UNUSABLE',
+      `${ROOT} is no clone: a package is made of a commit, after \`git clone\``,
+    );
+  const changes = run('git', ['status', '--porcelain', '--untracked-files=normal']);
+  // Files that git ignores are built and copied like any others.
+  const ignored = run('git', [
+    ...['ls-files', '--others', '--ignored', '--exclude-standard', '--directory', '--'],
+    ...['broker', 'policy', 'hsm-adapters', 'deploy'],
+  ]).replaceAll(/^.*node_modules\/\n/gm, '');
+  if (changes + ignored !== '')
+    throw new ReleaseError(
+      'SOURCE_UNUSABLE',
+      `the clone differs from its commit; commit this, or use a fresh clone:\n${(changes + ignored).trimEnd()}`,
+    );
+  const [commit = '', seconds] = run('git', ['log', '-1', '--no-show-signature', '--format=%H %ct']).split(
+    ' ',
+  );
+  return { commit, seconds: Number(seconds) };
+}
+
+/** Anew, so that npm holds each against the lockfile's digest: nobody knows what has become of the clone's own. */
+function installDependencies(place: string, tree: string): void {
+  for (const file of ['package.json', 'package-lock.json', '.npmrc', 'broker/client/package.json'])
+    cpSync(join(ROOT, file), join(place, file));
+  const options = ['--omit=dev', '--omit=optional', '--ignore-scripts', '--no-bin-links', '--prefer-offline'];
+  run('npm', ['ci', ...options], place);
+  run('bash', ['deploy/addon.sh', place]);
+  const addon = readFileSync(join(place, ADDON));
+  // Makefiles and object files name the directory; npm's own list differs with npm; the client is a link into the source.
+  for (const path of ['pkcs11js/build', '.package-lock.json', 'lastmile-client'])
+    rmSync(join(place, 'node_modules', path), { recursive: true, force: true });
+  mkdirSync(dirname(join(place, ADDON)), { recursive: true });
+  writeFileSync(join(place, ADDON), addon);
+  // Of scopes that had packages for development alone, some versions of npm leave the directory.
+  run('find', ['node_modules', '-type', 'd', '-empty', '-delete'], place);
+  renameSync(join(place, 'node_modules'), join(tree, 'node_modules'));
+}
+
+function run(command: string, args: readonly string[], cwd: string = ROOT): string {
+  const kept = Object.entries(process.env).filter(([name]) => !TOOL_SETTINGS.test(name));
+  const { status, stdout, stderr, error } = spawnSync(command, args, {
+    cwd,
+    env: { ...Object.fromEntries(kept), LC_ALL: 'C' },
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
+  if (status === 0) return stdout;
+  const why = error?.message ?? `${stdout}${stderr}`.trimEnd();
+  throw new ReleaseError('BUILD_FAILED', `\`${[command, ...args].join(' ')}\` failed:\n${why}`, error);
+}

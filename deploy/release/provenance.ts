@@ -1,0 +1,139 @@
+/** How a release was built: SLSA provenance v1 in an in-toto Statement v1, and whether a directory is what a signed one says. */
+
+import { createHash, type KeyObject } from 'node:crypto';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { parsed, signedEnvelope, verifiedPayload } from './dsse.ts';
+import { ReleaseError } from './release-error.ts';
+
+export const STATEMENT_FILE = 'provenance.json';
+export const ENVELOPE_FILE = 'provenance.dsse.json';
+
+const PAYLOAD_TYPE = 'application/vnd.in-toto+json';
+const STATEMENT_TYPE = 'https://in-toto.io/Statement/v1';
+const PREDICATE_TYPE = 'https://slsa.dev/provenance/v1';
+/** `npm run package` in a clone, as deploy/release.md has it. */
+const BUILD_TYPE = 'urn:lastmile:build:package:v1';
+
+const statementSchema = z.object({
+  _type: z.literal(STATEMENT_TYPE),
+  // Names without a directory: a statement does not lead out of the release.
+  subject: z
+    .array(
+      z.object({ name: z.string().regex(/^\w[\w.+-]*$/), digest: z.object({ sha256: z.hash('sha256') }) }),
+    )
+    .min(1),
+  predicateType: z.literal(PREDICATE_TYPE),
+  predicate: z.object({
+    buildDefinition: z.object({
+      buildType: z.literal(BUILD_TYPE),
+      externalParameters: z.object({ commit: z.hex(), platform: z.string() }),
+    }),
+  }),
+});
+
+interface Build {
+  readonly commit: string;
+  readonly platform: string;
+  /** Files that went into it, by the name that they get. */
+  readonly inputs: Readonly<Record<string, string>>;
+  /** What each says of its version. */
+  readonly tools: Readonly<Record<string, string>>;
+}
+
+interface Release {
+  readonly commit: string;
+  readonly files: readonly { readonly name: string; readonly sha256: string }[];
+}
+
+/** SHA-256, hex. */
+export function digestOf(file: string): string {
+  return createHash('sha256').update(readFileSync(file)).digest('hex');
+}
+
+/** It has no time and no machine: whoever builds the commit again gets the same statement. The key that signs it says who built. */
+export function statementOf(directory: string, names: readonly string[], build: Build): object {
+  const { commit, platform, inputs, tools } = build;
+  const described = (name: string, file: string) => ({ name, digest: { sha256: digestOf(file) } });
+  return {
+    _type: STATEMENT_TYPE,
+    subject: names.map((name) => described(name, join(directory, name))),
+    predicateType: PREDICATE_TYPE,
+    predicate: {
+      buildDefinition: {
+        buildType: BUILD_TYPE,
+        externalParameters: { commit, platform },
+        internalParameters: { tools },
+        resolvedDependencies: [
+          { name: 'source', digest: { gitCommit: commit } },
+          ...Object.entries(inputs).map(([name, file]) => described(name, file)),
+        ],
+      },
+      runDetails: { builder: { id: 'urn:lastmile:builder:clone' } },
+    },
+  };
+}
+
+/**
+ * Writes the envelope beside the statement, if the files are still what that says.
+ *
+ * @throws ReleaseError
+ */
+export function signRelease(directory: string, key: KeyObject): void {
+  const statement = readOf(directory, STATEMENT_FILE, 'make a release with `npm run package`');
+  releaseAs(statement, directory);
+  writeFileSync(join(directory, ENVELOPE_FILE), signedEnvelope(PAYLOAD_TYPE, statement, key));
+}
+
+/**
+ * The release, if one of the keys has signed its provenance and the directory holds exactly what that says.
+ *
+ * @param commit in full; undefined: any
+ * @throws ReleaseError
+ */
+export function verifyRelease(
+  directory: string,
+  keys: readonly KeyObject[],
+  commit: string | undefined,
+): Release {
+  const envelope = readOf(directory, ENVELOPE_FILE, 'the release is not signed (`npm run package:sign`)');
+  const statement = verifiedPayload(envelope, PAYLOAD_TYPE, keys);
+  const release = releaseAs(statement, directory);
+  const plain = join(directory, STATEMENT_FILE);
+  if (existsSync(plain) && !readFileSync(plain).equals(statement))
+    throw new ReleaseError('DIGEST_MISMATCH', `${STATEMENT_FILE} is not the statement that was signed`);
+  if (commit !== undefined && commit !== release.commit)
+    throw new ReleaseError('COMMIT_MISMATCH', `it was built from ${release.commit}, not from ${commit}`);
+  return release;
+}
+
+function releaseAs(statement: Uint8Array, directory: string): Release {
+  const { subject, predicate } = parsed(statementSchema, statement, 'the provenance of a Lastmile package');
+  const files = subject.map(({ name, digest }) => ({ name, sha256: digest.sha256 }));
+  for (const { name, sha256 } of files) {
+    const found = createHash('sha256')
+      .update(readOf(directory, name, 'fetch the whole release'))
+      .digest('hex');
+    if (found !== sha256)
+      throw new ReleaseError(
+        'DIGEST_MISMATCH',
+        `${name} has SHA-256 ${found}, and was built with ${sha256}: do not install it`,
+      );
+  }
+  // Whoever installs `lastmile-*.tar.gz` would take a second one too.
+  const known = [STATEMENT_FILE, ENVELOPE_FILE, ...files.map(({ name }) => name)];
+  const others = readdirSync(directory).filter((name) => !known.includes(name));
+  if (others.length > 0)
+    throw new ReleaseError(
+      'FILE_UNSIGNED',
+      `the provenance does not name ${JSON.stringify(others)}: keep a release in a directory of its own`,
+    );
+  return { commit: predicate.buildDefinition.externalParameters.commit, files };
+}
+
+function readOf(directory: string, name: string, advice: string): Buffer {
+  const file = join(directory, name);
+  if (!existsSync(file)) throw new ReleaseError('FILE_MISSING', `there is no ${file}: ${advice}`);
+  return readFileSync(file);
+}

@@ -1,0 +1,23 @@
+/** Why a release was not made, signed or believed. The message is for the person at the terminal, and says what to do. */
+
+type ReleaseReason =
+  | 'SOURCE_UNUSABLE'
+  | 'DIRECTORY_TAKEN'
+  | 'BUILD_FAILED'
+  | 'KEY_UNUSABLE'
+  | 'FILE_MISSING'
+  | 'MALFORMED'
+  | 'SIGNATURE_INVALID'
+  | 'DIGEST_MISMATCH'
+  | 'FILE_UNSIGNED'
+  | 'COMMIT_MISMATCH';
+
+export class ReleaseError extends Error {
+  override readonly name = 'ReleaseError';
+  readonly reason: ReleaseReason;
+
+  constructor(reason: ReleaseReason, message: string, cause?: unknown) {
+    super(message, cause === undefined ? undefined : { cause });
+    this.reason = reason;
+  }
+}

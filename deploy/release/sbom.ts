@@ -1,0 +1,96 @@
+/** The software bill of materials of a package, in CycloneDX 1.6: what is in its tree, not what might have been installed. */
+
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ReleaseError } from './release-error.ts';
+
+interface Manifest {
+  readonly name: string;
+  readonly version: string;
+  readonly license?: unknown;
+  readonly dependencies?: Readonly<Record<string, string>>;
+  readonly optionalDependencies?: Readonly<Record<string, string>>;
+  readonly peerDependencies?: Readonly<Record<string, string>>;
+}
+
+interface Lockfile {
+  readonly packages: Readonly<Record<string, { readonly integrity?: string }>>;
+}
+
+/**
+ * @param tree what is packed: the build, with its lockfile and node_modules
+ * @param archive the package's digest (hex), and the time of its commit in seconds since 1970
+ * @throws ReleaseError (`BUILD_FAILED`) where the lockfile has no SHA-512 of a package
+ */
+export function sbomOf(tree: string, archive: { readonly sha256: string; readonly seconds: number }): object {
+  const read = <T>(...path: string[]): T => JSON.parse(readFileSync(join(tree, ...path), 'utf8')) as T;
+  const { packages } = read<Lockfile>('package-lock.json');
+  // By path, as one version can be installed in several places.
+  const paths = Object.keys(packages)
+    .filter((path) => path.startsWith('node_modules/') && existsSync(join(tree, path)))
+    .sort();
+  const own = read<Manifest>('package.json');
+  const refOf = (path: string): string => path || own.name;
+  return {
+    $schema: 'http://cyclonedx.org/schema/bom-1.6.schema.json',
+    bomFormat: 'CycloneDX',
+    specVersion: '1.6',
+    serialNumber: `urn:uuid:${uuidOf(archive.sha256)}`,
+    version: 1,
+    metadata: {
+      timestamp: new Date(archive.seconds * 1000).toISOString(),
+      lifecycles: [{ phase: 'build' }],
+      component: {
+        type: 'application',
+        'bom-ref': refOf(''),
+        ...described(own),
+        hashes: [{ alg: 'SHA-256', content: archive.sha256 }],
+      },
+    },
+    components: paths.map((path) => {
+      const manifest = read<Manifest>(path, 'package.json');
+      const [, digest] = /(?:^| )sha512-(\S+)/.exec(packages[path]?.integrity ?? '') ?? [];
+      if (digest === undefined)
+        throw new ReleaseError(
+          'BUILD_FAILED',
+          `package-lock.json has no SHA-512 of ${path}: install it anew`,
+        );
+      return {
+        type: 'library',
+        'bom-ref': path,
+        ...described(manifest),
+        purl: `pkg:npm/${manifest.name.replace('@', '%40')}@${encodeURIComponent(manifest.version)}`,
+        // Of npm's archive of that package.
+        hashes: [{ alg: 'SHA-512', content: Buffer.from(digest, 'base64').toString('hex') }],
+      };
+    }),
+    dependencies: ['', ...paths].map((path) => {
+      const manifest = read<Manifest>(path, 'package.json');
+      const names = {
+        ...manifest.dependencies,
+        ...manifest.optionalDependencies,
+        ...manifest.peerDependencies,
+      };
+      return {
+        ref: refOf(path),
+        dependsOn: Object.keys(names).flatMap((name) => resolved(name, path, paths)),
+      };
+    }),
+  };
+}
+
+function described({ name, version, license }: Manifest): object {
+  return { name, version, ...(typeof license === 'string' ? { licenses: [{ expression: license }] } : {}) };
+}
+
+/** Where Node finds `name` from the package at `from`: the nearest node_modules that has it. Empty for one that is left out. */
+function resolved(name: string, from: string, paths: readonly string[]): readonly string[] {
+  const here = join(from, 'node_modules', name);
+  if (paths.includes(here)) return [here];
+  return from === '' ? [] : resolved(name, from.slice(0, from.lastIndexOf('node_modules/')), paths);
+}
+
+/** A UUID of version 8 (RFC 9562, 5.8) from a digest: a random one would make two builds differ. */
+function uuidOf(hex: string): string {
+  return hex.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');
+}
