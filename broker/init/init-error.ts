@@ -8,6 +8,8 @@ type InitReason =
   | 'CERTIFICATE_AUTHORITY_UNUSABLE'
   | 'NAME_INVALID'
   | 'NAME_TAKEN'
+  | 'PLACE_UNUSABLE'
+  | 'ADDRESS_INVALID'
   | 'SPIFFE_ID_INVALID';
 
 export class InitError extends Error {

@@ -1,7 +1,9 @@
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { parse } from 'yaml';
 import { loadPolicy } from '../../policy/load/load.ts';
 import type { ProductionOptions } from '../cli/shared/context.ts';
 import { parseConfig } from '../config/config.ts';
@@ -15,6 +17,7 @@ afterEach(() => rmSync(directory, { recursive: true }));
 
 const make = (options: Partial<ProductionOptions> = {}): Promise<string> =>
   makeProductionConfiguration({
+    platform: undefined,
     directory,
     administrator: 'spiffe://example.org/human/alice',
     brokerId: undefined,
@@ -100,4 +103,80 @@ describe('N3: a first production configuration', () => {
       expect(readdirSync(directory)).toEqual([name]);
     },
   );
+});
+
+describe('a first configuration for a platform', () => {
+  const container = { name: 'container', image: 'lastmile-hsm:1', metricsPort: 9500 } as const;
+  const kubernetes = { name: 'kubernetes', image: 'lastmile-hsm:1', hsms: [] } as const;
+
+  test('a container has the image’s ports inside, and of the machine only the directories of its files', async () => {
+    await make({
+      platform: container,
+      host: '::',
+      controlPort: 8444,
+      key: '/run/svid/key.pem',
+      data: '/srv/data',
+    });
+    expect(config()).toMatchObject({
+      listen: { control: { host: '0.0.0.0', port: 7444 } },
+      tokens: [{ pin: { kind: 'file', path: join(directory, 'secrets/token-a.pin') } }],
+    });
+    expect(JSON.parse(read('client/operator.json').toString())).toMatchObject({ control: '127.0.0.1:8444' });
+    const line = execFileSync('sh', [join(directory, 'run-container.sh'), '--device', '/dev/hsm'], {
+      env: { PATH: process.env['PATH'], ENGINE: 'echo' },
+      encoding: 'utf8',
+    });
+    const valuesOf = (option: string) =>
+      [...line.matchAll(new RegExp(`${option} (\\S+)`, 'g'))].map(([, value]) => value);
+    expect(valuesOf('--volume')).toEqual([
+      `${directory}:${directory}:ro`,
+      '/run/svid:/run/svid:ro',
+      '/srv/data:/srv/data',
+    ]);
+    expect(valuesOf('--publish')).toEqual(['[::]:7443:7443', '127.0.0.1:8444:7444', '127.0.0.1:9500:9464']);
+    expect(line).toMatch(/^run .* --device \/dev\/hsm lastmile-hsm:1 serve\n$/);
+  });
+
+  const digest = `sha256:${'ab'.repeat(32)}`;
+  test.each([
+    ['hsm', { newName: 'hsm', newTag: 'latest' }],
+    ['registry:5000/hsm', { newName: 'registry:5000/hsm', newTag: 'latest' }],
+    ['registry:5000/hsm:1.10', { newName: 'registry:5000/hsm', newTag: '1.10' }],
+    [`hsm:1@${digest}`, { newName: 'hsm', digest }],
+  ])('an overlay names the image %s', async (image, named) => {
+    await make({ platform: { ...kubernetes, image } });
+    expect(parse(read('kustomization.yaml').toString()).images).toEqual([{ name: 'lastmile', ...named }]);
+  });
+
+  test.each([
+    [[], []],
+    [
+      ['192.0.2.10:1792', '[2001:db8::1]:9004'],
+      [
+        ['192.0.2.10/32', 1792],
+        ['2001:db8::1/128', 9004],
+      ],
+    ],
+  ] as const)('an overlay lets the pod reach %j and nothing else', async (hsms, allowed) => {
+    await make({ platform: { ...kubernetes, hsms } });
+    expect(parse(read('hsm-egress.yaml').toString()).spec.egress).toEqual(
+      allowed.map(([cidr, port]) => ({ to: [{ ipBlock: { cidr } }], ports: [{ protocol: 'TCP', port }] })),
+    );
+  });
+
+  test.each<[string, Partial<ProductionOptions>, string]>([
+    ['an HSM by its name', { platform: { ...kubernetes, hsms: ['hsm.internal:1792'] } }, 'ADDRESS_INVALID'],
+    ['a port that nobody would know', { platform: container, workloadsPort: 0 }, 'ADDRESS_INVALID'],
+    ['a path that is more than a word', { platform: container, data: '/srv/$(reboot)' }, 'PLACE_UNUSABLE'],
+    ['a container with all of the machine', { platform: container, pinFile: '/pin' }, 'PLACE_UNUSABLE'],
+    ['a container with the machine’s /etc', { platform: container, key: '/etc/key.pem' }, 'PLACE_UNUSABLE'],
+    [
+      'a place that the unit hides',
+      { platform: { name: 'systemd', metricsPort: 9464 }, data: '/home/data' },
+      'PLACE_UNUSABLE',
+    ],
+  ])('of %s nothing is written', async (_what, options, reason) => {
+    await expect(make(options)).rejects.toMatchObject({ reason });
+    expect(readdirSync(directory)).toEqual([]);
+  });
 });

@@ -10,6 +10,13 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 /** Options of Node, and of what else is started; no command of ours has them, and none has to. */
 const FOREIGN =
   /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|no-parallel-scavenge|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check|cap-add|user|volume)$/;
+/** Options of docker, kubectl and systemctl, in the files that write their command lines. */
+const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
+  'broker/init/production/container.ts':
+    /^--(detach|restart|stop-timeout|read-only|tmpfs|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
+  'broker/init/production/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
+  'broker/init/production/systemd.ts': /^--now$/,
+};
 
 describe('N15: what a text of the product tells people to run is a command line that is taken', () => {
   const found = productFiles(ROOT).map((path) => ({
@@ -39,7 +46,9 @@ describe('N15: what a text of the product tells people to run is a command line 
   test('C7: an option that a text names is one that a command has', () => {
     const unknown = found.flatMap(({ path, options }) =>
       options
-        .filter((option) => !OPTIONS.has(option) && !FOREIGN.test(option))
+        .filter(
+          (option) => !OPTIONS.has(option) && !FOREIGN.test(option) && !OF_PLATFORMS[path]?.test(option),
+        )
         .map((option) => `${path}: ${option}`),
     );
     expect(unknown).toEqual([]);

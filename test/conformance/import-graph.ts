@@ -559,6 +559,11 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: ['@peculiar/x509', 'reflect-metadata'],
     builtins: any,
   },
+  'broker/init/production/': {
+    local: ['broker/init/client-profiles.ts', 'broker/init/init-error.ts', FILES, ...CONTRACT],
+    packages: [],
+    builtins: any,
+  },
   'broker/config/': {
     local: [
       // The witness policy is read with it, and comes into force with it.

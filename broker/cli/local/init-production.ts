@@ -2,14 +2,18 @@
 
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import { collect } from '../input/arguments.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { collect, port } from '../input/arguments.ts';
+import { type CliContext, CliError, EXIT, type ProductionOptions } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { write } from '../shared/output.ts';
 import { environmentOf } from './doctor.ts';
 
 export interface ProductionFlags {
   readonly production?: boolean;
+  readonly for?: 'systemd' | 'container' | 'kubernetes';
+  readonly image?: string;
+  readonly hsm: readonly string[];
+  readonly metricsPort: number;
   readonly administrator?: string;
   readonly brokerId?: string;
   readonly certificate?: string;
@@ -28,6 +32,17 @@ export interface ProductionFlags {
 }
 
 const OPTIONS = [
+  new Option(
+    '--for <platform>',
+    'write what runs the broker too: a drop-in for the unit, a script that starts the container, or a kustomize overlay',
+  ).choices(['systemd', 'container', 'kubernetes']),
+  new Option('--image <name>', "for container and kubernetes: Lastmile's image with the module in it"),
+  new Option('--hsm <ip:port>', 'for kubernetes: an HSM that the pod may connect to; may be given again')
+    .argParser(collect)
+    .default([], 'none'),
+  new Option('--metrics-port <n>', 'for systemd and container: metrics and health, on the loopback')
+    .argParser(port)
+    .default(9464),
   new Option('--administrator <spiffe-id>', 'who operates first; its trust domain is the one that is served'),
   new Option('--module <path>', 'PKCS#11 library of the HSM'),
   new Option('--profile <name>', 'what is known about the module; `doctor` says which').default('generic'),
@@ -36,7 +51,10 @@ const OPTIONS = [
   new Option('--env <NAME=value>', 'a variable that the module needs; may be given again')
     .argParser(collect)
     .default([], 'none'),
-  new Option('--pin-file <file>', 'where its user PIN will be; without it, the systemd credential token-a'),
+  new Option(
+    '--pin-file <file>',
+    'where its user PIN will be; without it, the systemd credential token-a, and for a container secrets/token-a.pin of the directory',
+  ),
   new Option(
     '--broker-id <spiffe-id>',
     "the broker's SPIFFE ID; default /lastmile/broker of the trust domain",
@@ -49,6 +67,8 @@ const OPTIONS = [
 ] as const;
 
 const PLACE = '/etc/lastmile';
+/** [registry[:port]/]name[:tag][@digest], and nothing that a shell or an engine would take for more. */
+const IMAGE = /^[a-z0-9][\w.-]*(:\d+(?=\/))?(\/[a-z0-9][a-z0-9._-]*)*(:\w[\w.-]*)?(@sha256:[0-9a-f]{64})?$/;
 
 export function withProduction(command: Command): Command {
   command.option(
@@ -67,21 +87,47 @@ export function refuseProductionOptions(asGiven: Command): void {
   );
 }
 
+function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions['platform'] {
+  const { for: name, image, metricsPort } = flags;
+  if (name !== 'kubernetes') refuseGiven(asGiven, ['hsm'], 'only --for kubernetes writes a network policy');
+  if (name === undefined || name === 'systemd') {
+    refuseGiven(asGiven, ['image'], 'only --for container and --for kubernetes run an image');
+    if (name === undefined) refuseGiven(asGiven, ['metricsPort'], 'it goes with --for');
+    return name === undefined ? undefined : { name, metricsPort };
+  }
+  if (image === undefined || !IMAGE.test(image))
+    throw new CliError(
+      EXIT.usage,
+      `--for ${name} needs --image, such as registry.example.org/lastmile-hsm:1: Lastmile's image with the module in it`,
+    );
+  if (name === 'container') return { name, image, metricsPort };
+  refuseGiven(
+    asGiven,
+    ['pinFile', 'certificate', 'privateKey', 'listen', 'data', 'workloadsPort', 'controlPort', 'metricsPort'],
+    'the pod has its own places and ports, and its X.509-SVID from the Workload API',
+  );
+  return { name, image, hsms: flags.hsm };
+}
+
 /** @param given the directory, when one was named */
 export async function initProduction(
   context: CliContext,
-  flags: ProductionFlags,
+  asGiven: Command,
   given: string | undefined,
 ): Promise<void> {
+  const flags = asGiven.opts<ProductionFlags>();
   const { administrator, module } = flags;
   if (administrator === undefined || module === undefined)
     throw new CliError(EXIT.usage, '--production needs --administrator and --module');
   if ((flags.label === undefined) === (flags.serial === undefined))
     throw new CliError(EXIT.usage, '--production needs --label or --serial: which token of the module it is');
+  if (flags.for === 'kubernetes' && given === undefined)
+    throw new CliError(EXIT.usage, '--for kubernetes needs --directory: where the overlay is kept');
   const at = (path: string): string => resolve(context.cwd, path);
   const maybeAt = (path: string | undefined): string | undefined =>
     path === undefined ? undefined : at(path);
   const steps = await context.initProduction({
+    platform: platformOf(flags, asGiven),
     directory: at(given ?? PLACE),
     administrator,
     brokerId: flags.brokerId,

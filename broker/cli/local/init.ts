@@ -39,13 +39,13 @@ export function addInit(program: Command, context: CliContext): void {
     .option('--control-port <n>', 'for operators and auditors, on the loopback', port, CONTROL_PORT)
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile init --directory .lastmile\n  lastmile init --production --administrator spiffe://example.org/human/alice --module /opt/hsm/lib/libpkcs11.so --label payments\n',
+      '\nExamples:\n  lastmile init --directory .lastmile\n  lastmile init --production --administrator spiffe://example.org/human/alice --module /opt/hsm/lib/libpkcs11.so --label payments --for systemd\n',
     )
     .action((flags: Flags, asGiven: Command) => {
       if (flags.directory !== undefined) refuseGiven(asGiven, ['instance'], '--directory says where');
       if (flags.production === true) {
         const isNamed = asGiven.getOptionValueSource('instance') === 'cli';
-        return initProduction(context, flags, flags.directory ?? (isNamed ? flags.instance : undefined));
+        return initProduction(context, asGiven, flags.directory ?? (isNamed ? flags.instance : undefined));
       }
       refuseProductionOptions(asGiven);
       return context.init({

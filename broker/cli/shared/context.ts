@@ -56,6 +56,12 @@ interface InitOptions {
 
 /** Paths are absolute. What is undefined has a default beside lastmile.yaml. */
 export interface ProductionOptions {
+  /** What will run the broker; undefined: nothing is written for that. */
+  readonly platform:
+    | { readonly name: 'systemd'; readonly metricsPort: number }
+    | { readonly name: 'container'; readonly metricsPort: number; readonly image: string }
+    | { readonly name: 'kubernetes'; readonly image: string; readonly hsms: readonly string[] }
+    | undefined;
   readonly directory: string;
   readonly administrator: string;
   readonly brokerId: string | undefined;

@@ -8,9 +8,13 @@ export interface ProductionTexts {
   readonly certificate: string;
   readonly key: string;
   readonly trustBundle: string;
-  /** IP address and port. */
+  /** Its address. With it the broker reads none of those three files. */
+  readonly workloadApi?: string;
+  /** IP addresses and ports, as this machine has them. */
   readonly workloads: string;
   readonly control: string;
+  /** As the broker has them: others, where it runs in a container. */
+  readonly listen: { readonly workloads: string; readonly control: string; readonly metrics?: string };
   /** Directory of state and log. */
   readonly data: string;
   readonly token: {
@@ -19,6 +23,7 @@ export interface ProductionTexts {
     /** One of them. */
     readonly match: { readonly label?: string; readonly serial?: string };
     readonly pin: { readonly file: string } | { readonly credential: string };
+    readonly directory?: string;
     readonly environment: Readonly<Record<string, string>>;
   };
 }
@@ -27,7 +32,7 @@ export interface ProductionTexts {
 const quoted = (value: unknown): string => JSON.stringify(value);
 
 export function productionYaml(texts: ProductionTexts): string {
-  const { token } = texts;
+  const { token, listen } = texts;
   const environment = Object.entries(token.environment);
   return `# Lastmile: configuration. Relative paths begin at this file. Unknown keys are refused.
 # Every key is described in deploy/configuration.md; secrets stand in files that are named here, never in here.
@@ -38,20 +43,13 @@ profile: production
 
 # Who can connect: workloads whose X.509-SVID chains to these roots and is of this trust domain.
 trust_domain: ${quoted(texts.trustDomain)}
-trust_bundle: ${quoted(texts.trustBundle)}
-
-# The broker's own X.509-SVID, ${texts.brokerId}. All three files are watched, and taken up when they are renewed.
-broker:
-  certificate: ${quoted(texts.certificate)}
-  key: ${quoted(texts.key)}
-  # Where clients without SPIFFE check a name: one that your issuer gives to nobody else.
-  # dns_name: lastmile.internal
+${identityYaml(texts)}
 
 listen:
-  workloads: ${quoted(texts.workloads)}
+  workloads: ${quoted(listen.workloads)}
   # Operators, auditors and approvers: on the loopback, or on a network of their own.
-  control: ${quoted(texts.control)}
-
+  control: ${quoted(listen.control)}
+${listen.metrics === undefined ? '' : `  # /metrics, /livez and /readyz, in plain HTTP.\n  metrics: ${quoted(listen.metrics)}\n`}
 # May call every method of Admin and Audit, whatever the policy says: the few whom an emergency needs.
 administrators:
   - ${quoted(texts.administrator)}
@@ -78,7 +76,24 @@ ${Object.entries(token.match)
   .join(
     '',
   )}${'file' in token.pin ? `    pin: { file: ${quoted(token.pin.file)} }` : `    # LoadCredentialEncrypted= of deploy/systemd/lastmile.service\n    pin: { credential: ${quoted(token.pin.credential)} }`}
-${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}`;
+${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}`;
+}
+
+function identityYaml({ workloadApi, brokerId, trustBundle, certificate, key }: ProductionTexts): string {
+  if (workloadApi !== undefined)
+    return `
+# The roots, and the broker's own X.509-SVID, come from the agent, which renews them.
+workload_api:
+  socket: ${quoted(workloadApi)}
+  spiffe_id: ${quoted(brokerId)}`;
+  return `trust_bundle: ${quoted(trustBundle)}
+
+# The broker's own X.509-SVID, ${brokerId}. All three files are watched, and taken up when they are renewed.
+broker:
+  certificate: ${quoted(certificate)}
+  key: ${quoted(key)}
+  # Where clients without SPIFFE check a name: one that your issuer gives to nobody else.
+  # dns_name: lastmile.internal`;
 }
 
 export function productionPolicyYaml({ administrator, trustDomain }: ProductionTexts): string {

@@ -2,17 +2,18 @@
 
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { lastmileLine } from '../advice/command.ts';
-import { createFile } from '../files/replace-file.ts';
-import type { ClientProfile } from './client-profiles.ts';
-import { InitError } from './init-error.ts';
+import { lastmileLine } from '../../advice/command.ts';
+import { createFile } from '../../files/replace-file.ts';
+import type { ClientProfile } from '../client-profiles.ts';
+import { InitError } from '../init-error.ts';
+import { encryptPin, installPin, type Platform } from './platform.ts';
 import { type ProductionTexts, productionPolicyYaml } from './production-files.ts';
 
 /** Of the administrator: the name of the profile that operators' commands take without --as. */
 const OPERATOR = 'operator';
 
 /**
- * Writes lastmile.yaml, policy.yaml and the administrator's profile. All of them or none, and nothing over anything.
+ * Writes lastmile.yaml, policy.yaml, the administrator's profile and the platform's files. All of them or none, and nothing over anything.
  *
  * @param yaml lastmile.yaml, as it was checked
  * @returns what is left to do, for people; each command in it can be run as it stands but for what is in capitals
@@ -22,6 +23,7 @@ export async function writeProductionFiles(
   directory: string,
   yaml: string,
   texts: ProductionTexts,
+  platform: Platform = byHand(directory, texts),
 ): Promise<string> {
   const { certificate, key } = ownFiles(directory);
   const profile: ClientProfile = {
@@ -38,6 +40,7 @@ export async function writeProductionFiles(
       ['lastmile.yaml', yaml],
       ['policy.yaml', productionPolicyYaml(texts)],
       [`client/${OPERATOR}.json`, `${JSON.stringify(profile, null, 2)}\n`],
+      ...Object.entries(platform.files),
     ] as const) {
       const file = join(directory, name);
       await mkdir(dirname(file), { recursive: true, mode: 0o700 });
@@ -52,7 +55,20 @@ export async function writeProductionFiles(
     for (const file of made) await rm(file);
     throw error;
   }
-  return stepsAfter(directory, texts);
+  return stepsAfter(directory, texts, platform);
+}
+
+function byHand(directory: string, { token: { pin } }: ProductionTexts): Platform {
+  return {
+    files: {},
+    placePin:
+      'file' in pin ? installPin(pin.file) : encryptPin(join(directory, 'credentials', pin.credential)),
+    start: [
+      'Start the broker as root. deploy/systemd/lastmile.service is a unit for it; by hand:',
+      lastmileLine`serve --config ${join(directory, 'lastmile.yaml')}`,
+    ],
+    guide: 'deploy/secure-deployment.md',
+  };
 }
 
 function ownFiles(directory: string): { readonly certificate: string; readonly key: string } {
@@ -65,29 +81,32 @@ function asReached(address: string): string {
   return address.replace(/^0\.0\.0\.0:/, '127.0.0.1:').replace(/^\[::\]:/, '[::1]:');
 }
 
-function stepsAfter(directory: string, texts: ProductionTexts): string {
+function stepsAfter(directory: string, texts: ProductionTexts, platform: Platform): string {
   const { certificate, key } = ownFiles(directory);
-  const { pin } = texts.token;
   const file = (name: string): string => join(directory, name);
-  const placePin =
-    'file' in pin
-      ? `install -D -m 0600 PIN-FILE ${pin.file}`
-      : `systemd-creds encrypt PIN-FILE ${file(`credentials/${pin.credential}`)}`;
-  return `Written: lastmile.yaml, policy.yaml and client/${OPERATOR}.json in ${directory}. Read the first two. Then:
+  const indented = (lines: readonly string[]): string => lines.join('\n     ');
+  const written = new Set(Object.keys(platform.files).map((name) => name.replace(/^base\/.*/, 'base/')));
+  const identity =
+    texts.workloadApi === undefined
+      ? [
+          `Your SPIFFE issuer's agent writes the broker's X.509-SVID (${texts.brokerId}) and the trust bundle, and renews them:`,
+          texts.certificate,
+          texts.key,
+        ]
+      : [
+          `Register the pod with your SPIFFE issuer as ${texts.brokerId}. On this machine, its agent writes the trust bundle:`,
+        ];
+  return `Written: ${['lastmile.yaml', 'policy.yaml', ...written].join(', ')} and client/${OPERATOR}.json in ${directory}. Read the first two. Then:
 
-1. Your SPIFFE issuer's agent writes the broker's X.509-SVID (${texts.brokerId}) and the trust bundle, and renews them:
-     ${texts.certificate}
-     ${texts.key}
-     ${texts.trustBundle}
-   and that of the administrator (${texts.administrator}):
+1. ${indented([...identity, texts.trustBundle])}
+   and the X.509-SVID of the administrator (${texts.administrator}):
      ${certificate}
      ${key}
 
 2. Put the user PIN of the token where the configuration says that it is:
-     ${placePin}
+     ${indented(platform.placePin)}
 
-3. Start the broker as root. deploy/systemd/lastmile.service is a unit for it; by hand:
-     ${lastmileLine`serve --config ${file('lastmile.yaml')}`}
+3. ${indented(platform.start)}
 
 4. Make the key that signs the log, and keep its public half where this machine cannot change it:
      ${lastmileLine`keys create lastmile/log --purpose sign --algorithm Ed25519 --instance ${directory}`}
@@ -95,7 +114,7 @@ function stepsAfter(directory: string, texts: ProductionTexts): string {
 
 5. Make a first key, and say in policy.yaml who may use it: an example stands at its end.
      ${lastmileLine`keys create first/key --purpose sign --algorithm ES256 --instance ${directory}`}
-     ${lastmileLine`policy check ${file('policy.yaml')}`}
+     ${indented([lastmileLine`policy check ${file('policy.yaml')}`, ...(platform.afterEdit ?? [])])}
 
 6. Sign, as that workload, with its own X.509-SVID:
      ${lastmileLine`sign first/key FILE --out FILE.sig --target ${asReached(texts.workloads)} --broker-id ${texts.brokerId} --certificate SVID.pem --private-key SVID-KEY.pem --trust-bundle ${texts.trustBundle}`}
@@ -103,6 +122,6 @@ function stepsAfter(directory: string, texts: ProductionTexts): string {
 7. See that it is on record, and that the log is signed:
      ${lastmileLine`audit verify --verifier-key @log.vkey --instance ${directory}`}
 
-Further: deploy/secure-deployment.md
+Further: ${platform.guide}
 `;
 }

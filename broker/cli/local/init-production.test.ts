@@ -1,0 +1,44 @@
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { CommandLine } from '../../../test/fakes/command-line.ts';
+
+const INIT = 'init --production --administrator spiffe://example.org/human/alice --module /hsm.so --label a';
+const KUBERNETES = '--for kubernetes --image hsm:1 --directory overlay';
+
+let terminal: CommandLine;
+beforeAll(async () => {
+  terminal = await CommandLine.start();
+});
+afterAll(() => terminal.stop());
+
+test.each([
+  ['', undefined],
+  ['--for systemd', { name: 'systemd', metricsPort: 9464 }],
+  [
+    '--for container --image localhost:5000/hsm:1 --metrics-port 9500',
+    { name: 'container', image: 'localhost:5000/hsm:1', metricsPort: 9500 },
+  ],
+  [
+    `${KUBERNETES} --hsm 192.0.2.1:1 --hsm 192.0.2.2:2`,
+    { name: 'kubernetes', image: 'hsm:1', hsms: ['192.0.2.1:1', '192.0.2.2:2'] },
+  ],
+])('init --production %s', async (options, platform) => {
+  expect((await terminal.run(`${INIT} ${options}`.trim().split(' '))).code).toBe(0);
+  expect(terminal.calls.splice(0)).toEqual([{ initProduction: expect.objectContaining({ platform }) }]);
+});
+
+test.each([
+  ['--for nomad', 'systemd, container, kubernetes'],
+  ['--for container', 'needs --image'],
+  ['--for container --image hsm;reboot', 'needs --image'],
+  ['--for kubernetes --image hsm', 'needs --directory'],
+  ['--for systemd --image hsm', '--image would change nothing'],
+  ['--for systemd --hsm 192.0.2.1:1', '--hsm would change nothing'],
+  ['--metrics-port 9500', '--metrics-port would change nothing'],
+  [`${KUBERNETES} --pin-file pin --data data`, '--pin-file, --data would change nothing'],
+])('init --production %s is refused', async (options, why) => {
+  expect(await terminal.run(`${INIT} ${options}`.split(' '))).toMatchObject({
+    code: 2,
+    err: expect.stringContaining(why),
+  });
+  expect(terminal.calls).toEqual([]);
+});

@@ -1,0 +1,99 @@
+/** A broker in Kubernetes: a kustomize overlay, with a copy of deploy/kubernetes/base so that it can be kept anywhere. */
+
+import { readdirSync, readFileSync } from 'node:fs';
+import { isIPv6 } from 'node:net';
+import { join } from 'node:path';
+import { type Platform, refuseOddPaths } from './platform.ts';
+
+/** Where the pod of deploy/kubernetes/base has things. */
+export const POD = {
+  namespace: 'lastmile',
+  statefulSet: 'lastmile',
+  serviceAccount: 'lastmile',
+  workloadApi: 'unix:///run/spiffe/spire-agent.sock',
+  pinFile: '/run/pins/token-a',
+  tokenDirectory: '/run/hsm/a',
+} as const;
+
+interface Overlay {
+  /** The directory deploy/kubernetes/base of this build. */
+  readonly base: string;
+  readonly image: string;
+  /** What the pod may connect to: IP addresses and TCP ports. */
+  readonly hsms: readonly { readonly host: string; readonly port: number }[];
+}
+
+/** @throws InitError (`PLACE_UNUSABLE`) */
+export function kubernetesPlatform(directory: string, { base, image, hsms }: Overlay): Platform {
+  refuseOddPaths([directory]);
+  const kubectl = `kubectl --namespace ${POD.namespace}`;
+  const apply = `kubectl apply --kustomize ${directory}`;
+  const copied = readdirSync(base).map(
+    (name) => [`base/${name}`, readFileSync(join(base, name), 'utf8')] as const,
+  );
+  return {
+    files: {
+      ...Object.fromEntries(copied),
+      'kustomization.yaml': kustomization(image),
+      'hsm-egress.yaml': egressPolicy(hsms),
+    },
+    placePin: [
+      `kubectl create namespace ${POD.namespace}`,
+      `${kubectl} create secret generic lastmile-pins --from-file=token-a=PIN-FILE`,
+    ],
+    start: [
+      `Give the module its own files, if it has any (it finds them in ${POD.tokenDirectory}), start the broker, and forward its ports:`,
+      `${kubectl} create secret generic lastmile-hsm-client --from-file=HSM-CLIENT-DIRECTORY`,
+      apply,
+      `${kubectl} rollout status statefulset/${POD.statefulSet}`,
+      `${kubectl} port-forward ${POD.statefulSet}-0 7443 7444 &`,
+    ],
+    afterEdit: [apply],
+    guide: 'deploy/kubernetes/README.md',
+  };
+}
+
+function kustomization(image: string): string {
+  const [, name, tag, digest] = /^(.+?)(?::([\w.-]+))?(?:@(.+))?$/.exec(image) ?? [];
+  const version =
+    digest === undefined ? `newTag: ${JSON.stringify(tag ?? 'latest')}` : `digest: ${JSON.stringify(digest)}`;
+  return `# Lastmile in production: deploy/kubernetes/README.md. The Secrets lastmile-pins and lastmile-hsm-client are made apart from it.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: ${POD.namespace}
+bases:
+  - base
+resources:
+  - hsm-egress.yaml
+images:
+  - name: lastmile
+    newName: ${JSON.stringify(name)}
+    ${version}
+configMapGenerator:
+  - name: lastmile
+    files: [lastmile.yaml, policy.yaml]
+# The broker takes up changed files while it serves. A new name at each change would restart it.
+generatorOptions:
+  disableNameSuffixHash: true
+`;
+}
+
+function egressPolicy(hsms: Overlay['hsms']): string {
+  const rules = hsms.map(
+    ({ host, port }) => `
+    - to: [{ ipBlock: { cidr: "${host}/${isIPv6(host) ? 128 : 32}" } }]
+      ports: [{ protocol: TCP, port: ${port} }]`,
+  );
+  return `# What the broker may connect to besides DNS: its HSMs. Add the sinks, witnesses, webhooks, collectors and issuers of lastmile.yaml.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: lastmile-hsm
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: lastmile
+  policyTypes: [Egress]
+  egress:${rules.join('') || ' []'}
+`;
+}

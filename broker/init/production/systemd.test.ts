@@ -1,0 +1,52 @@
+import { expect, test } from 'vitest';
+import type { ProductionTexts } from './production-files.ts';
+import { systemdPlatform } from './systemd.ts';
+
+const addresses = { workloads: '0.0.0.0:7443', control: '127.0.0.1:7444' };
+const TEXTS: ProductionTexts = {
+  administrator: 'spiffe://example.org/human/alice',
+  trustDomain: 'example.org',
+  brokerId: 'spiffe://example.org/lastmile/broker',
+  certificate: '/run/svid/svid.pem',
+  key: '/run/svid/key.pem',
+  trustBundle: '/run/svid/bundle.pem',
+  ...addresses,
+  listen: addresses,
+  data: '/srv/data',
+  token: {
+    module: '/opt/hsm.so',
+    profile: 'generic',
+    match: {},
+    pin: { credential: 'token-a' },
+    environment: {},
+  },
+};
+
+function settingsOf(changes: Partial<ProductionTexts>): readonly string[] {
+  const { files } = systemdPlatform('/etc/keys', { ...TEXTS, ...changes }, '/opt/lastmile.service');
+  return files['systemd/instance.conf']!.match(/^\w+=.*$/gm) ?? [];
+}
+
+test('the drop-in has the places that were chosen', () => {
+  expect(settingsOf({})).toEqual([
+    'Environment=LASTMILE_INSTANCE=/etc/keys',
+    'ReadWritePaths=/srv/data',
+    'LoadCredentialEncrypted=',
+    'LoadCredentialEncrypted=token-a:/etc/keys/credentials/token-a',
+  ]);
+});
+
+test('with a PIN in a file it has no credential, without which the unit would not start', () => {
+  expect(settingsOf({ token: { ...TEXTS.token, pin: { file: '/run/pin' } } }).at(-1)).toBe(
+    'LoadCredentialEncrypted=',
+  );
+});
+
+test.each<Partial<ProductionTexts>>([
+  { key: '/tmp/spire-agent/key.pem' },
+  { data: '/root/data' },
+  { token: { ...TEXTS.token, environment: { CONF: '/home/hsm/client.conf' } } },
+  { data: '/srv/%i' },
+])('what the unit would not find is refused: %j', (changes) => {
+  expect(() => settingsOf(changes)).toThrow(expect.objectContaining({ reason: 'PLACE_UNUSABLE' }));
+});
