@@ -4,7 +4,7 @@
 # packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
 #
 # Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--fresh] [-- COMMAND ...]
-#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, rsyslog, syslog-ng and Prometheus (only unpacked),
+#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, rsyslog, syslog-ng and Prometheus (only unpacked),
 #             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
 #   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
@@ -140,6 +140,13 @@ missing_packages() {
     if ! command -v grpc_python_plugin >/dev/null; then echo protobuf-compiler-grpc; fi
     # Passkeys on the approvers' pages, with its virtual authenticator; the same places as in test/with-tools/console.
     if ! has_chromium; then echo chromium; fi
+    # For deploy/: the JSON Schemas of Kubernetes and CycloneDX, kustomize, and networks of a test's own.
+    if ! debian_python_has jsonschema; then echo python3-jsonschema; fi
+    if ! command -v kubectl >/dev/null; then echo kubernetes-client; fi
+    if ! command -v ip >/dev/null; then echo iproute2; fi
+    if ! command -v git >/dev/null; then echo git; fi
+    # Without systemd-sysv it does not become the machine's process 1.
+    if ! command -v systemd-analyze >/dev/null; then echo systemd; fi
   fi
 }
 

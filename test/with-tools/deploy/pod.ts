@@ -1,0 +1,228 @@
+/**
+ * Runs the pod of rendered manifests as a kubelet and a runtime would: volumes with their modes and `..data` links, init
+ * containers, a read-only root, the capabilities that are named and no others, a network of its own. No seccomp profile, no limits.
+ */
+
+import { existsSync, mkdtempSync, readlinkSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import {
+  done,
+  ENTER_ROOT,
+  MOUNT_ROOT,
+  makeDirectory,
+  makeRoot,
+  PATH,
+  put,
+  type Started,
+  start,
+  UNSHARE,
+} from './own-root.ts';
+
+interface Probe {
+  readonly httpGet: { readonly path: string; readonly port: string };
+}
+
+interface Container {
+  readonly name: string;
+  readonly image: string;
+  readonly command?: readonly string[];
+  readonly args?: readonly string[];
+  readonly env?: readonly { readonly name: string; readonly value: string }[];
+  readonly ports?: readonly { readonly name: string; readonly containerPort: number }[];
+  readonly startupProbe?: Probe;
+  readonly livenessProbe?: Probe;
+  readonly readinessProbe?: Probe;
+  readonly securityContext: { readonly capabilities: { readonly add: readonly string[] } };
+  readonly volumeMounts: readonly {
+    readonly name: string;
+    readonly mountPath: string;
+    readonly readOnly?: boolean;
+  }[];
+}
+
+interface Volume {
+  readonly name: string;
+  readonly configMap?: { readonly name: string };
+  readonly projected?: { readonly sources: readonly { readonly configMap: { readonly name: string } }[] };
+  readonly secret?: {
+    readonly secretName: string;
+    readonly defaultMode?: number;
+    readonly optional?: boolean;
+  };
+  readonly emptyDir?: { readonly medium?: string };
+  readonly csi?: { readonly driver: string };
+}
+
+export interface PodSpec {
+  readonly initContainers: readonly Container[];
+  readonly containers: readonly [Container];
+  readonly volumes: readonly Volume[];
+}
+
+export interface Manifest {
+  readonly kind: string;
+  readonly metadata: { readonly name: string; readonly namespace?: string };
+  readonly data?: Readonly<Record<string, string>>;
+  readonly spec?: {
+    readonly template?: { readonly spec: PodSpec };
+    readonly volumeClaimTemplates?: readonly Pick<Manifest, 'metadata'>[];
+  };
+}
+
+interface Node {
+  /** An unpacked package, as the image has it in /opt/lastmile. */
+  readonly build: string;
+  /** The image's `lastmile`, which is its entry point. */
+  readonly command: string;
+  /** The socket of the SPIFFE agent. */
+  readonly agent: string;
+}
+
+export class Pod implements AsyncDisposable {
+  readonly #directory = mkdtempSync(join(tmpdir(), 'lastmile-pod-'));
+  readonly #root = join(this.#directory, 'root');
+  /** Holds the network for as long as the pod is there, as a runtime's `pause` does. */
+  readonly #pause = start([
+    'unshare',
+    '--net',
+    'sh',
+    '-euc',
+    'ip link set lo up; echo up; exec sleep infinity',
+  ]);
+  readonly #node: Node;
+  #manifests: readonly Manifest[] = [];
+  #broker: Started | undefined;
+  #versions = 0;
+
+  constructor(node: Node) {
+    this.#node = node;
+    makeRoot(this.#root);
+    put(join(this.#root, 'usr-local/bin/lastmile'), node.command, 0o755);
+    makeDirectory(join(this.#root, 'opt/lastmile'), 0o755);
+  }
+
+  /** Where a volume is on the node. */
+  volume(name: string): string {
+    return join(this.#directory, 'volumes', name);
+  }
+
+  /** Brings the volumes up to date, whether or not the pod runs. */
+  apply(manifests: readonly Manifest[]): void {
+    this.#manifests = manifests;
+    // As the provisioners for local paths make them.
+    for (const { metadata } of this.#statefulSet.volumeClaimTemplates ?? [])
+      if (!existsSync(this.volume(metadata.name))) makeDirectory(this.volume(metadata.name), 0o777);
+    for (const volume of this.#spec.volumes) this.#lay(volume);
+  }
+
+  /** Resolves when the broker serves. @throws Error with what the container that failed has printed */
+  async start(): Promise<void> {
+    await this.#pause.says(/up/);
+    for (const container of this.#spec.initContainers) await done(...this.#commandOf(container));
+    this.#broker = start(...this.#commandOf(this.#spec.containers[0]));
+    await this.#broker.says(/^{"serving":/m);
+  }
+
+  /** SIGTERM to its process 1. Resolves to the exit code. */
+  async stop(): Promise<number | null> {
+    const { child, ended } = this.#broker!;
+    await done(['sh', '-c', `kill -TERM $(cat /proc/${child.pid}/task/${child.pid}/children)`]);
+    return await ended;
+  }
+
+  /** The HTTP status that a probe gets. It comes to an address that is not 127.0.0.1, as the kubelet's does. */
+  async probe(which: 'startupProbe' | 'livenessProbe' | 'readinessProbe'): Promise<number> {
+    const [container] = this.#spec.containers;
+    const { path, port } = container[which]!.httpGet;
+    const number = container.ports?.find(({ name }) => name === port)?.containerPort;
+    const ask = `exec 3<>/dev/tcp/127.0.0.2/${number}; printf 'GET ${path} HTTP/1.1\\r\\nHost: 127.0.0.2:${number}\\r\\nConnection: close\\r\\n\\r\\n' >&3; cat <&3`;
+    return Number((await done([...this.network, 'bash', '-ec', ask])).split(' ')[1]);
+  }
+
+  /** Put before a command, runs it where `kubectl port-forward` arrives. */
+  get network(): readonly string[] {
+    return ['nsenter', '--target', String(this.#pause.child.pid), '--net'];
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const process of [this.#broker, this.#pause]) {
+      process?.child.kill('SIGKILL');
+      await process?.ended;
+    }
+    rmSync(this.#directory, { recursive: true });
+  }
+
+  get #statefulSet(): NonNullable<Manifest['spec']> {
+    return this.#manifests.find(({ kind }) => kind === 'StatefulSet')!.spec!;
+  }
+
+  get #spec(): PodSpec {
+    return this.#statefulSet.template!.spec;
+  }
+
+  #lay({ name, configMap, projected, secret, emptyDir, csi }: Volume): void {
+    const directory = this.volume(name);
+    // The kubelet gives each 0777. Those in memory keep the sticky bit of a fresh tmpfs.
+    const isInMemory = projected !== undefined || secret !== undefined || emptyDir?.medium === 'Memory';
+    makeDirectory(directory, csi !== undefined ? 0o755 : isInMemory ? 0o1777 : 0o777);
+    if (csi !== undefined) put(join(directory, 'spire-agent.sock'), '');
+    if (csi !== undefined || emptyDir !== undefined) return;
+    const [kind, source] =
+      secret === undefined
+        ? ['ConfigMap', (configMap ?? projected?.sources[0]?.configMap)?.name]
+        : ['Secret', secret.secretName];
+    const found = this.#manifests.find((each) => each.kind === kind && each.metadata.name === source);
+    if (found === undefined && secret?.optional !== true) throw new Error(`there is no ${kind} ${source}`);
+    // The kubelet's atomic writer: a new directory, one rename of the link to it, and the old one goes.
+    const version = `..2026_01_02_03_04_05.${++this.#versions}`;
+    const link = join(directory, '..data');
+    const old = existsSync(link) ? readlinkSync(link) : undefined;
+    makeDirectory(join(directory, version), 0o755);
+    for (const [file, text] of Object.entries(found?.data ?? {})) {
+      put(
+        join(directory, version, file),
+        Buffer.from(text, secret === undefined ? 'utf8' : 'base64'),
+        secret?.defaultMode,
+      );
+      if (old === undefined) symlinkSync(`..data/${file}`, join(directory, file));
+    }
+    symlinkSync(version, `${link}_tmp`);
+    renameSync(`${link}_tmp`, link);
+    if (old !== undefined) rmSync(join(directory, basename(old)), { recursive: true });
+  }
+
+  #commandOf({
+    command = ['lastmile'],
+    args = [],
+    env = [],
+    securityContext,
+    volumeMounts,
+  }: Container): Parameters<typeof start> {
+    const mounts = volumeMounts.map(({ name, mountPath, readOnly }) => {
+      const volume = this.#spec.volumes.find((each) => each.name === name);
+      const at = join(this.#root, mountPath);
+      if (!existsSync(at)) makeDirectory(at, 0o755);
+      const socket =
+        volume?.csi?.driver === 'csi.spiffe.io'
+          ? `\nmount --bind '${this.#node.agent}' '${at}/spire-agent.sock'`
+          : '';
+      return `mount --bind ${readOnly === true ? '-o ro' : ''} '${this.volume(name)}' '${at}'${socket}`;
+    });
+    const capabilities = securityContext.capabilities.add.map((name) => `,+${name.toLowerCase()}`).join('');
+    const script = `${MOUNT_ROOT}
+mount --bind -o ro '${this.#node.build}' "$root/opt/lastmile"
+${mounts.join('\n')}
+${ENTER_ROOT}
+mount -o remount,bind,ro /
+umask 022
+exec setpriv --no-new-privs --inh-caps -all --bounding-set -all${capabilities} "$@"`;
+    // Kubernetes reads `$$` as `$`, and would put a variable of `env` in the place of `$(NAME)`.
+    const words = [...command, ...args].map((word) => word.replaceAll('$$', '$'));
+    const variables = Object.fromEntries(env.map(({ name, value }) => [name, value]));
+    return [
+      [...this.network, ...UNSHARE, 'sh', '-euc', script, 'sh', ...words],
+      { PATH, root: this.#root, ...variables },
+    ];
+  }
+}

@@ -1,0 +1,16 @@
+/** Reads the steps that `lastmile init --production` prints. */
+
+/** The workload of the example in the policy that it writes. */
+export const FIRST = 'spiffe://example.org/ns/default/sa/first';
+
+/** The commands, or the files, of the step with that number. */
+export function commandsOf(steps: string, number: number): readonly string[] {
+  const step = steps.split('\n\n').find((text) => text.startsWith(`${number}. `));
+  if (step === undefined) throw new Error(`there is no step ${number} in:\n${steps}`);
+  return [...step.matchAll(/^ {5}(.+)$/gm)].map(([, line = '']) => line);
+}
+
+/** The policy, with its example taken into force. */
+export function withFirstRule(policy: string): string {
+  return policy.replace(/^# rules:$[\s\S]*/m, (example) => example.replaceAll(/^# /gm, ''));
+}

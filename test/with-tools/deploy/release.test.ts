@@ -1,0 +1,161 @@
+// deploy/release.md, followed in a clone. What it says of installing, systemd.test.ts follows.
+
+import { execFileSync } from 'node:child_process';
+import {
+  appendFileSync,
+  cpSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { digestOf } from '../../../deploy/release/provenance.ts';
+import { Guide } from '../../fakes/guide.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { violations } from './json-schema.ts';
+import { cloneInto, sharedRelease } from './releases.ts';
+
+interface Sbom {
+  readonly metadata: { readonly component: { readonly hashes: readonly { readonly content: string }[] } };
+  readonly components: readonly { 'bom-ref': string; name: string; version: string; licenses?: unknown }[];
+  readonly dependencies: readonly { ref: string; dependsOn: readonly string[] }[];
+}
+
+const parent = mkdtempSync(join(tmpdir(), 'lastmile-release-'));
+const clone = join(parent, 'somebody', 'else');
+const fileOf = (ending: string): string =>
+  join(clone, 'release', readdirSync(join(clone, 'release')).find((name) => name.endsWith(ending))!);
+const sbom = (): Sbom => JSON.parse(readFileSync(fileOf('.cdx.json'), 'utf8')) as Sbom;
+const tar = (...args: string[]): string =>
+  execFileSync('tar', [...args, '-zf', fileOf('.tar.gz')], {
+    encoding: 'utf8',
+    maxBuffer: 1 << 26,
+    env: { ...process.env, TZ: 'UTC' },
+  });
+let guide: Guide;
+
+beforeAll(async () => {
+  cloneInto(clone);
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => name !== 'INIT_CWD'));
+  guide = new Guide('deploy/release.md', { cwd: clone, env: env as Record<string, string> });
+  // The other build has stood in another directory, with umask 022 and none of these.
+  const otherwise = 'umask 077; TZ=Asia/Kathmandu CXXFLAGS=-g TAR_OPTIONS=--exclude=LICENSE';
+  await guide.next('Build', { 'npm run': `${otherwise} npm run` });
+  cpSync(await sharedRelease(), join(clone, '../again'), { recursive: true });
+}, 600_000);
+afterAll(() => rmSync(parent, { recursive: true }));
+
+describe('the package', () => {
+  test('has the same bytes, and the same SBOM, when it is built again elsewhere, later and under another umask', async () => {
+    await guide.next('Build it again', {
+      'npm run package -- ../again': 'diff --recursive release ../again',
+    });
+  });
+
+  test('has plain files of root that nobody else can change, with the time of the commit', () => {
+    const kinds = new Set(
+      tar('-tv')
+        .trim()
+        .split('\n')
+        .map((line) => line.replace(/^(\S+ \S+) +\d+ (\S+ \S+) lastmile-[^/]+\/.*/, '$1 $2')),
+    );
+    expect([...kinds].sort()).toEqual(
+      ['-rw-r--r--', '-rwxr-xr-x', 'drwxr-xr-x'].map((mode) => `${mode} 0/0 2026-01-02 03:04`),
+    );
+  });
+
+  test('is not made of a clone with changes, nor over another', async () => {
+    for (const file of ['broker/more.ts', 'deploy/systemd/ignored.log']) {
+      writeFileSync(join(clone, file), '');
+      const ended = await guide.run('node deploy/release/main.ts package ../more');
+      rmSync(join(clone, file));
+      expect(ended).toEqual({
+        code: 1,
+        printed: expect.stringMatching(new RegExp(`^SOURCE_UNUSABLE.*${file}`, 's')),
+      });
+    }
+    expect((await guide.run('node deploy/release/main.ts package')).printed).toMatch(/^DIRECTORY_TAKEN/);
+  });
+});
+
+describe('the SBOM', () => {
+  test('is what the schema of CycloneDX 1.6 allows', () => {
+    const wrong = {
+      ...sbom(),
+      components: [{ type: 'library', name: 'x', hashes: [{ alg: 'SHA-256', content: 'x' }] }],
+    };
+    expect(violations('bom-1.6.schema.json', [sbom(), wrong])).toEqual([
+      expect.stringMatching(/^components.0.hashes.0.content: /),
+    ]);
+  });
+
+  test('names the archive, and exactly the packages in it, each with its licence', () => {
+    expect(sbom().metadata.component.hashes[0]?.content).toBe(digestOf(fileOf('.tar.gz')));
+    tar(
+      '-x',
+      '-C',
+      parent,
+      '--one-top-level=unpacked',
+      '--strip-components=1',
+      '--wildcards',
+      '*/package.json',
+    );
+    const packed = readdirSync(join(parent, 'unpacked'), { recursive: true, encoding: 'utf8' })
+      .filter((path) => /(^|\/)node_modules\/(@[^/]+\/)?[^/@]+\/package\.json$/.test(path))
+      .map((path) => {
+        const { name, version } = JSON.parse(readFileSync(join(parent, 'unpacked', path), 'utf8'));
+        return `${path} ${name} ${version}`;
+      });
+    const { components } = sbom();
+    expect(
+      components.map((each) => `${each['bom-ref']}/package.json ${each.name} ${each.version}`).sort(),
+    ).toEqual(packed.sort());
+    expect(components.map(({ name }) => name)).toContain('pkcs11js');
+    expect(components.filter(({ licenses }) => licenses === undefined)).toEqual([]);
+  });
+
+  test('leads from Lastmile to every one of them: none is there for development', () => {
+    const { components, dependencies } = sbom();
+    const reached = new Set(['lastmile']);
+    for (const ref of reached)
+      for (const next of dependencies.find((each) => each.ref === ref)!.dependsOn) reached.add(next);
+    expect([...reached].slice(1).sort()).toEqual(components.map((each) => each['bom-ref']).sort());
+  });
+});
+
+describe('the provenance', { timeout: 240_000 }, () => {
+  const VERIFY = 'node deploy/release/main.ts verify --public-key ../release-key.pub';
+
+  test('verifies when Lastmile has signed it', async () => {
+    const instance = await startInstance();
+    try {
+      await guide.next('Sign', { '--as payments': `--as payments --instance ${instance.directory}` });
+    } finally {
+      await instance.stop();
+    }
+    expect(await guide.run(VERIFY)).toMatchObject({ code: 0 });
+  });
+
+  test('verifies when a key in a file has signed it', async () => {
+    await guide.next('Sign');
+    expect(await guide.next('Verify')).toContain(digestOf(fileOf('.tar.gz')));
+    guide.take('Install');
+    expect(guide.left()).toEqual([]);
+  });
+
+  test('tells of a changed package, and of a key that is none', async () => {
+    appendFileSync(fileOf('.tar.gz'), '\0');
+    expect(await guide.run(VERIFY)).toEqual({
+      code: 1,
+      printed: expect.stringMatching(/^DIGEST_MISMATCH: lastmile-/),
+    });
+    expect(await guide.run(VERIFY.replace('../release-key.pub', 'LICENSE'))).toEqual({
+      code: 1,
+      printed: expect.stringMatching(/^KEY_UNUSABLE/),
+    });
+  });
+});

@@ -1,0 +1,61 @@
+/** Releases of this tree as it is now, committed or not, each made by `npm run package` in a clone of its own. */
+
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { done } from './own-root.ts';
+
+export const REPOSITORY = fileURLToPath(new URL('../../../', import.meta.url));
+
+const SOURCE = [
+  'broker',
+  'policy',
+  'hsm-adapters',
+  'deploy',
+  '.gitignore',
+  '.npmrc',
+  'LICENSE',
+  'package.json',
+  'package-lock.json',
+  'tsconfig.json',
+  'tsconfig.build.json',
+  'tsconfig.pages.json',
+];
+
+/** Makes `directory` a clone. Its commit is the same whenever the tree is. */
+export function cloneInto(directory: string): void {
+  mkdirSync(directory, { recursive: true });
+  for (const path of SOURCE) cpSync(join(REPOSITORY, path), join(directory, path), { recursive: true });
+  symlinkSync(join(REPOSITORY, 'node_modules'), join(directory, 'node_modules'));
+  const who = { NAME: 'A Test', EMAIL: 'test@example.org', DATE: '2026-01-02T03:04:05Z' };
+  const env = Object.fromEntries(
+    Object.entries(who).flatMap(([name, value]) =>
+      ['AUTHOR', 'COMMITTER'].map((role) => [`GIT_${role}_${name}`, value]),
+    ),
+  );
+  // No collection of garbage, which would go on in the background.
+  const script =
+    'git init -q && echo /node_modules >.git/info/exclude && git add -A && git -c gc.auto=0 commit -qm source';
+  execFileSync('sh', ['-c', script], { cwd: directory, env: { PATH: process.env['PATH'], ...env } });
+}
+
+/** The directory of a release that all tests of a run share, and none changes. */
+export async function sharedRelease(): Promise<string> {
+  const cache = process.env['RUN_CACHE']!;
+  const shared = join(cache, 'release');
+  if (existsSync(shared)) return shared;
+  const clone = mkdtempSync(join(tmpdir(), 'lastmile-clone-'));
+  try {
+    cloneInto(clone);
+    await done(['sh', '-c', 'umask 022; npm run package'], process.env, clone);
+    // Another file's tests may have made one meanwhile.
+    if (!existsSync(shared)) renameSync(join(clone, 'release'), shared);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOTEMPTY') throw error;
+  } finally {
+    rmSync(clone, { recursive: true });
+  }
+  return shared;
+}

@@ -1,0 +1,175 @@
+// deploy/systemd/README.md, followed on a machine whose process 1 is systemd: from the package to a signature, an upgrade and a crash.
+
+import { cpSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { HEAP_FLAGS } from '../../../broker/start/process/heap-flags.ts';
+import { Guide } from '../../fakes/guide.ts';
+import { SvidIssuer } from '../../fakes/svid-files.ts';
+import { BootedSystemd } from './booted-systemd.ts';
+import { IS_ROOT, put } from './own-root.ts';
+import { commandsOf, FIRST, withFirstRule } from './printed-steps.ts';
+import { REPOSITORY, sharedRelease } from './releases.ts';
+
+const read = (path: string): string => readFileSync(join(REPOSITORY, path), 'utf8');
+const valuesOf = (key: string): readonly string[] =>
+  [...read('deploy/systemd/lastmile.service').matchAll(new RegExp(`^${key}=(.*)$`, 'gm'))].flatMap(
+    ([, values = '']) => values.split(' '),
+  );
+
+/** Where the guides have what the broker writes outside its own directory. */
+const PROPOSED = {
+  metrics: /metrics_file.*such as `(.*?)`/.exec(read('deploy/configuration.md'))![1]!,
+  sink: /^ +file: (\S+)$/m.exec(read('deploy/audit/sinks.md'))![1]!,
+  archive: /^ +archive: (\S+)$/m.exec(read('deploy/audit/storage.md'))![1]!,
+};
+
+test('the unit lets the broker write where its README says, and nowhere else', () => {
+  const listed = [...read('deploy/systemd/README.md').matchAll(/^\| `(\/[^`]+)` \|/gm)].map(
+    ([, path]) => path,
+  );
+  expect(valuesOf('ReadWritePaths').map((path) => path.replace(/^-/, ''))).toEqual(listed);
+  expect(valuesOf('ProtectSystem')).toEqual(['strict']);
+});
+
+test('the unit has the flags that a broker with inherited sockets cannot give itself', () => {
+  expect(valuesOf('ExecStart')).toEqual(expect.arrayContaining([...HEAP_FLAGS]));
+});
+
+describe.runIf(IS_ROOT)('as root: under systemd as process 1', { timeout: 240_000 }, () => {
+  const SOFTHSM = '/var/lib/lastmile/softhsm2.conf';
+  let machine: BootedSystemd;
+  let guide: Guide;
+  let issuer: SvidIssuer;
+  let steps: string;
+  const inside = (path: string): string => join(machine.root, path);
+  const run = (line: string): Promise<string> =>
+    machine.run(line).catch(async (error: Error) => {
+      throw new Error(`${error.message}\n${await machine.run('journalctl --lines 40 --output cat')}`);
+    });
+  const shown = async (property: string): Promise<string> =>
+    (await run(`systemctl show --value -p ${property} lastmile`)).trim();
+  const follow = async (step: number): Promise<string> => {
+    let printed = '';
+    // The machine may be busy with other tests.
+    for (const line of commandsOf(steps, step))
+      printed += await run(/^lastmile (?!policy check)/.test(line) ? `${line} --timeout 60` : line);
+    return printed;
+  };
+  async function issue(spiffeId: string, certificateFile: string, keyFile: string): Promise<void> {
+    const { certificate, key } = await issuer.issue(spiffeId);
+    put(inside(certificateFile), certificate);
+    put(inside(keyFile), key, 0o600);
+  }
+
+  beforeAll(async () => {
+    const release = await sharedRelease();
+    machine = new BootedSystemd();
+    await machine.boot();
+    cpSync(release, inside('/root/release'), { recursive: true });
+    const reader = { cwd: '/', instead: { '': run } };
+    await new Guide('deploy/release.md', reader).follow('Install');
+    guide = new Guide('deploy/systemd/README.md', reader);
+    issuer = await SvidIssuer.create();
+    put(inside('/root/PIN-FILE'), 'the-pin-of-a\n');
+    put(inside('/root/FILE'), 'the first');
+    await run(`install -d -m 0711 /var/lib/lastmile /var/lib/lastmile/tokens
+      echo 'directories.tokendir = /var/lib/lastmile/tokens' >${SOFTHSM}
+      chmod 0644 ${SOFTHSM}
+      SOFTHSM2_CONF=${SOFTHSM} softhsm2-util --init-token --free --label payments --pin the-pin-of-a --so-pin 12345678
+      chown -R 64010:64010 /var/lib/lastmile/tokens`);
+  }, 400_000);
+  afterAll(() => machine?.[Symbol.asyncDispose]());
+
+  test('the steps that init prints lead from the package to a service that is active', async () => {
+    steps = await guide.next('Install', {
+      '/opt/hsm/lib/libpkcs11.so': `/usr/lib/softhsm/libsofthsm2.so --profile softhsm2 --env SOFTHSM2_CONF=${SOFTHSM}`,
+    });
+    const [certificate = '', key = '', bundle = '', ownCertificate = '', ownKey = ''] = commandsOf(steps, 1);
+    await issue('spiffe://example.org/lastmile/broker', certificate, key);
+    await issue('spiffe://example.org/human/alice', ownCertificate, ownKey);
+    put(inside(bundle), issuer.certificate);
+    await follow(2);
+    expect(readFileSync(inside('/etc/lastmile/credentials/token-a'), 'utf8')).not.toContain('the-pin');
+
+    // Everything that the guides have it write, into directories of a node exporter's user and of the courier's.
+    const file = inside('/etc/lastmile/lastmile.yaml');
+    const more = `  retention: { keep: 400d, archive: ${PROPOSED.archive} }\n  sinks: [{ name: shipper, format: jsonl, file: ${PROPOSED.sink} }]\n`;
+    const telemetry = `telemetry: { metrics_file: ${PROPOSED.metrics}, interval: 1s }\n`;
+    put(file, readFileSync(file, 'utf8').replace(/^audit:\n/m, `$&${more}`) + telemetry, 0o600);
+    await run(`install -d ${PROPOSED.archive}
+      install -d -o 110 -g 110 $(dirname ${PROPOSED.metrics})
+      install -d -m 2750 -o 64002 -g adm $(dirname ${PROPOSED.sink})`);
+
+    await follow(3);
+    expect([await shown('ActiveState'), await shown('UnitFileState')]).toEqual(['active', 'enabled']);
+  });
+
+  test('and on to a signature, with the PIN from the encrypted credential, and a log that is sound', async () => {
+    await follow(4);
+    const policy = inside('/etc/lastmile/policy.yaml');
+    put(policy, withFirstRule(readFileSync(policy, 'utf8')), 0o600);
+    await follow(5);
+    await issue(FIRST, '/root/SVID.pem', '/root/SVID-KEY.pem');
+    await follow(6);
+    expect(readFileSync(inside('/root/FILE.sig'))).toHaveLength(64);
+    expect(await follow(7)).toMatch(/^result: +sound$/m);
+  });
+
+  test('the metrics file and a sink’s file are written, and the archive can be, where the guides have them', async () => {
+    const soon = { timeout: 30_000 };
+    await expect
+      .poll(() => readFileSync(inside(PROPOSED.metrics), 'utf8'), soon)
+      .toMatch(/^lastmile_serving\S* 1$/m);
+    await expect.poll(() => readFileSync(inside(PROPOSED.sink), 'utf8'), soon).toContain(FIRST);
+    const probed = await run(`nsenter --target ${await shown('MainPID')} --mount sh -c '
+      for at in ${PROPOSED.archive} /etc/lastmile /opt/lastmile /var/lib /var/log; do touch $at/probe 2>/dev/null && echo $at; done; true'`);
+    expect(probed).toBe(`${PROPOSED.archive}\n`);
+  });
+
+  test('only the broker is root; every other process has a user of its own and no capability', async () => {
+    const script =
+      'for pid in $(cat /sys/fs/cgroup/system.slice/lastmile.service/cgroup.procs); do grep -E "^(Uid|CapEff|NoNewPrivs|Seccomp):" /proc/$pid/status | cut -f2 | xargs; done';
+    const [broker, ...children] = (await run(script)).trim().split('\n').sort();
+    expect(broker).toMatch(/^0 0+e3 1 2$/);
+    expect(children).toEqual(
+      [64_000, 64_001, 64_002, 64_007, 64_010].map((user) => `${user} 0000000000000000 1 2`),
+    );
+  });
+
+  test('a reload and an upgrade leave the main process the same', async () => {
+    const before = await shown('MainPID');
+    await run('cp -al /opt/lastmile-0.1.0 /opt/lastmile-0.2.0; ln -sfn lastmile-0.2.0 /opt/lastmile');
+    expect(await guide.next('Operate', { '--reason': '--timeout 60 --reason' })).toContain(
+      '/opt/lastmile-0.2.0/broker/main.js',
+    );
+    expect([await shown('MainPID'), await shown('ActiveState')]).toEqual([before, 'active']);
+    await follow(6);
+  });
+
+  test('with the socket unit, a request waits over a crash and is answered', async () => {
+    await guide.next('PINs');
+    put(inside('/etc/systemd/system/lastmile.service.d/override.conf'), guide.take('PINs'));
+    await guide.next('Operate');
+    expect(await run('ls /run/credentials/lastmile.service')).toBe('token-a\ntoken-b\n');
+    await run('systemctl kill --signal KILL lastmile');
+    await follow(6);
+    expect(await shown('NRestarts')).toBe('1');
+  });
+
+  test('it stops in order', async () => {
+    await run('systemctl stop lastmile.socket lastmile.service');
+    expect([await shown('Result'), await shown('ExecMainStatus')]).toEqual(['success', '0']);
+  });
+
+  test('systemd finds nothing wrong with the units, and their exposure is as low as the README says', async () => {
+    expect(
+      await run(
+        'SYSTEMD_UNIT_PATH=/etc/systemd/system systemd-analyze verify --man=no lastmile.service lastmile.socket',
+      ),
+    ).toBe('');
+    for (const uri of valuesOf('Documentation')) await run(`test -f ${uri.replace('file://', '')}`);
+    expect(await guide.next('Hardening')).toContain('Overall exposure level');
+    expect(guide.left()).toEqual([]);
+  });
+});
