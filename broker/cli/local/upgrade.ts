@@ -86,6 +86,7 @@ async function replace(context: CliContext, client: ControlClient, flags: Flags)
     ['process', now.pid],
     ['log entry', log?.leafIndex],
     ['way back', now.previous === '' ? '' : lastmile`upgrade --back --reason '…'`],
+    ['no way back', now.noWayBack],
     ['next', isBack ? `have ${now.installed} lead to this build again: a restart runs what it leads to` : ''],
   ]);
   await write(context.stdout, flags.json === true ? json({ ...now, log }) : text);

@@ -7,6 +7,7 @@ import { Gateways } from '../listening.ts';
 import { within } from '../process/within.ts';
 import { type Offer, reached } from '../upgrade/messages.ts';
 import { Relay } from '../upgrade/relay.ts';
+import { whyNoWayBack } from '../upgrade/way-back.ts';
 import { beginServing, type Serving, type Surroundings } from './serving.ts';
 import { openStandby } from './standby.ts';
 
@@ -26,7 +27,7 @@ export async function takeOver(
 ): Promise<Serving | undefined> {
   const { link, sockets, control, log } = around;
   const { peer } = link;
-  control.cameBy(offer);
+  control.cameBy(offer, await whyNoWayBack(offer));
   const relay = new Relay(peer, () => reached('logging-in', log));
   await using opened = new AsyncDisposableStack();
   const standby = opened.use(await openStandby(config, offer, relay, around));

@@ -36,6 +36,7 @@ import { checkLogFormat } from '../upgrade/log-format.ts';
 import type { Offer, TokenReport } from '../upgrade/messages.ts';
 import { NextIndex } from '../upgrade/next-index.ts';
 import type { Relay } from '../upgrade/relay.ts';
+import { earlierStateOf } from '../upgrade/way-back.ts';
 import type { Surroundings } from './serving.ts';
 
 /** The writer removes segments and partial tiles under a reader's hands: only what fails every time is the log's fault. */
@@ -67,8 +68,7 @@ export async function openStandby(
     throw new Error('`state` or `audit.directory` has changed in lastmile.yaml: that takes a restart');
   await checkLogFormat(config.audit.directory);
   // What the old version can be started with again, once this one has changed the schema.
-  if (offer.stateSchema < STATE_SCHEMA)
-    await copyFile(offer.stateCopy, join(config.state, `state.schema-${offer.stateSchema}.db`));
+  if (offer.stateSchema < STATE_SCHEMA) await copyFile(offer.stateCopy, earlierStateOf(offer));
   // Opening it rehearses the migrations.
   const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
   store.makeReadOnly();

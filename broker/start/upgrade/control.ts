@@ -29,6 +29,7 @@ export class Control implements BrokerControl {
     | { readonly upgrade: Upgrade; readonly state: 'running' | 'done' | 'failed'; readonly problem: string }
     | undefined;
   #previous = '';
+  #noWayBack = '';
   #isDraining = false;
 
   constructor(options: ControlOptions) {
@@ -46,6 +47,7 @@ export class Control implements BrokerControl {
 
   async replace(by: 'installed' | 'previous'): Promise<Upgrade> {
     const { installed, program: own, isProduction } = this.#options;
+    if (by === 'previous' && this.#noWayBack !== '') throw this.#conflict(this.#noWayBack);
     if (by === 'previous' && this.#previous === '')
       throw this.#conflict(
         `it has not replaced another build: install the one you want as ${installed}, then ${lastmile`upgrade --reason '…'`}`,
@@ -73,10 +75,11 @@ export class Control implements BrokerControl {
     setTimeout(this.#options.stop, afterMs).unref();
   }
 
-  /** This broker is the new one of `upgrade`. */
-  cameBy(upgrade: Upgrade): void {
+  /** This broker is the new one of `upgrade`. @param noWayBack why the one before cannot follow it; empty: it can */
+  cameBy(upgrade: Upgrade, noWayBack: string): void {
     this.#last = { upgrade, state: 'running', problem: '' };
-    this.#previous = upgrade.previous;
+    this.#previous = noWayBack === '' ? upgrade.previous : '';
+    this.#noWayBack = noWayBack;
   }
 
   /** Puts on record how the running upgrade ended, and admits the next. @param problem empty: it went well */
@@ -117,6 +120,7 @@ export class Control implements BrokerControl {
       installed,
       pid: process.pid,
       previous: this.#previous,
+      noWayBack: this.#noWayBack,
       id: upgrade?.id,
       state,
       problem,

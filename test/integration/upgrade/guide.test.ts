@@ -1,6 +1,5 @@
 /** deploy/upgrade.md from top to bottom, each command as it is written, under load. */
 
-import { execSync } from 'node:child_process';
 import { readFileSync, symlinkSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -8,8 +7,9 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { STEPS } from '../../../broker/start/upgrade/messages.ts';
-import { words } from '../../conformance/lastmile-program.ts';
-import { Builds, upgrade } from '../../fakes/builds.ts';
+import { STATE_SCHEMA } from '../../../broker/state/database.ts';
+import { Builds, NEWER_STATE, upgrade } from '../../fakes/builds.ts';
+import { Guide } from '../../fakes/guide.ts';
 import type { RunningInstance } from '../../fakes/instance.ts';
 import { entries, operator, PAYMENTS, refusal, status, workload } from '../../fakes/instance-clients.ts';
 import { typeIn } from '../../fakes/terminal.ts';
@@ -24,14 +24,13 @@ import {
 } from '../../fault/broker/harness.ts';
 import { startTreasury, writeProfiles } from '../approvals/treasury.ts';
 
-const guide = readFileSync(new URL('../../../deploy/upgrade.md', import.meta.url), 'utf8');
-const lines = [...guide.matchAll(/^```sh\n(.*?)\n```/gms)].flatMap(([, block]) => block!.split('\n'));
 const message = Buffer.from('a message');
 const builds = new Builds();
 let instance: RunningInstance;
 let client: LastmileClient;
 let admin: ControlClient;
 let load: Load;
+let guide: Guide;
 
 beforeAll(async () => {
   const limited = `  - { id: twice, workloads: ["${PAYMENTS}"], keys: [limited/key], operations: [sign], limits: [{ max: 2, per: 1d, by: key }] }\n`;
@@ -43,6 +42,21 @@ beforeAll(async () => {
   for (const key of ['limited/key', 'treasury/batch'])
     await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
   load = new Load(client, 'upgrade', 2);
+  guide = new Guide('deploy/upgrade.md', {
+    cwd: builds.directory,
+    fill: {
+      '/opt': builds.directory,
+      '/var/lib/lastmile': instance.directory,
+      'schema-N': `schema-${STATE_SCHEMA}`,
+    },
+    env: { LASTMILE_INSTANCE: instance.directory },
+    instead: {
+      'systemctl stop lastmile': () => instance.end(),
+      'systemctl start lastmile': async () => {
+        instance = await instance.serveAgain();
+      },
+    },
+  });
 });
 
 afterAll(async () => {
@@ -53,21 +67,12 @@ afterAll(async () => {
   builds[Symbol.dispose]();
 });
 
-/** Runs the guide's next line. */
-async function next(): Promise<string> {
-  const line = lines.shift()!;
-  if (!line.startsWith('lastmile '))
-    return execSync(line.replace('/opt', builds.directory), { encoding: 'utf8' });
-  const { code, out, err } = await typeIn(builds.directory, words(line).slice(1));
-  expect(code, `${line}\n${err}\n${instance.output()}`).toBe(0);
-  return out;
-}
-
 const sign = (key: string, options = {}) => client.sign({ key, algorithm: 'ES256', message }, options);
 const warnings = async (): Promise<string> => (await status(admin)).warnings.join('\n');
 
 it('names the steps that the code has', () => {
-  expect([...guide.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, step]) => step)).toEqual(Object.keys(STEPS));
+  const page = readFileSync(new URL('../../../deploy/upgrade.md', import.meta.url), 'utf8');
+  expect([...page.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, step]) => step)).toEqual(Object.keys(STEPS));
 });
 
 it('is for operators alone, and knows no way back before the first upgrade', async () => {
@@ -88,8 +93,7 @@ it('upgrades: a limit stays spent, and a call that waits for an approval gets it
   });
   const before = descendants(instance.pid);
   builds.make('0.2.0');
-  await next();
-  expect(await next()).toContain(builds.programOf('0.2.0'));
+  await guide.next();
 
   expect(before.filter(isRunning)).toEqual([]);
   expect(retried).toMatchObject([{ reason: 'APPROVAL_REQUIRED', performed: 'no', metadata: { approval } }]);
@@ -111,12 +115,11 @@ it('upgrades: a limit stays spent, and a call that waits for an approval gets it
 
 it('rolls back, and leaves no process more than the first upgrade did', async () => {
   const processes = descendants(instance.pid).length;
-  expect(await next()).toContain(builds.programOf('0.1.0'));
+  await guide.next('Roll back');
   expect(descendants(instance.pid)).toHaveLength(processes);
-  expect(await warnings()).toContain('which a restart would run');
-  await next();
   expect(await warnings()).not.toContain('which a restart would run');
-  expect((await next()).match(/broker\.upgrade/g)).toHaveLength(2);
+  builds.install('0.3.0');
+  expect(await warnings()).toContain('which a restart would run');
   expect((await upgrade(instance, '--back')).err).toContain('it has not replaced another build');
 }, 120_000);
 
@@ -128,11 +131,29 @@ it('has failed no request; each signature is in the log, which each broker close
   expect(opened.map(({ detail }) => detail?.['previous'])).toEqual(['closed', 'closed']);
 });
 
+it('offers no roll-back over a change of the schema, and goes back by the copy with what was frozen since', async () => {
+  builds.install('9.0.0', NEWER_STATE);
+  const { out } = await upgrade(instance);
+  expect(out).not.toContain('--back');
+  guide.shows('Over a change', out);
+  expect((await upgrade(instance, '--back')).err).toMatch(
+    /serves on; the build before cannot read the state/,
+  );
+  await admin.admin('Freeze', { kind: 'key', subject: 'limited/key', reason: 'meanwhile' });
+
+  await guide.follow('Over a change');
+  client.close();
+  admin.close();
+  [client, admin] = await Promise.all([workload(instance, 'payments'), operator(instance)]);
+  expect((await admin.admin('GetUpgrade', {})).program).toBe(builds.programOf('0.1.0'));
+  expect((await refusal(sign('limited/key'))).message).toContain('frozen');
+}, 120_000);
+
 it('drains: serves on while it fails health checks, then ends with all its processes', async () => {
   const processes = descendants(instance.pid);
-  await next();
+  await guide.follow('Drain and stop');
   const [{ state }] = await Promise.all([status(admin), sign(KEY)]);
   expect(state).toBe('not-serving');
   expect(await instance.ended).toBe(0);
-  expect([processes.filter(isRunning), lines]).toEqual([[], []]);
+  expect([processes.filter(isRunning), guide.left()]).toEqual([[], []]);
 });

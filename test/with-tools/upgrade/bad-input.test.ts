@@ -123,11 +123,11 @@ describe('an upgrade', { timeout: 180_000 }, () => {
     },
   );
 
-  it('that changes the schema is not rolled back, and says which version wrote the state', async () => {
+  it('that changes the schema is not rolled back, and says what is left', async () => {
     at.builds.install('9.0.0', NEWER_STATE);
     expect(await upgrade(at.instance)).toMatchObject({ code: 0 });
     expect(existsSync(file(`state/state.schema-${STATE_SCHEMA}.db`))).toBe(true);
-    await expectRefused(/written by a newer version of Lastmile \(9\.0\.0, schema/, '--back');
+    await expectRefused(/cannot read the state any more: .*state\.schema-\d+\.db/, '--back');
   });
 
   it('that is killed after it has changed the schema is started again, as the old build cannot be', async () => {

@@ -10,6 +10,7 @@ export interface GetUpgradeResponse {
   'id'?: (string);
   'state'?: (string);
   'problem'?: (string);
+  'noWayBack'?: (string);
 }
 
 export interface GetUpgradeResponse__Output {
@@ -21,4 +22,5 @@ export interface GetUpgradeResponse__Output {
   'id': (string);
   'state': (string);
   'problem': (string);
+  'noWayBack': (string);
 }
