@@ -1,5 +1,6 @@
 /** Everything that a log goes on from when it is opened: its recovered files, its index and the heads of its subjects. */
 
+import { whyNotOpened } from '../files/private-database.ts';
 import { LogIndex } from './ask/log-index.ts';
 import { missingFrom } from './ask/log-reader.ts';
 import { AuditError } from './entry/entry.ts';
@@ -34,7 +35,7 @@ export async function findLog(options: AuditLogOptions): Promise<FoundLog> {
   } catch (cause) {
     throw new AuditError(
       'AUDIT_UNAVAILABLE',
-      'the index of the audit log cannot be opened: is another broker using it?',
+      `the index of the audit log, \`${options.indexPath}\`, cannot be opened: ${whyNotOpened(cause)}`,
       cause,
     );
   }

@@ -15,7 +15,7 @@ import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { productFiles } from '../../test/conformance/source-files.ts';
 import type { OwnDatabase } from './own-database.ts';
-import { openPrivateDatabase } from './private-database.ts';
+import { openPrivateDatabase, whyNotOpened } from './private-database.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const WAL = 'PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS t (x); INSERT INTO t VALUES (1);';
@@ -87,5 +87,26 @@ describe('A12: a database of the broker', () => {
       /new DatabaseSync\(/.test(readFileSync(join(ROOT, file), 'utf8')),
     );
     expect(others).toEqual(['broker/files/private-database.ts']);
+  });
+});
+
+describe('why a database is not opened', () => {
+  function whyNot(attempt: () => unknown): string {
+    try {
+      attempt();
+    } catch (error) {
+      return whyNotOpened(error);
+    }
+    return 'it worked';
+  }
+
+  test('is another broker only where it is locked', () => {
+    const file = join(directory, 'some.db');
+    using db = openPrivateDatabase(file, OWN);
+    db.exec(WAL);
+    expect(whyNot(() => openPrivateDatabase(file, OWN))).toBe('is another broker running on it?');
+    expect(whyNot(() => openPrivateDatabase(join(directory, 'no/such.db'), OWN))).toContain('ENOENT');
+    db.exec('PRAGMA max_page_count = 1');
+    expect(whyNot(() => db.exec('INSERT INTO t VALUES (zeroblob(100000))'))).toContain('its disk is full');
   });
 });

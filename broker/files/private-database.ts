@@ -30,6 +30,20 @@ export function openPrivateDatabase(path: string, own: OwnDatabase): DatabaseSyn
   }
 }
 
+/** Primary result codes (sqlite.org/rescode.html); an extended one has them in its lowest byte. */
+const SQLITE_BUSY = 5;
+const SQLITE_FULL = 13;
+
+/** Why a database of the broker could not be opened or written, for an operator: only a lock is blamed on another broker. */
+export function whyNotOpened(cause: unknown): string {
+  if (!(cause instanceof Error)) return String(cause);
+  const { code, errcode = 0 } = cause as { readonly code?: string; readonly errcode?: number };
+  if ((errcode & 0xff) === SQLITE_BUSY) return 'is another broker running on it?';
+  if ((errcode & 0xff) === SQLITE_FULL || code === 'ENOSPC' || code === 'EDQUOT')
+    return 'its disk is full: make room, and start again (deploy/runbooks/disk-full.md)';
+  return cause.message;
+}
+
 /** In SQLite's own temporary file, which has no name and goes with the process. */
 export function openNamelessDatabase(): DatabaseSync {
   return new DatabaseSync('');

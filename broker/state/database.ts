@@ -12,7 +12,7 @@ import { backup, type DatabaseSync, type StatementSync } from 'node:sqlite';
 import { withoutArguments } from '../../hsm-adapters/pin-command-name.ts';
 import { commandName } from '../advice/command.ts';
 import { ForeignDatabaseError, headerOf, type OwnDatabase } from '../files/own-database.ts';
-import { openPrivateDatabase } from '../files/private-database.ts';
+import { openPrivateDatabase, whyNotOpened } from '../files/private-database.ts';
 import { VERSION } from '../telemetry/version.ts';
 
 export class StateError extends Error {
@@ -345,7 +345,8 @@ export class StateStore {
       this.#db.exec('COMMIT');
       return result;
     } catch (cause) {
-      this.#db.exec('ROLLBACK');
+      // On a full disk SQLite has rolled back already, and to be told so would hide why.
+      if (this.#db.isTransaction) this.#db.exec('ROLLBACK');
       throw cause;
     }
   }
@@ -395,5 +396,5 @@ function notOpened(file: string, cause: unknown): StateError {
       `\`${file}\` was copied from a backup, and would allow again what was used up since: remove the copy, and see ${commandName('restore')}`,
     );
   if (cause instanceof ForeignDatabaseError) return new StateError(cause.message, { cause });
-  return new StateError(`state at \`${file}\` cannot be opened: is another broker running on it?`, { cause });
+  return new StateError(`state at \`${file}\` cannot be opened: ${whyNotOpened(cause)}`, { cause });
 }

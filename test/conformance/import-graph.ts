@@ -210,7 +210,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: any,
   },
   'broker/audit/evidence/': { local: ['broker/audit/write/', ENTRY, FILES], packages: [], builtins: any },
-  'broker/audit/': { local: ['broker/audit/', ...CONTRACT], packages: [], builtins: any },
+  'broker/audit/': { local: ['broker/audit/', FILES, ...CONTRACT], packages: [], builtins: any },
 
   'broker/state/': {
     local: [FILES, FAILURE, PIN_COMMAND, 'policy/names/', ...CONTRACT],
@@ -608,7 +608,15 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: any,
   },
   'broker/status/': {
-    local: ['broker/gateway/protocol.ts', 'broker/keys/', 'broker/audit/', ...ADAPTER, ...CONTRACT],
+    local: [
+      'broker/gateway/protocol.ts',
+      'broker/keys/',
+      'broker/audit/',
+      'policy/decision.ts',
+      'policy/quorum.ts',
+      ...ADAPTER,
+      ...CONTRACT,
+    ],
     packages: [],
     builtins: any,
   },

@@ -95,7 +95,7 @@ export class LogIndex {
       this.#putState.run(size, lastHash);
       this.#db.exec('COMMIT');
     } catch (error) {
-      this.#db.exec('ROLLBACK');
+      if (this.#db.isTransaction) this.#db.exec('ROLLBACK');
       throw error;
     }
     this.#size = size;

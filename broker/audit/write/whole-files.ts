@@ -1,6 +1,6 @@
 /** Writes files so that a crash leaves the old one or the new one: under another name, synced, then renamed. */
 
-import type { Storage } from './storage.ts';
+import { type Storage, StorageError } from './storage.ts';
 
 export const INCOMING = 'incoming';
 // Half of libuv's threads: the other half is for the segment that everybody waits for.
@@ -47,6 +47,10 @@ export class WholeFiles {
     try {
       await file.append(bytes);
       await file.sync();
+    } catch (error) {
+      // On a full disk every attempt would leave one more. What cannot be removed now, the next start removes.
+      if (error instanceof StorageError) await Promise.allSettled([this.#storage.remove(temporary)]);
+      throw error;
     } finally {
       await file.close();
     }
