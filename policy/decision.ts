@@ -288,6 +288,8 @@ export interface PolicySet extends ApprovalPolicy {
   readonly publications: readonly Publication[];
   certificateProfile(id: string): CertificateProfile | undefined;
   readonly certificateProfiles: readonly CertificateProfile[];
+  /** Everything that waits for people: `governance`, then rules of `lifecycle`, then other rules. */
+  readonly quorums: readonly { readonly rule: string; readonly quorum: Quorum }[];
   /** Rules on probation; whether their time has passed is for whoever has a clock. */
   readonly observing: readonly { readonly rule: string; readonly until: number }[];
   /** Milliseconds; a clock in more doubt closes windows. */

@@ -71,7 +71,7 @@ export function checkNewKey(
   if (catalog.versions(options.key).length > 0 && !(options.key === logKey && isLogKeyLost?.() === true))
     throw invalid(
       options.key === logKey
-        ? `key ${logKey} exists already; another takes its place only when no configured token has it any more, or by ${lastmile`audit rotate-key --reason '…'`}`
+        ? `key ${logKey} exists already; another takes its place only when no configured token has it any more (take a dead token out of lastmile.yaml), or, while it still signs, by ${lastmile`audit rotate-key --reason '…'`}`
         : `key ${options.key} exists already`,
     );
   const settings = settingsFrom(options, modulusBits);

@@ -10,7 +10,9 @@ import { severalKeysIn } from '../keys/public-keys.ts';
 import type { Rotations } from '../keys/rotation/rotations.ts';
 import { issuerKeyWarnings, issuerWarnings } from '../policy-in-force/issuer-terms.ts';
 import type { KeyUseMethod } from '../proto/methods.ts';
+import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
+import { quorumWarnings } from '../status/quorums.ts';
 import { tokenWarnings } from '../status/token-warnings.ts';
 import { wrongHolderWarnings } from '../status/wrong-holders.ts';
 import { VERSION } from '../telemetry/version.ts';
@@ -74,6 +76,9 @@ export class StatusReport {
       found.push(
         `approvals are stopped: ${stopped}; look into it, then ${lastmile`approvals accept-state --reason '…'`}`,
       );
+    found.push(
+      ...quorumWarnings(policy.current, (approver) => this.#parts.freezes.isApproverFrozen(approver)),
+    );
     found.push(...rotationWarnings(this.#parts.rotations), ...this.#parts.plans.warnings());
     for (const { key, version, problem } of this.#parts.destructions.list())
       if (problem !== '') found.push(`${key}#${version} is not destroyed yet: ${problem}`);
@@ -125,12 +130,14 @@ export class StatusReport {
     // Before all else is looked at: what is told together was so together.
     const ofPolicy = await this.#policyWarnings();
     const ofFiles = await this.#parts.files.warnings();
+    const { config } = this.#parts;
+    const ofDisks = await diskWarnings({ log: config.audit.directory, state: config.state });
     const { treeSize, checkpointSize } = audit.status;
     const notServing = this.#parts.notServing();
     return {
       state: notServing.length === 0 ? 'serving' : 'not-serving',
       notServing,
-      warnings: [...this.warnings(), ...ofFiles, ...ofPolicy],
+      warnings: [...ofDisks, ...this.warnings(), ...ofFiles, ...ofPolicy],
       version: VERSION,
       origin: audit.origin,
       policyHash: policy.current.hash,

@@ -5,6 +5,8 @@ import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isLost, replicasOf } from '../keys/replicas.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
 
+const RUNBOOK = 'deploy/runbooks/log-key-lost.md';
+
 export function logKeyWarnings(
   name: string,
   {
@@ -45,7 +47,7 @@ export function logKeyWarnings(
   const why = replicas.map(({ why: text }) => text).join('; ');
   return [
     isLost(version, keys)
-      ? `the log is not signed any more, its key is lost: ${why}; ${first}${create} makes another, and whoever verifies the log has to be told (deploy/secure-deployment.md)`
-      : `the log is not signed now: ${why}; its entries are written, and are signed when its key is back`,
+      ? `the log is not signed any more, its key is lost: ${why}; ${first}${create} makes another, and whoever verifies the log has to be told (${RUNBOOK})`
+      : `the log is not signed now: ${why}; its entries are written, and are signed when its key is back; if that is gone for good: ${RUNBOOK}`,
   ];
 }

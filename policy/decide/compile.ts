@@ -37,6 +37,7 @@ import {
 import { intersection, subjectsQuestion } from './delegation.ts';
 import { decideNow, makePlan, type Plan } from './plan.ts';
 import { RequestView } from './rule-at-moment.ts';
+import { quorumsOf } from './rule-quorum.ts';
 import { RuleTable } from './rule-table.ts';
 
 interface CompileOptions extends PolicyOptions {
@@ -96,6 +97,7 @@ class CompiledPolicy implements PolicySet {
   readonly hash: string;
   readonly ruleCount: number;
   readonly allowRules: PolicySet['allowRules'];
+  readonly quorums: PolicySet['quorums'];
   readonly observing: PolicySet['observing'];
   readonly certificateProfiles: PolicySet['certificateProfiles'];
   readonly publications: PolicySet['publications'];
@@ -129,6 +131,7 @@ class CompiledPolicy implements PolicySet {
     this.maxClockDoubtMs = loaded.maxClockDoubtMs;
     this.approvers = new Map(loaded.approvers.map((one) => [one.id, one]));
     this.governance = loaded.governance;
+    this.quorums = quorumsOf(loaded);
     this.#loaded = loaded;
     this.#groups = new Map([...loaded.groups].map(([name, members]) => [name, new Set(members)]));
     this.#requestsAs = new Map(

@@ -26,3 +26,18 @@ export function quorumOfRule(
     lifecycle.find(({ id }) => id === rule)?.quorum ?? rules.find(({ id }) => id === rule)?.dynamic?.quorum
   );
 }
+
+/** All that a policy asks for, each with the name that `quorumOfRule` knows it by. */
+export function quorumsOf({
+  rules,
+  lifecycle,
+  governance,
+}: Pick<LoadedPolicy, 'rules' | 'lifecycle' | 'governance'>): { rule: string; quorum: Quorum }[] {
+  return [
+    ...(governance === undefined ? [] : [{ rule: GOVERNANCE_RULE, quorum: governanceQuorum(governance) }]),
+    ...lifecycle.map(({ id, quorum }) => ({ rule: id, quorum })),
+    ...rules.flatMap(({ id, dynamic }) =>
+      dynamic?.quorum === undefined ? [] : { rule: id, quorum: dynamic.quorum },
+    ),
+  ];
+}

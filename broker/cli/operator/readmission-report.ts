@@ -79,7 +79,7 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
     ),
     ...(groups.log ?? []).map(
       ({ key }) =>
-        `the key of the log is LOST, and the log is not signed: restore the token and run this again, or ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} and give the new verifier key to whoever verifies the log (deploy/secure-deployment.md)`,
+        `the key of the log is LOST, and the log is not signed: restore the token and run this again, or ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} and give the new verifier key to whoever verifies the log (deploy/runbooks/log-key-lost.md)`,
     ),
     ...outcome.formerSerials.map(
       (serial) =>

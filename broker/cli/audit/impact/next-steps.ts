@@ -67,7 +67,11 @@ function replacement({ key, version, harm, standing, successor, ciphertexts }: A
   if (harm === 'data-lost' || harm === 'issued') return [];
   const id = `${key}@${version}`;
   if (key.startsWith('lastmile/'))
-    return standing === 'in-use' ? [`Replace the log's key: ${lastmile`audit rotate-key --reason '…'`}`] : [];
+    return standing === 'in-use'
+      ? [
+          `Replace the log's key at once, on a token that is not affected (deploy/runbooks/log-key-lost.md): ${lastmile`audit rotate-key --token OTHER --overlap 0 --no-wait --reason '…'`}`,
+        ]
+      : [];
   const steps = [];
   if (standing !== 'withdrawn') {
     if (successor === undefined && standing !== 'retired')
