@@ -1,0 +1,22 @@
+/** No runbook is out of reach of its reader or of the tests, and the product names none that is not there. */
+
+import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+import { expect, test } from 'vitest';
+import { productFiles } from './source-files.ts';
+
+const ROOT = fileURLToPath(new URL('../../', import.meta.url));
+const read = (path: string): string => readFileSync(`${ROOT}${path}`, 'utf8');
+const RUNBOOKS = readdirSync(`${ROOT}deploy/runbooks`).filter((name) => name !== 'README.md');
+const TESTS = globSync('test/{integration,fault,with-tools}/**/*.test.ts', { cwd: ROOT }).map(read);
+
+test.each(RUNBOOKS)('%s is in the index, and a test reads it', (name) => {
+  expect(read('deploy/runbooks/README.md')).toContain(`](${name})`);
+  expect(TESTS.some((source) => source.includes(`${name}'`))).toBe(true);
+});
+
+test('every runbook that a message names exists', () => {
+  const named = productFiles(ROOT).flatMap((path) => read(path).match(/deploy\/runbooks\/[\w-]+\.md/g) ?? []);
+  expect(named.length).toBeGreaterThan(3);
+  expect(named.filter((path) => !existsSync(`${ROOT}${path}`))).toEqual([]);
+});

@@ -1,0 +1,88 @@
+/** deploy/runbooks/approver-keys-lost.md under governance: one key is lost, and then so many that no quorum is left. */
+
+import { execFileSync } from 'node:child_process';
+import { appendFileSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { Guide } from '../../fakes/guide.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import { edit } from '../../fault/broker/harness.ts';
+import { APPROVERS, idOf, writeProfiles } from '../approvals/treasury.ts';
+import { moveData, OnCall } from './on-call.ts';
+
+const LONG = { timeout: 180_000 };
+const SIGN = 'sign vault/key message --as payments';
+let at: OnCall;
+let runbook: Guide;
+
+const publicKeyOf = (name: string): string => readFileSync(at.file(`${name}.key.pub`), 'utf8').trim();
+
+function makeKey(name: string): string {
+  for (const file of [`${name}.key`, `${name}.key.pub`]) rmSync(at.file(file), { force: true });
+  execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-C', name, '-f', at.file(`${name}.key`)]);
+  return publicKeyOf(name);
+}
+
+/** The private key is gone, and the reader has put a new one into the proposal. */
+const replaceKey = (name: string): void => edit(at.file('policy.new.yaml'), publicKeyOf(name), makeKey(name));
+
+/** A use of a key to which these two agree. */
+async function signWith(...names: string[]): Promise<void> {
+  const [, approval] = /approvals show (\w+)/.exec(await at.types(SIGN, 1))!;
+  for (const name of names)
+    await at.types(`approvals approve ${approval} --as ${name} --ssh-key ${name}.key --yes`);
+  await at.types(SIGN);
+}
+
+beforeAll(async () => {
+  at = new OnCall(await startInstance({ prepare: moveData }));
+  runbook = at.open('approver-keys-lost.md');
+  await writeProfiles(at.instance);
+  const people = APPROVERS.map(
+    (id) =>
+      `  - { id: ${id}, spiffeId: ${idOf(id)}, keys: [{ method: sshsig, publicKey: "${makeKey(id)}" }] }\n`,
+  );
+  appendFileSync(
+    join(at.instance.directory, 'policy.yaml'),
+    `  - { id: vault, workloads: ["${PAYMENTS}"], keys: [vault/key], operations: [sign], quorum: { approvals: 2, of: security, within: 1h } }
+approvers:\n${people.join('')}${runbook.take()}\n`,
+  );
+  await at.types('policy reload');
+  await at.types('keys create vault/key --purpose sign --algorithm ES256');
+  await at.types('encrypt payments/data message --out message.enc --as payments');
+  await signWith('alice', 'bob');
+});
+afterAll(() => at?.instance.stop());
+
+it('one key is replaced by the votes of the others', LONG, async () => {
+  expect(await runbook.follow('1.')).not.toContain('no quorum');
+  await runbook.follow('2.');
+  await runbook.next('3.');
+  replaceKey('alice');
+  const [, HASH = '', APPROVAL = ''] = /policy: +(\S+)\napproval: +(\S+)/.exec(await runbook.next('3.'))!;
+  await runbook.follow('Steps', { HASH, APPROVAL });
+  await signWith('alice', 'carol');
+});
+
+it('without a quorum, a new log takes over the keys, and is governed again', LONG, async () => {
+  expect(await runbook.next('No quorum is left')).toContain('vault (1 of 2)');
+  await runbook.follow('A.');
+  for (const name of ['bob', 'carol']) replaceKey(name);
+  await runbook.follow('B.');
+  await at.configures(runbook.take('B.'));
+  await runbook.follow('B.');
+  await writeProfiles(at.instance);
+  expect(await at.types('freezes')).toContain('bob');
+  await runbook.follow('No quorum is left');
+  await runbook.follow('It is over');
+
+  await signWith('bob', 'carol');
+  expect(await at.types('decrypt payments/data message.enc --as payments')).toBe('a message');
+  expect(await at.types('audit query --operation log.accept --format jsonl')).toMatch(
+    /follows example\.org\/lastmile\/development \d+ /,
+  );
+  appendFileSync(join(at.instance.directory, 'policy.yaml'), '# by one person alone\n');
+  expect(await at.types('policy reload', 1)).toContain('governance');
+  expect(runbook.left()).toEqual([]);
+});

@@ -1,0 +1,84 @@
+/** The runbooks for what was stolen, each after it was used. One broker goes through all of them, in order. */
+
+import { generateKeyPairSync, sign } from 'node:crypto';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { startInstance } from '../../fakes/instance.ts';
+import { fingerprint, issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { OnCall } from './on-call.ts';
+
+const LONG = { timeout: 180_000 };
+let at: OnCall;
+
+beforeAll(async () => {
+  at = new OnCall(await startInstance());
+  mkdirSync(at.file('archive'));
+  await at.signs();
+  await at.types('encrypt payments/data message --out archive/one --as payments');
+  await at.types('audit verifier-key --out log.vkey');
+});
+afterAll(() => at?.instance.stop());
+
+it('workload-compromised.md', LONG, async () => {
+  const runbook = at.open('workload-compromised.md');
+  const pki = join(at.instance.directory, 'pki');
+  const stolen = { FINGERPRINT: fingerprint(at.instance, 'payments') };
+  cpSync(pki, at.file('loot'), { recursive: true });
+  await at.types('decrypt payments/data archive/one --as payments');
+  await at.types(
+    'sign-certificate payments/ca --self --profile root --subject CN=ca --as payments --out ca.pem',
+  );
+
+  await runbook.follow('How you notice', stolen);
+  await runbook.follow('1.');
+  runbook.shows('What callers see', await at.signs(1));
+  await at.types('sign billing/invoices message --as billing');
+  for (const step of ['2.', '3.', '4.']) await runbook.follow(step);
+  await issueSvid(at.instance, 'payments', { spiffeId: PAYMENTS });
+  await runbook.follow('5.', stolen);
+
+  await runbook.next('Many workloads');
+  expect(await at.types('sign billing/invoices message --as billing', 1)).toContain('CREDENTIAL_FROZEN');
+  await runbook.next('Many workloads');
+  await runbook.follow('It is over', stolen);
+  await at.signs();
+  expect(
+    await at.types(
+      'sign payments/jwt message --as payments --certificate loot/payments.crt --private-key loot/payments.key',
+      1,
+    ),
+  ).toContain('CREDENTIAL_FROZEN');
+  expect(runbook.left()).toEqual([]);
+});
+
+it('key-compromised.md', LONG, async () => {
+  const runbook = at.open('key-compromised.md');
+  // The log is asked for the signature alone, so one of any key stands for that of the thief.
+  const { privateKey: key } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  writeFileSync(
+    at.file('suspect.sig'),
+    sign('sha256', Buffer.from('forged'), { key, dsaEncoding: 'ieee-p1363' }),
+  );
+
+  await runbook.follow('How you notice');
+  await runbook.follow('1.');
+  runbook.shows('What callers see', await at.signs(1));
+  await runbook.follow('Steps');
+  await at.types('verify payments/jwt message --signature message.sig --key-version 1 --as payments', 1);
+  await at.signs();
+
+  await at.types('keys prepare payments/webhook --reason earlier');
+  await at.types('keys activate payments/webhook@2 --reason earlier');
+  expect(await runbook.follow('Every key of a token')).toContain(
+    'payments/webhook@1 is used for nothing more',
+  );
+  await runbook.follow('It is over');
+  await at.signs();
+  expect(await at.types('decrypt payments/data archive/one --as payments')).toBe('a message');
+  const left = (await at.types('audit impact --token a')).match(
+    /^ +\S+@\d+ +(?!withdrawn)\S.*may be stolen/gm,
+  );
+  expect(left).toEqual([expect.stringContaining('lastmile/log@1')]);
+  expect(runbook.left()).toEqual([]);
+});

@@ -1,0 +1,96 @@
+/** deploy/runbooks/disk-full.md, with state and log on a small file system that really fills up. */
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import { appendFileSync, mkdirSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { Guide } from '../../fakes/guide.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { BILLING, operator, workload } from '../../fakes/instance-clients.ts';
+import { canMount } from '../../fakes/mounting.ts';
+import { findings, Load, publicKeyOf, wholeLog } from '../../fault/broker/harness.ts';
+import { dataOf, moveData, OnCall } from './on-call.ts';
+
+const MIB = 1024 * 1024;
+let at: OnCall;
+let runbook: Guide;
+let data: string | undefined;
+
+const dump = (): string => join(data!, 'core.4711');
+const fill = () => spawnSync('dd', ['if=/dev/zero', `of=${dump()}`, 'bs=1M', 'oflag=append', 'conv=notrunc']);
+
+describe.skipIf(!canMount())('disk-full.md (needs the right to mount)', { timeout: 180_000 }, () => {
+  beforeAll(async () => {
+    const instance = await startInstance({
+      prepare: async (directory) => {
+        mkdirSync(dataOf(directory));
+        execFileSync('mount', [
+          '-t',
+          'tmpfs',
+          '-o',
+          'size=100m,mode=0700',
+          'lastmile-test',
+          dataOf(directory),
+        ]);
+        data = dataOf(directory);
+        await moveData(directory);
+      },
+    });
+    at = new OnCall(instance);
+    runbook = at.open('disk-full.md');
+  });
+
+  afterAll(async () => {
+    await at?.instance.end();
+    if (data !== undefined) execFileSync('umount', [data]);
+    await at?.instance.stop();
+  });
+
+  it('warns while allowed requests are still served', async () => {
+    expect(await at.types('status')).not.toContain('the disk of');
+    appendFileSync(dump(), Buffer.alloc(50 * MIB));
+    await runbook.follow('Below 64 MiB');
+    await at.signs();
+  });
+
+  it('stops key use, and goes on by itself when there is room', async () => {
+    await using client = await workload(at.instance, 'payments', { maxAttempts: 1 });
+    const publicKey = await publicKeyOf(client);
+    const load = new Load(client, 'full', 4);
+    try {
+      // Publishing gives room back, which a disk that keeps filling takes at once.
+      await at.until(({ auditFailure }) => fill().status !== 0 && auditFailure !== '');
+      await runbook.next('When it is full');
+      runbook.shows('What callers see', await at.signs(1));
+      expect(await at.types(`freeze workload ${BILLING} --reason meanwhile`, 1)).toContain(
+        'AUDIT_UNAVAILABLE',
+      );
+      await runbook.follow('1.');
+      expect(
+        readdirSync(join(data!, 'audit/incoming')).length,
+        'files of failed attempts',
+      ).toBeLessThanOrEqual(2);
+      await runbook.follow('2.');
+      await at.until(({ state }) => state === 'serving');
+      await load.more(10);
+    } finally {
+      await load.stop();
+    }
+    expect(await at.types('freezes')).toContain(BILLING);
+    expect(at.instance.output()).not.toContain('cannot rollback');
+    await using admin = await operator(at.instance);
+    expect(findings(load.held, publicKey, await wholeLog(admin))).toEqual([]);
+  });
+
+  it('does not start on a full disk, says why, and starts with the log on another', async () => {
+    await at.instance.end();
+    fill();
+    runbook.shows('When it is full', await at.start().then(() => 'it serves', String));
+    await runbook.follow('3.');
+    await at.configures(runbook.take('3.'));
+    await runbook.follow('3.');
+    expect(await runbook.follow('It is over')).not.toContain('the disk of the log');
+    await at.signs();
+    expect(runbook.left()).toEqual([]);
+  });
+});
