@@ -118,7 +118,10 @@ export class TokenKeys {
   } {
     const state = this.#states.get(token);
     return {
-      proven: state === undefined ? [] : [...state.refs.keys()],
+      // When it is asked for: who looks up the reason of each of 10,000 keys would copy 10,000 names each time.
+      get proven() {
+        return state === undefined ? [] : [...state.refs.keys()];
+      },
       unusable: state?.unusable ?? new Map(),
     };
   }
