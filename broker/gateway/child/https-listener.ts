@@ -13,7 +13,7 @@ import {
   type ServerResponse,
 } from 'node:http';
 import { createServer, type Server } from 'node:https';
-import { type Socket, Server as TcpServer } from 'node:net';
+import { type ListenOptions, type Socket, Server as TcpServer } from 'node:net';
 import { type HttpsConfiguration, httpsAuthority, type Refusal } from '../protocol.ts';
 import { verdictOfTls } from '../refusal.ts';
 import { keyOf, Strangers } from './strangers.ts';
@@ -22,6 +22,8 @@ const REQUEST_LIMIT_MS = 10_000;
 const IDLE_MS = 15_000;
 /** A connection on which nothing moves for so long is ended, also in the midst of an answer. */
 export const SILENCE_MS = 15_000;
+/** Requests of one connection that wait for their answers. Node itself takes as many as a read brings: thousands. */
+const MAX_PIPELINED = 16;
 const HTTP_LIMITS = {
   maxHeaderSize: 8 * 1024,
   requestTimeout: REQUEST_LIMIT_MS,
@@ -55,9 +57,13 @@ export class HttpListener {
   readonly #answering = new Set<Socket>();
   /** While it drains: none is left. */
   #answered: (() => void) | undefined;
+  readonly #unanswered = new WeakMap<Socket, number>();
+  /** What is being parsed, where that is plain HTTP. */
+  #reading: Buffer | undefined;
   #isOpen = false;
 
-  constructor(handlers: HttpsHandlers, server: HttpServer = createHttpServer(HTTP_LIMITS)) {
+  constructor(handlers: HttpsHandlers, secure?: Server) {
+    const server = secure ?? this.#plainServer();
     this.#handlers = handlers;
     this.#connections = new Strangers(handlers.maxConnections);
     this.#server = server;
@@ -67,9 +73,17 @@ export class HttpListener {
     server.on('clientError', (_error, socket) => socket.destroy());
   }
 
-  /** Accepts from an inherited socket. Rejects with the system's error code. */
-  async listen(descriptor: number): Promise<void> {
-    await once(this.#server.listen({ fd: descriptor }), 'listening');
+  #plainServer(): HttpServer {
+    return createHttpServer(HTTP_LIMITS).on('connection', (socket: Socket) =>
+      socket.prependListener('data', (chunk: Buffer) => {
+        this.#reading = chunk;
+      }),
+    );
+  }
+
+  /** Accepts from an inherited socket, or at an address. Rejects with the system's error code. */
+  async listen(at: number | ListenOptions): Promise<void> {
+    await once(this.#server.listen(typeof at === 'number' ? { fd: at } : at), 'listening');
   }
 
   /** Until this is called every connection is closed unread: the process has not dropped its privileges yet. */
@@ -103,8 +117,17 @@ export class HttpListener {
 
   #asked(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
+    const unanswered = this.#unanswered.get(socket) ?? 0;
+    if (socket.destroyed || unanswered >= MAX_PIPELINED) {
+      // Node parses a read to its end even so, unless it meets an error. With TLS, a handshake is the price of each such read.
+      this.#reading?.fill(0);
+      socket.destroy();
+      return;
+    }
+    this.#unanswered.set(socket, unanswered + 1);
     this.#answering.add(socket);
     response.once('close', () => {
+      this.#unanswered.set(socket, this.#unanswered.get(socket)! - 1);
       this.#answering.delete(socket);
       if (this.#answering.size === 0) this.#answered?.();
     });
