@@ -12,8 +12,6 @@ import { EdgeFrame, type MetricsConfiguration } from '../protocol.ts';
 import { ListenerProcess, type ListenerProcessStatus, ProtocolError } from './listener-process.ts';
 import type { ListeningSocket } from './listening-sockets.ts';
 
-/** For a connection that has been accepted to bring its request. */
-const LINGER_MS = 250;
 /** Then the process is killed: a scraper that does not read keeps no broker from ending. */
 const DRAIN_LIMIT_MS = 1_000;
 
@@ -82,7 +80,8 @@ export class MetricsGateway {
     this.#process.accept();
   }
 
-  drain(): Promise<void> {
-    return this.#process.drain({ lingerMs: LINGER_MS, limitMs: DRAIN_LIMIT_MS });
+  /** @param lingerMs how long a connection that is open may take to bring one more request */
+  drain(lingerMs: number): Promise<void> {
+    return this.#process.drain({ lingerMs, limitMs: lingerMs + DRAIN_LIMIT_MS });
   }
 }

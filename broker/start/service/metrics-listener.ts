@@ -10,6 +10,7 @@ import type { ListeningSocket } from '../../gateway/parent/listening-sockets.ts'
 import { MetricsGateway } from '../../gateway/parent/metrics-gateway.ts';
 import { ENDING } from '../../status/serving.ts';
 import type { Log } from '../../telemetry/log.ts';
+import { loadMetricsSdk } from '../../telemetry/metrics.ts';
 import type { Core } from '../core.ts';
 
 const STARTING = 'the broker is starting';
@@ -27,7 +28,7 @@ export class MetricsListener {
   /** Undefined while none is open: its metrics cannot be collected then. */
   #core: Core | undefined;
   #collectedAt = 0;
-  /** Health and process at the last collection: when either changes, the next is due at once. */
+  /** Readiness and the gateway's process at the last collection: when either changes, the next is due at once. */
   #collectedFor = '';
   #isCollecting = false;
   #isFailing = false;
@@ -56,8 +57,8 @@ export class MetricsListener {
     if (this.#running !== undefined) return;
     const gateway = this.#open(isWaiting);
     const started = gateway.start();
-    // `watch` throws what went wrong.
-    void Promise.allSettled([started]);
+    // Both while the broker waits for its tokens. `watch` tells what went wrong.
+    void Promise.allSettled([started, loadMetricsSdk()]);
     this.#running = { gateway, started, timer: setInterval(() => this.#bring(gateway), HEALTH_MS).unref() };
   }
 
@@ -81,10 +82,10 @@ export class MetricsListener {
     this.#say([ENDING]);
   }
 
-  /** Safe to call again. */
-  async close(): Promise<void> {
+  /** Safe to call again. @param lingerMs for probes that have just connected, where another broker goes on */
+  async close(lingerMs = 0): Promise<void> {
     clearInterval(this.#running?.timer);
-    this.#closed ??= this.#running?.gateway.drain();
+    this.#closed ??= this.#running?.gateway.drain(lingerMs);
     await this.#closed;
   }
 

@@ -97,7 +97,7 @@ export async function handOver(
   try {
     if (problem === undefined) {
       // At once: a scraper that reached both in turn would see its counters begin again and again.
-      await around.metricsListener?.close();
+      await around.metricsListener?.close(1_000);
       return undefined;
     }
     around.metricsListener?.starting({ isWaiting: false });

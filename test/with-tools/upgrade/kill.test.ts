@@ -3,14 +3,23 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { STEPS } from '../../../broker/start/upgrade/messages.ts';
 import { type Step, upgrade } from '../../fakes/builds.ts';
+import { freePort } from '../../fakes/free-port.ts';
 import { entries } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { probe } from '../../fakes/scraper.ts';
 import { descendants, isRunning, until } from '../../fault/broker/harness.ts';
 import { startUnderLoad, type UnderLoad } from './under-load.ts';
 
 const ALL = Object.keys(STEPS) as Step[];
 let at: UnderLoad;
+let metricsPort: number;
 beforeAll(async () => {
-  at = await startUnderLoad();
+  metricsPort = await freePort();
+  at = await startUnderLoad({
+    prepare: async (directory) => {
+      await editYaml({ directory }, (yaml) => yaml.setIn(['listen', 'metrics'], `127.0.0.1:${metricsPort}`));
+    },
+  });
 }, 180_000);
 afterAll(() => at?.stop());
 
@@ -40,6 +49,7 @@ describe('SIGKILL during an upgrade', { timeout: 180_000 }, () => {
       expect.stringMatching(/has not taken over: it ended with SIGKILL.* serves on/),
     ]);
     expect(await at.serving()).toMatchObject({ pid: at.instance.pid, state: 'failed' });
+    expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);
   });
 
   it.each(ALL)('of the old broker, at %s: the new one takes over', async (step) => {
@@ -51,6 +61,7 @@ describe('SIGKILL during an upgrade', { timeout: 180_000 }, () => {
     );
     expect(ended).toMatchObject({ code: 0 });
     expect(await at.serving()).toMatchObject({ program, state: 'done' });
+    expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);
   });
 
   it('leaves a sound log that has every signature, and no rejected login', async () => {

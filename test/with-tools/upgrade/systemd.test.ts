@@ -7,9 +7,12 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { upgrade } from '../../fakes/builds.ts';
+import { freePort } from '../../fakes/free-port.ts';
 import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { workload } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
 import { notifySocket } from '../../fakes/notify-socket.ts';
+import { probe } from '../../fakes/scraper.ts';
 import { KEY, keepPorts } from '../../fault/broker/harness.ts';
 
 let instance: RunningInstance;
@@ -38,9 +41,12 @@ async function activator(...options: string[]) {
 it('answers the connection that started it, says when it is ready, and passes the sockets on in an upgrade', async () => {
   const path = join(instance.directory, 'notify');
   using systemd = await notifySocket(path);
+  const metricsPort = await freePort();
+  await editYaml(instance, (yaml) => yaml.setIn(['listen', 'metrics'], `127.0.0.1:${metricsPort}`));
   const { child, ended } = await activator(
     `--listen=127.0.0.1:${instance.workloadsPort}`,
     `--listen=127.0.0.1:${instance.controlPort}`,
+    `--listen=127.0.0.1:${metricsPort}`,
     `--setenv=NOTIFY_SOCKET=${path}`,
   );
   await using client = await workload(instance, 'payments', { maxAttempts: 1, deadlineMs: 90_000 });
@@ -50,6 +56,7 @@ it('answers the connection that started it, says when it is ready, and passes th
   expect(await upgrade(instance)).toMatchObject({ code: 0 });
   expect(await systemd.next()).toMatch(/^READY=1/);
   await sign();
+  expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);
   child.kill('SIGTERM');
   expect([await systemd.next(), await ended]).toEqual(['STOPPING=1', [0, null]]);
 }, 180_000);
