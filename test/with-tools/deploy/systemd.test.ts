@@ -111,7 +111,8 @@ describe.runIf(IS_ROOT)('as root: under systemd as process 1', { timeout: 240_00
     put(policy, withFirstRule(readFileSync(policy, 'utf8')), 0o600);
     await follow(5);
     await issue(FIRST, '/root/SVID.pem', '/root/SVID-KEY.pem');
-    await follow(6);
+    // The edited policy is taken up by itself, a moment later.
+    await expect.poll(() => follow(6), { timeout: 60_000 }).toBeDefined();
     expect(readFileSync(inside('/root/FILE.sig'))).toHaveLength(64);
     expect(await follow(7)).toMatch(/^result: +sound$/m);
   });
@@ -125,6 +126,14 @@ describe.runIf(IS_ROOT)('as root: under systemd as process 1', { timeout: 240_00
     const probed = await run(`nsenter --target ${await shown('MainPID')} --mount sh -c '
       for at in ${PROPOSED.archive} /etc/lastmile /opt/lastmile /var/lib /var/log; do touch $at/probe 2>/dev/null && echo $at; done; true'`);
     expect(probed).toBe(`${PROPOSED.archive}\n`);
+  });
+
+  test('a backup goes where the broker cannot write', async () => {
+    await run('install -d /var/backups');
+    await guide.next('What the broker can write', { '--instance': '--timeout 60 --instance' });
+    expect(readFileSync(inside('/var/backups/lastmile-sunday/manifest.json'), 'utf8')).toContain(
+      'lastmile-backup-v1',
+    );
   });
 
   test('only the broker is root; every other process has a user of its own and no capability', async () => {
