@@ -128,6 +128,7 @@ missing_packages() {
   fi
   if $all; then
     if ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
+    if ! command -v curl >/dev/null; then echo curl; fi
     if ! debian_python_has grpc; then echo python3-grpcio; fi
     if ! debian_python_has google.protobuf; then echo python3-protobuf; fi
     if ! command -v protoc >/dev/null; then echo protobuf-compiler; fi

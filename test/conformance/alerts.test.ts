@@ -1,0 +1,61 @@
+/** What can be said of the alert rules without a Prometheus; test/with-tools/prometheus runs them. */
+
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect, test } from 'vitest';
+import { parse } from 'yaml';
+import { REFUSALS } from '../../broker/gateway/protocol.ts';
+import { REASONS } from '../../broker/proto/reasons.ts';
+import { TOKEN_STATES } from '../../hsm-adapters/adapter.ts';
+import { ALERTS } from '../fakes/alert-rules.ts';
+
+const RUNBOOK = 'deploy/runbooks/alerts.md';
+const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
+
+/** As GitHub makes them of headings. */
+const anchorsOf = (path: string, level = '#+'): readonly string[] =>
+  [...read(path).matchAll(new RegExp(`^${level} (.*)$`, 'gm'))].map(([, heading]) =>
+    heading!
+      .toLowerCase()
+      .replaceAll(/[^\w -]/g, '')
+      .replaceAll(' ', '-'),
+  );
+
+function expectToResolve(link: string): void {
+  const [path, anchor] = link.split('#');
+  expect(anchorsOf(path!), link).toContainEqual(anchor ?? expect.any(String));
+}
+
+test('each alert has a severity, and a runbook that is there; a section of alerts.md names it', () => {
+  for (const { alert, labels, annotations } of ALERTS) {
+    expect(labels.severity, alert).toMatch(/^(critical|warning)$/);
+    expectToResolve(annotations.runbook);
+    if (annotations.runbook.startsWith(RUNBOOK)) expect(read(RUNBOOK)).toContain(alert);
+  }
+  const linked = ALERTS.map(({ annotations }) => annotations.runbook);
+  expect(anchorsOf(RUNBOOK, '##').filter((anchor) => !linked.includes(`${RUNBOOK}#${anchor}`))).toEqual([]);
+});
+
+test.each([RUNBOOK, 'deploy/observability.md'])('%s links to sections that are there', (page) => {
+  for (const [, path, anchor] of read(page).matchAll(/\]\(([^)#]*)#([^)]+)\)/g))
+    expectToResolve(`${path === '' ? page : join(dirname(page), path!)}#${anchor}`);
+});
+
+test('each alert has a test for promtool', () => {
+  const { tests } = parse(read('deploy/prometheus/alerts.test.yaml')) as { tests: { name: string }[] };
+  expect(tests.map(({ name }) => name)).toEqual(expect.arrayContaining(ALERTS.map(({ alert }) => alert)));
+});
+
+test.each([
+  ['outcome', REASONS],
+  ['reason', REFUSALS],
+  ['state', TOKEN_STATES],
+] as const)('each alternative that a rule has for %s is a value of it', (label, values) => {
+  const alternatives = ALERTS.flatMap(({ expr }) =>
+    [...expr.matchAll(new RegExp(`${label}=~"(.*?)"`, 'g'))].flatMap(([, pattern]) => pattern!.split('|')),
+  );
+  expect(alternatives.length).toBeGreaterThan(2);
+  expect(alternatives.filter((one) => !values.some((value) => new RegExp(`^${one}$`).test(value)))).toEqual(
+    [],
+  );
+});

@@ -1,0 +1,172 @@
+/**
+ * deploy/prometheus, deploy/observability.md and deploy/runbooks/alerts.md with Debian's Prometheus, which scrapes an instance that has
+ * been through the demonstration. The tests run in order.
+ */
+
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { parse } from 'yaml';
+import { ALERTS } from '../../fakes/alert-rules.ts';
+import { freePort } from '../../fakes/free-port.ts';
+import { Guide } from '../../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { operator, refusal, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
+import { editYaml, putFile } from '../../fakes/instance-config.ts';
+import { probe } from '../../fakes/scraper.ts';
+import { FakeWitness, witnessPolicyText } from '../../fakes/witness.ts';
+
+const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+/** Unpacked by `deploy/bootstrap.sh --all`. */
+const BIN = join(ROOT, 'node_modules/.prometheus/usr/bin');
+const LISTENER = '127.0.0.1:9464';
+/** They tell of the machine that runs the test, as does the part `clock`. */
+const OF_THE_MACHINE = /Disk|Slow/;
+
+const witness = new FakeWitness('w');
+let instance: RunningInstance;
+let prometheus: ChildProcess;
+let api: string;
+let page: Guide;
+let runbook: Guide;
+
+beforeAll(async () => {
+  await witness.listen();
+  instance = await startInstance({
+    prepare: async (directory) => {
+      await putFile({ directory }, 'witnesses.policy', witnessPolicyText([witness]));
+      const shown = new Guide('deploy/observability.md', { cwd: directory }).take('', {
+        [LISTENER]: '127.0.0.1:0',
+      });
+      await editYaml({ directory }, (yaml) => {
+        yaml.setIn(['listen', 'metrics'], (parse(shown) as { listen: { metrics: string } }).listen.metrics);
+        yaml.setIn(['audit', 'witnesses'], { policy: 'witnesses.policy' });
+        yaml.setIn(['audit', 'sinks'], [{ name: 'siem', format: 'syslog', url: 'tcp://127.0.0.1:1' }]);
+        yaml.set('telemetry', { interval: '1s' });
+      });
+    },
+  });
+  const { directory, metricsPort } = instance;
+  const fill = { [LISTENER]: `127.0.0.1:${metricsPort}` };
+  const env = { PATH: `${BIN}:${process.env['PATH']}`, LASTMILE_INSTANCE: directory };
+  page = new Guide('deploy/observability.md', { cwd: ROOT, env, fill });
+  runbook = new Guide('deploy/runbooks/alerts.md', { cwd: directory, env, fill });
+
+  copyFileSync(join(ROOT, 'deploy/prometheus/alerts.yaml'), join(directory, 'alerts.yaml'));
+  const shipped = readFileSync(join(ROOT, 'deploy/prometheus/prometheus.yaml'), 'utf8');
+  writeFileSync(
+    join(directory, 'prometheus.yaml'),
+    shipped.replaceAll(LISTENER, fill[LISTENER]).replaceAll('15s', '500ms'),
+  );
+  const address = `127.0.0.1:${await freePort()}`;
+  api = `http://${address}/api/v1`;
+  prometheus = spawn(
+    join(BIN, 'prometheus'),
+    ['--config.file=prometheus.yaml', '--storage.tsdb.path=tsdb', `--web.listen-address=${address}`],
+    { cwd: directory, stdio: ['ignore', 'ignore', 'pipe'] },
+  );
+  await once(prometheus, 'spawn');
+  let said = '';
+  await new Promise<void>((resolve, reject) =>
+    createInterface({ input: prometheus.stderr! })
+      .on('line', (line) => {
+        said += `${line}\n`;
+        if (line.includes('Server is ready')) resolve();
+      })
+      .on('close', () => reject(new Error(`Prometheus has ended:\n${said}`))),
+  );
+  await promisify(execFile)(process.execPath, [join(ROOT, 'broker/start/demo/demo-client.ts'), directory]);
+});
+
+afterAll(async () => {
+  if (prometheus?.kill('SIGKILL')) await once(prometheus, 'close');
+  await instance?.stop();
+  witness.close();
+});
+
+async function query(expression: string): Promise<readonly { readonly metric: Record<string, string> }[]> {
+  const response = await fetch(`${api}/query?${new URLSearchParams({ query: expression })}`);
+  const { error, data } = (await response.json()) as { error?: string; data: { result: [] } };
+  if (error !== undefined) throw new Error(`${expression}: ${error}`);
+  return data.result;
+}
+
+const soon = <T>(ask: () => Promise<T>) => expect.poll(ask, { timeout: 45_000, interval: 200 });
+
+async function withoutSeries(expressions: readonly string[]): Promise<readonly string[]> {
+  const results = await Promise.all(expressions.map(query));
+  return expressions.filter((_, i) => results[i]!.length === 0);
+}
+
+/** Pending or firing. */
+async function activeAlerts(): Promise<readonly string[]> {
+  const names = (await query('count by (alertname) (ALERTS{part!="clock"})')).map(
+    ({ metric }) => metric['alertname']!,
+  );
+  return names.filter((name) => !OF_THE_MACHINE.test(name)).sort();
+}
+
+test('the first steps work as written, and promtool finds nothing wrong with rules, configuration or metrics', async () => {
+  page.take('Health, metrics');
+  await page.next('Health, metrics');
+  expect(await page.follow('Alerts')).toContain(`${ALERTS.length} rules found`);
+  const [, input] = await probe(instance, '/metrics');
+  const lint = spawnSync(join(BIN, 'promtool'), ['check', 'metrics'], { input, encoding: 'utf8' });
+  expect([lint.stdout + lint.stderr, lint.status]).toEqual(['', 0]);
+});
+
+test('the commands of the runbook run', async () => {
+  await runbook.follow();
+  expect(runbook.left()).toEqual([]);
+});
+
+test('each documented query returns series', async () => {
+  const queries = page.take('Queries').split('\n\n');
+  expect(queries.length).toBeGreaterThan(5);
+  await soon(() => withoutSeries(queries)).toEqual([]);
+});
+
+test('of a sound broker, no alert is raised but that of its sink, which nobody receives', async () => {
+  await soon(activeAlerts).toEqual(['LastmileSinkBehind']);
+});
+
+test('a bad day raises the alerts that tell of it', async () => {
+  await using admin = await operator(instance);
+  await using payments = await workload(instance, 'payments', { maxAttempts: 1 });
+  const sign = () =>
+    refusal(payments.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.of(1) }));
+  await putFile(instance, 'policy.yaml', 'rules: [');
+  witness.close();
+  for (const token of ['a', 'b']) {
+    const stranded = tokenOf(await status(admin), token).soleKeys.length;
+    await admin.admin('DrainToken', { token, reason: 'test', stranded });
+  }
+  await soon(async () => {
+    await sign();
+    return await activeAlerts();
+  }).toEqual(
+    expect.arrayContaining(
+      ['FileNotInForce', 'NotServing', 'RequestsFailing', 'WitnessProblem'].map((name) => `Lastmile${name}`),
+    ),
+  );
+  page.shows('Health', (await probe(instance, '/readyz'))[1]);
+  // Debian has no package of it. test/integration/broker/health.test.ts makes its call.
+  expect(page.left()).toEqual([expect.stringContaining('grpc-health-probe')]);
+});
+
+test('each alert compares series that there are, and Prometheus evaluates it without an error', async () => {
+  // With `bool`, a comparison that does not hold gives 0 in place of nothing.
+  const compared = ALERTS.map(({ expr }) => expr.replaceAll(/ (==|<|>) /g, ' $1 bool '));
+  await soon(() => withoutSeries(compared)).toEqual([]);
+  const { data } = (await (await fetch(`${api}/rules`)).json()) as {
+    data: { groups: { rules: { health: string }[] }[] };
+  };
+  expect(data.groups.flatMap(({ rules }) => rules.map(({ health }) => health))).toEqual(
+    ALERTS.map(() => 'ok'),
+  );
+});
