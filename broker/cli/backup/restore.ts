@@ -101,10 +101,13 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
       done.lostPolicy,
       `The policy ${done.lostPolicy} was activated last, and its text is not here: put it into force again.`,
     ),
-    `Versions of keys that were made after the backup are on the tokens alone. Bind them before their key rotates, oldest first: ${commandName('keys import')} with --label 'KEY#VERSION' and --next.`,
+    `Versions of keys that were made after the backup are on the tokens alone. Bind them before their key rotates, oldest first: ${commandName('keys import')} with --label 'KEY#VERSION', and --next from version 2 on.`,
     ...where(done.pausedRotations, `Resume or roll back each of ${lastmile`keys rotation list`}.`),
     ...where(done.pausedPlans, `Resume or cancel each of ${lastmile`rotate status`}.`),
-    ...where(done.decryptOnly, `Encrypt again: ${lastmile`rotate start algorithm=A256GCM --reason '…'`}.`),
+    ...where(
+      done.decryptOnly,
+      `Encrypt again: ${lastmile`rotate start algorithm=A256GCM --reason '…'`}, and once more if ${commandName('status')} still names keys then.`,
+    ),
     ...where(
       done.spentRules,
       'Give each rule with a spent budget a new id, and as `max` what you know to be left.',
