@@ -4,7 +4,7 @@
 # packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
 #
 # Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--fresh] [-- COMMAND ...]
-#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, rsyslog, syslog-ng and Prometheus (only unpacked),
+#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose; rsyslog, syslog-ng, Prometheus and Docker (only unpacked),
 #             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
 #   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
@@ -148,6 +148,11 @@ missing_packages() {
     if ! command -v git >/dev/null; then echo git; fi
     # Without systemd-sysv it does not become the machine's process 1.
     if ! command -v systemd-analyze >/dev/null; then echo systemd; fi
+    # For the container engine, which is unpacked; for its base image; and Compose.
+    if [ ! -e /usr/sbin/iptables ]; then echo iptables; fi
+    if [ ! -e "$libraries/libdevmapper.so.1.02.1" ]; then echo libdevmapper1.02.1; fi
+    if [ ! -e /usr/sbin/debootstrap ]; then echo debootstrap; fi
+    if ! command -v docker-compose >/dev/null; then echo docker-compose; fi
   fi
 }
 
@@ -312,6 +317,21 @@ unpack_prometheus() {
   download_and_unpack "$root" "$scratch"
 }
 
+# Installed, docker.io would start an engine on this machine, or replace the one that it has.
+unpack_docker_engine() {
+  local root="$PWD/node_modules/.docker-engine" scratch
+  if [ -d "$root" ] || ! command -v apt-get >/dev/null; then return; fi
+  say 'unpacking a Docker engine'
+  scratch="$(mktemp -d "$root.XXXXXX")"
+  download() {
+    # The client is a package of its own from Debian 13 on.
+    # shellcheck disable=SC2046 # one word a package
+    (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download docker.io containerd runc tini \
+      $(apt-cache depends docker.io | awk '$2 == "docker-cli" { print $2; exit }')) >&2
+  }
+  download_and_unpack "$root" "$scratch"
+}
+
 if ! $fresh; then
   node_package="$(node_package)"
   if [ -z "$node_package" ]; then
@@ -322,6 +342,7 @@ if ! $fresh; then
   make_npm_packages_ready
   if $all; then unpack_syslog_daemons; fi
   if $all; then unpack_prometheus; fi
+  if $all; then unpack_docker_engine; fi
   export PATH="$node_directory:$PWD/node_modules/.bin:$PATH"
 fi
 

@@ -33,6 +33,7 @@ cp package-lock.json LICENSE "$out/"
 # For whoever runs it: the unit's Documentation= names them, and `lastmile init --production` copies from them.
 mkdir -p "$out/deploy"
 cp -r deploy/*.md deploy/audit deploy/runbooks deploy/kubernetes deploy/systemd "$out/deploy/"
+cp --parents deploy/container/README.md "$out/"
 # The packaged manifest names the built files.
 node -e '
 const manifest = JSON.parse(require("node:fs").readFileSync("package.json", "utf8"));

@@ -1,0 +1,36 @@
+# One broker, and a Prometheus that scrapes it and evaluates its alert rules. See "Compose" in ../container/README.md.
+version: "2.4"
+
+x-confined: &confined
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges"]
+  restart: unless-stopped
+
+services:
+  lastmile:
+    <<: *confined
+    image: "${LASTMILE_IMAGE:?name the image that has the module of your HSM}"
+    cap_add: [CHOWN, DAC_OVERRIDE, KILL, SETGID, SETUID]
+    tmpfs: [/tmp]
+    ulimits: { core: 0 }
+    # The broker ends itself 30 s after its longest `hang_limit`, which is 10 min at most.
+    stop_grace_period: 11m
+    volumes:
+      - "${LASTMILE_CONFIG:-/etc/lastmile}:/etc/lastmile:ro"
+      - "${LASTMILE_DATA:-/var/lib/lastmile}:/var/lib/lastmile"
+    # Workloads only: metrics stay in the network of these services, and operators use `docker-compose exec`.
+    ports: ["7443:7443"]
+
+  prometheus:
+    <<: *confined
+    image: "${PROMETHEUS_IMAGE:-lastmile:prometheus}"
+    volumes:
+      - ./prometheus.yaml:/etc/prometheus/prometheus.yml:ro
+      - ../prometheus/alerts.yaml:/etc/prometheus/alerts.yaml:ro
+      - prometheus:/prometheus
+    # It has no authentication.
+    ports: ["127.0.0.1:9090:9090"]
+
+volumes:
+  prometheus: {}

@@ -1,0 +1,134 @@
+/**
+ * The test container's program: makes a development instance, serves it, and opens one port for the tests of others.
+ *
+ * On that port TLS goes on to the workloads' listener, which as a development instance's is on the loopback; plain HTTP
+ * answers `GET /clients/NAME` with an identity, **private key included**, and `GET /readyz`. One port, so that one URL says
+ * everything, however a CI system maps it. The port opens when all is ready. No part of the images `broker` and `softhsm`.
+ */
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer as createHttpServer, type IncomingMessage } from 'node:http';
+import { connect, createServer, type Socket } from 'node:net';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { pipeline } from 'node:stream';
+
+const PORT = 7440;
+const WORKLOADS = { host: '127.0.0.1', port: 7443 };
+/** As LASTMILE_INSTANCE of the image. Not read from there: this directory is removed at each start. */
+const INSTANCE = '/tmp/lastmile';
+const MOUNTED = '/etc/lastmile';
+const POLICY = join(MOUNTED, 'policy.yaml');
+const SETUP = join(MOUNTED, 'setup.sh');
+/** The content type of a TLS record that begins a handshake (RFC 8446, 5.1). No HTTP request begins so. */
+const TLS_HANDSHAKE = 22;
+
+function say(text: string): void {
+  process.stderr.write(`lastmile-test: ${text}\n`);
+}
+
+function giveUp(why: string): never {
+  say(why);
+  process.exit(1);
+}
+
+function start(program: string, args: readonly string[], stdout: 'inherit' | 'pipe'): ChildProcess {
+  return spawn(program, args, { stdio: ['ignore', stdout, 'inherit'] });
+}
+
+async function run(failure: string, program: string, ...args: readonly string[]): Promise<void> {
+  const [code] = await once(start(program, args, 'inherit'), 'exit');
+  if (code !== 0) giveUp(failure);
+}
+
+/** A mount that is overlooked would leave the tests with another policy than their author thinks. */
+function refuseUnused(): void {
+  let names: readonly string[];
+  try {
+    names = readdirSync(MOUNTED);
+  } catch (error) {
+    giveUp(
+      `user id ${process.getuid?.()} cannot read ${MOUNTED} (${error}): run \`chmod -R a+rX\` on what is mounted there`,
+    );
+  }
+  // A ConfigMap has entries of its own, which begin with a dot.
+  const unused = names.filter(
+    (name) => !name.startsWith('.') && ![POLICY, SETUP].includes(join(MOUNTED, name)),
+  );
+  if (unused.length > 0)
+    giveUp(`${MOUNTED} has ${unused.join(', ')}, which would not be used: only policy.yaml and setup.sh are`);
+}
+
+/** What `GET /clients/NAME` answers; undefined where there is no such client. */
+function clientOf(name: string, target: string): object | undefined {
+  const file = join(INSTANCE, 'client', `${name}.json`);
+  if (!existsSync(file)) return undefined;
+  const profile = JSON.parse(readFileSync(file, 'utf8')) as Record<string, string>;
+  const pem = (member: string): string => readFileSync(join(INSTANCE, profile[member]!), 'utf8');
+  return {
+    target,
+    brokerId: profile['brokerId'],
+    brokerDnsName: profile['brokerDnsName'],
+    certificate: pem('certificate'),
+    key: pem('key'),
+    trustBundle: pem('trustBundle'),
+  };
+}
+
+function answerTo({
+  method,
+  url = '',
+  headers: { host },
+}: IncomingMessage): readonly [status: number, text: string] {
+  if (url === '/readyz') return [200, 'ready'];
+  const [, name] = /^\/clients\/(\w[\w.-]*)$/.exec(url) ?? [];
+  if (method !== 'GET' || name === undefined || host === undefined)
+    return [404, 'there are GET /clients/NAME and GET /readyz'];
+  // The broker is where this request was sent. HTTP leaves out its own port, and gRPC would take 443 for it.
+  const client = clientOf(name, /:\d+$/.test(host) ? host : `${host}:80`);
+  if (client !== undefined) return [200, JSON.stringify(client)];
+  return [
+    404,
+    `there is no client ${name}: \`lastmile client add ${name} --spiffe-id ID\` in ${SETUP} makes it`,
+  ];
+}
+
+const http = createHttpServer((request, response) => {
+  const [status, text] = answerTo(request);
+  response.writeHead(status, { 'content-type': text.startsWith('{') ? 'application/json' : 'text/plain' });
+  response.end(`${text}\n`);
+});
+
+function admit(socket: Socket): void {
+  socket.on('error', () => socket.destroy());
+  socket.once('data', (first: Buffer) => {
+    socket.pause().unshift(first);
+    if (first[0] === TLS_HANDSHAKE) {
+      pipeline(socket, connect({ ...WORKLOADS, noDelay: true }), socket, () => socket.destroy());
+      return;
+    }
+    http.emit('connection', socket);
+    socket.resume();
+  });
+}
+
+let broker: ChildProcess | undefined;
+for (const signal of ['SIGTERM', 'SIGINT'] as const) {
+  // A broker ends in order, and this process with it. Before there is one, nothing is worth waiting for.
+  process.on(signal, () => broker?.kill('SIGTERM') ?? process.exit(0));
+}
+
+refuseUnused();
+for (const path of [INSTANCE, `${INSTANCE}.unfinished`]) rmSync(path, { recursive: true, force: true });
+await run('no instance was made; where the root is read-only, add `--tmpfs /tmp`', 'lastmile', 'init');
+if (existsSync(POLICY)) {
+  await run(`${POLICY} is refused; the reason is above`, 'lastmile', 'policy', 'check', POLICY);
+  writeFileSync(join(INSTANCE, 'policy.yaml'), readFileSync(POLICY));
+}
+broker = start('lastmile', ['serve'], 'pipe').once('exit', (code) => process.exit(code ?? 1));
+await once(createInterface({ input: broker.stdout! }), 'line');
+if (existsSync(SETUP)) await run(`${SETUP} has failed; the reason is above`, 'sh', '-e', SETUP);
+await once(createServer({ noDelay: true }, admit).listen(PORT), 'listening');
+say(`ready on port ${PORT}. Whoever reaches it gets private keys: for tests only`);

@@ -1,0 +1,357 @@
+/** The images, built and run on a real engine as deploy/container/README.md says. One file, because one build; in order. */
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { HEAP_FLAGS } from '../../../broker/start/process/heap-flags.ts';
+import type { Guide } from '../../fakes/guide.ts';
+import { BROKER_ID, configure, readmeOn, WORKLOAD_ID } from './deployment.ts';
+import { BASE, Engine, REPOSITORY } from './engine.ts';
+
+const PATIENTLY = { timeout: 120_000, interval: 500 };
+const README = readFileSync(join(REPOSITORY, 'deploy/container/README.md'), 'utf8');
+
+let engine: Engine;
+let readme: Guide;
+/** The example project, with the SDK installed. */
+let project: string;
+
+beforeAll(async () => {
+  engine = await Engine.start();
+  await engine.importBase();
+  readme = readmeOn(engine, {
+    // On this machine: the engine's host reaches no registry.
+    'npm install': async () => {
+      project = (await readme.run('pwd')).printed.trim();
+      const env = Object.entries(process.env).filter(([name]) => !/^npm_|^NODE_ENV$|^INIT_CWD$/i.test(name));
+      const args = ['install', '--prefer-offline', '--no-audit', '--no-fund', '--ignore-scripts'];
+      execFileSync('npm', args, { cwd: project, env: Object.fromEntries(env), stdio: 'pipe' });
+    },
+  });
+  await readme.follow('Build');
+}, 900_000);
+
+afterAll(() => engine?.[Symbol.asyncDispose]());
+
+const inImage = (image: string, commands: string): Promise<string> =>
+  engine.sh(`docker run --rm --network none --entrypoint sh ${image} -ec '${commands}'`);
+const stateOf = async (container: string): Promise<Record<string, unknown>> =>
+  JSON.parse(await engine.sh(`docker inspect --format '{{json .State}}' ${container}`));
+
+describe('the images', { timeout: 300_000 }, () => {
+  test('have the build and what it needs: no source, no tools, and in the default one no module', async () => {
+    const absent = ['broker/main.ts', 'node_modules/typescript', 'node_modules/vitest', '.git']
+      .map((path) => `/opt/lastmile/${path}`)
+      .concat('/usr/bin/g++', '/usr/lib/softhsm', '/usr/local/lib/lastmile-test');
+    const present = ['broker/main.js', 'node_modules/pkcs11js/build/Release/pkcs11.node'].map(
+      (path) => `/opt/lastmile/${path}`,
+    );
+    const found = await inImage(
+      'lastmile:broker',
+      `ls -d ${[...present, ...absent].join(' ')} 2>/dev/null || :`,
+    );
+    expect(found.split('\n')).toEqual(present);
+  });
+
+  test('hold no key, token or configuration, and do not say where this machine has its packages from', async () => {
+    const hosts = ['sources.list', 'npmrc'].map((name) => {
+      const text = readFileSync(join(engine.directory, 'site', name), 'utf8');
+      return new URL(/^(?:deb |registry=)(\S+)/m.exec(text)![1]!).host;
+    });
+    const patterns = [...hosts, 'PRIVATE.KEY-----$'].map((pattern) => `-e "${pattern}"`).join(' ');
+    const files =
+      'find /etc/lastmile /var/lib/lastmile /var/lib/softhsm /run/secrets /tmp -type f 2>/dev/null';
+    const texts = `grep -rIl ${patterns} /etc /root /var /opt/lastmile/broker /opt/lastmile/package-lock.json`;
+    expect(await inImage('--user 0 lastmile:test', `${files} || :; ${texts} || :`)).toBe('');
+    const history = await engine.sh('docker history --no-trunc lastmile:test');
+    expect(hosts.filter((host) => history.includes(host))).toEqual([]);
+  });
+
+  test('N17: have the documents that the systemd unit names', async () => {
+    const unit = readFileSync(join(REPOSITORY, 'deploy/systemd/lastmile.service'), 'utf8');
+    const documents = [...unit.matchAll(/file:\/\/(\S+)/g)].map(([, path]) => path).sort();
+    expect(documents.length).toBeGreaterThan(0);
+    expect((await inImage('lastmile:broker', `ls ${documents.join(' ')}`)).split('\n')).toEqual(documents);
+  });
+
+  test('N17: are built without what an instance has, or another clone', async () => {
+    const sent = ['broker/main.ts', 'deploy/container/health.sh', 'package.json'];
+    const kept = [
+      '.lastmile/pki/ca.key',
+      '.lastmile.2030/secrets/token-a.pin',
+      '.git/config',
+      'notes.txt',
+      'pin',
+    ];
+    const context = join(engine.directory, 'context');
+    for (const path of [...sent, ...kept, 'broker/.lastmile/pki/ca.key', 'broker/client/node_modules/x']) {
+      mkdirSync(dirname(join(context, path)), { recursive: true });
+      writeFileSync(join(context, path), '');
+    }
+    await engine.sh(`cp .dockerignore ${context}
+      printf 'FROM ${BASE}\nCOPY . /sent' | DOCKER_BUILDKIT=1 docker build --file - --tag sent ${context}`);
+    expect((await inImage('sent', 'find /sent -type f -printf "%P\\n" | sort')).split('\n')).toEqual(sent);
+  });
+});
+
+describe('the test container', { timeout: 300_000 }, () => {
+  test('serves deploy/examples/ci, on the host and in another container, without root', async () => {
+    await readme.next('The test container');
+    await engine.sh('docker network create job && docker network connect --alias lastmile job lastmile-test');
+    const inJob = `docker run --rm --network job --volume ${project}:/project:ro --workdir /project`;
+    const url = '--env LASTMILE_TEST_URL=http://lastmile:7440';
+    expect(await engine.sh(`${inJob} ${url} ${BASE} node --test`)).toMatch(/pass 2\n. fail 0/);
+    expect(new Set((await processesOf('lastmile-test')).map(({ uid }) => uid))).toEqual(new Set([10_001]));
+
+    const ask = `for (const path of process.argv.slice(1)) {
+      const answer = await fetch("http://127.0.0.1:7440/clients/" + path);
+      console.log(answer.status, await answer.text());
+    }`;
+    const [unknown, outside] = (await engine.sh(`node -e '${ask}' nobody ..%2Fpki%2Fca`)).split('\n\n');
+    expect(unknown).toMatch(/^404 there is no client nobody: `lastmile client add nobody /);
+    expect(outside).toMatch(/^404 /);
+    await vi.waitFor(async () => {
+      expect(await stateOf('lastmile-test')).toMatchObject({ Health: { Status: 'healthy' } });
+    }, PATIENTLY);
+    await readme.next('The test container');
+    expect(await stateOf('lastmile-test')).toMatchObject({ ExitCode: 0 });
+  });
+
+  test.each([
+    ['policy.yaml', 'version: 1\nrulez: []', /policy\.yaml:2:1: .*rules.*policy\.yaml is refused/s],
+    ['policy.yml', 'version: 1', /has policy\.yml, which would not be used/],
+    ['setup.sh', 'lastmile keys create shop/x\ntrue', /--purpose.*setup\.sh has failed/s],
+  ])('ends where its %s is wrong, and says why', async (name, text, why) => {
+    const file = join(engine.directory, name);
+    writeFileSync(file, text, { mode: 0o644 });
+    const ended = await engine.attempt(
+      `docker run --rm --volume ${file}:/etc/lastmile/${name}:ro lastmile:test`,
+    );
+    expect(ended).toEqual({ code: 1, printed: expect.stringMatching(why) });
+  });
+});
+
+/** Those of a container, the oldest first. */
+async function processesOf(container: string): Promise<readonly { uid: number; command: string }[]> {
+  const lines = (await engine.sh(`docker top ${container} -ww -o pid,uid,args`)).split('\n').slice(1);
+  return lines.map((line) => {
+    const [, uid = '', command = ''] = /^\s*\d+\s+(\d+)\s+(.*)$/.exec(line) ?? [];
+    return { uid: Number(uid), command };
+  });
+}
+
+/** Signs with the SDK, in a container of its own, and verifies. */
+async function signFromOutside(network: string, target: string): Promise<void> {
+  const program = `import { verify } from "node:crypto";
+    import { connect } from "lastmile-client";
+    const svid = { certificateFile: "/svid/svid.pem", keyFile: "/svid/svid.key", trustBundleFile: "/svid/bundle.pem" };
+    await using client = await connect({ target: "${target}", brokerId: "${BROKER_ID}", svid });
+    const message = Buffer.from("from outside");
+    const { signature } = await client.sign({ key: "first/key", algorithm: "ES256", message });
+    const { pem } = await client.getPublicKey({ key: "first/key" });
+    console.log(verify("sha256", message, { key: pem, dsaEncoding: "ieee-p1363" }, signature));`;
+  const mounts = `--volume ${project}:/project:ro --volume ${engine.directory}/workload:/svid:ro --workdir /project`;
+  expect(
+    await engine.sh(
+      `docker run --rm --interactive --network ${network} ${mounts} ${BASE} node --input-type=module <<<'${program}'`,
+    ),
+  ).toBe('true');
+}
+
+describe('production', { timeout: 300_000 }, () => {
+  beforeAll(async () => {
+    await configure(engine, readme);
+    const rule = {
+      id: 'first',
+      workloads: [WORKLOAD_ID],
+      keys: ['first/key'],
+      operations: ['sign', 'verify'],
+    };
+    appendFileSync(join(engine.directory, 'config/policy.yaml'), `rules: [${JSON.stringify(rule)}]\n`);
+    await readme.follow('Run');
+  }, 300_000);
+
+  test('has a read-only root, and nothing as root but process 1 and the broker', async () => {
+    const written = await engine.attempt('docker exec lastmile touch /opt/lastmile/x');
+    expect(written.printed).toContain('Read-only file system');
+    const processes = (await processesOf('lastmile')).filter(({ command }) =>
+      /^(tini|\S*node) /.test(command),
+    );
+    const [init, broker, ...children] = processes;
+    expect([init?.uid, init?.command, broker?.uid]).toEqual([0, expect.stringMatching(/^tini /), 0]);
+    expect(broker?.command.split(' ')).toEqual(expect.arrayContaining(['--disable-sigusr1', ...HEAP_FLAGS]));
+    const uids = children.map(({ uid }) => uid);
+    expect(uids).toEqual(expect.arrayContaining([64_000, 64_001, 64_010]));
+    expect(new Set([0, ...uids]).size).toBe(uids.length + 1);
+  });
+
+  test('is signed with from another container, through the published port, and scraped', async () => {
+    const host = await engine.sh(`docker inspect --format '{{.NetworkSettings.Gateway}}' lastmile`);
+    await signFromOutside('bridge', `${host}:7443`);
+    const scrape = `node -e 'console.log(await (await fetch("http://127.0.0.1:9464/metrics")).text())'`;
+    await vi.waitFor(
+      async () => expect(await engine.sh(scrape)).toMatch(/^lastmile_\w+\{.*Sign.*\} 1$/m),
+      PATIENTLY,
+    );
+  });
+
+  test('is healthy by the configuration that is mounted, and says what it lacks at another address', async () => {
+    await vi.waitFor(async () => {
+      expect(await stateOf('lastmile')).toMatchObject({ Health: { Status: 'healthy' } });
+    }, PATIENTLY);
+    expect(
+      await engine.attempt('docker exec --env LASTMILE_HEALTH_ADDRESS=127.0.0.1:1 lastmile lastmile-health'),
+    ).toEqual({ code: 1, printed: expect.stringContaining('lacks `listen.metrics`') });
+  });
+
+  test('ends in order on SIGTERM, also after an upgrade, when the broker is no longer the first process', async () => {
+    expect(await engine.sh('docker exec lastmile lastmile upgrade --reason "a test"')).toContain('main.js');
+    // A kill at the end of the stop timeout would be exit code 137.
+    await readme.follow('Stop');
+  });
+
+  test('goes on under Compose with the same keys, scraped by Prometheus, which has the alert rules', async () => {
+    await readme.next('Compose');
+    await signFromOutside('compose_default', 'lastmile:7443');
+    const query =
+      'docker-compose exec -T prometheus promtool query instant http://127.0.0.1:9090 lastmile_serving';
+    await vi.waitFor(async () => expect((await readme.run(query)).printed).toContain('=> 1'), PATIENTLY);
+    await readme.next('Compose');
+    const rules = `node -e 'console.log(await (await fetch("http://127.0.0.1:9090/api/v1/rules")).text())'`;
+    expect(await engine.sh(rules)).toContain('"type":"alerting"');
+    expect(await readme.next('Compose')).toContain('Removing');
+    expect(existsSync(join(engine.directory, 'state/state/state.db'))).toBe(true);
+  });
+});
+
+describe('bad input', { timeout: 300_000 }, () => {
+  const CAPABILITIES = ['CHOWN', 'DAC_OVERRIDE', 'KILL', 'SETGID', 'SETUID']
+    .map((name) => `--cap-add ${name}`)
+    .join(' ');
+  const CONFIG = '--volume $PWD/config:/etc/lastmile:ro';
+  const STATE = '--volume $PWD/state:/var/lib/lastmile';
+  const RIGHT = `${CAPABILITIES} ${CONFIG} ${STATE}`;
+  /** `docker run` on a copy of the deployment above, after `change`. */
+  const run = (change: string, options: string): string => `cd "$(mktemp -d)"
+    cp -a /etc/lastmile config && cp -a /var/lib/lastmile state
+    ${change}
+    docker run --read-only --tmpfs /tmp --cap-drop ALL ${options}`;
+
+  test.each([
+    [
+      'no configuration',
+      '',
+      `${CAPABILITIES} ${STATE}`,
+      2,
+      'lastmile.yaml:1:1: cannot be read: ENOENT',
+      'mount its directory',
+    ],
+    [
+      'an empty mount',
+      'rm -r config/*',
+      RIGHT,
+      2,
+      'lastmile.yaml:1:1: cannot be read: ENOENT',
+      '`lastmile init`',
+    ],
+    ['a wrong configuration', 'echo "lisen: {}" >>config/lastmile.yaml', RIGHT, 2, 'unknown name', 'listen'],
+    [
+      'a world-writable one',
+      'chmod 666 config/lastmile.yaml',
+      RIGHT,
+      2,
+      'can be changed by others',
+      '`chmod go-w /etc/lastmile/lastmile.yaml`',
+    ],
+    [
+      'a world-writable directory',
+      'chmod 777 config',
+      RIGHT,
+      2,
+      'can be changed by others',
+      '`chmod go-w /etc/lastmile`',
+    ],
+    ['read-only state', '', `${RIGHT}:ro`, 1, 'is on a read-only file system', 'without `:ro`'],
+    [
+      'an empty read-only volume',
+      'rm -r state/*',
+      `${RIGHT}:ro`,
+      1,
+      'is on a read-only file system',
+      '--volume DIRECTORY:/var/lib/lastmile`',
+    ],
+    [
+      'another user',
+      '',
+      `${RIGHT} --user 1000`,
+      2,
+      'lastmile.yaml:1:1: cannot be read: EACCES',
+      'this is user id 1000',
+    ],
+    [
+      'no capabilities',
+      '',
+      `${CONFIG} ${STATE}`,
+      1,
+      'the broker lacks CAP_',
+      '`--cap-add KILL --cap-add SETGID --cap-add SETUID`',
+    ],
+  ])(
+    '%s ends the container, with the reason and what to do',
+    async (_, change, options, code, reason, remedy) => {
+      const ended = await engine.attempt(run(change, `--rm ${options} lastmile:softhsm`));
+      expect(ended).toEqual({ code, printed: expect.stringContaining(reason) });
+      expect(ended.printed).toContain(remedy);
+      expect(ended.printed).not.toMatch(/^\s+at /m);
+      expect(README).toContain(`| \`${reason}\` |`);
+    },
+  );
+
+  test('a token that cannot be reached is unhealthy, says why, and serves after what it says', async () => {
+    const cases = [
+      ['no-module', '', 'lastmile:broker', 'install the module there'],
+      ['no-tokens', 'chown -R 0:0 state/tokens', 'lastmile:softhsm', 'user id 64010 may not read'],
+    ] as const;
+    for (const [name, change, image] of cases)
+      await engine.sh(run(change, `--detach --name ${name} ${RIGHT} ${image}`));
+    for (const [name, , , reason] of cases) {
+      await vi.waitFor(async () => {
+        const health = await engine.attempt(`docker exec ${name} lastmile-health`);
+        expect(health).toEqual({ code: 1, printed: expect.stringContaining('no token serves') });
+        expect((await engine.attempt(`docker exec ${name} lastmile status`)).printed).toContain(reason);
+      }, PATIENTLY);
+      expect(README).toContain(`| \`${reason}\` |`);
+    }
+    const [, chown] = /`(chown .*?)`/.exec(await engine.sh('docker logs no-tokens')) ?? [];
+    await engine.sh(`docker exec no-tokens ${chown} && docker exec no-tokens lastmile-health --wait`);
+    await engine.sh('docker rm --force no-module no-tokens');
+  });
+
+  test('a module that is added to the default image as the page says is used', async () => {
+    const context = join(engine.directory, 'own-module');
+    mkdirSync(join(context, 'hsm'), { recursive: true });
+    writeFileSync(join(context, 'Dockerfile'), readme.take("Your HSM's module"));
+    await engine.sh(`docker create --name vendor lastmile:softhsm
+      docker cp --follow-link vendor:/usr/lib/softhsm/libsofthsm2.so ${context}/hsm/
+      docker cp vendor:/etc/softhsm/softhsm2.conf ${context}/hsm/
+      DOCKER_BUILDKIT=1 docker build --tag own-module ${context}`);
+    const change = `sed -i 's,/usr/lib/softhsm,/opt/hsm,; /^    pin:/a\\    environment: { SOFTHSM2_CONF: /opt/hsm/softhsm2.conf }' config/lastmile.yaml`;
+    await engine.sh(run(change, `--detach --name own-module ${RIGHT} own-module`));
+    await engine.sh('docker exec own-module lastmile-health --wait');
+    expect(readme.left()).toEqual([]);
+  });
+});
+
+test('the engine leaves nothing behind, though a container still runs when its input ends', async () => {
+  expect(await engine.sh('docker ps --quiet')).not.toBe('');
+  await engine[Symbol.asyncDispose]();
+  const name = engine.directory.split('/').at(-1)!;
+  const found = (command: string): string => spawnSync('sh', ['-c', command], { encoding: 'utf8' }).stdout;
+  expect(existsSync(engine.directory)).toBe(false);
+  expect(
+    found(
+      'cat /proc/[0-9]*/cgroup /proc/[0-9]*/cmdline /proc/self/mountinfo; find /sys/fs/cgroup -maxdepth 2',
+    ),
+  ).not.toContain(name);
+});
