@@ -14,6 +14,7 @@ import {
 import { type BenchToken, makeBenchTokens, removeBenchTokens } from './bench-tokens.ts';
 import type { Sample } from './closed-loop.ts';
 import { configReloadRows } from './config-reload.ts';
+import { containerRows } from './container.ts';
 import { decisionRows } from './decisions.ts';
 import { failoverRows } from './failover.ts';
 import { fairnessRows } from './fairness.ts';
@@ -45,6 +46,7 @@ const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds
 
   --json FILE   save the numbers as an array of {measure, value, unit}
   --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+                \`container\` runs only when it is named, as root, after \`bash deploy/bootstrap.sh --all\`
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
   --long        go on to a million operations before memory is looked at, and give audit logs their full size
@@ -103,6 +105,7 @@ const STANDALONE_PARTS: Readonly<
   'policy-reload': policyReloadRows,
   rotation: rotationRows,
   upgrade: upgradeRows,
+  container: containerRows,
   handshake: handshakeRows,
   exchange: exchangeRows,
   identities: identitiesRows,
@@ -126,7 +129,9 @@ function progress(text: string): void {
 }
 
 function isWanted(name: string): boolean {
-  return flags.only === undefined || flags.only.some((wanted) => name.includes(wanted));
+  // It needs root and a container engine, and builds for minutes.
+  if (flags.only === undefined) return name !== 'container';
+  return flags.only.some((wanted) => name.includes(wanted));
 }
 
 function positive(text: string, flag: string): number {

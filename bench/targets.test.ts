@@ -39,6 +39,7 @@ const APART = [
   'approve_to_release_ms_p50',
   'jwks_rps_vs_bare',
   'upgrade_gap_ms',
+  'container_start_vs_bare',
   'config_reload_failed',
   'rotate_all_failed',
   'rotate_all_p999_vs_plain',

@@ -38,6 +38,7 @@ export const TARGETS: readonly Target[] = [
   { measure: 'approve_to_release_ms_p50', relation: 'at most', bound: 50 },
   { measure: 'jwks_rps_vs_bare', relation: 'at least', bound: 0.9 },
   { measure: 'upgrade_gap_ms', relation: 'at most', bound: 100 },
+  { measure: 'container_start_vs_bare', relation: 'at most', bound: 1.3 },
   { measure: 'config_reload_failed', relation: 'at most', bound: 0 },
   { measure: 'rotate_all_failed', relation: 'at most', bound: 0 },
   { measure: 'rotate_all_p999_vs_plain', relation: 'at most', bound: 3 },
