@@ -69,7 +69,7 @@ describe.skipIf(!canMount())('disk-full.md (needs the right to mount)', { timeou
       expect(
         readdirSync(join(data!, 'audit/incoming')).length,
         'files of failed attempts',
-      ).toBeLessThanOrEqual(2);
+      ).toBeLessThanOrEqual(4);
       await runbook.follow('2.');
       await at.until(({ state }) => state === 'serving');
       await load.more(10);

@@ -8,7 +8,7 @@ import { startInstance } from '../../fakes/instance.ts';
 import { entries, operator, tokenOf } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { initialiseAgain, MODULE, wipe } from '../../fakes/instance-tokens.ts';
-import { isServing, killTokenWorker } from '../../fault/broker/harness.ts';
+import { isRunning, isServing, killTokenWorker, processOf } from '../../fault/broker/harness.ts';
 import { OnCall } from './on-call.ts';
 
 const LONG = { timeout: 180_000 };
@@ -110,9 +110,13 @@ it('hsm-down.md', LONG, async () => {
   plug('b', true);
   await runbook.next('3.');
 
-  const serial = await initialiseAgain({ directory, token: 'b' });
   await using admin = await operator(at.instance);
-  await killTokenWorker(admin, 'b');
+  const { pid } = await processOf(admin, 'token worker b');
+  expect(pid).toBeGreaterThan(0);
+  const serial = await initialiseAgain({ directory, token: 'b' });
+  // A device that is exchanged ends its sessions; this one's worker may have noticed already.
+  if (isRunning(pid)) process.kill(pid, 'SIGKILL');
+  await at.until((now) => tokenOf(now, 'b').state === 'blocked');
   expect(await runbook.next('4.')).toContain(serial);
   await runbook.next('4.', { SERIAL: serial });
   await runbook.follow('It is over');
