@@ -43,6 +43,7 @@ export type {
   WorkloadApiSvid,
 } from './transport/identity-options.ts';
 export type { SvidFiles } from './transport/svid.ts';
+export type { OpenTelemetryApi } from './transport/tracing.ts';
 export type { CallOptions, ConnectOptions } from './transport/transport.ts';
 export type {
   CertificateApplicant,

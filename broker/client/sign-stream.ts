@@ -57,9 +57,11 @@ export class SignStream {
 
   /** Signs one message or digest. @throws LastmileError */
   sign(request: SignRequest, options: CallOptions = {}): Promise<SignResponse__Output> {
-    const patience = this.#transport.patience(options);
     const named = { ...request, requestId: requestIdFor(options) };
-    return withRetries(() => this.#attempt(named, patience), this.#transport.retryPolicy, patience, true);
+    return this.#transport.traced(PATH, (traceparent) => {
+      const patience = this.#transport.patience(options, traceparent);
+      return withRetries(() => this.#attempt(named, patience), this.#transport.retryPolicy, patience, true);
+    });
   }
 
   /** Refuses new calls, waits for those in flight, and closes the streams. */
@@ -158,7 +160,7 @@ export class SignStream {
   }
 
   #exchange(pipe: Pipe, sign: SignRequest, patience: Patience): Promise<SignResponse__Output> {
-    const { signal } = patience;
+    const { signal, traceparent } = patience;
     const remainingMs = patience.deadlineAt - performance.now();
     if (signal?.aborted) throw cancelled(signal, 'no');
     if (remainingMs < 1) throw deadlineExceeded('no');
@@ -187,10 +189,9 @@ export class SignStream {
         reject(error);
       },
     });
-    if (
-      !pipe.stream.write({ requestId, sign, timeoutMs: Math.ceil(remainingMs) }) &&
-      pipe.drained === undefined
-    ) {
+    const message: SignStreamRequest = { requestId, sign, timeoutMs: Math.ceil(remainingMs) };
+    if (traceparent !== undefined) message.traceparent = traceparent;
+    if (!pipe.stream.write(message) && pipe.drained === undefined) {
       pipe.drained = new Promise((drained) => {
         const resume = (): void => {
           pipe.drained = undefined;

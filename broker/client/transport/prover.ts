@@ -60,7 +60,14 @@ export class Prover {
   ): Promise<Out> {
     const { lane } = route;
     const send = (proof?: string): Promise<Out> =>
-      call(lane.client, method.path, request, method.response, patience, metadataOf(route, proof));
+      call(
+        lane.client,
+        method.path,
+        request,
+        method.response,
+        patience,
+        metadataOf(route, proof, patience.traceparent),
+      );
     if (this.#mode !== 'always') {
       try {
         return await send();
@@ -139,10 +146,11 @@ function isExpired(error: unknown): error is LastmileError {
   return error instanceof LastmileError && error.reason === 'PROOF_EXPIRED';
 }
 
-function metadataOf({ credential }: Route, proof?: string): Metadata {
+function metadataOf({ credential }: Route, proof?: string, traceparent?: string): Metadata {
   const metadata = new Metadata();
   if (credential !== undefined) metadata.set('lastmile-credential', credential);
   if (proof !== undefined) metadata.set('lastmile-proof', proof);
+  if (traceparent !== undefined) metadata.set('traceparent', traceparent);
   return metadata;
 }
 

@@ -10,6 +10,8 @@ export interface Patience {
   readonly deadlineAt: number;
   readonly signal: AbortSignal | undefined;
   readonly onRetry?: ((retry: number, error: unknown) => void) | undefined;
+  /** Of the call's span. */
+  readonly traceparent?: string | undefined;
 }
 
 export interface RetryPolicy {

@@ -9,6 +9,7 @@ import type { IdentityOptions } from './identity-options.ts';
 import { Prover } from './prover.ts';
 import { jitteredBackoff, type Patience, type RetryPolicy, withRetries } from './retry.ts';
 import { CLOCKS, type SvidClocks } from './svid.ts';
+import { type OpenTelemetryApi, type Traced, tracedBy } from './tracing.ts';
 
 /** How to reach a broker, and as whom. */
 export interface ConnectOptions extends IdentityOptions {
@@ -20,6 +21,8 @@ export interface ConnectOptions extends IdentityOptions {
   readonly deadlineMs?: number;
   /** Attempts of one call, the first included; default: as many as the deadline has room for. */
   readonly maxAttempts?: number;
+  /** `import * as openTelemetry from '@opentelemetry/api'`: each call gets a span, and the broker's spans join its trace. */
+  readonly openTelemetry?: OpenTelemetryApi;
 }
 
 /** Per call. */
@@ -95,6 +98,7 @@ export function deadlineMsOf({ deadlineMs = DEFAULT_DEADLINE_MS }: ConnectOption
  * retries, and errors that say what happened.
  */
 export class Transport {
+  readonly traced: Traced;
   readonly #connection: Connection;
   readonly #routes: Routes;
   readonly #options: ConnectOptions;
@@ -109,6 +113,7 @@ export class Transport {
     this.#routes = routes;
     this.#options = options;
     this.#seams = seams;
+    this.traced = tracedBy(options.openTelemetry, options.target.replace(/^\[|\]?:\d+$/g, ''));
     this.#prover = new Prover(options, { ...CLOCKS, ...seams });
     this.#deadlineMs = deadlineMsOf(options);
     this.#retry = {
@@ -137,11 +142,12 @@ export class Transport {
     return { ...svid, refusal: svid.refusal ?? this.#routes.refusal };
   }
 
-  patience(options: CallOptions): Patience {
+  patience(options: CallOptions, traceparent?: string): Patience {
     return {
       deadlineAt: performance.now() + Math.min(options.deadlineMs ?? this.#deadlineMs, MAX_DEADLINE_MS),
       signal: options.signal,
       onRetry: options.onRetry,
+      traceparent,
     };
   }
 
@@ -151,7 +157,6 @@ export class Transport {
     request: In,
     options: CallOptions,
   ): Promise<Out> {
-    const patience = this.patience(options);
     // Encoded once: every attempt sends the identical bytes.
     const complete = {
       ...request,
@@ -160,7 +165,10 @@ export class Transport {
       ...(method.isNamed ? { requestId: requestIdFor(options) } : {}),
     };
     const bytes = encoded(method.request, complete);
-    return withRetries(() => this.#attempt(method, bytes, patience), this.#retry, patience, method.isNamed);
+    return this.traced(method.path, (traceparent) => {
+      const patience = this.patience(options, traceparent);
+      return withRetries(() => this.#attempt(method, bytes, patience), this.#retry, patience, method.isNamed);
+    });
   }
 
   async #attempt<In extends object, Out extends object>(

@@ -6,6 +6,7 @@ export interface SignStreamRequest {
   'requestId'?: (string);
   'sign'?: (_lastmile_v1_SignRequest | null);
   'timeoutMs'?: (number);
+  'traceparent'?: (string);
   'proof'?: (Buffer | Uint8Array | string);
 }
 
@@ -13,5 +14,6 @@ export interface SignStreamRequest__Output {
   'requestId': (string);
   'sign': (_lastmile_v1_SignRequest__Output | null);
   'timeoutMs': (number);
+  'traceparent': (string);
   'proof': (Buffer);
 }
