@@ -114,6 +114,17 @@ export interface OperationContext {
   readonly signal?: CancelSignal | undefined;
   /** A proof, a canary or a signature of the log's key: reconciliation expects no `key-use` entry for it. */
   readonly isOwn?: true;
+  /** Of a request that is traced. */
+  readonly trace?: TokenTrace | undefined;
+}
+
+export type TokenCall = 'C_Sign' | 'C_Encrypt' | 'C_Decrypt' | 'C_GenerateRandom';
+
+/** Hears of the operations of one request, which follow one another. */
+export interface TokenTrace {
+  calls(name: TokenCall): void;
+  /** That operation went well: when it got its session, and its result. On the broker's clock, by the worker's word. */
+  called(began: number, ended: number): void;
 }
 
 export interface SignOperation {

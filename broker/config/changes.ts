@@ -165,6 +165,18 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'limits.max_requests_per_workload': LIVE,
   'telemetry.metrics_file': LIVE,
   'telemetry.interval': LIVE,
+  'telemetry.otlp': LIVE,
+  'telemetry.otlp.url': LIVE,
+  'telemetry.otlp.ca': LIVE,
+  'telemetry.otlp.certificate': LIVE,
+  'telemetry.otlp.key': LIVE,
+  'telemetry.otlp.headers_file': LIVE,
+  'telemetry.otlp.timeout': LIVE,
+  'telemetry.otlp.metrics': LIVE,
+  'telemetry.traces': LIVE,
+  'telemetry.traces.ratio': LIVE,
+  'telemetry.traces.follow_callers': LIVE,
+  'telemetry.traces.per_workload': LIVE,
   'telemetry.log_level': LIVE,
 } satisfies Record<KeysOf<ConfigDocument>, string>;
 

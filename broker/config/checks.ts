@@ -13,7 +13,7 @@ import type { FileFinding, Findings } from './files.ts';
 import { checkCourier } from './pages-and-courier.ts';
 import { checkReconciliation } from './reconciliation.ts';
 import type { ConfigDocument } from './schema.ts';
-import { checkSinks } from './sinks.ts';
+import { checkOtlp, checkSinks } from './sinks.ts';
 import { checkTrustDomains } from './trust-domains.ts';
 import { isLoopback } from './values.ts';
 
@@ -35,6 +35,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   checkAttestation(document, findings);
   checkCourier(document, findings);
   checkSinks(document.audit.sinks, findings);
+  checkOtlp(document.telemetry, findings);
   if (document.profile === 'production') checkProfiles(document.tokens, findings);
 }
 

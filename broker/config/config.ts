@@ -21,7 +21,7 @@ import { lookAtPlaces } from './place-checks.ts';
 import { type Place, placesOf } from './places.ts';
 import { type ReconciliationConfig, toReconciliation } from './reconciliation.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
-import { toSink } from './sinks.ts';
+import { type OtlpConfig, toOtlp, toSink } from './sinks.ts';
 import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
 import type { ListenAddress } from './values.ts';
 
@@ -104,6 +104,7 @@ export interface LastmileConfig {
     /** Absolute. Undefined: no metrics. */
     readonly metricsFile: string | undefined;
     readonly intervalMs: number;
+    readonly otlp: OtlpConfig | undefined;
   };
   readonly logLevel: LogLevel;
   /** Every path above, and the file itself, with what each leads to. */
@@ -298,6 +299,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     telemetry: {
       metricsFile: telemetry.metrics_file === undefined ? undefined : at(telemetry.metrics_file),
       intervalMs: telemetry.interval,
+      otlp: toOtlp(telemetry, at),
     },
     logLevel: telemetry.log_level,
     settings: { parsed: document, written },

@@ -61,6 +61,8 @@ const NO_PATHS = [
   'reconciliation.tokens[].delay',
   'limits.max_deadline',
   'telemetry.interval',
+  'telemetry.otlp.url',
+  'telemetry.otlp.timeout',
 ];
 
 describe('F4, A12: every text of lastmile.yaml', () => {
@@ -108,6 +110,10 @@ describe('F4, A12: every text of lastmile.yaml', () => {
       'tokens[].environment': 'module-variable',
       'reconciliation.tokens[].log': 'token-log',
       'telemetry.metrics_file': 'metrics',
+      'telemetry.otlp.ca': 'roots',
+      'telemetry.otlp.certificate': 'certificate',
+      'telemetry.otlp.key': 'private-key',
+      'telemetry.otlp.headers_file': 'webhook-secret',
     });
   });
 

@@ -13,7 +13,7 @@ import { attestationSchema } from './attestation.ts';
 import { destinationSchema, witnessesSchema } from './pages-and-courier.ts';
 import { credential, leadsTo, path, program } from './places.ts';
 import { reconciliationSchema } from './reconciliation.ts';
-import { sinksSchema } from './sinks.ts';
+import { otlpSchema, sinksSchema, tracesSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
 import { duration, listenAddress, size } from './values.ts';
 
@@ -351,6 +351,8 @@ export const configSchema = z.strictObject({
           'File for metrics in the text format of Prometheus, for the textfile collector of a node exporter, such as `/var/lib/prometheus/node-exporter/lastmile.prom`. Its directory exists. Without it no file is written.',
         ),
       interval: duration({ min: '1s', max: '1h' }).prefault('15s').describe('How often it is written.'),
+      otlp: otlpSchema,
+      traces: tracesSchema,
       log_level: z
         .enum(['info', 'warn', 'error'])
         .default('info')

@@ -1,8 +1,13 @@
-/** `audit.sinks` of lastmile.yaml: its schema, what has to hold between its keys, and what broker and courier get of it. */
+/**
+ * Where the courier carries copies of the log, traces and metrics: `audit.sinks`, `telemetry.otlp` and `telemetry.traces` of
+ * lastmile.yaml. Their schemas, what has to hold between their keys, and what broker and courier get of them.
+ */
 
 import { z } from 'zod';
 import { quoteSource } from '../../policy/source/source-issue.ts';
+import type { CollectorConfig } from '../courier/otlp-protocol.ts';
 import type { SinkConfig } from '../courier/sink-protocol.ts';
+import type { Sampling } from '../telemetry/traces/sampler.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { leadsTo, type PlaceKind } from './places.ts';
 import { duration, isLoopback, size } from './values.ts';
@@ -31,6 +36,20 @@ const SCHEMES = { otlp: ['https', 'http'], syslog: ['tls', 'tcp'], jsonl: ['http
 
 const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096)).optional();
 
+/** How the courier and a receiver know each other. */
+const CREDENTIAL_KEYS = {
+  ca: path('roots').describe(
+    'PEM file with the roots that the receiver is trusted by, instead of the public ones.',
+  ),
+  certificate: path('certificate').describe(
+    'PEM file: a client certificate for the receiver, and intermediates.',
+  ),
+  key: path('private-key').describe('PEM file with its private key, of mode 0400 or 0600.'),
+  headers_file: path('webhook-secret').describe(
+    'For HTTP: a file of mode 0400 or 0600 with lines such as `Authorization: Bearer …`.',
+  ),
+};
+
 const sink = z.strictObject({
   name: z
     .string()
@@ -50,16 +69,7 @@ const sink = z.strictObject({
   file: path('sink-file').describe(
     'For `jsonl`: a file to append to, in a directory that the courier’s user can write.',
   ),
-  ca: path('roots').describe(
-    'PEM file with the roots that the receiver is trusted by, instead of the public ones.',
-  ),
-  certificate: path('certificate').describe(
-    'PEM file: a client certificate for the receiver, and intermediates.',
-  ),
-  key: path('private-key').describe('PEM file with its private key, of mode 0400 or 0600.'),
-  headers_file: path('webhook-secret').describe(
-    'For HTTP: a file of mode 0400 or 0600 with lines such as `Authorization: Bearer …`.',
-  ),
+  ...CREDENTIAL_KEYS,
   facility: z
     .enum(Object.keys(FACILITIES) as (keyof typeof FACILITIES)[])
     .optional()
@@ -117,7 +127,7 @@ export function checkSinks(sinks: readonly SinkDocument[], findings: Findings): 
 }
 
 /** Never quotes the URL: people put credentials into them. */
-function urlFinding(text: string, format: SinkDocument['format']): FileFinding {
+function urlFinding(text: string, format: SinkDocument['format'], what = 'entries'): FileFinding {
   const url = URL.parse(text);
   const scheme = url?.protocol.slice(0, -1) ?? '';
   if (url === null || !SCHEMES[format].includes(scheme)) {
@@ -129,7 +139,7 @@ function urlFinding(text: string, format: SinkDocument['format']): FileFinding {
     return `must be ${scheme}://HOST:PORT`;
   if (scheme === 'https' || scheme === 'tls' || isLoopback(url.hostname.replace(/^\[|\]$/g, '')))
     return undefined;
-  return `${scheme}:// is only for loopback addresses such as 127.0.0.1: entries leave the machine over TLS`;
+  return `${scheme}:// is only for loopback addresses such as 127.0.0.1: ${what} leave the machine over TLS`;
 }
 
 export function toSink(one: SinkDocument, at: (path: string) => string): SinkConfig {
@@ -138,10 +148,7 @@ export function toSink(one: SinkDocument, at: (path: string) => string): SinkCon
     format: one.format,
     url: one.url,
     file: one.file && at(one.file),
-    caFile: one.ca && at(one.ca),
-    certificateFile: one.certificate && at(one.certificate),
-    keyFile: one.key && at(one.key),
-    headersFile: one.headers_file && at(one.headers_file),
+    ...toCredentialFiles(one, at),
     facility: FACILITIES[one.facility ?? 'local0'],
     maxMessageBytes: one.max_message ?? DEFAULT_MESSAGE_BYTES,
     firstLeaf: one.first_entry,
@@ -151,4 +158,102 @@ export function toSink(one: SinkDocument, at: (path: string) => string): SinkCon
     timeoutMs: one.timeout,
     queueBytes: one.queue_size,
   };
+}
+
+function toCredentialFiles(
+  one: Pick<SinkDocument, keyof typeof CREDENTIAL_KEYS>,
+  at: (path: string) => string,
+) {
+  return {
+    caFile: one.ca && at(one.ca),
+    certificateFile: one.certificate && at(one.certificate),
+    keyFile: one.key && at(one.key),
+    headersFile: one.headers_file && at(one.headers_file),
+  };
+}
+
+export const otlpSchema = z
+  .strictObject({
+    url: z
+      .string()
+      .min(1)
+      .max(2048)
+      .describe(
+        'OTLP/HTTP, such as `https://collector.example.org:4318`; `http://` to loopback addresses. `/v1/traces` and `/v1/metrics` are appended.',
+      ),
+    ...CREDENTIAL_KEYS,
+    timeout: duration({ min: '1s', max: '2m' }).prefault('10s').describe('For one attempt.'),
+    metrics: z.boolean().default(true).describe('Metrics are sent too, at every `telemetry.interval`.'),
+  })
+  .optional()
+  .describe('An OpenTelemetry collector, which the courier sends traces and metrics to ([how](tracing.md)).');
+
+export const tracesSchema = z
+  .strictObject({
+    ratio: z.number().min(0).max(1).default(0.01).describe('The share of requests that is traced by chance.'),
+    follow_callers: z
+      .boolean()
+      .default(true)
+      .describe('The sampled flag of a caller’s `traceparent` decides whether its request is traced.'),
+    per_workload: z
+      .int()
+      .min(1)
+      .max(10_000)
+      .default(100)
+      .describe(
+        'Requests a second that one workload can have traced by that flag, beyond `ratio`. All workloads together: ten times as many.',
+      ),
+  })
+  .optional()
+  .describe('Turns tracing on; `{}` will do. Needs `otlp`.');
+
+interface TelemetryDocument {
+  readonly otlp?: z.output<typeof otlpSchema>;
+  readonly traces?: z.output<typeof tracesSchema>;
+}
+
+export interface OtlpConfig {
+  readonly collector: CollectorConfig;
+  readonly sendsMetrics: boolean;
+  /** Undefined: nothing is traced. */
+  readonly traces: Sampling | undefined;
+}
+
+export function checkOtlp({ otlp, traces }: TelemetryDocument, findings: Findings): void {
+  if (otlp === undefined) {
+    if (traces !== undefined)
+      findings.add(['telemetry', 'traces'], 'needs `telemetry.otlp`: the collector that they are sent to');
+    return;
+  }
+  const at = ['telemetry', 'otlp'];
+  const hasSignal = /\/v1\/(traces|metrics|logs)\/?$/.test(URL.parse(otlp.url)?.pathname ?? '');
+  findings.add(
+    [...at, 'url'],
+    urlFinding(otlp.url, 'otlp', 'traces and metrics') ??
+      (hasSignal ? 'must end before `/v1/…`: `/v1/traces` and `/v1/metrics` are appended' : undefined),
+  );
+  if ((otlp.certificate === undefined) !== (otlp.key === undefined))
+    findings.add(at, '`certificate` and `key` go together');
+  for (const key of ['ca', 'certificate', 'key'] as const)
+    if (otlp[key] !== undefined && !/^https:/i.test(otlp.url))
+      findings.add([...at, key], 'is only for https://');
+  if (!otlp.metrics && traces === undefined)
+    findings.add(at, 'would be sent nothing: add `telemetry.traces`, or take `metrics: false` out');
+}
+
+export function toOtlp(
+  { otlp, traces }: TelemetryDocument,
+  at: (path: string) => string,
+): OtlpConfig | undefined {
+  return (
+    otlp && {
+      collector: { url: otlp.url, ...toCredentialFiles(otlp, at), timeoutMs: otlp.timeout },
+      sendsMetrics: otlp.metrics,
+      traces: traces && {
+        ratio: traces.ratio,
+        followsCallers: traces.follow_callers,
+        perWorkload: traces.per_workload,
+      },
+    }
+  );
 }

@@ -1,6 +1,7 @@
 /** The frames between broker and courier, and the configuration that the courier starts with. */
 
 import type { NoticeType } from './notice.ts';
+import type { CollectorConfig } from './otlp-protocol.ts';
 import type { SinkConfig, SinkSource } from './sink-protocol.ts';
 
 /**
@@ -76,6 +77,7 @@ export interface CourierConfiguration {
   readonly witnesses?:
     | { readonly urls: readonly string[]; readonly caFile: string | undefined; readonly timeoutMs: number }
     | undefined;
+  readonly collector?: CollectorConfig | undefined;
   /** Certificates and secrets that its services read. */
   readonly serviceFiles?: readonly string[];
 }

@@ -19,6 +19,7 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * | Attested        | broker →  | connection | ASCII SPIFFE ID: a connection with a self-signed certificate counts under it from now on |
  * | Cancel          | ← gateway | request    | – |
  * | Reply           | broker →  | request    | protobuf bytes; for a health check, followed by why it is not serving, in printable ASCII |
+ * | Departed        | ← gateway | 0          | (u32be request · moment)*: the answers to these `TIMED` requests were handed to HTTP/2 then |
  * | Failure         | broker →  | request    | u8 gRPC code · i32be milliseconds until a retry, or -1 · u16be message length · message · google.rpc.Status bytes |
  * | Refused         | ← gateway | count      | UTF-8 reason: so many handshakes were refused since the last such frame |
  * | Shed            | ← gateway | count      | u8 method · ASCII reason: so many calls were refused by the gateway itself since the last such frame |
@@ -45,6 +46,9 @@ import { BROKEN_RULES } from '../identity/identity.ts';
  * Those from Documents to LogFile are the publication gateway's, which of the others knows those about its listener alone: Configure,
  * Listening, ListenFailed, Refused, Certificates, Limits, Renewed, Accept, Drain. Health and Metrics are the metrics gateway's,
  * which sends Listening, ListenFailed and Renewed, and nothing that a request causes.
+ *
+ * While `isTracing`, both kinds of Request are `TIMED`, and begin with `ARRIVAL_BYTES`: a moment (shared-clock.ts) · u8 length ·
+ * the caller's `traceparent`, unchecked, in a field of `MAX_TRACEPARENT_BYTES`.
  *
  * A message of SignStream is a Request of its own: the stream lives in the gateway, which keeps at most
  * `maxStreamInFlight` of them unanswered and stops reading the stream beyond that, or while its reader is slow.
@@ -84,6 +88,7 @@ export const EdgeFrame = {
   Health: 32,
   Metrics: 33,
   Shed: 35,
+  Departed: 34,
 } as const;
 
 /** How a gateway gets its connections. */
@@ -150,6 +155,8 @@ export interface GatewayConfiguration {
   readonly maxDeadlineMs: number;
   /** `attestation.self_signed`: a client with a self-signed certificate may connect, to attest. Never to the control gateway. */
   readonly allowsSelfSigned?: boolean | undefined;
+  /** `telemetry.traces`: it tells when requests arrive and answers leave. */
+  readonly isTracing?: boolean | undefined;
 }
 
 /** What can change while a gateway serves. Lower ones end no connection that is open. */
@@ -161,6 +168,7 @@ export type GatewayLimits = Pick<
   | 'maxRequestsPerWorkload'
   | 'maxDeadlineMs'
   | 'allowsSelfSigned'
+  | 'isTracing'
 >;
 
 /** What the publication gateway starts with. */
@@ -213,8 +221,19 @@ export const FAILURE_HEADER_BYTES = 7;
 /** What precedes the protobuf bytes in a Request. */
 export const REQUEST_HEADER_BYTES = 9;
 
+/** Version 00 has 55. One more shows whether a later version goes on as it may. */
+export const MAX_TRACEPARENT_BYTES = 56;
+/** What precedes a Request that is `TIMED`. */
+export const ARRIVAL_BYTES: number = 8 + 1 + MAX_TRACEPARENT_BYTES;
+/** Of each request in Departed. */
+export const DEPARTURE_BYTES = 12;
+
 /** Of `lastmile-credential` and of `lastmile-proof`, each. */
 export const MAX_METADATA_BYTES = 8192;
+
+/** All that can precede the protobuf bytes of a request. */
+export const MAX_REQUEST_PREFIX_BYTES: number =
+  ARRIVAL_BYTES + REQUEST_HEADER_BYTES + 2 * (2 + MAX_METADATA_BYTES);
 
 /** Why a handshake or a connection was refused: the keys of `refused_handshakes` in `status`. */
 export const REFUSALS = [

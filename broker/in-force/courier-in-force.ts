@@ -21,7 +21,7 @@ import { VERSION } from '../telemetry/version.ts';
 type Surroundings = Omit<CourierOptions, 'configuration'>;
 
 /** The keys of lastmile.yaml below which files are the courier's to read. */
-const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks['];
+const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks[', 'telemetry.otlp.'];
 
 /**
  * The courier reads its files before it drops its privileges, so only a new process can read them again. A trial process goes first:
@@ -147,7 +147,12 @@ export class CourierInForce implements ConfigPart {
 }
 
 function isNeeded(config: LastmileConfig): boolean {
-  return config.courier !== undefined || config.witnesses !== undefined || config.audit.sinks.length > 0;
+  return (
+    config.courier !== undefined ||
+    config.witnesses !== undefined ||
+    config.audit.sinks.length > 0 ||
+    config.telemetry.otlp !== undefined
+  );
 }
 
 /** When this changes, the process is replaced. */
@@ -164,6 +169,7 @@ function configurationOf(config: LastmileConfig): CourierConfiguration {
       caFile: config.witnesses.caFile,
       timeoutMs: config.witnesses.timeoutMs,
     },
+    collector: config.telemetry.otlp?.collector,
     serviceFiles: filesOf(config).flatMap(({ yaml, path }) => (yaml[0] === 'courier' ? [] : [path])),
   };
 }

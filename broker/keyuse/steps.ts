@@ -107,6 +107,7 @@ export class Steps {
   /** Puts a refusal on record; what the caller is told then. */
   async refuse({ use, failure, decision, notes }: Refused): Promise<Failure> {
     const { audit, generation, policy } = this.#options;
+    use.call.trace?.enter('entry');
     try {
       await audit.appendRefusal({
         ...subjectOf(use, generation()),
@@ -121,6 +122,7 @@ export class Steps {
     } catch (error) {
       return auditFailure(error, 'no');
     }
+    use.call.trace?.recorded();
     return this.#successors.whenDue(use, failure);
   }
 
@@ -293,6 +295,7 @@ export class Steps {
     consumption: Consumption,
   ): Promise<Consumed> {
     const { caller, call, key, operation, algorithm, circumstances, decision, version } = permitted;
+    call.trace?.enter('consume');
     const costs: Costs = {
       decision,
       identity: caller.identity,
@@ -434,6 +437,7 @@ export class Steps {
     const { keys, log, pool } = this.#options;
     let { permitted, consumed, input: content } = work;
     const attempts: Attempt[] = [...work.attempts];
+    const { trace } = permitted.call;
     let except: TokenAdapter | undefined;
     for (let tries = 1; ; tries++) {
       /** Its place at the token is given back as soon as the token has answered. */
@@ -450,22 +454,26 @@ export class Steps {
           except,
           permitted.only,
         );
+        if (choice instanceof Promise) trace?.enter('queue');
         binding = choice instanceof Promise ? await choice : choice;
         started = performance.now();
         guarded = this.#guarded(binding.token, permitted, consumed);
         // Much can become of a use while it waits: nothing is built or counted for one that no longer stands.
         if (choice instanceof Promise) guarded.look();
         token = binding.token;
+        trace?.enter('token', token.name);
         const value = await run(guarded, binding, permitted.call);
         guarded.assertReserved();
         content = guarded.content ?? content;
         pool.release(binding);
         binding = undefined;
+        if (findingIn !== undefined) trace?.enter('verify');
         const finding = await findingIn?.(value, token);
         if (finding === undefined) {
           attempts.push(attempt(token, 'ok', started));
           return { value, attempts, permitted, consumed, input: content };
         }
+        trace?.leave('MISMATCH');
         this.#quarantine.impose(token, finding);
         attempts.push(attempt(token, 'mismatch', started));
         if (tries > 1) throw new Failure('INTERNAL', 'internal error', { performed: 'yes' });
@@ -491,6 +499,7 @@ export class Steps {
           continue;
         }
         if (binding !== undefined) pool.release(binding, error);
+        trace?.leave(toFailure(error instanceof Refused ? error.failure : error).reason);
         const work = { permitted, consumed, attempts, input: content };
         if (token === undefined || error instanceof Failure || error instanceof Refused) {
           // Whatever stopped it, the key ran: its result is withheld, and nothing that it cost is given back.
@@ -547,6 +556,7 @@ export class Steps {
     const { consumed, permitted, attempts } = work;
     const { audit, generation, consumption } = this.#options;
     const { request } = permitted.call;
+    permitted.call.trace?.enter('entry');
     const settled = consumed.settle('yes');
     if (settled !== undefined) await settled;
     try {
@@ -558,6 +568,7 @@ export class Steps {
         ...(detail === undefined ? undefined : { detail }),
       };
       const { leafIndex } = await audit.append(draft);
+      permitted.call.trace?.recorded(leafIndex);
       consumption.recorded(leafIndex, draft);
       this.used(permitted);
       if (request !== undefined) {
@@ -584,16 +595,19 @@ export class Steps {
     const { performed, reason } = failure;
     const { consumed, permitted, attempts } = work;
     const { audit, generation, consumption } = this.#options;
-    const { request } = permitted.call;
+    const { request, trace } = permitted.call;
+    trace?.enter('entry');
     await consumed.settle(performed);
     const draft = { ...entryOf(work, generation()), reason, performed };
     try {
       // What never reached a token is a refusal like any other: a flood of them is counted, not written out.
       if (attempts.length === 0 && performed === 'no') {
         await audit.appendRefusal({ ...draft, decision: DENIALS.has(reason) ? 'deny' : 'allow' });
+        trace?.recorded();
       } else {
         const entry: EntryDraft = { ...draft, decision: 'allow' };
         const { leafIndex } = await audit.append(entry);
+        trace?.recorded(leafIndex);
         if (performed !== 'no') {
           consumption.recorded(leafIndex, entry);
           request?.used(consumed.record, attempts, leafIndex);

@@ -35,6 +35,7 @@ export function subjectOf(use: Use, generation: number): Omit<EntryDraft, 'decis
     ...(key === '' ? {} : { key }),
     ...(algorithm === '' ? {} : { algorithm }),
     generation,
+    traceId: use.call.trace?.traceId,
   };
 }
 

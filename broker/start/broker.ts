@@ -66,6 +66,7 @@ import { openSignedLog } from './signed-log.ts';
 import { followGenerations } from './software-generation.ts';
 import { StateInStep } from './state-in-step.ts';
 import { StatusReport } from './status-report.ts';
+import { Exporting } from './telemetry/exporting.ts';
 import { claimLogFormat } from './upgrade/log-format.ts';
 
 /**
@@ -318,6 +319,7 @@ export async function openCore(
     consumers,
     pagesAndCourier,
     sinks,
+    exporting: opened.use(new Exporting(configuration, pagesAndCourier.inForce, log)),
     publication,
     certificates,
     generation,
@@ -388,6 +390,9 @@ export async function openCore(
     tokens,
     writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
     release: () => writing.disposeAsync(),
-    close: () => sinks.flush(SINKS_LIMIT_MS.end).then(() => closing.disposeAsync()),
+    close: () =>
+      Promise.all([sinks.flush(SINKS_LIMIT_MS.end), parts.exporting.flush()]).then(() =>
+        closing.disposeAsync(),
+      ),
   };
 }

@@ -16,6 +16,7 @@ import { startMetricsFile } from '../telemetry/metrics-file.ts';
 import type { Parts } from './parts.ts';
 import { within } from './process/within.ts';
 import type { StatusReport } from './status-report.ts';
+import { sendMetrics } from './telemetry/sent-metrics.ts';
 
 const DISK_LIMIT_MS = 1_000;
 
@@ -44,6 +45,7 @@ export async function metricsOf(
     },
   );
   opened.defer(() => written?.close());
+  opened.use(sendMetrics(parts, metrics));
   return metrics;
 }
 
@@ -93,6 +95,7 @@ function sourcesOf(parts: Parts, report: StatusReport): MetricSources {
       };
     },
     keys: () => shortages({ catalog, keys }),
+    otlp: () => Object.entries(parts.exporting.queues).map(([signal, { counts }]) => ({ signal, ...counts })),
     emergencyUses: () => parts.approvals.emergencyUses,
     publicationAnswers: () => parts.publication.answers,
     wrongHolders: () => wrongHolders(requests),

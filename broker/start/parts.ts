@@ -36,6 +36,7 @@ import type { PublicationService } from './publication.ts';
 import type { SignedLog } from './signed-log.ts';
 import type { SoftwareGeneration } from './software-generation.ts';
 import type { StateInStep } from './state-in-step.ts';
+import type { Exporting } from './telemetry/exporting.ts';
 
 /** What the new broker of an upgrade has opened ahead of time. `store` has the lock. */
 export interface Prepared extends Pick<Parts, 'tls' | 'issuers' | 'catalog'> {
@@ -75,6 +76,7 @@ export interface Parts extends KeysOnTokens {
   readonly minDecrypt: MinDecryptVersions;
   readonly consumers: KeyConsumers;
   readonly sinks: Sinks;
+  readonly exporting: Exporting;
   readonly pagesAndCourier: PagesAndCourier;
   readonly publication: PublicationService;
   readonly certificates: Certificates;

@@ -40,6 +40,7 @@ export function routerOf(
     attestation: parts.attesting.handlers,
     credentials: parts.attesting.credentials,
     log,
+    tracer: parts.exporting,
     operators: new Map([
       ...approvalsHandlers({
         approvals,

@@ -83,7 +83,7 @@ export class StatusReport {
     for (const { key, version, problem } of this.#parts.destructions.list())
       if (problem !== '') found.push(`${key}#${version} is not destroyed yet: ${problem}`);
     found.push(...courierWarnings(pagesAndCourier.courier?.status()), ...this.#parts.publication.warnings());
-    found.push(...this.#parts.issuers.warnings());
+    found.push(...this.#parts.issuers.warnings(), ...this.#parts.exporting.warnings());
     const several = severalKeysIn(catalog);
     for (const issue of policy.tolerated)
       found.push(

@@ -42,6 +42,12 @@ export interface MetricSources {
   readonly keys: () => { readonly unusable: number; readonly short: number };
   /** Of the publication gateway, by HTTP status. */
   readonly publicationAnswers: () => Iterable<readonly [status: string, count: number]>;
+  /** Spans and data points that the collector has taken, and by reason those that it will not get. */
+  readonly otlp: () => readonly {
+    readonly signal: string;
+    readonly exported: number;
+    readonly dropped: Readonly<Record<string, number>>;
+  }[];
   /** Uses of emergency access since the start. */
   readonly emergencyUses: () => number;
   /** By reason, each of them from the start: an alert has to see the first one come. */
@@ -127,6 +133,16 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
   counter('lastmile.approvals.emergency.uses', 'Uses of emergency access', () => [
     { value: sources.emergencyUses() },
   ]);
+  counter('lastmile.otlp.exported', 'Spans and data points that the collector has taken, by signal', () =>
+    sources.otlp().map(({ signal, exported }) => ({ value: exported, attributes: { signal } })),
+  );
+  counter('lastmile.otlp.dropped', 'Spans and data points that were given up, by signal and reason', () =>
+    sources
+      .otlp()
+      .flatMap(({ signal, dropped }) =>
+        Object.entries(dropped).map(([reason, value]) => ({ value, attributes: { signal, reason } })),
+      ),
+  );
   counter('lastmile.handshakes.refused', 'Connections refused before authentication, by reason', () =>
     [...sources.refusedHandshakes()].map(([reason, value]) => ({ value, attributes: { reason } })),
   );

@@ -49,6 +49,7 @@ const sources: MetricSources = {
   heads: () => ({ subjects: 3, newest: { leaf: 30 } }),
   reconciliation: () => ({ findings: 1, problems: 0 }),
   keys: () => ({ unusable: 1, short: 4 }),
+  otlp: () => [{ signal: 'traces', exported: 12, dropped: { 'queue-full': 6, rejected: 0 } }],
   emergencyUses: () => 2,
   publicationAnswers: () => new Map([['304', 5]]),
   wrongHolders: () => ({ EVIDENCE_REPLAYED: 0 }),

@@ -22,6 +22,9 @@ export const HEADER_BYTES = 9;
  */
 export const MAX_FRAME_BYTES = 0x220000;
 
+/** Added to a frame's type where traces are made: its owner says which frames may have it, and what they carry then. */
+export const TIMED = 0x80;
+
 export interface FrameHandlers {
   /** `payload` is a view into the receive buffer: valid after the call too, but keep no small slice of it for long. */
   frame(type: number, id: number, payload: Buffer): void;

@@ -30,6 +30,7 @@ export const GATEWAY_CODE: RoleCode = {
     'broker/gateway/child/page-files',
     'broker/gateway/child/pages',
     'broker/gateway/child/strangers',
+    'broker/gateway/child/timing',
     'broker/gateway/child/workload',
     'broker/gateway/protocol',
     'broker/gateway/refusal',

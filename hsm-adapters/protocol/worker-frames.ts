@@ -34,7 +34,8 @@ import type { KeyPurpose, KeySpec } from '../algorithms.ts';
  * | Counted     | ← worker  | JSON `WorkerCounts`: one for each Count, in their order, behind the answers that it counts |
  * | Stop        | broker →  | –: finish what runs, C_Finalize only with nothing in flight, exit 0 |
  *
- * Every other request is answered exactly once by Done, DoneJson or Failed with its id.
+ * Every other request is answered exactly once by Done, DoneJson or Failed with its id. Sign, Encrypt, Decrypt and Random
+ * may be `TIMED`. Their Done is so too, and begins with two moments (shared-clock.ts): it got its session, and its result.
  */
 export const WorkerFrame = {
   Start: 1,

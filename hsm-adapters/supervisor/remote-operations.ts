@@ -8,9 +8,10 @@ import {
   type OperationContext,
   type SignOperation,
   type TokenAdapter,
+  type TokenCall,
 } from '../adapter.ts';
 import { ALGORITHMS } from '../algorithms.ts';
-import { type FrameChannel, FrameError } from '../processes/frame-channel.ts';
+import { type FrameChannel, FrameError, TIMED } from '../processes/frame-channel.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 import type { RequestTable } from './request-table.ts';
 import type { WorkerMeter } from './use-meter.ts';
@@ -47,7 +48,7 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
       header.writeUInt32BE(operation.object, 0);
       header[4] = ALGORITHMS.indexOf(operation.algorithm);
       header.writeUInt32BE(left, 5);
-      channel.send(WorkerFrame.Sign, id, header.subarray(0, 9), operation.data);
+      channel.send(WorkerFrame.Sign | timing(context, 'C_Sign'), id, header.subarray(0, 9), operation.data);
     };
     const metered = this.meter?.object(operation.object);
     return this.#requests.operation<Uint8Array>(context, this.#hangLimitMs, readSignature, send, metered);
@@ -68,7 +69,13 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
       header.writeUInt32BE(object, 0);
       header.writeUInt32BE(left, 4);
       header.writeUInt32BE(associatedData.byteLength, 8);
-      channel.send(WorkerFrame.Encrypt, id, header.subarray(0, 12), associatedData, plaintext);
+      channel.send(
+        WorkerFrame.Encrypt | timing(context, 'C_Encrypt'),
+        id,
+        header.subarray(0, 12),
+        associatedData,
+        plaintext,
+      );
     };
     return this.#requests.operation(context, this.#hangLimitMs, decode, send, this.meter?.object(object));
   }
@@ -89,7 +96,15 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
       header[11] = iv.byteLength;
       header.writeUInt32BE(associatedData.byteLength, 12);
       const [before, after] = [header.subarray(0, 12), header.subarray(12, 16)];
-      channel.send(WorkerFrame.Decrypt, id, before, iv, after, associatedData, sealed);
+      channel.send(
+        WorkerFrame.Decrypt | timing(context, 'C_Decrypt'),
+        id,
+        before,
+        iv,
+        after,
+        associatedData,
+        sealed,
+      );
     };
     const metered = this.meter?.object(object);
     // Two calls at most: after a rejection the worker may open a ciphertext that it knows to be good.
@@ -107,9 +122,15 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
       const header = this.#header;
       header.writeUInt32BE(left, 0);
       header.writeUInt32BE(bytes, 4);
-      channel.send(WorkerFrame.Random, id, header.subarray(0, 8));
+      channel.send(WorkerFrame.Random | timing(context, 'C_GenerateRandom'), id, header.subarray(0, 8));
     });
   }
+}
+
+/** What is added to the type of a request's frame. */
+function timing({ trace }: OperationContext, call: TokenCall): number {
+  trace?.calls(call);
+  return trace === undefined ? 0 : TIMED;
 }
 
 /** Signatures and MACs; a plaintext may be empty. */

@@ -6,9 +6,11 @@ import {
   type CancelSignal,
   type OperationContext,
   type Performed,
+  type TokenTrace,
 } from '../adapter.ts';
 import type { Timers } from '../processes/child-process.ts';
 import { FrameError } from '../processes/frame-channel.ts';
+import { MOMENT_BYTES, readMoment } from '../processes/shared-clock.ts';
 import { type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import type { MeteredObject } from './use-meter.ts';
 
@@ -26,6 +28,7 @@ interface Pending {
   /** Unanswered by then, the module hangs. Moved while key administration holds up the worker. */
   hangsAt: number;
   readonly signal: CancelSignal | undefined;
+  readonly trace: TokenTrace | undefined;
   onAbort: (() => void) | undefined;
   isAborted: boolean;
   /** The caller has its answer; the worker still owes one. */
@@ -105,6 +108,7 @@ export class RequestTable {
             ? Math.max(now + hangLimitMs, this.#administrationUntil)
             : now + hangLimitMs,
         signal,
+        trace: context.trace,
         onAbort: undefined,
         isAborted: false,
         isSettled: false,
@@ -143,6 +147,7 @@ export class RequestTable {
         deadline: Number.POSITIVE_INFINITY,
         hangsAt,
         signal: undefined,
+        trace: undefined,
         onAbort: undefined,
         isAborted: false,
         isSettled: false,
@@ -155,6 +160,15 @@ export class RequestTable {
       for (const pending of this.#pending.values()) pending.hangsAt = Math.max(pending.hangsAt, hangsAt);
       this.#wakeBy(hangsAt);
     });
+  }
+
+  /** Takes the moments off a Done that is `TIMED`. @returns the result. @throws when nobody asked for them, or they are cut short */
+  timed(id: number, payload: Buffer): Buffer {
+    const pending = this.#pending.get(id);
+    if (pending?.trace === undefined) throw new FrameError('token worker: times that nobody asked for');
+    const [began, ended] = [readMoment(payload, 0), readMoment(payload, MOMENT_BYTES)];
+    if (!pending.isSettled) pending.trace.called(began, ended);
+    return payload.subarray(2 * MOMENT_BYTES);
   }
 
   /** Done or DoneJson. Throws a FrameError when nobody asked for it. */

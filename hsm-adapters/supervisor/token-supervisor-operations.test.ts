@@ -7,6 +7,7 @@ import {
   serve,
   sign,
 } from '../../test/fakes/token-supervisor-fixture.ts';
+import { TIMED } from '../processes/frame-channel.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 describe('operations', () => {
@@ -196,5 +197,35 @@ describe('operations', () => {
     for (let turn = 0; turn < 16; turn += 1)
       await answer((id) => supervised.worker.say(WorkerFrame.Done, id, DATA));
     expect(supervised.token.state).toBe('ready');
+  });
+});
+
+describe('an operation that is traced', () => {
+  const operation = { object: 7, algorithm: 'ES256', data: DATA } as const;
+  const timed = Buffer.concat([Buffer.alloc(16), DATA]);
+
+  test('has its result without the times, and its trace has those', async () => {
+    const { token, worker, timers } = await serve(openToken());
+    const heard: string[] = [];
+    const trace = { calls: (name: string) => void heard.push(name), called: () => void heard.push('times') };
+    const signed = token.sign(operation, { deadline: timers.now() + 500, trace });
+    worker.say(WorkerFrame.Done | TIMED, worker.received(WorkerFrame.Sign | TIMED)[0]!.id, timed);
+    expect([Buffer.from(await signed), heard]).toEqual([DATA, ['C_Sign', 'times']]);
+  });
+
+  test.each([
+    ['that nobody asked for', undefined, timed],
+    ['that are cut short', { calls: () => undefined, called: () => undefined }, Buffer.alloc(15)],
+  ])('times %s end the worker', async (_what, trace, payload) => {
+    const { token, worker, timers } = await serve(openToken());
+    const signed = token.sign(operation, { deadline: timers.now() + 500, trace });
+    worker.say(
+      WorkerFrame.Done | TIMED,
+      worker.received(WorkerFrame.Sign | (trace ? TIMED : 0))[0]!.id,
+      payload,
+    );
+    expect(worker.kills).toHaveLength(1);
+    worker.exit();
+    await expect(signed).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE', performed: 'unknown' });
   });
 });

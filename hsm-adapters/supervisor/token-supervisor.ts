@@ -27,7 +27,7 @@ import {
   type Timers,
 } from '../processes/child-process.ts';
 import type { ChildUser } from '../processes/child-side.ts';
-import { type FrameChannel, FrameError } from '../processes/frame-channel.ts';
+import { type FrameChannel, FrameError, TIMED } from '../processes/frame-channel.ts';
 import { findProfile, PROFILE_NAMES } from '../profiles/profiles.ts';
 import { type AdministrationRequest, type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import type { LoginLedger } from './ledger.ts';
@@ -426,6 +426,9 @@ class TokenSupervisor implements PinChanger {
       case WorkerFrame.Done:
         this.#requests.done(type, id, payload);
         this.#wentWell();
+        break;
+      case WorkerFrame.Done | TIMED:
+        this.#receive(WorkerFrame.Done, id, this.#requests.timed(id, payload));
         break;
       case WorkerFrame.DoneJson:
         this.#requests.done(type, id, payload);

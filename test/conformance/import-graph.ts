@@ -93,6 +93,12 @@ export const RULES: Readonly<Record<string, Rule>> = {
   // What everybody may say: text alone, so that nobody is kept from using it.
   'broker/advice/': { local: [], packages: [], builtins: [] },
   'broker/telemetry/': { local: [FILES], packages: ['@opentelemetry/*', 'pino'], builtins: any },
+  // Notes what methods and tokens did, and writes it down in protobuf.
+  'broker/telemetry/traces/': {
+    local: ['broker/telemetry/version.ts', 'broker/proto/', 'hsm-adapters/adapter.ts'],
+    packages: ['protobufjs'],
+    builtins: ['node:crypto'],
+  },
   'broker/proto/': { local: ['broker/proto/'], packages: ['protobufjs'], builtins: any },
   // Files, for whoever holds some: their ways, modes and content. It knows nothing of what is in them.
   'broker/files/': { local: [], packages: [], builtins: any },
@@ -482,6 +488,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     local: [
       'broker/courier/child/',
       'broker/courier/sink-protocol.ts',
+      'broker/courier/otlp-protocol.ts',
       'broker/courier/protocol.ts',
       'broker/courier/notice.ts',
       PROCESSES,
@@ -493,6 +500,11 @@ export const RULES: Readonly<Record<string, Rule>> = {
     local: ['broker/courier/parent/', 'broker/courier/sink-protocol.ts', ...CONTRACT],
     packages: [],
     builtins: ['node:timers/promises'],
+  },
+  'broker/courier/parent/otlp/': {
+    local: ['broker/courier/parent/', 'broker/courier/otlp-protocol.ts', ...CONTRACT],
+    packages: [],
+    builtins: [],
   },
   'broker/courier/parent/': {
     local: ['broker/courier/protocol.ts', 'broker/courier/notice.ts', PROCESSES, ...CONTRACT],
@@ -539,6 +551,12 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: ['commander', 'zod'],
     builtins: any,
   },
+  // The one place where a command is an application with OpenTelemetry's SDK.
+  'broker/cli/shared/tracing.ts': {
+    local: ['broker/client/'],
+    packages: ['@opentelemetry/api', '@opentelemetry/sdk-node'],
+    builtins: [],
+  },
   // A past certificate is judged by the checks that issuing makes, and not by a second set.
   'broker/cli/audit/review/': {
     local: [
@@ -574,6 +592,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/courier/protocol.ts',
       'broker/courier/notice.ts',
       'broker/courier/sink-protocol.ts',
+      'broker/courier/otlp-protocol.ts',
       // Whoever can change a directory on the way to a file decides what the file is.
       FILES,
       'policy/',

@@ -30,7 +30,7 @@ export type KeyUseHandlers = Readonly<Record<Exclude<KeyUseMethod, 'SignStream'>
   /** One message of a stream: an error is an answer of its own, carrying the caller's request id. */
   readonly signStream: (
     caller: Caller,
-    call: (deadline: number) => Call,
+    call: (deadline: number, traceparent?: string) => Call,
     deadline: number,
     payload: Uint8Array,
     /** Hears of every refusal and failure, with the cause of what the caller is only told is an internal error. */

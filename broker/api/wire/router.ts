@@ -8,6 +8,7 @@ import { Leases } from '../../identity/credential/leases.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import type { Log } from '../../telemetry/log.ts';
+import type { RequestTrace, Tracer } from '../../telemetry/traces/request-trace.ts';
 import { type Authenticating, authenticate, nameBeforeProof } from './authenticate.ts';
 import {
   type AttestationHandlers,
@@ -18,11 +19,13 @@ import {
 } from './handler.ts';
 import { checkHealth } from './health.ts';
 import { Unreadable } from './messages.ts';
+import { OpenRequests } from './open-requests.ts';
 import { failureOf, recordRefusal } from './refusal-entry.ts';
 import { encodeStatus, NO_SUCH_SERVICE, wireStatus } from './status.ts';
 import { Turns } from './turns.ts';
 
 export interface Reply {
+  readonly trace?: RequestTrace | undefined;
   ok(bytes: Uint8Array): void;
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs?: number): void;
 }
@@ -36,6 +39,7 @@ interface RouterOptions extends Authenticating {
   readonly operators: ReadonlyMap<string, Handler>;
   readonly audit: AuditLog;
   readonly log?: Log;
+  readonly tracer?: Tracer;
   /** The connection is to be closed: its workload floods the log with refusals, or it goes on calling after its last credential. */
   readonly onOverQuota: (connection: number) => void;
   readonly onInternalError: (method: string, error: unknown) => void;
@@ -46,13 +50,6 @@ interface RouterOptions extends Authenticating {
    */
   readonly onEnd?: (method: Method, reason: Reason | undefined, milliseconds: number) => void;
 }
-
-/** Bytes of requests that are not answered, of one workload and of all: what waits stays in memory. */
-const MAX_BYTES_PER_WORKLOAD = 32 << 20;
-const MAX_BYTES = 256 << 20;
-/** Of those of all, for who has little: a few workloads do not keep out all others, nor the operator who would freeze them. */
-const LEFT_TO_OTHERS = 32 << 20;
-const LITTLE = 1 << 20;
 
 /** Answered without a key, and without a rule: who asks for nothing else is answered no faster than who is refused. */
 const FREE: ReadonlySet<string> = new Set([
@@ -65,16 +62,6 @@ const FREE: ReadonlySet<string> = new Set([
 ]);
 /** Whoever has waited so long for news floods nobody: thousands of replicas are told in time. */
 const PATIENT_MS = 10_000;
-
-/** What a workload has open. */
-interface Open {
-  bytes: number;
-  requests: number;
-  /** Of them, those that wait for news. */
-  watches: number;
-}
-
-const NOTHING_OPEN: Readonly<Open> = { bytes: 0, requests: 0, watches: 0 };
 
 /** Who asks. Without `caller`: the method needs none, or `refusal` says why there is none. */
 interface Asking {
@@ -98,9 +85,8 @@ export class Router {
   readonly #leases = new Leases();
   /** Undefined: it waits for its turn. */
   readonly #open = new Map<Reply, Begun | undefined>();
-  readonly #workloads = new Map<string, Open>();
+  readonly #workloads = new OpenRequests();
   readonly #turns = new Turns();
-  #allBytes = 0;
   #isHurried = false;
   #isClosed = false;
   readonly #whenIdle: (() => void)[] = [];
@@ -195,8 +181,9 @@ export class Router {
     const id = asking
       ? nameOf(asking.caller ?? connected)
       : nameBeforeProof(this.#options, connected, request);
+    reply.trace?.admit(this.#options.tracer, id, method);
     const size = bytesOf(request);
-    if (!this.#take(id, size, method)) {
+    if (!this.#workloads.take(id, size, method)) {
       refuse(reply, new Failure('BUSY', 'too many bytes of requests are waiting: slow down and try again'));
       if (method.service !== 'Health') this.#options.onEnd?.(method, 'BUSY', 0);
       return;
@@ -206,7 +193,7 @@ export class Router {
     this.#turns.add(id, () => {
       // Cancelled before its turn came.
       if (!this.#open.has(reply)) {
-        this.#give(id, size, method);
+        this.#workloads.give(id, size, method);
         this.#options.onEnd?.(method, 'CANCELLED', performance.now() - begun);
         return false;
       }
@@ -242,8 +229,8 @@ export class Router {
     const asker = asking.caller ?? asking.connected;
     const own: Begun = { calls: [], isCancelled: false };
     this.#open.set(reply, own);
-    const newCall = (deadline: number): Call => {
-      const call = new Call(deadline);
+    const newCall = (deadline: number, traceparent?: string): Call => {
+      const call = new Call(deadline, reply.trace?.ifSampled(traceparent));
       if (this.#isHurried) call.hurry();
       own.calls.push(call);
       return call;
@@ -251,13 +238,14 @@ export class Router {
     // Not before the work is over: what was cancelled may still be waiting with all its bytes.
     const over = (): void => {
       this.#forget(reply);
-      this.#give(id, bytesOf(request), method);
+      this.#workloads.give(id, bytesOf(request), method);
       // Refusals of a stream's messages are answers, too. Strangers share one quota: a flood must not shut out who comes to attest.
       if (asker.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(asker, Date.now()))
         this.#options.onOverQuota(request.connection);
     };
     const end = (reason: Reason | undefined, answer: () => void): void => {
       if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - begun);
+      if (reply.trace !== undefined) reply.trace.reason = reason;
       const isPatient = method.isWatch && performance.now() - begun >= PATIENT_MS;
       const isPaid = reason === undefined && (isPatient || !FREE.has(method.name));
       // Nobody waits for what was cancelled: held back, it would be held for as long as its caller likes.
@@ -309,39 +297,16 @@ export class Router {
 
   /** Who waits for each answer before it asks again floods nobody, whatever it watches meanwhile. */
   #refusalWaits(spiffeId: string, { isWatch }: Method): number {
-    const { requests, watches } = this.#workloads.get(spiffeId) ?? NOTHING_OPEN;
+    const { requests, watches } = this.#workloads.of(spiffeId);
     return (isWatch ? requests : requests - watches) > 1
       ? this.#turns.refusalWaits(spiffeId, performance.now())
       : 0;
   }
 
-  #take(spiffeId: string, size: number, { isWatch }: Method): boolean {
-    const open = this.#workloads.get(spiffeId) ?? { ...NOTHING_OPEN };
-    const own = open.bytes + size;
-    const most = own > LITTLE ? MAX_BYTES - LEFT_TO_OTHERS : MAX_BYTES;
-    if (own > MAX_BYTES_PER_WORKLOAD || this.#allBytes + size > most) return false;
-    open.bytes += size;
-    open.requests += 1;
-    if (isWatch) open.watches += 1;
-    this.#allBytes += size;
-    this.#workloads.set(spiffeId, open);
-    return true;
-  }
-
-  #give(spiffeId: string, size: number, { isWatch }: Method): void {
-    this.#allBytes -= size;
-    const open = this.#workloads.get(spiffeId);
-    if (open === undefined) return;
-    open.bytes -= size;
-    open.requests -= 1;
-    if (isWatch) open.watches -= 1;
-    if (open.requests === 0) this.#workloads.delete(spiffeId);
-  }
-
   async #dispatch(
     method: Method,
     { connected, caller, refusal }: Asking,
-    newCall: (deadline: number) => Call,
+    newCall: (deadline: number, traceparent?: string) => Call,
     request: IncomingRequest,
     onStreamFailure: (failure: Failure) => void,
   ): Promise<Uint8Array> {
@@ -390,6 +355,7 @@ export class Router {
 }
 
 export function refuse(reply: Reply, failure: Failure): void {
+  if (reply.trace !== undefined) reply.trace.reason = failure.reason;
   const status = wireStatus(failure);
   reply.fail(status.code, status.message, encodeStatus(status), status.retryAfterMs);
 }

@@ -111,9 +111,10 @@ export function keyUseHandlers(
       const own =
         request.timeoutMs === 0 ? deadline : Math.min(deadline, performance.now() + request.timeoutMs);
       try {
+        const call = makeCall(own, request.traceparent);
         if (request.sign === null || request.sign === undefined)
           throw new Failure('REQUEST_INVALID', 'sign is missing');
-        return streamResponse({ requestId, signed: await sign(caller, makeCall(own), request.sign) });
+        return streamResponse({ requestId, signed: await sign(caller, call, request.sign) });
       } catch (error) {
         const failure = asFailure(error);
         onFailure(failure);

@@ -1,6 +1,7 @@
 /** `lastmile sign`: signs a file. */
 
 import type { Command } from 'commander';
+import type { LastmileClient } from '../../client/client.ts';
 import { pinned, positiveInteger } from '../input/arguments.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
@@ -10,6 +11,7 @@ import { asWorkload, type ConnectionFlags, withConnection } from '../shared/conn
 import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
+import { inTrace } from '../shared/tracing.ts';
 
 interface Flags extends ConnectionFlags, AskingFlags {
   readonly algorithm?: string;
@@ -18,6 +20,7 @@ interface Flags extends ConnectionFlags, AskingFlags {
   readonly der?: boolean;
   readonly out?: string;
   readonly encoding?: Encoding;
+  readonly trace?: boolean;
 }
 
 export function addSign(program: Command, context: CliContext): void {
@@ -35,6 +38,7 @@ export function addSign(program: Command, context: CliContext): void {
     .option('--der', 'ECDSA signature as DER, as openssl wants it; default r‖s')
     .option('--out <file>', 'where the signature goes; default standard output')
     .addOption(encodingOption())
+    .option('--trace', 'begin an OpenTelemetry trace, sent to OTEL_EXPORTER_OTLP_ENDPOINT, and print its id')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile sign payments/jwt README.md --as payments --der --out README.sig\n  openssl dgst -sha256 -verify key.pem -signature README.sig README.md\n',
@@ -42,7 +46,7 @@ export function addSign(program: Command, context: CliContext): void {
     .action(async (key: string, file: string | undefined, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
         refuseGiven(asGiven, ['encoding'], 'JSON has bytes in base64');
-      await asWorkload(context, flags, async (client) => {
+      const sign = async (client: LastmileClient): Promise<void> => {
         const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
         const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
         const input = {
@@ -58,7 +62,9 @@ export function addSign(program: Command, context: CliContext): void {
           await writeOutput(context, flags.out, [bytes]);
         }
         if (flags.json === true) await write(context.stdout, json({ key, algorithm, ...signed }));
-      });
+      };
+      if (flags.trace !== true) await asWorkload(context, flags, sign);
+      else await inTrace(context, 'sign', (more) => asWorkload(context, flags, sign, () => more));
     });
   withConnection(withAsking(command), context);
 }

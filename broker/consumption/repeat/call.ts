@@ -1,6 +1,7 @@
 /** One request's time and life, as everybody sees it who works for it. */
 
 import type { CancelSignal, OperationContext } from '../../../hsm-adapters/adapter.ts';
+import type { RequestTrace } from '../../telemetry/traces/request-trace.ts';
 import type { RequestUse } from './request-use.ts';
 
 /** For an answer to be written, sent and read: `Call.answerBy`. */
@@ -16,6 +17,8 @@ export class Call implements CancelSignal, OperationContext {
   /** `performance.now()`, milliseconds. */
   readonly deadline: number;
   readonly started: number = performance.now();
+  /** Of a request that is traced. */
+  readonly trace: RequestTrace | undefined;
   /** The caller would rather wait for people to agree, within its deadline, than be told that they have to. */
   waitsForApproval = false;
   /** The caller asks for emergency access: a quorum of its own, loud in the log. */
@@ -27,8 +30,9 @@ export class Call implements CancelSignal, OperationContext {
   #waits: Set<() => void> | undefined;
   readonly #listeners: (() => void)[] = [];
 
-  constructor(deadline: number) {
+  constructor(deadline: number, trace?: RequestTrace) {
     this.deadline = deadline;
+    this.trace = trace;
   }
 
   /**

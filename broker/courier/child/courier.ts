@@ -10,6 +10,7 @@ import { type Notice, readNotice } from '../notice.ts';
 import { type CourierConfiguration, CourierFrame, type Destination } from '../protocol.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { runHook } from './hook.ts';
+import { otlpService } from './otlp-service.ts';
 import { checkRoots } from './outbound/roots.ts';
 import { Queue } from './queue.ts';
 import { answerCall, type CourierService } from './service.ts';
@@ -19,7 +20,7 @@ import { openWitnesses } from './witnesses.ts';
 
 /**
  * The courier: the only process of Lastmile that sends notices. It knows its destinations and their secrets, notices, and
- * the entries that sinks get; no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken,
+ * the entries, traces and metrics that it carries; no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken,
  * and what witnesses say.
  *
  * Its working directory is its queue: it becomes a user that owns that directory and may not pass through those above.
@@ -32,6 +33,7 @@ let services: readonly CourierService[] = [];
 const SERVICES: readonly ((configuration: CourierConfiguration, isTrial: boolean) => CourierService)[] = [
   sinkService,
   openWitnesses,
+  otlpService,
 ];
 
 const channel = connectToParent({

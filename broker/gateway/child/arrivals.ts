@@ -15,6 +15,9 @@ export interface Arrival {
   /** `lastmile-credential` and `lastmile-proof`. Node joins repeated headers with a comma, which neither may contain. */
   readonly credential?: string | undefined;
   readonly proof?: string | undefined;
+  readonly traceparent?: string | undefined;
+  /** `performance.now()`. */
+  readonly at?: number;
 }
 
 /**
@@ -58,6 +61,8 @@ export class Arrivals {
           userAgent: headers['user-agent'],
           credential: headers['lastmile-credential']?.toString(),
           proof: headers['lastmile-proof']?.toString(),
+          traceparent: headers['traceparent']?.toString(),
+          at: performance.now(),
         };
       });
       session.on('stream', (stream: ServerHttp2Stream) => {

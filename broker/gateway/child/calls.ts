@@ -6,7 +6,7 @@ import {
   type ServerInterceptor,
   status,
 } from '@grpc/grpc-js';
-import type { FrameChannel } from '../../../hsm-adapters/processes/frame-channel.ts';
+import { type FrameChannel, TIMED } from '../../../hsm-adapters/processes/frame-channel.ts';
 import type { Method } from '../../proto/methods.ts';
 import { FairQueue } from '../../tokens/fair-queue.ts';
 import {
@@ -29,6 +29,7 @@ import {
   StreamCall,
   UnaryCall,
 } from './open-calls.ts';
+import { Timing } from './timing.ts';
 
 /** Requests without an answer, over all connections: about what the broker can hold at its usual rate for a second. */
 const MAX_IN_FLIGHT = 16_384;
@@ -52,6 +53,8 @@ interface Waiting {
   readonly context: CallContext;
   /** `performance.now()`, milliseconds. */
   readonly deadline: number;
+  /** Likewise; undefined while nothing is traced. */
+  readonly arrivedAt: number | undefined;
   /** Until it is sent. What was given up before is counted by nobody any more, and must not be held. */
   payload: Buffer | undefined;
 }
@@ -82,6 +85,7 @@ export class Calls implements Desk {
   readonly #open = new Set<OpenCall>();
   readonly #header = Buffer.alloc(REQUEST_HEADER_BYTES);
   readonly #backlog = new FairQueue<Unsent>(() => 1);
+  readonly #timing: Timing;
   #timer: NodeJS.Timeout | undefined;
   /** Of those that wait. */
   #watches = 0;
@@ -99,6 +103,7 @@ export class Calls implements Desk {
     this.#shed = new ShedCalls(channel);
     this.#listener = listener;
     this.#arrivals = arrivals;
+    this.#timing = new Timing(channel);
   }
 
   /** Takes every call of these methods, by path; no handler sees one. */
@@ -119,12 +124,15 @@ export class Calls implements Desk {
 
   submit(call: OpenCall, context: CallContext, payload: Buffer, deadline: number): number | CallFailure {
     if (payload.length > MAX_PAYLOAD_BYTES) return TOO_LARGE;
-    if (deadline <= performance.now()) return DEADLINE;
+    const now = performance.now();
+    if (deadline <= now) return DEADLINE;
     do {
       this.#lastId = (this.#lastId + 1) >>> 0;
     } while (this.#waiting.has(this.#lastId));
     const id = this.#lastId;
-    const waiting: Waiting = { call, context, deadline, payload };
+    const since = context.method.streaming ? now : (context.arrival.at ?? now);
+    const arrivedAt = this.configuration.isTracing === true ? since : undefined;
+    const waiting: Waiting = { call, context, deadline, arrivedAt, payload };
     this.#waiting.set(id, waiting);
     if (context.method.isWatch) this.#watches += 1;
     if (this.#backlog.size === 0 && this.#channel.pendingBytes < PIPE_BYTES) this.#send({ id, waiting });
@@ -136,25 +144,21 @@ export class Calls implements Desk {
   }
 
   #send({ id, waiting }: Unsent): void {
-    const { context, deadline, payload } = waiting;
+    const { context, deadline, arrivedAt, payload } = waiting;
     // Given up meanwhile.
     if (payload === undefined) return;
     waiting.payload = undefined;
     this.#header.writeUInt32BE(context.connection.number, 0);
     this.#header.writeUInt8(context.method.number, 4);
     this.#header.writeUInt32BE(Math.max(0, Math.ceil(deadline - performance.now())), 5);
-    const { credential = '', proof = '' } = context.arrival;
-    if ((credential === '' && proof === '') || this.configuration.role === 'control')
-      this.#channel.send(EdgeFrame.Request, id, this.#header, payload);
-    else
-      this.#channel.send(
-        EdgeFrame.RequestWithMetadata,
-        id,
-        this.#header,
-        withLength(credential),
-        withLength(proof),
-        payload,
-      );
+    const { credential = '', proof = '', traceparent } = context.arrival;
+    const isPlain = (credential === '' && proof === '') || this.configuration.role === 'control';
+    const type = isPlain ? EdgeFrame.Request : EdgeFrame.RequestWithMetadata;
+    const parts = isPlain
+      ? [this.#header, payload]
+      : [this.#header, withLength(credential), withLength(proof), payload];
+    if (arrivedAt === undefined) this.#channel.send(type, id, ...parts);
+    else this.#channel.send(type | TIMED, id, this.#timing.arrival(arrivedAt, traceparent), ...parts);
   }
 
   /** One workload after the other, as the broker takes them. */
@@ -192,7 +196,9 @@ export class Calls implements Desk {
 
   /** A Reply frame. An answer that came too late finds nobody. */
   reply(id: number, payload: Buffer): void {
-    this.#take(id)?.call.answered(id, payload);
+    const waiting = this.#take(id);
+    waiting?.call.answered(id, payload);
+    if (waiting?.arrivedAt !== undefined) this.#timing.departed(id);
   }
 
   /** A Failure frame. */
@@ -209,6 +215,7 @@ export class Calls implements Desk {
       pushBack(why, isInTime ? retryAfterMs : undefined);
     }
     waiting.call.failed(id, why);
+    if (waiting.arrivedAt !== undefined) this.#timing.departed(id);
   }
 
   /** To be called about twice a second. */
@@ -221,6 +228,7 @@ export class Calls implements Desk {
     }
     this.#backlog.sweep(({ waiting }) => waiting.payload === undefined);
     for (const call of this.#open) call.sweep(now);
+    this.#timing.flush();
   }
 
   /** Streams read no more, get what they wait for, and end. */

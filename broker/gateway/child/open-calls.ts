@@ -3,7 +3,7 @@
 import { Metadata, status } from '@grpc/grpc-js';
 import { MAX_FRAME_BYTES } from '../../../hsm-adapters/processes/frame-channel.ts';
 import type { Method } from '../../proto/methods.ts';
-import { type GatewayConfiguration, MAX_METADATA_BYTES, REQUEST_HEADER_BYTES } from '../protocol.ts';
+import { type GatewayConfiguration, MAX_REQUEST_PREFIX_BYTES } from '../protocol.ts';
 import type { Transport } from './answering.ts';
 import { type Arrival, Lengths } from './arrivals.ts';
 import type { Connection } from './listener.ts';
@@ -17,7 +17,7 @@ import {
   TOO_LARGE,
 } from './local-failures.ts';
 
-export const MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 5 - REQUEST_HEADER_BYTES - 2 * (2 + MAX_METADATA_BYTES);
+export const MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 5 - MAX_REQUEST_PREFIX_BYTES;
 /** What a compressed message may become: grpc-js ends the call beyond it. */
 export const MAX_RECEIVE_BYTES = 3 << 20;
 /** Deflate makes no more of a byte. */

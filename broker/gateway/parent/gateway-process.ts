@@ -3,24 +3,23 @@
  * runs: its open connections, the requests that wait, its pages.
  */
 
+import { TIMED } from '../../../hsm-adapters/processes/frame-channel.ts';
 import { gatewayFlags } from '../../../hsm-adapters/processes/isolation.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
+import type { RequestTrace } from '../../telemetry/traces/request-trace.ts';
 import {
+  ARRIVAL_BYTES,
   clientOf,
   EdgeFrame,
-  type EdgeRequest,
   FAILURE_HEADER_BYTES,
   type GatewayConfiguration,
   type GatewayLimits,
-  MAX_METADATA_BYTES,
-  MAX_REFUSED_PEER_BYTES,
-  REFUSALS,
   REQUEST_HEADER_BYTES,
-  type RefusedPeer,
   SHED_REASONS,
   type TlsMaterial,
 } from '../protocol.ts';
-import type { GatewayOptions, Peer, Responder } from './gateway-supervisor.ts';
+import { Departures } from './departures.ts';
+import type { GatewayOptions, Responder } from './gateway-supervisor.ts';
 import {
   type Bound,
   type DrainOptions,
@@ -30,6 +29,7 @@ import {
 } from './listener-process.ts';
 import type { ListeningSocket } from './listening-sockets.ts';
 import { PageInlet } from './page-inlet.ts';
+import { readPeer, readRefusedPeer, traceOf, withMetadata } from './payloads.ts';
 
 const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly string[]>> = {
   workload: ['KeyUse', 'Attestation', 'Health'],
@@ -37,7 +37,6 @@ const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly string[]>
 };
 /** Twice what an honest gateway keeps in flight. */
 const MAX_WAITING = 32_768;
-const MAX_CHAIN_BYTES = 128 * 1024;
 
 /** Over all gateways of this broker, living and dead. */
 let instances = 0;
@@ -59,6 +58,7 @@ export class GatewayProcess {
   /** Of those, the ones that an Attested frame was sent for. */
   readonly #attested = new Set<number>();
   readonly #waiting = new Map<number, Reply>();
+  readonly #departures = new Departures();
   readonly #pages: PageInlet | undefined;
   #instance = 0;
   #maxDeadlineMs: number;
@@ -165,6 +165,18 @@ export class GatewayProcess {
       case EdgeFrame.RequestWithMetadata:
         this.#request(id, payload, type === EdgeFrame.RequestWithMetadata);
         return;
+      case EdgeFrame.Request | TIMED:
+      case EdgeFrame.RequestWithMetadata | TIMED:
+        this.#request(
+          id,
+          payload.subarray(ARRIVAL_BYTES),
+          type !== (EdgeFrame.Request | TIMED),
+          traceOf(payload),
+        );
+        return;
+      case EdgeFrame.Departed:
+        this.#departures.told(payload);
+        return;
       case EdgeFrame.Cancel:
         this.#cancelled(id);
         return;
@@ -210,8 +222,18 @@ export class GatewayProcess {
   #cancelled(id: number): void {
     const reply = this.#waiting.get(id);
     // The answer may be on its way already.
-    if (reply === undefined) return;
+    if (reply === undefined) {
+      this.#departures.end(id);
+      return;
+    }
     this.#waiting.delete(id);
+    this.#giveUp(reply);
+  }
+
+  #giveUp(reply: Reply): void {
+    const { trace } = reply;
+    if (trace !== undefined) trace.reason ??= 'CANCELLED';
+    if (trace?.answered()) trace.departed();
     this.#options.onCancel(reply);
   }
 
@@ -225,7 +247,7 @@ export class GatewayProcess {
     this.#options.onOpen(this.#global(id), peer);
   }
 
-  #request(id: number, payload: Buffer, hasMetadata: boolean): void {
+  #request(id: number, payload: Buffer, hasMetadata: boolean, trace?: RequestTrace): void {
     if (payload.length < REQUEST_HEADER_BYTES) throw new ProtocolError('request without its header');
     const connection = payload.readUInt32BE(0);
     const method = methodByNumber(payload.readUInt8(4));
@@ -245,7 +267,7 @@ export class GatewayProcess {
       payload: payload.subarray(REQUEST_HEADER_BYTES),
     };
     const request = hasMetadata ? withMetadata(plain) : plain;
-    const reply = new Reply(this.#waiting, id, this.#process);
+    const reply = new Reply(this.#waiting, id, this.#process, this.#departures, trace);
     this.#waiting.set(id, reply);
     this.#options.onRequest(request, reply);
   }
@@ -264,7 +286,8 @@ export class GatewayProcess {
       this.#pages.ended();
       this.#options.onPagesGone?.();
     }
-    for (const reply of waiting) this.#options.onCancel(reply);
+    this.#departures.endAll();
+    for (const reply of waiting) this.#giveUp(reply);
     for (const id of open) this.#options.onClosed(this.#global(id));
   }
 
@@ -274,11 +297,21 @@ export class GatewayProcess {
 }
 
 class Reply implements Responder {
+  readonly trace: RequestTrace | undefined;
   readonly #waiting: Map<number, Reply>;
   readonly #id: number;
   readonly #process: ListenerProcess;
+  readonly #departures: Departures;
 
-  constructor(waiting: Map<number, Reply>, id: number, process: ListenerProcess) {
+  constructor(
+    waiting: Map<number, Reply>,
+    id: number,
+    process: ListenerProcess,
+    departures: Departures,
+    trace: RequestTrace | undefined,
+  ) {
+    this.trace = trace;
+    this.#departures = departures;
     this.#waiting = waiting;
     this.#id = id;
     this.#process = process;
@@ -300,64 +333,8 @@ class Reply implements Responder {
 
   /** Answered, cancelled, or of a process that is no more: the number may be another request's by now. */
   #isFirst(): boolean {
-    return this.#waiting.get(this.#id) === this && this.#waiting.delete(this.#id);
+    if (this.#waiting.get(this.#id) !== this) return false;
+    if (this.trace !== undefined) this.#departures.await(this.#id, this.trace);
+    return this.#waiting.delete(this.#id);
   }
-}
-
-/** Takes credential and proof off the front of the payload. */
-function withMetadata({ connection, method, deadline, payload }: EdgeRequest): EdgeRequest {
-  let at = 0;
-  const next = (): string => {
-    const length = at + 2 > payload.length ? 0 : payload.readUInt16BE(at);
-    at += 2 + length;
-    if (length > MAX_METADATA_BYTES || at > payload.length) throw new ProtocolError('metadata is malformed');
-    return payload.toString('latin1', at - length, at);
-  };
-  const credential = next();
-  const proof = next();
-  return {
-    connection,
-    method,
-    deadline,
-    payload: payload.subarray(at),
-    ...(credential === '' ? {} : { credential }),
-    ...(proof === '' ? {} : { proof }),
-  };
-}
-
-function readRefusedPeer(payload: Buffer): RefusedPeer {
-  if (payload.length > MAX_REFUSED_PEER_BYTES) throw new ProtocolError('refused client is malformed');
-  const { reason, why, peer, ...rest } = JSON.parse(payload.toString('utf8')) as Record<string, unknown>;
-  const known = REFUSALS.find((refusal) => refusal === reason);
-  const { certificate, claimedSpiffeId } = rest;
-  if (
-    known === undefined ||
-    typeof why !== 'string' ||
-    typeof peer !== 'string' ||
-    !isTextOrAbsent(certificate) ||
-    !isTextOrAbsent(claimedSpiffeId)
-  )
-    throw new ProtocolError('refused client is malformed');
-  return { reason: known, why, peer, certificate, claimedSpiffeId };
-}
-
-function isTextOrAbsent(value: unknown): value is string | undefined {
-  return value === undefined || typeof value === 'string';
-}
-
-function readPeer(payload: Buffer): Peer {
-  if (payload.length < 2 || payload.length > MAX_CHAIN_BYTES)
-    throw new ProtocolError('connection is malformed');
-  const nameEnd = 2 + payload.readUInt16BE(0);
-  const chain: Buffer[] = [];
-  let at = nameEnd;
-  while (at + 4 <= payload.length) {
-    const end = at + 4 + payload.readUInt32BE(at);
-    if (end > payload.length) break;
-    // Copied: it is kept as long as the connection.
-    chain.push(Buffer.from(payload.subarray(at + 4, end)));
-    at = end;
-  }
-  if (at !== payload.length || chain.length === 0) throw new ProtocolError('connection is malformed');
-  return { peer: payload.toString('utf8', 2, nameEnd), chain };
 }

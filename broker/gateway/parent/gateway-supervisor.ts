@@ -5,6 +5,7 @@ import type { ListenAddress } from '../../config/values.ts';
 import type { Method } from '../../proto/methods.ts';
 import type { PageAnswer, PageCall } from '../../proto/page-calls.ts';
 import type { Log } from '../../telemetry/log.ts';
+import type { RequestTrace } from '../../telemetry/traces/request-trace.ts';
 import type {
   EdgeRequest,
   GatewayConfiguration,
@@ -20,6 +21,8 @@ import { bindSocket, GatewayError, type ListeningSocket } from './listening-sock
 
 /** A caller that waits. Exactly one of the two is called; what comes after that, or after a cancel, has no effect. */
 export interface Responder {
+  /** While requests are traced; whether this one is, is not decided yet. */
+  readonly trace?: RequestTrace | undefined;
   /** @param bytes the response message, protobuf */
   ok(bytes: Uint8Array): void;
   /**

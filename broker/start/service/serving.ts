@@ -86,7 +86,11 @@ export async function beginServing(
   core.listensThrough(watching === undefined ? all : [...all, watching]);
   const { configuration } = core;
   configuration.follow(
-    ({ limits, attestation }) => ({ ...limits, allowsSelfSigned: attestation.selfSigned }),
+    ({ limits, attestation, telemetry }) => ({
+      ...limits,
+      allowsSelfSigned: attestation.selfSigned,
+      isTracing: telemetry.otlp?.traces !== undefined,
+    }),
     (limits) => Promise.all(all.map((gateway) => gateway.setLimits(limits))),
   );
   configuration.follow(({ logLevel }) => logLevel, setLogLevel);

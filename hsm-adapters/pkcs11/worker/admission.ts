@@ -67,6 +67,8 @@ const SUSPICIOUS: ReadonlySet<AdapterReason> = new Set([
 const MAX_RANDOM_BYTES = 1 << 16;
 
 interface Replies {
+  /** It has got its session. */
+  granted?(id: number): void;
   done(id: number, ...parts: readonly Uint8Array[]): void;
   failed(id: number, failure: WorkerFailure): void;
 }

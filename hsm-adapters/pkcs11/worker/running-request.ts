@@ -32,6 +32,7 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
   granted(session: Session): void {
     this.settled = true;
     this.admission.began(this.id);
+    this.admission.replies.granted?.(this.id);
     try {
       this.begin(session);
     } catch (error) {

@@ -10,7 +10,7 @@ import {
   readChildArguments,
   startLifeline,
 } from '../../processes/child-side.ts';
-import { FrameError } from '../../processes/frame-channel.ts';
+import { FrameError, TIMED } from '../../processes/frame-channel.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../profiles/profiles.ts';
 import { type WorkerFailure, WorkerFrame, type WorkerStart } from '../../protocol/worker-frames.ts';
@@ -35,6 +35,7 @@ import {
   decodeStart,
   encodeJson,
 } from './requests.ts';
+import { Stopwatch } from './stopwatch.ts';
 import { TokenRandom } from './token-random.ts';
 
 /**
@@ -82,6 +83,7 @@ const child = readChildArguments();
 await startLifeline();
 let state: State = { kind: 'new' };
 let troubles = 0;
+const stopwatch = new Stopwatch();
 let expiryCheck: NodeJS.Timeout | undefined;
 
 const channel = connectToParent({
@@ -104,7 +106,8 @@ function receive(type: number, id: number, payload: Buffer): void {
 
 function serve(serving: Serving, type: number, id: number, payload: Buffer): void {
   const { admission, pool } = serving;
-  switch (type) {
+  if (type & TIMED) stopwatch.expect(id);
+  switch (type & ~TIMED) {
     case WorkerFrame.Sign:
       decodeSign(admission, id, payload, performance.now());
       break;
@@ -184,15 +187,22 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
       pool,
       profile,
       replies: {
+        granted: (id) => stopwatch.start(id),
         done: (id, ...parts) => {
+          const moments = stopwatch.stop(id);
+          const type = moments === undefined ? WorkerFrame.Done : WorkerFrame.Done | TIMED;
+          if (moments !== undefined) parts = [moments, ...parts];
           // While every session has work and as much again waits, nobody is faster served by a result of its own: each
           // costs a write, and wakes the broker, which then has one thing to do.
-          if (pool.queued >= pool.lent) channel.sendWithin(RESULT_MS, WorkerFrame.Done, id, ...parts);
-          else channel.send(WorkerFrame.Done, id, ...parts);
+          if (pool.queued >= pool.lent) channel.sendWithin(RESULT_MS, type, id, ...parts);
+          else channel.send(type, id, ...parts);
           // Results of calls on this thread would all wait for the last request that has been read.
           if (channel.unsentFrames >= RESULTS_AT_ONCE) channel.flush();
         },
-        failed: (id, failure) => channel.send(WorkerFrame.Failed, id, encodeJson(failure)),
+        failed: (id, failure) => {
+          stopwatch.stop(id);
+          channel.send(WorkerFrame.Failed, id, encodeJson(failure));
+        },
       },
       trouble: {
         gone,

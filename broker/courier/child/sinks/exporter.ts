@@ -7,7 +7,7 @@ import { gzipSync } from 'node:zlib';
 import type { SinkConfig, SinkSource } from '../../sink-protocol.ts';
 import { checkRoots } from '../outbound/roots.ts';
 import { jsonLine, otlpRequest, type SentEntry, syslogFrames } from './formats.ts';
-import { post, readHeaders, requireAllAccepted, TooLargeError } from './http.ts';
+import { post, readHeaders, requireAllAccepted, StatusError } from './http.ts';
 import { appendLines } from './lines-file.ts';
 import { sendStream } from './stream.ts';
 
@@ -38,7 +38,8 @@ export function openExporter(sink: SinkConfig, source: SinkSource): Exporter {
   if (url.pathname === '/') url.pathname = '/v1/logs';
   return halving(async (entries) => {
     const body = gzipSync(otlpRequest(entries, source, Date.now()), { level: 1 });
-    requireAllAccepted(await send(body, { 'content-type': 'application/json', 'content-encoding': 'gzip' }));
+    const answer = await send(body, { 'content-type': 'application/json', 'content-encoding': 'gzip' });
+    requireAllAccepted(answer.toString());
   });
 }
 
@@ -48,14 +49,19 @@ function halving(send: Exporter): Exporter {
     try {
       await send(entries);
     } catch (error) {
-      if (!(error instanceof TooLargeError) || entries.length === 1) throw error;
+      if (!(error instanceof StatusError && error.status === 413) || entries.length === 1) throw error;
       await attempt(entries.slice(0, entries.length >> 1));
       await attempt(entries.slice(entries.length >> 1));
     }
   };
 }
 
-function secureContextOf({ caFile, certificateFile, keyFile }: SinkConfig): SecureContext {
+/** Reads the files now. @throws Error that says which of them is of no use */
+export function secureContextOf({
+  caFile,
+  certificateFile,
+  keyFile,
+}: Pick<SinkConfig, 'caFile' | 'certificateFile' | 'keyFile'>): SecureContext {
   const [ca, cert, key] = [caFile, certificateFile, keyFile].map(readIfNamed);
   if (ca !== undefined) checkRoots(ca);
   try {
@@ -68,6 +74,6 @@ function secureContextOf({ caFile, certificateFile, keyFile }: SinkConfig): Secu
   throw new Error('its `certificate` and its `key` do not belong together');
 }
 
-function readIfNamed(file: string | undefined): string | undefined {
+export function readIfNamed(file: string | undefined): string | undefined {
   return file === undefined ? undefined : readFileSync(file, 'utf8');
 }

@@ -10,8 +10,15 @@ import { request as requestHttps } from 'node:https';
 import type { SecureContext } from 'node:tls';
 import { DeliveryError, retryAfter } from '../outbound/delivery-error.ts';
 
-/** Status 413: fewer entries at a time may do. */
-export class TooLargeError extends DeliveryError {}
+/** The receiver has answered, and not with a success. */
+export class StatusError extends DeliveryError {
+  readonly status: number;
+
+  constructor(status: number, retryAfterMs: number | undefined) {
+    super(`status ${status}`, retryAfterMs);
+    this.status = status;
+  }
+}
 
 interface Post {
   readonly headers: Readonly<Record<string, string>>;
@@ -26,7 +33,7 @@ export async function post(
   url: URL,
   body: string | Buffer,
   { headers, secureContext, timeoutMs }: Post,
-): Promise<string> {
+): Promise<Buffer> {
   const options = {
     method: 'POST',
     agent: false,
@@ -41,12 +48,11 @@ export async function post(
       request.on('close', () => reject(new DeliveryError('the receiver closed the connection early')));
     });
     const { statusCode = 0 } = response;
-    if (statusCode === 413) throw new TooLargeError('status 413');
     if (statusCode < 200 || statusCode > 299)
-      throw new DeliveryError(`status ${statusCode}`, retryAfter(response.headers['retry-after']));
-    let answer = '';
+      throw new StatusError(statusCode, retryAfter(response.headers['retry-after']));
+    let answer = Buffer.alloc(0);
     for await (const chunk of response) {
-      answer += chunk;
+      answer = Buffer.concat([answer, chunk]);
       if (answer.length > MAX_ANSWER_BYTES) break;
     }
     return answer;

@@ -1,0 +1,95 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { OtlpQueue } from './otlp-queue.ts';
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+/** With room for three batches. A batch is ten spans, and ten bytes of its number. */
+function open() {
+  const posts: (PromiseWithResolvers<unknown> & { readonly batch: number })[] = [];
+  const lines: string[] = [];
+  const queue = new OtlpQueue({
+    signal: 'traces',
+    maxBytes: 30,
+    log: (_level, message) => void lines.push(message),
+    post: (body) => posts[posts.push({ ...Promise.withResolvers(), batch: body[0]! }) - 1]!.promise,
+  });
+  const answer = async (outcome: unknown, waitMs = 0): Promise<void> => {
+    posts.at(-1)!.resolve(outcome);
+    await vi.advanceTimersByTimeAsync(waitMs);
+  };
+  return { queue, posts, lines, answer, add: (batch: number) => queue.add(Buffer.alloc(10, batch), 10) };
+}
+
+it('a slow collector has one request at a time, and the oldest of what waits is dropped and counted', async () => {
+  const { queue, posts, answer, add } = open();
+  for (let batch = 1; batch <= 100; batch++) add(batch);
+  expect(posts).toHaveLength(1);
+  expect(queue.warnings()).toEqual([
+    expect.stringMatching(/960 spans were dropped.*lower telemetry.traces.ratio/),
+  ]);
+  for (let i = 0; i < 4; i++) await answer({ rejected: 0 });
+  expect(posts.map(({ batch }) => batch)).toEqual([1, 98, 99, 100]);
+  expect(queue.counts).toEqual({ exported: 40, dropped: { 'queue-full': 960, rejected: 0 } });
+  await vi.advanceTimersByTimeAsync(300_001);
+  expect(queue.warnings()).toEqual([]);
+});
+
+it('one that is away for an hour is tried at a slow pace, costs two lines of the log, and gets the newest', async () => {
+  const { queue, posts, lines, answer, add } = open();
+  for (let second = 0; second < 3600; second++) {
+    add(second % 256);
+    await answer({ failure: 'ECONNREFUSED' }, 1000);
+  }
+  expect(posts.length).toBeLessThan(3600 / 4);
+  expect(queue.warnings()).toEqual([
+    expect.stringMatching(/does not take traces: ECONNREFUSED; .*; start it/),
+  ]);
+  await answer({ failure: 'ECONNREFUSED' });
+  await vi.advanceTimersToNextTimerAsync();
+  for (let i = 0; i < 3; i++) await answer({ rejected: 0 });
+  expect(queue.counts).toEqual({ exported: 30, dropped: { 'queue-full': 35_970, rejected: 0 } });
+  expect(lines).toEqual(['the collector does not take telemetry', 'the collector takes telemetry again']);
+});
+
+it.each([400, 401, 404, 413, 500])('status %i is not tried again', async (status) => {
+  const { queue, posts, answer, add } = open();
+  add(1);
+  await answer({ failure: `status ${status}`, status }, 60_000);
+  expect([posts.length, queue.counts.dropped.rejected]).toEqual([1, 10]);
+});
+
+it.each([429, 502, 503, 504])(
+  'status %i is, when the collector says, and within a minute',
+  async (status) => {
+    const { posts, answer, add } = open();
+    add(1);
+    await answer({ failure: `status ${status}`, status, retryAfterMs: 3_600_000 }, 59_999);
+    expect(posts).toHaveLength(1);
+    await vi.advanceTimersByTimeAsync(1);
+    expect(posts.map(({ batch }) => batch)).toEqual([1, 1]);
+  },
+);
+
+it('a courier that ends, or answers nonsense, changes no count beyond the batch', async () => {
+  const { queue, posts, answer, add } = open();
+  add(1);
+  posts[0]!.reject(new Error('the courier ended'));
+  await vi.advanceTimersByTimeAsync(10_000);
+  for (const nonsense of [null, 7, { rejected: '1' }, { failure: '\x1b[2J', status: {}, retryAfterMs: 'x' }])
+    await answer(nonsense, 10_000);
+  expect(queue.warnings()[0]).toContain('traces: ?[2J;');
+  await answer({ rejected: 2 ** 50 });
+  expect(queue.counts).toEqual({ exported: 0, dropped: { 'queue-full': 0, rejected: 10 } });
+});
+
+it('what was under way when it was cleared is neither tried again nor warned of', async () => {
+  const { queue, posts, answer, add } = open();
+  add(1);
+  add(2);
+  queue.clear();
+  await answer({ failure: 'ECONNREFUSED' }, 60_000);
+  expect(queue.warnings()).toEqual([]);
+  add(3);
+  expect(posts.map(({ batch }) => batch)).toEqual([1, 3]);
+});

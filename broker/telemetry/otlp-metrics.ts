@@ -1,0 +1,21 @@
+/** A collection of metrics as OTLP's ExportMetricsServiceRequest, in protobuf. */
+
+import type { ResourceMetrics } from '@opentelemetry/sdk-metrics';
+
+/** @param resource its attributes, in place of the collection's own. @returns `points`: how many data points it has */
+export async function otlpMetrics(
+  { scopeMetrics }: ResourceMetrics,
+  resource: Readonly<Record<string, string>>,
+): Promise<{ readonly body: Uint8Array; readonly points: number }> {
+  const [{ ProtobufMetricsSerializer }, { resourceFromAttributes }] = await Promise.all([
+    import('@opentelemetry/otlp-transformer'),
+    import('@opentelemetry/resources'),
+  ]);
+  const body = ProtobufMetricsSerializer.serializeRequest({
+    resource: resourceFromAttributes(resource),
+    scopeMetrics,
+  });
+  if (body === undefined) throw new Error('they cannot be encoded');
+  const all = scopeMetrics.flatMap(({ metrics }) => metrics);
+  return { body, points: all.reduce((sum, { dataPoints }) => sum + dataPoints.length, 0) };
+}
