@@ -37,6 +37,7 @@ import { type Load, SCENARIOS, type Scenario } from './scenarios.ts';
 import { simulationRows } from './simulate.ts';
 import { slowTokenRows } from './slow-token.ts';
 import type { Row } from './targets.ts';
+import { traceRows } from './traces.ts';
 import { twoTokensRows } from './two-tokens.ts';
 import { upgradeRows } from './upgrade.ts';
 import { WorkerPath } from './worker-path.ts';
@@ -45,7 +46,7 @@ import { WorkerPath } from './worker-path.ts';
 const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE] [--profile ROLE]
 
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`container\` runs only when it is named, as root, after \`bash deploy/bootstrap.sh --all\`
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
@@ -106,6 +107,7 @@ const STANDALONE_PARTS: Readonly<
   rotation: rotationRows,
   upgrade: upgradeRows,
   container: containerRows,
+  traces: traceRows,
   handshake: handshakeRows,
   exchange: exchangeRows,
   identities: identitiesRows,

@@ -1,0 +1,120 @@
+/** What tracing costs: the processor time of a signature in all of Lastmile's processes, with and without. */
+
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { setTimeout as pause } from 'node:timers/promises';
+import * as openTelemetry from '@opentelemetry/api';
+import { NodeSDK } from '@opentelemetry/sdk-node';
+import type { LastmileClient } from '../broker/client/client.ts';
+import { startInstance } from '../test/fakes/instance.ts';
+import { operator, workload } from '../test/fakes/instance-clients.ts';
+import { editYaml, reload } from '../test/fakes/instance-config.ts';
+import { spansIn } from '../test/integration/traces/collector.ts';
+import { brokerProcesses, cpuMs } from './linux-processes.ts';
+import { median } from './statistics.ts';
+import type { Row } from './targets.ts';
+
+/** `none`: no collector, and so no courier. `off`: a collector for metrics, and no traces. `on`: every request is traced. */
+const STATES = ['none', 'off', 'on'] as const;
+type State = (typeof STATES)[number];
+
+const ROUNDS = Number(process.env['TRACE_ROUNDS'] ?? 12);
+const CALLS = 4000;
+/** After a reload: for the processes that it has started, and for code that was compiled for the other state. */
+const WARM_UP_CALLS = 1500;
+const IN_FLIGHT = 64;
+/** Spans leave within a second and a half; what is done for them until then is counted. */
+const LAST_SPANS_MS = 1600;
+const REQUEST = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a message') };
+
+async function sign(signer: Pick<LastmileClient, 'sign'>, calls: number): Promise<void> {
+  let left = calls;
+  const lane = async (): Promise<void> => {
+    while (left-- > 0) await signer.sign(REQUEST, { deadlineMs: 30_000 });
+  };
+  await Promise.all(Array.from({ length: IN_FLIGHT }, lane));
+}
+
+/** In every state the caller is the same, and asks for each request to be traced. Its own time is not counted. */
+function startApplicationSdk(): NodeSDK {
+  const nothing = async (): Promise<void> => undefined;
+  const sdk = new NodeSDK({
+    spanProcessors: [
+      { onStart: () => undefined, onEnd: () => undefined, forceFlush: nothing, shutdown: nothing },
+    ],
+    metricReaders: [],
+    logRecordProcessors: [],
+    autoDetectResources: false,
+  });
+  sdk.start();
+  return sdk;
+}
+
+export async function traceRows(
+  signal: AbortSignal,
+  _sized: unknown,
+  program?: string,
+): Promise<readonly Row[]> {
+  await using stack = new AsyncDisposableStack();
+  const bodies: Buffer[][] = [];
+  const collector = createServer((request, response) => {
+    const chunks: Buffer[] = [];
+    if (request.url === '/v1/traces') bodies.push(chunks);
+    request.on('data', (chunk: Buffer) => chunks.push(chunk)).on('end', () => response.end());
+  });
+  await once(stack.use(collector).listen(0, '127.0.0.1'), 'listening');
+  const otlp = { url: `http://127.0.0.1:${(collector.address() as AddressInfo).port}` };
+  const telemetry = { none: {}, off: { otlp }, on: { otlp, traces: { ratio: 1 } } };
+  const instance = await startInstance({ program });
+  stack.defer(async () => void (await instance.stop()));
+  stack.adopt(startApplicationSdk(), (sdk) => sdk.shutdown());
+  stack.defer(() => openTelemetry.trace.disable());
+  const admin = stack.use(await operator(instance));
+  const client = stack.use(await workload(instance, 'payments', { openTelemetry }));
+
+  const usOfOne = async (state: State): Promise<number> => {
+    signal.throwIfAborted();
+    await editYaml(instance, (yaml) => yaml.set('telemetry', telemetry[state]));
+    await reload(admin);
+    await sign(client, WARM_UP_CALLS);
+    await pause(LAST_SPANS_MS);
+    bodies.length = 0;
+    const processes = brokerProcesses(instance.pid);
+    const used = (): number => processes.reduce((sum, { pid }) => sum + 1000 * cpuMs(pid), 0);
+    const before = used();
+    await sign(client, CALLS);
+    await pause(LAST_SPANS_MS);
+    const us = (used() - before) / CALLS;
+    const traced = bodies
+      .flatMap((chunks) => spansIn(Buffer.concat(chunks)))
+      .filter(({ name }) => name === 'C_Sign');
+    if (traced.length !== (state === 'on' ? CALLS : 0))
+      throw new Error(`${traced.length} of ${CALLS} signatures were traced with tracing ${state}`);
+    return us;
+  };
+
+  await usOfOne('on');
+  const rounds: Record<State, number>[] = [];
+  for (let round = 0; round < ROUNDS; round++) {
+    const us = { none: 0, off: 0, on: 0 };
+    // Back and forth: what drifts over a run weighs on each state alike.
+    for (const state of round % 2 === 0 ? STATES : STATES.toReversed()) us[state] = await usOfOne(state);
+    rounds.push(us);
+  }
+  const ratioRows = (measure: string, state: State): Row[] => {
+    const ratios = rounds.map((us) => us[state] / us.none);
+    const value = median(ratios);
+    // Of a median, from the median absolute deviation: 1.4826 × 1.2533 × MAD ÷ √n.
+    const error = (1.858 * median(ratios.map((ratio) => Math.abs(ratio - value)))) / Math.sqrt(ROUNDS);
+    return [
+      { measure, value, unit: 'ratio' },
+      { measure: `${measure}_standard_error`, value: error, unit: 'ratio' },
+    ];
+  };
+  return [
+    { measure: 'trace_none_us', value: median(rounds.map(({ none }) => none)), unit: 'µs' },
+    ...ratioRows('trace_cost', 'on'),
+    ...ratioRows('trace_cost_off', 'off'),
+  ];
+}
