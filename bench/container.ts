@@ -8,7 +8,7 @@ import { BASE, Engine } from '../test/with-tools/container/engine.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
 
-const ROUNDS = 7;
+const ROUNDS = 5;
 
 /** Each prints the nanoseconds from its first command to the broker's line `serving`, and ends the broker. */
 const SERVING = `grep -q '^{"serving":'`;
@@ -18,11 +18,12 @@ const CONTAINED = `began=$(date +%s%N)
   echo $(($(date +%s%N) - began))
   { docker exec lastmile lastmile-health && docker stop lastmile && docker rm lastmile; } >/dev/null`;
 const BARE = `began=$(date +%s%N)
-  exec 3< <(exec node --disable-sigusr1 ${HEAP_FLAGS.join(' ')} /var/lib/build/broker/main.js serve --instance /etc/lastmile 2>/dev/null)
+  exec 3< <(exec node --disable-sigusr1 ${HEAP_FLAGS.join(' ')} /var/lib/build/broker/main.js serve --instance /etc/lastmile 2>/run/bare.log)
   broker=$!
   ${SERVING} <&3
   echo $(($(date +%s%N) - began))
-  bash deploy/container/health.sh >/dev/null && kill $broker && wait $broker`;
+  timeout 10 bash -c 'until bash deploy/container/health.sh >/dev/null; do sleep 0.1; done' || { cat /run/bare.log; exit 1; }
+  kill $broker && wait $broker`;
 
 export async function containerRows(signal: AbortSignal): Promise<readonly Row[]> {
   await using engine = await Engine.start();
@@ -39,7 +40,9 @@ export async function containerRows(signal: AbortSignal): Promise<readonly Row[]
     join(engine.directory, 'config/lastmile.yaml'),
     '    environment: { SOFTHSM2_CONF: /var/lib/lastmile/softhsm2.conf }\n',
   );
-  await engine.sh('docker cp "$(docker create lastmile:broker):/opt/lastmile" /var/lib/build');
+  // With this machine's add-on: the image's is linked against the libraries of another release of Debian.
+  await engine.sh(`docker cp "$(docker create lastmile:broker):/opt/lastmile" /var/lib/build
+    cp --parents node_modules/pkcs11js/build/Release/pkcs11.node /var/lib/build`);
 
   const seconds = async (commands: string): Promise<number> => Number(await engine.sh(commands)) / 1e9;
   const rounds: { contained: number; bare: number }[] = [];
