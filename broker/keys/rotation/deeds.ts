@@ -32,6 +32,8 @@ export interface DeedOptions {
   readonly keySetAges: KeySetAgeStore;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
+  /** When a backup was last restored as a new log, in milliseconds of the Unix epoch. */
+  readonly restoredAt?: number | undefined;
   /** The broker's own: it does not follow when somebody sets the machine's. */
   readonly clock: { readonly now: () => number; readonly doubtMs: () => number };
 }

@@ -290,6 +290,18 @@ describe('a policy that says how keys rotate', () => {
     expect(states().length).toBeGreaterThan(2);
     expect(fixture.log.of('method')[0]).toMatchObject({ detail: { by: 'lastmile' } });
   });
+
+  it('leaves the next number free for a week after a restore: a version that is not bound yet may have it', async () => {
+    await rotations.close();
+    terms = { id: 'a', publication: undefined, rotation: { ...rotation, everyMs: HOUR, overlapMs: HOUR } };
+    now = Date.now() + 2 * HOUR;
+    rotations = await Rotations.open({ ...options, restoredAt: now - 1000 });
+    await pass(HOUR / 2);
+    expect(states()).toEqual(['active']);
+    now += 7 * 24 * HOUR;
+    await pass(HOUR / 2);
+    expect(states()).toEqual(['active', 'pre-activation']);
+  });
 });
 
 describe('a version that is given up', () => {

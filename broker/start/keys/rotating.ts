@@ -9,6 +9,7 @@ import { Rotations, type RotationsOptions } from '../../keys/rotation/rotations.
 import { type LogKeyOptions, logKeySteps } from '../../log-key/log-key-rotation.ts';
 import { issuerObjection } from '../../policy-in-force/issuer-terms.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
+import { RestoreRows } from '../../state/backup/restore-rows.ts';
 import type { StateStore } from '../../state/database.ts';
 import { asPort } from '../../state/port.ts';
 import { KeySetAgeRows } from '../../state/rotation/key-set-age-rows.ts';
@@ -64,8 +65,10 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
   });
   const isPublishing = (): boolean => policy.current.publications.length > 0;
   const logKey = signers && logKeySteps({ ...needs, signers, isPublishing });
+  const restore = new RestoreRows(store).last();
   const rotations = await Rotations.open({
     ...common,
+    restoredAt: restore && Date.parse(restore.at),
     logKey,
     store: asPort(new RotationRows(store)),
     keySetAges,
