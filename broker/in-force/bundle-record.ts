@@ -8,6 +8,8 @@ import type { BundleSummary } from '../identity/bundles/succession.ts';
 import type { Log } from '../telemetry/log.ts';
 import { fetchAll, type TrustSources } from './trust-sources.ts';
 
+export const BUNDLE_ENTRY = { kind: 'method', operation: 'renew-trust-bundle', decision: 'allow' } as const;
+
 interface Audit {
   append(draft: EntryDraft): Promise<unknown>;
   readonly reader: {
@@ -81,6 +83,5 @@ export class BundleRecord {
 
 /** `credential`, which the log's index knows, is the digest of the endpoint's settings that also names its file. */
 function entriesOf({ file }: BundleEndpoint) {
-  const credential = basename(file, '.json');
-  return { kind: 'method', operation: 'renew-trust-bundle', decision: 'allow', credential } as const;
+  return { ...BUNDLE_ENTRY, credential: basename(file, '.json') } as const;
 }

@@ -34,7 +34,10 @@ export function addRestore(program: Command, context: CliContext): void {
     .addOption(instanceOption(context))
     .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
     .addOption(verifierKeyOption('a key of the old log, or @FILE, that must have signed the backup'))
-    .option('--entries <file>', "a sink's JSON lines: what they shut out after the backup stays shut out")
+    .option(
+      '--entries <file>',
+      "a sink's JSON lines: what they shut out after the backup stays shut out; nothing signs them",
+    )
     .option('--log <dir>', 'a newer copy of the old log, to the same end')
     .option('--state <dir>', 'a state that has survived, moved aside: it is taken in place of the older one')
     .option(
@@ -101,7 +104,7 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
       done.lostPolicy,
       `The policy ${done.lostPolicy} was activated last, and its text is not here: put it into force again.`,
     ),
-    `Versions of keys that were made after the backup are on the tokens alone. Bind them before their key rotates, oldest first: ${commandName('keys import')} with --label 'KEY#VERSION', and --next from version 2 on.`,
+    `Versions of keys that were made after the backup are on the tokens alone. Bind them before their key rotates or is given up (the policy rotates none for a week), oldest first: ${commandName('keys import')} with --label 'KEY#VERSION', and --next from version 2 on.`,
     ...where(done.pausedRotations, `Resume or roll back each of ${lastmile`keys rotation list`}.`),
     ...where(done.pausedPlans, `Resume or cancel each of ${lastmile`rotate status`}.`),
     ...where(
@@ -110,7 +113,7 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
     ),
     ...where(
       done.spentRules,
-      'Give each rule with a spent budget a new id, and as `max` what you know to be left.',
+      'Give each rule with a spent budget a new id, and as `max` what you know to be left. Under a new id it is not frozen, and its guards know no value.',
     ),
     ...where(
       done.frozenRules,

@@ -19,6 +19,7 @@ import { CliError, EXIT } from '../../cli/shared/context.ts';
 import { type LastmileConfig, loadConfig } from '../../config/config.ts';
 import { putApplicationId } from '../../files/own-database.ts';
 import { createFile } from '../../files/replace-file.ts';
+import { BUNDLE_ENTRY } from '../../in-force/bundle-record.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { verifierKeyOf } from '../../log-key/log-signers.ts';
 import { RestoreRows } from '../../state/backup/restore-rows.ts';
@@ -32,11 +33,12 @@ import { verifierKeysIn } from '../signed-log.ts';
 import { checkLogFormat, claimLogFormat } from '../upgrade/log-format.ts';
 import { filesBesideState } from './create.ts';
 import { RESTORE_ENTRY, requireOwnLog } from './in-broker/restored.ts';
+import { sha256OfFile } from './in-broker/snapshots.ts';
 import { type Manifest, STATE_FILE } from './manifest.ts';
 import { type OldLog, SignedPart } from './old-log.ts';
 import { type Succession, succeed } from './succession.ts';
 import { intoTarget } from './target.ts';
-import { requireSoundLog, verifyBackup } from './verify.ts';
+import { changed, requireSoundLog, verifyBackup } from './verify.ts';
 
 const MAX_REASON_BYTES = 256;
 /** Of the origin before: with what a restore adds it has at most the 255 characters of `audit.origin`. */
@@ -71,7 +73,9 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
           'so it is when no broker ran, or the key was away: if you trust where it was kept, leave --verifier-key out',
       },
     );
-  return await intoTarget(config, keepLog ? 'kept' : 'new', async () => {
+  const stem = manifest.origin.replace(/\/restored-[0-9a-f]{16}$/, '').slice(0, MAX_STEM);
+  const origin = `${stem}/restored-${randomBytes(8).toString('hex')}`;
+  return await intoTarget(config, keepLog ? 'kept' : { origin }, async () => {
     await placeState(options, config, manifest);
     using opened = new DisposableStack();
     const store = opened.adopt(new StateStore(join(config.state, 'state.db')), (open) => open.close());
@@ -86,7 +90,7 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
       store,
       verifierKeys,
     };
-    return await (keepLog ? goOnWithLog(restoring) : beginLog(restoring));
+    return await (keepLog ? goOnWithLog(restoring) : beginLog(restoring, origin));
   });
 }
 
@@ -99,6 +103,9 @@ async function placeState(
   if (state === undefined) {
     await copyFile(join(backup, STATE_FILE), file);
     await chmod(file, 0o600);
+    // Whoever keeps the backup can still write it.
+    if ((await sha256OfFile(file)) !== files[STATE_FILE]?.sha256)
+      throw changed(`${STATE_FILE} has changed since it was verified`);
     await putApplicationId(file, STATE_IDS.live);
   } else {
     // Opening would make one.
@@ -114,12 +121,10 @@ async function placeState(
   }
 }
 
-async function beginLog(restoring: Restoring): Promise<RestoreReport> {
-  const { options, config, manifest, store } = restoring;
+async function beginLog(restoring: Restoring, origin: string): Promise<RestoreReport> {
+  const { options, config, store } = restoring;
   const old = await openOldLog(restoring);
   const at = new Date().toISOString();
-  const stem = manifest.origin.replace(/\/restored-[0-9a-f]{16}$/, '').slice(0, MAX_STEM);
-  const origin = `${stem}/restored-${randomBytes(8).toString('hex')}`;
   const succession = await succeed(config, store, old, { origin, at });
   const { restricted, knownUntil, gaps } = succession;
 
@@ -157,9 +162,9 @@ async function beginLog(restoring: Restoring): Promise<RestoreReport> {
 }
 
 /** So that the new log tells by itself what holds at its beginning. */
-function inForce(store: StateStore, { policy }: Succession): readonly EntryDraft[] {
+function inForce(store: StateStore, { policy, bundles }: Succession): readonly EntryDraft[] {
   const own = { subject: LOG_SUBJECT, decision: 'allow', performed: 'yes' } as const;
-  const drafts = new FreezeRows(store).all().map(
+  const freezes = new FreezeRows(store).all().map(
     ({ kind, subject, reason, by, since }): EntryDraft => ({
       ...own,
       kind: 'freeze',
@@ -167,6 +172,12 @@ function inForce(store: StateStore, { policy }: Succession): readonly EntryDraft
       detail: { what: kind, whom: subject, why: reason, by, since },
     }),
   );
+  const drafts = [
+    ...freezes,
+    ...[...bundles].map(
+      ([credential, detail]): EntryDraft => ({ ...own, ...BUNDLE_ENTRY, credential, detail }),
+    ),
+  ];
   if (policy === undefined) return drafts;
   const detail = {
     before: '',

@@ -3,20 +3,24 @@
  * came after that is unknown, so everything that can be used up counts as used up.
  */
 
-import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { loadPolicy } from '../../../policy/load/load.ts';
+import { readFile, rm } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../policy/load/load-rule.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
 import { OPEN_STATES } from '../../approvals/open-approvals.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { joinSums, sumsOf } from '../../audit/publish/pruned-sums.ts';
 import { Remains } from '../../audit/retention/remains.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
 import type { Restricted } from '../../cli/shared/backups.ts';
 import { CliError, EXIT } from '../../cli/shared/context.ts';
 import type { LastmileConfig } from '../../config/config.ts';
+import { decodeGuards } from '../../consumption/guards/guard-entries.ts';
 import { checkGuards } from '../../consumption/guards/guards-against-log.ts';
+import { decodeCharges } from '../../consumption/limits/charges.ts';
 import { guardedIn } from '../../consumption/open-consumption.ts';
+import { BUNDLE_ENTRY } from '../../in-force/bundle-record.ts';
 import { PolicyHistory, policyHash } from '../../policy-in-force/history.ts';
 import { Differences } from '../../replay/differences.ts';
 import { replayersOf } from '../../replay/state-replay.ts';
@@ -43,6 +47,16 @@ export interface Succession {
   readonly gaps: readonly (readonly [number, number])[];
   /** In force in the new log; undefined: the file decides at the first start. */
   readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
+  /** `detail` of the last entry about each fetched trust bundle, by its `credential`: every start holds the bundles against them. */
+  readonly bundles: ReadonlyMap<string, NonNullable<Entry['detail']>>;
+}
+
+/** What rules use up for good. */
+interface Counting {
+  /** Counters of limits for life. */
+  readonly budgets: Set<string>;
+  /** Ids of rules with guards. */
+  readonly guarded: Set<string>;
 }
 
 interface Activation extends KnownPolicy {
@@ -53,6 +67,9 @@ interface Activation extends KnownPolicy {
 /** The uses that another log tells of cite no software generation of this one. */
 const NO_GENERATION = Number.MAX_SAFE_INTEGER;
 
+/** The states that can follow `destroy-scheduled`, at once or later, other than `destroying`. */
+const TAKEN_OUT: readonly string[] = ['deactivated', 'compromised', 'compromised-decrypts', 'destroyed'];
+
 /** @param next the log that begins, and when (RFC 3339) @throws CliError as `oldEntries` does */
 export async function succeed(
   config: LastmileConfig,
@@ -60,12 +77,15 @@ export async function succeed(
   old: OldLog,
   next: { readonly origin: string; readonly at: string },
 ): Promise<Succession> {
-  const { sums, activations, lostVersions, ...read } = await replayOldLog(config, store, old);
+  const { sums, activations, lostVersions, used, ...read } = await replayOldLog(config, store, old);
   const { policy, lostPolicy, rules } = await policiesOf(config, store, activations);
+  // Nothing signs these files, and without an entry nothing would narrow one.
+  for (const name of await new FileStorage(config.state).list('bundles'))
+    if (!read.bundles.has(basename(name, '.json'))) await rm(join(config.state, 'bundles', name));
   const restores = new RestoreRows(store);
   const before = restores.last();
   const restricted = store.transaction(() => {
-    const taken = { ...closeWhatCounts(store, rules, next.at), ...holdWhatGoesOn(store) };
+    const taken = { ...closeWhatCounts(store, countingOf(rules, used), next.at), ...holdWhatGoesOn(store) };
     new PolicyRows(store).settle(policy);
     restores.stopEncrypting();
     restores.leaveLog();
@@ -94,6 +114,9 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   const lost = new Map<string, unknown>();
   /** Those that the state has not seen. */
   const activations: Activation[] = [];
+  const bundles = new Map<string, NonNullable<Entry['detail']>>();
+  /** By entries that the state has not seen: the policy that allowed them may be lost. */
+  const used: Counting = { budgets: new Set(), guarded: new Set() };
   let knownUntil = { leafIndex: -1, time: '' };
   const look = ({ leafIndex, entry, bytes }: OldEntry): void => {
     const isPruned = leafIndex < (pruned?.size ?? 0);
@@ -103,11 +126,18 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
       if (leafIndex > expected) gaps.push([expected, leafIndex - 1]);
       knownUntil = { leafIndex, time: entry.time };
     }
+    const { kind, operation, decision, credential, detail = {} } = entry;
+    const isBundle =
+      kind === BUNDLE_ENTRY.kind &&
+      operation === BUNDLE_ENTRY.operation &&
+      decision === BUNDLE_ENTRY.decision;
+    if (isBundle && credential !== undefined) bundles.set(credential, detail);
     if (leafIndex < progress) return;
+    noteUse(entry, used);
     for (const replayer of replayers) replayer.look(entry);
     const isUnsigned = leafIndex >= (checkpoint?.treeSize ?? 0);
     activations.push(...activatedBy(entry).map((policy) => ({ ...policy, isUnsigned })));
-    const { version, state } = (entry.detail?.['settings'] ?? {}) as { version?: unknown; state?: unknown };
+    const { version, state } = (detail['settings'] ?? {}) as { version?: unknown; state?: unknown };
     if (
       entry.key !== undefined &&
       typeof version === 'number' &&
@@ -129,15 +159,58 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   store.transaction(() =>
     new RestoreRows(store).keepingNumbersFree(() => {
       const differences = new Differences();
-      for (const replayer of replayers) replayer.settle(differences);
+      keepingDestructionsBack(keys, () => {
+        for (const replayer of replayers) replayer.settle(differences);
+      });
     }),
   );
   return {
     sums: remains.sums(),
     activations,
+    bundles,
+    used,
     knownUntil,
     gaps,
     lostVersions: [...lost].map(([id, state]) => `${id} (${state})`),
+  };
+}
+
+/**
+ * Runs `replay` of entries that anybody may have written. A version that they call `destroying` would be off its tokens at the first
+ * start, so it waits; and one that was to be destroyed never goes into use again, whatever they say.
+ */
+function keepingDestructionsBack(keys: KeyRows, replay: () => void): void {
+  const before = keys.all();
+  replay();
+  for (const { name, version, state, stateSince } of before) {
+    const now = keys.settings(name, version);
+    if (now === undefined || now.state === state) continue;
+    if (now.state === 'destroying' || (state === 'destroy-scheduled' && !TAKEN_OUT.includes(now.state)))
+      keys.putSettings({ ...now, state: 'destroy-scheduled' }, stateSince);
+  }
+}
+
+/** Ids of limits and guards begin with that of their rule, and a slash. */
+const ruleOf = (id: string): string => id.split('/')[0] ?? '';
+
+function noteUse({ kind, subject, key = '', rule = '', inputs, attested }: Entry, used: Counting): void {
+  if (kind !== 'key-use') return;
+  const { charges = [], guards = [] } = inputs ?? {};
+  for (const { counter, perMs } of decodeCharges(charges, subject, key, attested?.onBehalfOf?.subject))
+    if (perMs === undefined) used.budgets.add(counter);
+  // A long name is cut short.
+  for (const { guard } of decodeGuards(guards)) used.guarded.add(guard.includes('/') ? ruleOf(guard) : rule);
+}
+
+function countingOf(rules: readonly LoadedRule[], used: Counting): Counting {
+  const limits = rules.flatMap(({ dynamic }) => dynamic?.limits ?? []);
+  const guarded = rules.filter(({ dynamic }) => (dynamic?.guards.length ?? 0) > 0);
+  return {
+    budgets: new Set([
+      ...limits.flatMap(({ id, perMs }) => (perMs === undefined ? [id] : [])),
+      ...used.budgets,
+    ]),
+    guarded: new Set([...guarded.map(({ id }) => id), ...used.guarded]),
   };
 }
 
@@ -152,7 +225,7 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
   const file = await readFile(config.policy);
   const { inForce } = new PolicyRows(store).known();
   const known: readonly Activation[] = inForce === undefined ? activations : [inForce, ...activations];
-  let rules = rulesOf(file, config.policy);
+  let { rules } = loaded(file, config.policy);
   let policy: Succession['policy'];
   /** Those after `policy`. */
   let missing: KnownPolicy[] = [];
@@ -164,10 +237,10 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
       missing.push(one);
       continue;
     }
-    const own = rulesOf(bytes, one.hash);
-    rules = [...rules, ...own];
+    const own = loaded(bytes, one.hash);
+    rules = [...rules, ...own.rules];
     await history.keep(bytes);
-    policy = { hash: one.hash, isGoverned: one.isGoverned, rules: own.length };
+    policy = { hash: one.hash, isGoverned: own.governance !== undefined, rules: own.rules.length };
     missing = [];
   }
   const last = missing.at(-1);
@@ -184,13 +257,13 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
 }
 
 /** @throws PolicyError: a policy with a mistake has no rules, and none of its budgets would be spent */
-function rulesOf(bytes: Uint8Array, file: string): readonly LoadedRule[] {
-  const { rules, issues } = loadPolicy(bytes, { file, isInForce: true });
-  if (issues.length > 0) throw new PolicyError(issues);
-  return rules;
+function loaded(bytes: Uint8Array, file: string): LoadedPolicy {
+  const policy = loadPolicy(bytes, { file, isInForce: true });
+  if (policy.issues.length > 0) throw new PolicyError(policy.issues);
+  return policy;
 }
 
-function closeWhatCounts(store: StateStore, rules: readonly LoadedRule[], at: string) {
+function closeWhatCounts(store: StateStore, { budgets: spent, guarded }: Counting, at: string) {
   const approvals = new ApprovalRows(store);
   const ending = {
     state: 'expired',
@@ -203,23 +276,17 @@ function closeWhatCounts(store: StateStore, rules: readonly LoadedRule[], at: st
 
   const budgets = new BudgetRows(store);
   const freezes = new FreezeRows(store);
-  const spent = new Set<string>();
   const frozen = new Set(freezes.all().flatMap(({ kind, subject }) => (kind === 'rule' ? [subject] : [])));
-  const guarded = new Set<string>();
   // Those of rules that are gone, too: they may come back.
   for (const { counter } of budgets.all()) budgets.spend(counter);
-  for (const { id, dynamic } of rules) {
-    for (const limit of dynamic?.limits.filter(({ perMs }) => perMs === undefined) ?? []) {
-      budgets.spend(limit.id);
-      spent.add(id);
-    }
-    if ((dynamic?.guards.length ?? 0) > 0 && !frozen.has(id)) guarded.add(id);
-  }
+  for (const counter of spent) budgets.spend(counter);
   const reason = 'restored from a backup: its guards do not know what was signed since';
-  for (const subject of guarded) freezes.put({ kind: 'rule', subject, reason, by: 'lastmile', since: at });
+  // One that is frozen for another reason is named all the same: whoever thaws it has to know.
+  for (const subject of guarded)
+    if (!frozen.has(subject)) freezes.put({ kind: 'rule', subject, reason, by: 'lastmile', since: at });
   return {
     voidApprovals: open.length,
-    spentRules: [...spent],
+    spentRules: [...new Set([...spent].map(ruleOf))],
     frozenRules: [...guarded],
     freezes: freezes.all().length,
   };
@@ -236,15 +303,13 @@ function holdWhatGoesOn(store: StateStore) {
   );
   for (const id of plans) new PlanRows(store).pause(id, true);
   const destructions = new DestructionRows(store);
-  const keys = new KeyRows(store);
-  const due = destructions
-    .all()
-    .filter(({ key, version }) => keys.settings(key, version)?.state === 'destroy-scheduled');
+  // By their state: one that entries have scheduled has no plan yet.
+  const due = new KeyRows(store).all().filter(({ state }) => state === 'destroy-scheduled');
   // Without a plan the broker makes one, with the whole time to take it back.
-  for (const { key, version } of due) destructions.end(key, version);
+  for (const { name, version } of due) destructions.end(name, version);
   return {
     pausedRotations: running.map(({ key }) => key),
     pausedPlans: [...plans],
-    delayedDestructions: due.map(({ key, version }) => `${key}@${version}`),
+    delayedDestructions: due.map(({ name, version }) => `${name}@${version}`),
   };
 }

@@ -2,9 +2,11 @@
 
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { CHECKPOINT, TREE_HEAD } from '../../audit/publish/publisher.ts';
 import { Archive } from '../../audit/retention/archive.ts';
 import { LOCK, lockDirectory } from '../../audit/write/directory-lock.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
+import { readIfPresent } from '../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../cli/shared/context.ts';
 import type { LastmileConfig } from '../../config/config.ts';
 import { isLeftover, replaceFile, syncDirectory } from '../../files/replace-file.ts';
@@ -14,12 +16,12 @@ import { RESTORING } from './in-broker/restored.ts';
  * Runs `write` with the log's lock held. Where it throws, what it wrote is removed; where it is killed, by the next restore.
  * Nothing else is ever removed or written over.
  *
- * @param log `kept`: the log's directory stays as it is
+ * @param log the origin of the log that `write` begins; `kept`: the log's directory stays as it is
  * @throws CliError, AuditError when a broker runs
  */
 export async function intoTarget<T>(
   config: LastmileConfig,
-  log: 'new' | 'kept',
+  log: { readonly origin: string } | 'kept',
   write: () => Promise<T>,
 ): Promise<T> {
   const { state, audit } = config;
@@ -27,13 +29,15 @@ export async function intoTarget<T>(
   for (const directory of [state, audit.directory]) await requireOwn(directory);
   using _lock = lockDirectory(audit.directory);
   const undo = async (): Promise<void> => {
-    if ((await readFile(marker, 'utf8')) === audit.directory) await empty(audit.directory, config);
+    const [origin = '', ...path] = (await readFile(marker, 'utf8')).split('\n');
+    if (path.join('\n') === audit.directory && !(await holdsAnotherLog(audit.directory, origin)))
+      await empty(audit.directory, config);
     await empty(state, config);
     await rm(marker);
   };
   if ((await readdir(state)).includes(RESTORING)) await undo();
   await requireEmpty(state, config, 'move it aside; if it is the newer one, name it then by --state');
-  if (log === 'new') {
+  if (log !== 'kept') {
     await requireEmpty(
       audit.directory,
       config,
@@ -41,7 +45,7 @@ export async function intoTarget<T>(
     );
     await requireNewArchive(config);
   }
-  await replaceFile(marker, log === 'new' ? audit.directory : '');
+  await replaceFile(marker, log === 'kept' ? '' : `${log.origin}\n${audit.directory}`);
   let result: T;
   try {
     result = await write();
@@ -53,6 +57,13 @@ export async function intoTarget<T>(
   await rm(marker);
   await syncDirectory(state);
   return result;
+}
+
+/** The old log may have been put back since a restore was killed, and be the only copy. */
+async function holdsAnotherLog(directory: string, origin: string): Promise<boolean> {
+  const storage = new FileStorage(directory);
+  const heads = await Promise.all([TREE_HEAD, CHECKPOINT].map((path) => readIfPresent(storage, path)));
+  return heads.some((head) => head !== undefined && !Buffer.from(head).toString().startsWith(`${origin}\n`));
 }
 
 /** Files are for their owner alone: those of another user would keep the broker out. */

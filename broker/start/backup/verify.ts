@@ -81,9 +81,11 @@ async function requireFiles(directory: string, { files }: Manifest): Promise<voi
   for (const [path, { bytes, sha256 }] of Object.entries(files)) {
     const file = join(directory, path);
     try {
-      const { size } = await stat(file);
-      if (size < bytes) missing.push(`${path} has ${size} of ${bytes} bytes`);
-      else if ((await sha256OfFile(file)) !== sha256)
+      const stats = await stat(file);
+      // A device or a pipe may have no end.
+      if (!stats.isFile()) damaged.push(`${path} is not a regular file`);
+      else if (stats.size < bytes) missing.push(`${path} has ${stats.size} of ${bytes} bytes`);
+      else if (stats.size > bytes || (await sha256OfFile(file)) !== sha256)
         damaged.push(`${path} has another digest than the manifest says`);
     } catch (error) {
       if (!isFileMissing(error)) throw error;
@@ -97,6 +99,6 @@ async function requireFiles(directory: string, { files }: Manifest): Promise<voi
     throw new CliError(EXIT.incomplete, `the backup is incomplete: ${said}`, { advice: ANOTHER_COPY });
 }
 
-function changed(what: string): CliError {
+export function changed(what: string): CliError {
   return new CliError(EXIT.unverified, `the backup is damaged: ${what}`, { advice: ANOTHER_COPY });
 }

@@ -1,4 +1,5 @@
-/** Backups that are damaged, restores that are interrupted or misdirected, and a state that is lost after its log was pruned. */
+// Backups that are damaged or forged, restores that are interrupted or misdirected, and a state that is lost after its log was pruned.
+// Longer than most: all of them share the backups of one broker.
 
 import { execFileSync, spawn } from 'node:child_process';
 import { hash } from 'node:crypto';
@@ -13,22 +14,30 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  symlinkSync,
   truncateSync,
   writeFileSync,
 } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { EntryDraft } from '../../../broker/audit/entry/entry.ts';
+import { formatEntry } from '../../../broker/audit/entry/entry-format.ts';
 import { openAuditLog } from '../../../broker/audit/sequencer.ts';
+import { leafHash } from '../../../broker/audit/tlog/hash.ts';
 import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
 import type { RestoreReport } from '../../../broker/cli/shared/backups.ts';
 import { acceptLog } from '../../../broker/start/accept-log.ts';
 import { goOnFromRestore } from '../../../broker/start/backup/in-broker/restored.ts';
+import { BudgetRows } from '../../../broker/state/budget-rows.ts';
 import { STATE_SCHEMA, StateStore } from '../../../broker/state/database.ts';
 import { KeyRows } from '../../../broker/state/key-rows.ts';
+import { PolicyRows } from '../../../broker/state/policy-rows.ts';
 import { DestructionRows } from '../../../broker/state/rotation/destruction-rows.ts';
 import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { backdate } from '../../fakes/instance-log.ts';
+import { makePerson } from '../../fakes/instance-people.ts';
 import { makeLogSigner } from '../../fakes/log-signer.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 import { until } from '../../fault/broker/harness.ts';
@@ -121,6 +130,15 @@ describe('a backup that is not what was written is neither sound nor restored', 
     ['a path that leads out', () => inManifest('log/format', 'state/../../format'), 4, 'is damaged'],
     ['a missing tile', () => rmSync(at('bad/log/tile/0/001')), 5, 'log/tile/0/001 is missing'],
     ['a state cut short', () => truncateSync(at(`bad/${STATE}`), 4096), 5, `${STATE} has 4096 of`],
+    [
+      'a file without end',
+      () => {
+        symlinkSync('/dev/zero', at('bad/log/zero'));
+        inManifest('"files": {', '"files": { "log/zero": { "bytes": 0, "sha256": "" },');
+      },
+      4,
+      'log/zero is not a regular file',
+    ],
     ['a byte more', () => appendFileSync(at(`bad/${STATE}`), 'x'), 4, `${STATE} has another digest`],
     [
       'a forged state',
@@ -234,6 +252,134 @@ it('believes no entry that was added to a signed backup, and no policy that such
   expect((await restored(`${line} --verifier-key @log.vkey`)).newLog.knownUntil.leafIndex).toBeLessThan(
     leafIndex,
   );
+});
+
+it('takes no state that is exchanged after it was verified', async () => {
+  rmSync(at('bad'), { recursive: true, force: true });
+  cpSync(at('late'), at('bad'), { recursive: true });
+  // The restore waits at this file, which it reads after the digests.
+  const format = at('bad/log/format');
+  inManifest('log/format', 'log/unread');
+  renameSync(format, at('bad/log/unread'));
+  execFileSync('mkfifo', [format]);
+  const ending = lastmile(`restore bad --reason test --verifier-key @log.vkey ${await machine('exchanged')}`);
+  {
+    await using pipe = await open(format, 'w');
+    cpSync(at(`early/${STATE}`), at(`bad/${STATE}`));
+    await pipe.writeFile(readFileSync(at('late/log/format')));
+  }
+  expect(await ending).toMatchObject(refused(4, 'has changed since it was verified'));
+});
+
+describe("with a sink's lines, which nothing signs", () => {
+  const done = { subject: 'lastmile', decision: 'allow', performed: 'yes' } as const;
+
+  /** A restore into `name`, with lines that have these entries. */
+  async function restoredWith(name: string, drafts: readonly EntryDraft[], backup = 'late') {
+    const lines = drafts.map((draft, i) => {
+      const entry = formatEntry(draft, {
+        leaf: 9000 + i,
+        prev: '',
+        salt: 'salt',
+        seq: i,
+        time: new Date().toISOString(),
+      });
+      const sent = { origin: ORIGIN, leafHash: leafHash(Buffer.from(entry)).toString('base64url') };
+      return `${JSON.stringify({ ...sent, entry: JSON.parse(entry) })}\n`;
+    });
+    writeFileSync(at('lines'), lines.join(''));
+    return await restored(`restore ${backup} --reason test --entries lines --config ${name}.yaml`);
+  }
+
+  function inState<T>(name: string, look: (store: StateStore) => T): T {
+    using opened = new DisposableStack();
+    return look(opened.adopt(new StateStore(at(`${name}/${STATE}`)), (store) => store.close()));
+  }
+
+  it('destroys no key at once, and puts none that was to be destroyed into use', async () => {
+    const changed = (key: string, state: string): EntryDraft => ({
+      ...done,
+      kind: 'method',
+      operation: 'Admin.DestroyKeyVersion',
+      key,
+      detail: { settings: { version: 1, state, verify: 'always', decryptOnly: false, rawSigning: false } },
+    });
+    await machine('keys');
+    const { newLog } = await restoredWith('keys', [
+      changed('payments/jwt', 'destroying'),
+      changed('spare/key', 'active'),
+    ]);
+    expect(
+      inState('keys', (store) =>
+        ['payments/jwt', 'spare/key'].map((key) => new KeyRows(store).settings(key, 1)?.state),
+      ),
+    ).toEqual(['destroy-scheduled', 'destroy-scheduled']);
+    expect(newLog.delayedDestructions.toSorted()).toEqual(['payments/jwt@1', 'spare/key@1']);
+  });
+
+  it('lets the text of a policy say whether it has governance', async () => {
+    const { block } = await makePerson(directory, 'alice');
+    const governance = 'governance: { approvals: 1, of: people, within: 1h }';
+    const text = `${readFileSync(at('policy.yaml'), 'utf8')}\ngroups: { people: [alice] }\n${governance}\napprovers:\n${block}`;
+    writeFileSync(at('governed-policy.yaml'), text, { mode: 0o600 });
+    await machine('governed');
+    await editYaml(instance, (yaml) => yaml.set('policy', 'governed-policy.yaml'), 'governed.yaml');
+    const after = `sha256:${hash('sha256', text)}`;
+    await restoredWith('governed', [{ ...done, kind: 'policy', operation: 'activate', detail: { after } }]);
+    expect(inState('governed', (store) => new PolicyRows(store).known().inForce)).toEqual({
+      hash: after,
+      isGoverned: true,
+    });
+  });
+
+  it('spends the budgets and freezes the guards of rules whose policy is lost, also of one that is frozen already', async () => {
+    const use = (rule: string, inputs: NonNullable<EntryDraft['inputs']>): EntryDraft => ({
+      ...done,
+      kind: 'key-use',
+      operation: 'sign-jwt',
+      key: 'payments/jwt',
+      rule,
+      inputs,
+    });
+    await machine('rules');
+    const { newLog } = await restoredWith('rules', [
+      use('later', { charges: ['later/', ['life', 'k', 1, 0]], guards: [['later/monotonic/seq', 'm', '7']] }),
+      use('hourly', { charges: ['hourly/', ['1h', 'k', 1, 3_600_000]] }),
+      use('actor', { guards: [['halted/monotonic/seq', 'm', '7']] }),
+      { ...done, kind: 'freeze', operation: 'Admin.Freeze', detail: { what: 'rule', whom: 'halted' } },
+    ]);
+    expect(newLog).toMatchObject({ spentRules: ['later'], frozenRules: ['later', 'halted'], freezes: 2 });
+    const claim = { counter: 'later/life', subject: 'another', amount: 1, max: 5, maxSubjects: 5 };
+    expect(inState('rules', (store) => new BudgetRows(store).take({ kind: 'budget', ...claim }))).toBe(
+      'used-up',
+    );
+  });
+
+  it('keeps on record which authorities each trust bundle had last, and takes no bundle without a record', async () => {
+    rmSync(at('bad'), { recursive: true, force: true });
+    cpSync(at('late'), at('bad'), { recursive: true });
+    mkdirSync(at('bad/state/bundles'));
+    const file = JSON.stringify({ bytes: 2, sha256: hash('sha256', '{}') });
+    for (const name of ['known', 'forged']) {
+      writeFileSync(at(`bad/state/bundles/${name}.json`), '{}');
+      inManifest('"files": {', `"files": { "state/bundles/${name}.json": ${file},`);
+    }
+    const record = { kind: 'method', operation: 'renew-trust-bundle', credential: 'known' } as const;
+    const details = [
+      { sequence: '1', authorities: ['good', 'stolen'] },
+      { sequence: '2', authorities: ['good'] },
+    ];
+    await machine('bundles');
+    const drafts = details.map((detail) => ({ ...done, ...record, detail }));
+    const { origin } = await restoredWith('bundles', drafts, 'bad');
+    const storage = new FileStorage(at('bundles/log'));
+    const log = await openAuditLog({ storage, origin, indexPath: at('bundles/state/audit-index.db') });
+    const found = await log.reader
+      .query({ ...record, decision: 'allow', limit: 1 })
+      .finally(() => log.close());
+    expect(found.map(({ entry }) => entry.detail)).toEqual([details[1]]);
+    expect(readdirSync(at('bundles/state/bundles'))).toEqual(['known.json']);
+  });
 });
 
 it('lets nobody write the log after a restore that was killed, and begins it again', async () => {

@@ -8,7 +8,7 @@ import type { LastmileConfig } from '../../../config/config.ts';
 import { RestoreRows } from '../../../state/backup/restore-rows.ts';
 import { StateError, type StateStore } from '../../../state/database.ts';
 
-/** In the state's directory, from a restore's first write to its last. It holds the path of the log that is being made, if one is. */
+/** In the state's directory, from a restore's first write to its last. Where a log is being made, it holds its origin, a line break and its path. */
 export const RESTORING = 'restoring';
 /** In the log's directory of a backup. */
 export const OF_BACKUP = 'backup';
