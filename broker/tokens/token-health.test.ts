@@ -311,6 +311,13 @@ describe('the circuit of a token', () => {
     await fixture.keys.settled();
   });
 
+  it('counts no rejected ciphertext as an error: its sender could read in the metrics what was wrong with it', () => {
+    const ckr = 'CKR_DATA_LEN_RANGE';
+    const binding = fixture.pool.choose('a', version, callFor()) as Binding;
+    fixture.pool.release(binding, new AdapterError('CIPHERTEXT_REJECTED', '', { performed: 'unknown', ckr }));
+    expect(fixture.pool.load(binding.token).errors).toEqual(new Map());
+  });
+
   it('stays closed for failures that are the request’s, the policy’s or of a lack of sessions', () => {
     const health = new TokenHealth();
     const errors = [

@@ -153,7 +153,9 @@ export class TokenHealth {
   }
 
   #note(verdict: Verdict, error: unknown): void {
-    if (error instanceof AdapterError && (verdict === 'failed' || error.ckr !== undefined)) {
+    // Anybody may read these counts, and the return code tells whoever tries ciphertexts what was wrong with one.
+    if (!(error instanceof AdapterError) || error.reason === 'CIPHERTEXT_REJECTED') return;
+    if (verdict === 'failed' || error.ckr !== undefined) {
       const name = error.ckr ?? error.reason;
       const known = this.#errors.get(name);
       if (known !== undefined || this.#errors.size < MAX_ERROR_NAMES)
