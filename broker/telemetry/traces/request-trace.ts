@@ -134,7 +134,8 @@ export class RequestTrace implements TokenTrace {
     this.answeredAt = this.leave(this.reason);
     // How far a ciphertext got would tell whoever sent it what is wrong with it: also if he leaves before he is told.
     const isLeft = this.reason === 'CANCELLED' && OPENING.has(this.#method?.name);
-    if (isLeft || this.reason === 'CIPHERTEXT_REJECTED') {
+    const isRejected = this.steps.some(({ error }) => error === 'CIPHERTEXT_REJECTED');
+    if (isLeft || isRejected || this.reason === 'CIPHERTEXT_REJECTED') {
       this.steps.length = 0;
       this.leafIndex = undefined;
     }

@@ -31,6 +31,12 @@ it.each([
   });
 });
 
+it('takes no ids from a long traceparent, all of which they would keep in memory', () => {
+  const long = `01-${traceId}-${parentId}-01-`.padEnd(1 << 20, 'x');
+  expect(sampler({}).sample('w', long, 0)).toBeUndefined();
+  expect(sampler({ ratio: 1 }).sample('w', long, 0)?.parentId).toBeUndefined();
+});
+
 it('gives each trace of its own another id', () => {
   const all = sampler({ ratio: 1 });
   const ids = Array.from({ length: 1000 }, () => all.sample('w', '', 0)!.traceId);

@@ -14,6 +14,11 @@ export interface Sampling {
 
 /** W3C Trace Context, section 3.2. Versions after 00 may go on behind the flags. */
 const TRACEPARENT = /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-[\da-f]([\da-f])(-|$)/;
+/**
+ * V8 keeps the whole of a string for as long as a part of it lives, and the ids live on with the answer to a `request_id`.
+ * In a stream's message it could have megabytes.
+ */
+const MAX_TRACEPARENT_LENGTH = 128;
 /** All workloads together get the allowances of so many: one rule may admit any number of SPIFFE IDs. */
 const WORKLOADS = 10;
 const TRACE_ID_BYTES = 16;
@@ -33,7 +38,8 @@ export class Sampler {
 
   /** Undefined: not traced. A `traceparent` that is malformed counts as none (section 3.2.2). @param now milliseconds */
   sample(workload: string, traceparent: string, now: number): TraceContext | undefined {
-    const [, version, traceId, parentId, flags = '0', more] = TRACEPARENT.exec(traceparent) ?? [];
+    const match = traceparent.length > MAX_TRACEPARENT_LENGTH ? null : TRACEPARENT.exec(traceparent);
+    const [, version, traceId, parentId, flags = '0', more] = match ?? [];
     if (traceId === undefined || (version === '00' && more !== ''))
       return this.#isDrawn() ? { traceId: this.#newTraceId(), parentId: undefined } : undefined;
     const isAsked = (Number.parseInt(flags, 16) & 1) === 1;

@@ -74,6 +74,16 @@ it('the step that a caller did not wait for has its reason, but not of a decrypt
   for (const method of ['Decrypt', 'ReEncrypt']) expect(spansOf(method, leave)).toHaveLength(2);
 });
 
+it('a rejected ciphertext has no steps, whatever its sender is told in the end', () => {
+  const rejected = (trace: RequestTrace): void => {
+    trace.enter('token', 'a');
+    trace.leave('CIPHERTEXT_REJECTED');
+    trace.enter('entry');
+    trace.reason = 'AUDIT_UNAVAILABLE';
+  };
+  expect(spansOf('Decrypt', rejected)).toHaveLength(2);
+});
+
 it('steps are bounded, and calls that wait for news have no spans', () => {
   const many = (trace: RequestTrace): void => {
     for (let i = 0; i < 1000; i++) trace.enter('consume');
