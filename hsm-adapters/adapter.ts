@@ -288,6 +288,8 @@ export interface TokenAdapter {
   readonly loginGeneration: number;
   /** How often another worker has taken over, with the references of the one before. */
   readonly swaps?: number;
+  /** How often a worker was started in place of one that had ended. Also while none runs. */
+  readonly restarts?: number;
   readonly worker:
     | {
         readonly pid: number;

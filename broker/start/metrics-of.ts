@@ -73,7 +73,7 @@ function sourcesOf(parts: Parts, report: StatusReport): MetricSources {
           sessions: token.info?.sessions ?? 0,
           serviceSeconds: serviceMs / 1000,
           errors,
-          restarts: token.worker?.restarts ?? 0,
+          restarts: token.restarts ?? 0,
         };
       }),
     log: () => ({

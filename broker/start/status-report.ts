@@ -160,7 +160,7 @@ export class StatusReport {
             token.worker?.pid,
             token.worker?.uid ?? 0,
             token.state,
-            token.worker?.restarts ?? 0,
+            token.restarts ?? 0,
           ),
         ),
         ...optionalProcess('courier', pagesAndCourier.courier?.status()),

@@ -11,6 +11,15 @@ import {
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 describe('a worker that fails', () => {
+  test('stays counted while none runs: a counter that falls is taken for one that begins again', async () => {
+    const supervised = await serve(openToken());
+    supervised.worker.exit({ signal: 'SIGSEGV' });
+    supervised.worker.respawn();
+    await serve(supervised);
+    supervised.worker.exit({ signal: 'SIGSEGV' });
+    expect([supervised.token.worker, supervised.token.restarts]).toEqual([undefined, 1]);
+  });
+
   test('what was in flight may have happened; the next worker is another login', async () => {
     const supervised = await serve(openToken());
     const lost = sign(supervised);

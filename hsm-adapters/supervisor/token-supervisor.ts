@@ -224,6 +224,10 @@ class TokenSupervisor implements PinChanger {
     return this.#loginGeneration;
   }
 
+  get restarts(): number {
+    return this.#worker.restarts;
+  }
+
   get worker(): TokenAdapter['worker'] {
     const { pid, uid, restarts, startedOn } = this.#worker;
     return pid === undefined || startedOn === undefined

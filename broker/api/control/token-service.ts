@@ -121,7 +121,7 @@ export function describeTokens(
       inFlight: token.inFlight,
       keys: report.proven,
       unusableKeys: [...report.unusable].map(([key, why]) => `${key}: ${why}`),
-      restarts: token.worker?.restarts ?? 0,
+      restarts: token.restarts ?? 0,
       workerPid: token.worker?.pid ?? 0,
       serviceMicros: Math.round(load.serviceMs * 1000),
       circuit: load.circuit,

@@ -177,6 +177,10 @@ export class ReplaceableToken implements TokenAdapter {
     return this.#current.adapter.capacity;
   }
 
+  get restarts(): number {
+    return this.#current.adapter.restarts ?? 0;
+  }
+
   get worker(): TokenAdapter['worker'] {
     return this.#current.adapter.worker;
   }
