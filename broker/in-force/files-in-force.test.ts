@@ -1,9 +1,12 @@
 import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import type { Place, PlaceKind } from '../config/places.ts';
 import { FilesInForce } from './files-in-force.ts';
+
+vi.mock('node:fs/promises', { spy: true });
 
 let directory: string;
 beforeEach(() => {
@@ -56,4 +59,18 @@ describe('F4: what is read once, and changes in the field', () => {
     mkdirSync(path);
     expect(await files.warnings()).toHaveLength(1);
   });
+});
+
+test('a file system that hangs holds one thread, and leaves the others to the log', () => {
+  const path = join(directory, 'file');
+  const place: Place = { kind: 'module', key: 'module', yaml: ['tokens', 0, 'module'], path };
+  const files = new FilesInForce({
+    config: () => ({ places: Array(8).fill(place), tokens: [{ name: 'a' }] as never }),
+    tokens: [{ name: 'a', worker: { pid: 1, uid: 1, restarts: 0, startedAt: 0 } }],
+  });
+  vi.mocked(stat)
+    .mockClear()
+    .mockReturnValueOnce(new Promise(() => undefined));
+  void files.warnings();
+  expect(stat).toHaveBeenCalledOnce();
 });

@@ -52,7 +52,9 @@ export class FilesInForce {
   /** One line for each file that is not what is in force, with what takes it up. */
   async warnings(): Promise<readonly string[]> {
     const { places } = this.#sources.config();
-    const found = await Promise.all(places.map((place) => this.#warning(place)));
+    const found: (string | undefined)[] = [];
+    // One after the other: on a file system that hangs each question holds a thread, of the four that also write the log.
+    for (const place of places) found.push(await this.#warning(place));
     return [...new Set(found.filter((warning) => warning !== undefined))];
   }
 
