@@ -169,8 +169,7 @@ export class ListenerProcess {
 
   /** Sends a frame that is answered by `Renewed`. Resolves with that answer, or when no process listens any more. */
   deliver(type: number, payload: Uint8Array): Promise<void> {
-    const { channel } = this.#child;
-    if (!this.#isListening || channel === undefined) return Promise.resolve();
+    if (!this.#isListening || this.#child.channel === undefined) return Promise.resolve();
     const renewal = ++this.#renewals;
     return new Promise((resolve) => {
       const limit = setTimeout(
@@ -181,7 +180,7 @@ export class ListenerProcess {
         clearTimeout(limit);
         resolve();
       });
-      channel.send(type, renewal, payload);
+      this.send(type, renewal, payload);
     });
   }
 

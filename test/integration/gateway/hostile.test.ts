@@ -3,7 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { type GatewayEvents, startGateway } from '../../../broker/gateway/parent/gateway-supervisor.ts';
-import type { GatewayConfiguration } from '../../../broker/gateway/protocol.ts';
+import { ListenerProcess } from '../../../broker/gateway/parent/listener-process.ts';
+import { EdgeFrame, type GatewayConfiguration } from '../../../broker/gateway/protocol.ts';
 import { method } from './edge.ts';
 
 /**
@@ -40,12 +41,17 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 });
 
-async function attack(script: string, role: GatewayConfiguration['role'] = 'workload') {
+function treeWith(script: string): string {
   const root = mkdtempSync(join(tmpdir(), 'lastmile-hostile-'));
   cleanups.push(() => rmSync(root, { recursive: true }));
   mkdirSync(join(root, 'broker/gateway/child'), { recursive: true });
   writeFileSync(join(root, 'package.json'), '{"type":"module"}');
   writeFileSync(join(root, 'broker/gateway/child/gateway.ts'), PROGRAM(script));
+  return root;
+}
+
+async function attack(script: string, role: GatewayConfiguration['role'] = 'workload') {
+  const root = treeWith(script);
   const events: string[] = [];
   const reasons: string[] = [];
   const deadlines: number[] = [];
@@ -212,4 +218,28 @@ it('a gateway cannot give its callers more time than the configuration does', as
   expect(deadlines).toHaveLength(1);
   expect(deadlines[0]).toBeLessThanOrEqual(1_000);
   expect(gateway.processes()[0]!.isListening).toBe(false);
+});
+
+// It can guess their numbers, and so confirm them in time.
+it('a gateway that does not read what it is brought is ended before that fills the broker', async () => {
+  const errors: string[] = [];
+  const gateway = new ListenerProcess({
+    role: 'metrics-gateway',
+    name: 'metrics-gateway',
+    program: 'broker/gateway/child/gateway',
+    flags: [],
+    user: undefined,
+    root: treeWith(`${LISTENING} pipe.pause(); setTimeout(() => process.exit(0), 60_000);`),
+    log: (level, message) => void (level === 'error' && errors.push(message)),
+    maxDeadlineMs: 1_000,
+    configure: () => ({}),
+    sockets: [],
+    onFrame: () => undefined,
+    onExit: () => undefined,
+  });
+  await gateway.start();
+  cleanups.push(() => gateway.stop());
+  const metrics = Buffer.alloc(2 << 20);
+  await Promise.all(Array.from({ length: 70 }, () => gateway.deliver(EdgeFrame.Metrics, metrics)));
+  expect(errors).toEqual(['gateway ended: does not take its answers']);
 });
