@@ -124,6 +124,7 @@ function kind(node: SchemaNode): string {
     return `list of ${node.items?.properties === undefined ? kind(node.items ?? {}) : 'groups'}`;
   if (node.type === 'object') return node.properties === undefined ? 'names and values' : 'group';
   if (node.type === 'boolean') return '`true` or `false`';
+  if (node.type === 'number') return 'number';
   return node.type === 'string' ? 'text' : 'whole number';
 }
 

@@ -73,7 +73,7 @@ spec:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2
             timeoutSeconds: 2
-            # 10 minutes, for a start that has to read a long log.
+            # Until the listener answers, which is early in a start. It goes on answering while a long log is read.
             failureThreshold: 300
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
