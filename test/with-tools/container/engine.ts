@@ -35,7 +35,11 @@ export class Engine implements AsyncDisposable {
     this.directory = directory;
     this.#process = child;
     this.#ended = ended;
-    const programs = [join(directory, 'shell'), join(REPOSITORY, 'node_modules/.docker-engine/usr/bin')];
+    const programs = [
+      join(directory, 'shell'),
+      script('ended'),
+      join(REPOSITORY, 'node_modules/.docker-engine/usr/bin'),
+    ];
     this.env = {
       PATH: [...programs, dirname(process.execPath), process.env['PATH']].join(':'),
       HOME: directory,

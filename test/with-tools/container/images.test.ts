@@ -355,3 +355,7 @@ test('the engine leaves nothing behind, though a container still runs when its i
     ),
   ).not.toContain(name);
 });
+
+test('once the engine has ended, nothing that was meant for its host runs on this machine', async () => {
+  expect(await readme.run('echo ran')).toEqual({ code: 1, printed: expect.stringContaining('has ended') });
+});
