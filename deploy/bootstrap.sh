@@ -324,10 +324,10 @@ unpack_docker_engine() {
   say 'unpacking a Docker engine'
   scratch="$(mktemp -d "$root.XXXXXX")"
   download() {
-    # The client is a package of its own from Debian 13 on.
+    # From Debian 13 on the client is a package of its own, which builds with BuildKit only through a plug-in.
     # shellcheck disable=SC2046 # one word a package
     (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download docker.io containerd runc tini \
-      $(apt-cache depends docker.io | awk '$2 == "docker-cli" { print $2; exit }')) >&2
+      $(apt-cache depends docker.io | awk '$2 == "docker-cli" { print $2, "docker-buildx"; exit }')) >&2
   }
   download_and_unpack "$root" "$scratch"
 }

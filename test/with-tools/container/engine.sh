@@ -13,7 +13,9 @@ programs="$(cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)/node_modules/.d
 inside() {
   local place="$1" directory
   export PATH="$place/bin:$programs/sbin:$programs/bin:$PATH:/usr/sbin:/sbin"
-  mkdir "$place/bin" "$place/data"
+  mkdir "$place/bin" "$place/data" "$place/.docker"
+  # This is the client's home, where that of Debian 13 finds buildx.
+  if [ -d "$programs/libexec/docker/cli-plugins" ]; then ln -s "$programs/libexec/docker/cli-plugins" "$place/.docker/"; fi
   # In memory where there is plenty: writing small files, and removing them again, is most of the time otherwise.
   if [ "$(awk '/^MemAvailable:/ { print int($2 / 1048576) }' /proc/meminfo)" -ge 12 ]; then mount -t tmpfs engine "$place/data"; fi
   mkdir -m 0755 "$place"/{config,state,layers}
