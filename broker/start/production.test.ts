@@ -168,6 +168,11 @@ describe('a first configuration for a platform', () => {
     ['an HSM by its name', { platform: { ...kubernetes, hsms: ['hsm.internal:1792'] } }, 'ADDRESS_INVALID'],
     ['a port that nobody would know', { platform: container, workloadsPort: 0 }, 'ADDRESS_INVALID'],
     ['a path that is more than a word', { platform: container, data: '/srv/$(reboot)' }, 'PLACE_UNUSABLE'],
+    [
+      'a PIN file whose name is more than a word',
+      { platform: container, pinFile: '/srv/pins/a;reboot' },
+      'PLACE_UNUSABLE',
+    ],
     ['a container with all of the machine', { platform: container, pinFile: '/pin' }, 'PLACE_UNUSABLE'],
     ['a container with the machine’s /etc', { platform: container, key: '/etc/key.pem' }, 'PLACE_UNUSABLE'],
     [

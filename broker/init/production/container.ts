@@ -20,7 +20,7 @@ export function containerPlatform(directory: string, texts: ProductionTexts, run
     .filter((file) => !file.startsWith(`${directory}/`))
     .map(dirname);
   const mounted = [...new Set([directory, ...elsewhere])];
-  refuseOddPaths([...mounted, data]);
+  refuseOddPaths([...mounted, data, run.pinFile]);
   const shared = mounted.find((path) => dirname(path) === '/');
   if (shared !== undefined)
     throw new InitError(
