@@ -32,8 +32,8 @@ tsc -p tsconfig.pages.json --noEmit false --allowImportingTsExtensions false --r
 cp package-lock.json LICENSE "$out/"
 # For whoever runs it: the unit's Documentation= names them, and `lastmile init --production` copies from them.
 mkdir -p "$out/deploy"
-cp -r deploy/*.md deploy/audit deploy/runbooks deploy/kubernetes deploy/systemd "$out/deploy/"
-cp --parents deploy/container/README.md "$out/"
+cp -r deploy/*.md deploy/audit deploy/runbooks deploy/kubernetes deploy/prometheus deploy/systemd "$out/deploy/"
+cp --parents deploy/container/README.md policy/README.md "$out/"
 # The packaged manifest names the built files.
 node -e '
 const manifest = JSON.parse(require("node:fs").readFileSync("package.json", "utf8"));

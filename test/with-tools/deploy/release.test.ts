@@ -68,6 +68,13 @@ describe('the package', () => {
     );
   });
 
+  test('has the alert rules, and every runbook that they name', () => {
+    const rules = tar('-xO', '--wildcards', '*/deploy/prometheus/alerts.yaml');
+    const runbooks = [...rules.matchAll(/runbook: ([^#\s]+)/g)].map(([, path]) => path);
+    expect(runbooks).not.toEqual([]);
+    expect(tar('-t').split(/^lastmile-[^/]+\/|\n/m)).toEqual(expect.arrayContaining(runbooks));
+  });
+
   test('is not made of a clone with changes, nor over another', async () => {
     for (const file of ['broker/more.ts', 'deploy/systemd/ignored.log']) {
       writeFileSync(join(clone, file), '');
