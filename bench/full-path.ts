@@ -38,11 +38,14 @@ export class FullPath {
     this.#module = module;
   }
 
-  /** @param program as of `startBenchInstance` */
-  static async open(program?: string): Promise<FullPath> {
+  /** @param program as of `startBenchInstance` @param prepare edits the instance's files before it starts */
+  static async open(program?: string, prepare?: (directory: string) => Promise<unknown>): Promise<FullPath> {
     using unopened = new DisposableStack();
     const module = unopened.use(new ModuleTime());
-    const instance = await startBenchInstance(program, (directory) => module.install(directory));
+    const instance = await startBenchInstance(program, async (directory) => {
+      await module.install(directory);
+      await prepare?.(directory);
+    });
     unopened.move();
     const load = new BenchChild<LoadRequest>(new URL('load-generator.ts', import.meta.url));
     const signingKeys = FULL_PATH_KEYS.filter(({ algorithm }) => algorithm !== 'A256GCM').map(

@@ -27,6 +27,7 @@ import { identitiesRows } from './identity/identities.ts';
 import { moduleSwapRows } from './module-swap.ts';
 import { policyReloadRows } from './policy-reload.ts';
 import { PROFILED_ROLES, profiles } from './probe/profile.ts';
+import { slowestSteps } from './probe/slowest.ts';
 import { proofRows } from './proof.ts';
 import { publishedKeysRows } from './published-keys.ts';
 import { RawPkcs11 } from './raw-pkcs11.ts';
@@ -43,7 +44,7 @@ import { upgradeRows } from './upgrade.ts';
 import { WorkerPath } from './worker-path.ts';
 
 /** `npm run bench`: what is measured, and how, is described in README.md. */
-const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE] [--profile ROLE]
+const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE] [--profile ROLE] [--slowest]
 
   --json FILE   save the numbers as an array of {measure, value, unit}
   --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
@@ -54,6 +55,7 @@ const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds
   --entries N   of the largest audit log: 100,000 by default, 10 million with --long
   --program FILE  the lastmile to measure, such as dist/broker/main.js; by default this tree's
   --profile ROLE  instead of the numbers, the twenty heaviest functions of ${PROFILED_ROLES.join(', ')} in each scenario of the full path
+  --slowest     instead of the numbers, the time of each step in the slowest hundredth of each scenario of the full path
 `;
 
 const MILLION = 1_000_000;
@@ -76,6 +78,7 @@ const { values: flags } = parseArgs({
     entries: { type: 'string' },
     program: { type: 'string' },
     profile: { type: 'string' },
+    slowest: { type: 'boolean', default: false },
     help: { type: 'boolean', short: 'h', default: false },
   },
 });
@@ -158,16 +161,7 @@ async function main(): Promise<void> {
   const fsync = fsyncMs(place);
   say(`${machineLine()}; fsync ${fsync.toFixed(2)} ms`);
 
-  if (flags.profile !== undefined) {
-    if (!PROFILED_ROLES.includes(flags.profile))
-      throw new Error(`--profile wants one of ${PROFILED_ROLES.join(', ')}`);
-    const whole = scenarios.filter((scenario) => scenario.part === 'full');
-    for await (const text of profiles(flags.profile, whole, seconds * rounds, program)) {
-      interrupted.signal.throwIfAborted();
-      say(text);
-    }
-    return;
-  }
+  if (flags.profile !== undefined || flags.slowest) return await lookInside(scenarios, seconds * rounds);
 
   await using resources = new AsyncDisposableStack();
   const parts = await openParts(scenarios, others, resources);
@@ -214,6 +208,24 @@ async function main(): Promise<void> {
       `\nrequests failed:\n${failures}\nthe broker's last words:\n${parts.full?.lastWords(LAST_WORDS) ?? ''}`,
     );
     process.exitCode = 1;
+  }
+}
+
+/** `--profile` and `--slowest`, which slow down what they look at. */
+async function lookInside(scenarios: readonly Scenario[], seconds: number): Promise<void> {
+  const { profile, slowest } = flags;
+  if (profile !== undefined && !PROFILED_ROLES.includes(profile))
+    throw new Error(`--profile wants one of ${PROFILED_ROLES.join(', ')}`);
+  const whole = scenarios.filter((scenario) => scenario.part === 'full');
+  if (whole.length === 0) throw new Error('--only names no scenario of the full path, such as es256_unary64');
+  for (const tables of [
+    profile === undefined ? [] : profiles(profile, whole, seconds, program),
+    slowest ? slowestSteps(whole, seconds, program) : [],
+  ]) {
+    for await (const text of tables) {
+      interrupted.signal.throwIfAborted();
+      say(text);
+    }
   }
 }
 

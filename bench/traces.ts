@@ -1,17 +1,13 @@
 /** What tracing costs: the processor time of a signature in all of Lastmile's processes, with and without. */
 
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { setTimeout as pause } from 'node:timers/promises';
 import * as openTelemetry from '@opentelemetry/api';
 import { NodeSDK } from '@opentelemetry/sdk-node';
 import type { LastmileClient } from '../broker/client/client.ts';
 import { startInstance } from '../test/fakes/instance.ts';
 import { operator, workload } from '../test/fakes/instance-clients.ts';
 import { editYaml, reload } from '../test/fakes/instance-config.ts';
-import { spansIn } from '../test/integration/traces/collector.ts';
 import { brokerProcesses, cpuMs } from './linux-processes.ts';
+import { KeptSpans } from './probe/kept-spans.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
 
@@ -24,8 +20,6 @@ const CALLS = 4000;
 /** After a reload: for the processes that it has started, and for code that was compiled for the other state. */
 const WARM_UP_CALLS = 1500;
 const IN_FLIGHT = 64;
-/** Spans leave within a second and a half; what is done for them until then is counted. */
-const LAST_SPANS_MS = 1600;
 const REQUEST = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a message') };
 
 async function sign(signer: Pick<LastmileClient, 'sign'>, calls: number): Promise<void> {
@@ -57,14 +51,8 @@ export async function traceRows(
   program?: string,
 ): Promise<readonly Row[]> {
   await using stack = new AsyncDisposableStack();
-  const bodies: Buffer[][] = [];
-  const collector = createServer((request, response) => {
-    const chunks: Buffer[] = [];
-    if (request.url === '/v1/traces') bodies.push(chunks);
-    request.on('data', (chunk: Buffer) => chunks.push(chunk)).on('end', () => response.end());
-  });
-  await once(stack.use(collector).listen(0, '127.0.0.1'), 'listening');
-  const otlp = { url: `http://127.0.0.1:${(collector.address() as AddressInfo).port}` };
+  const kept = stack.use(new KeptSpans());
+  const otlp = await kept.listen();
   const telemetry = { none: {}, off: { otlp }, on: { otlp, traces: { ratio: 1 } } };
   const instance = await startInstance({ program });
   stack.defer(async () => void (await instance.stop()));
@@ -78,17 +66,15 @@ export async function traceRows(
     await editYaml(instance, (yaml) => yaml.set('telemetry', telemetry[state]));
     await reload(admin);
     await sign(client, WARM_UP_CALLS);
-    await pause(LAST_SPANS_MS);
-    bodies.length = 0;
+    await kept.take();
     const processes = brokerProcesses(instance.pid);
     const used = (): number => processes.reduce((sum, { pid }) => sum + 1000 * cpuMs(pid), 0);
     const before = used();
     await sign(client, CALLS);
-    await pause(LAST_SPANS_MS);
+    // What is done for the last spans is counted.
+    const spans = await kept.take();
     const us = (used() - before) / CALLS;
-    const traced = bodies
-      .flatMap((chunks) => spansIn(Buffer.concat(chunks)))
-      .filter(({ name }) => name === 'C_Sign');
+    const traced = spans().filter(({ name }) => name === 'C_Sign');
     if (traced.length !== (state === 'on' ? CALLS : 0))
       throw new Error(`${traced.length} of ${CALLS} signatures were traced with tracing ${state}`);
     return us;

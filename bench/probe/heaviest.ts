@@ -16,7 +16,8 @@ export function heaviestFunctions(profiles: readonly Profiler.Profile[]): readon
     const frames = new Map(nodes.map(({ id, callFrame }) => [id, callFrame]));
     for (const [index, id] of samples.entries()) {
       const { functionName, url, lineNumber } = frames.get(id)!;
-      if (functionName === '(idle)') continue;
+      // The first sample has all the time that it took to begin the profile.
+      if (functionName === '(idle)' || url === 'node:inspector') continue;
       const place = url === '' ? '' : ` ${url.split('/').slice(-2).join('/')}:${lineNumber + 1}`;
       const name = `${functionName || '(anonymous)'}${place}`;
       sums.set(name, (sums.get(name) ?? 0) + timeDeltas[index]!);
