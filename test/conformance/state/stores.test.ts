@@ -54,6 +54,7 @@ const OWN: Readonly<Record<string, string>> = {
   token_known: 'what a module shows under a label is a matter of the machine that it runs on',
   signed_tree: 'each broker has a log of its own',
   log_progress: 'each broker has a log of its own',
+  restore: 'which log a restore has begun in place of which is a matter of the broker that writes it',
 };
 
 const behindPorts: string[] = [];
