@@ -237,6 +237,8 @@ export async function processOf(client: ControlClient, role: string) {
 export async function killTokenWorker(client: ControlClient, token: string): Promise<void> {
   const role = `token worker ${token}`;
   const before = await processOf(client, role);
+  // 0 would be this whole process group.
+  if (before.pid === 0) throw new Error(`${role} does not run`);
   process.kill(before.pid, 'SIGKILL');
   await untilStatus(client, ({ processes }) =>
     processes.some(
