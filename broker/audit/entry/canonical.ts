@@ -1,6 +1,6 @@
 /**
- * Canonical JSON (RFC 8785). The slow and obvious way: entries are written in this form by entry-format.ts
- * directly, and tests hold that against this.
+ * Canonical JSON (RFC 8785). Entries are written in this form by entry-format.ts, their free-form fields by this,
+ * and tests hold the one against the other.
  *
  * @throws TypeError for what JSON or RFC 8785 cannot express: undefined in a list, a non-finite number, a lone surrogate
  */
@@ -18,9 +18,13 @@ export function canonicalize(value: unknown): string {
       if (value === null) return 'null';
       if (Array.isArray(value)) return `[${value.map(canonicalize).join(',')}]`;
       // The default order of sort() is that of UTF-16 code units, as section 3.2.3 asks.
-      const members = Object.entries(value).filter(([, member]) => member !== undefined);
-      members.sort(([a], [b]) => (a < b ? -1 : 1));
-      return `{${members.map(([name, member]) => `${canonicalize(name)}:${canonicalize(member)}`).join(',')}}`;
+      let members = '';
+      for (const name of Object.keys(value).sort()) {
+        const member = (value as Readonly<Record<string, unknown>>)[name];
+        if (member !== undefined)
+          members += `${members === '' ? '' : ','}${canonicalize(name)}:${canonicalize(member)}`;
+      }
+      return `{${members}}`;
     }
     default:
       throw new TypeError(`a ${typeof value} has no canonical form`);
