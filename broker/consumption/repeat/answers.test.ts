@@ -119,6 +119,8 @@ describe('answers', () => {
     frame.fill(9);
     const again = await answers.once(callerOf(), callFor(), asked, run);
     expect([...again.signature]).toEqual([1, 1, 1, 1, 1, 1, 1, 1]);
+    // Nor of Buffer's pool: eight bytes would keep 64 KiB, which no limit counts.
+    expect(again.signature.buffer.byteLength).toBe(8);
     expect(handedOut).toHaveLength(1);
   });
 

@@ -4,6 +4,7 @@ import { Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { sameBytes } from '../../verify/same-bytes.ts';
 import type { Call } from './call.ts';
+import { Line, type Place } from './line.ts';
 import {
   anotherRequest,
   MAX_REQUEST_ID_BYTES,
@@ -54,17 +55,35 @@ interface AnswersOptions {
   readonly limits?: Partial<AnswerLimits> | undefined;
 }
 
+/** The requests of one SPIFFE ID. */
+class Workload {
+  /** By `RequestUse.id`. */
+  readonly slots = new Map<string, Slot>();
+  readonly line = new Line<Slot>();
+  bytes = 0;
+}
+
 /** One request that carries an id. */
-interface Slot {
+class Slot {
   readonly use: RequestUse;
-  readonly name: string;
-  readonly workload: Map<string, Slot>;
+  readonly workload: Workload;
+  readonly amongOwn: Place<Slot>;
+  readonly amongAll: Place<Slot>;
   /** `performance.now()`. */
-  expiresAt: number;
+  readonly expiresAt: number;
   /** Settles when the try that is under way is over. */
   running: Promise<void> | undefined;
   answer: object | undefined;
-  bytes: number;
+  bytes = 0;
+
+  constructor(use: RequestUse, workload: Workload, all: Line<Slot>, expiresAt: number) {
+    this.use = use;
+    this.workload = workload;
+    this.amongOwn = workload.line.join(this);
+    this.amongAll = all.join(this);
+    this.expiresAt = expiresAt;
+    workload.slots.set(use.id, this);
+  }
 }
 
 /**
@@ -76,10 +95,8 @@ interface Slot {
 export class Answers {
   readonly #options: AnswersOptions;
   readonly #limits: AnswerLimits;
-  readonly #workloads = new Map<string, Map<string, Slot>>();
-  /** All slots, the oldest first. */
-  readonly #all = new Set<Slot>();
-  readonly #bytesOf = new WeakMap<Map<string, Slot>, number>();
+  readonly #workloads = new Map<string, Workload>();
+  #all = new Line<Slot>();
   readonly #counted = new WeakSet<Caller['identity']>();
   #bytes = 0;
   #sweep: NodeJS.Timeout | undefined;
@@ -112,13 +129,13 @@ export class Answers {
       throw await this.#options.refuse(caller, call, asked.method, new Failure('REQUEST_INVALID', text));
     }
     const subject = caller.identity.spiffeId.id;
-    const name = Buffer.from(id).toString('latin1');
+    const name = Buffer.from(id).toString('base64url');
     const digest = asked.digest();
     for (;;) {
-      const slot = this.#workloads.get(subject)?.get(name);
+      const slot = this.#workloads.get(subject)?.slots.get(name);
       if (slot === undefined)
         return this.#run(
-          this.#open(name, { subject, id: Uint8Array.from(id), digest }, call, caller),
+          this.#open({ subject, id: Uint8Array.from(id), digest: copyOf(digest) }, call, caller),
           call,
           run,
         );
@@ -139,7 +156,7 @@ export class Answers {
     clearInterval(this.#sweep);
     this.#sweep = undefined;
     // Not one by one: during an upgrade, requests wait for this.
-    this.#all.clear();
+    this.#all = new Line();
     this.#workloads.clear();
   }
 
@@ -162,23 +179,14 @@ export class Answers {
     }
   }
 
-  #open(name: string, of: RequestUse['name'], call: Call, { identity }: Caller): Slot {
+  #open(of: RequestUse['name'], call: Call, { identity }: Caller): Slot {
     let workload = this.#workloads.get(of.subject);
     if (workload === undefined) {
-      workload = new Map();
+      workload = new Workload();
       this.#workloads.set(of.subject, workload);
     }
-    const slot: Slot = {
-      use: new RequestUse(of, this.#options.now(), this.#options.requests),
-      name,
-      workload,
-      expiresAt: Math.max(performance.now() + KEPT_MS, call.deadline),
-      running: undefined,
-      answer: undefined,
-      bytes: 0,
-    };
-    workload.set(name, slot);
-    this.#all.add(slot);
+    const use = new RequestUse(of, this.#options.now(), this.#options.requests);
+    const slot = new Slot(use, workload, this.#all, Math.max(performance.now() + KEPT_MS, call.deadline));
     this.#count(slot, SLOT_BYTES);
     if (identity.credential.type === 'issued' && !this.#counted.has(identity)) {
       this.#counted.add(identity);
@@ -189,12 +197,12 @@ export class Answers {
     return slot;
   }
 
-  /** The answer as it is, with bytes of its own: those of a frame would keep the whole frame. */
+  /** The answer as it is, with bytes of its own: those of a frame, or of Buffer's pool, would keep all of that. */
   #keep(slot: Slot, answer: object): void {
     const own: Record<string, unknown> = {};
     let { bytes } = slot.use.released!;
     for (const [field, value] of Object.entries(answer)) {
-      own[field] = value instanceof Uint8Array ? Buffer.from(value) : value;
+      own[field] = value instanceof Uint8Array ? copyOf(value) : value;
       if (value instanceof Uint8Array || typeof value === 'string') bytes += value.length;
     }
     slot.answer = own;
@@ -205,14 +213,14 @@ export class Answers {
   #count(slot: Slot, bytes: number): void {
     slot.bytes += bytes;
     this.#bytes += bytes;
-    this.#bytesOf.set(slot.workload, (this.#bytesOf.get(slot.workload) ?? 0) + bytes);
+    slot.workload.bytes += bytes;
   }
 
   /** The oldest go, but none whose run is under way: how many those are is bounded where requests come in. */
-  #makeRoom(workload: Map<string, Slot>): void {
+  #makeRoom(workload: Workload): void {
     const { perWorkload, bytesPerWorkload, total, bytes } = this.#limits;
-    for (const slot of workload.values()) {
-      if (workload.size <= perWorkload && (this.#bytesOf.get(workload) ?? 0) <= bytesPerWorkload) break;
+    for (const slot of workload.line) {
+      if (workload.line.size <= perWorkload && workload.bytes <= bytesPerWorkload) break;
       if (slot.running === undefined) this.#drop(slot);
     }
     for (const slot of this.#all) {
@@ -230,12 +238,22 @@ export class Answers {
   }
 
   #drop(slot: Slot): void {
-    if (!this.#all.delete(slot)) return;
-    const { workload, name, use, bytes } = slot;
-    workload.delete(name);
+    const { workload, use, bytes } = slot;
+    // Dropped already, or `close` has forgotten it.
+    if (this.#workloads.get(use.name.subject)?.slots.get(use.id) !== slot) return;
+    workload.slots.delete(use.id);
+    workload.line.leave(slot.amongOwn);
+    this.#all.leave(slot.amongAll);
     this.#count(slot, -bytes);
-    if (workload.size === 0) this.#workloads.delete(use.name.subject);
+    if (workload.slots.size === 0) this.#workloads.delete(use.name.subject);
   }
+}
+
+/** Not of Buffer's pool. Up to 64 bytes stand in V8's heap, and cost no allocation of the system's. */
+function copyOf(bytes: Uint8Array): Buffer {
+  const copy = Buffer.alloc(bytes.length);
+  copy.set(bytes);
+  return copy;
 }
 
 /** Waits for a try of another call, as long as this one is waited for. @throws Failure */
