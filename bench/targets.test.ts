@@ -36,6 +36,8 @@ const APART = [
   'grant_rps_vs_no_quorum',
   'proof_cost_per_verify',
   'proof_forged_accepted',
+  'trace_cost',
+  'trace_cost_off',
   'approve_to_release_ms_p50',
   'jwks_rps_vs_bare',
   'upgrade_gap_ms',
