@@ -1,0 +1,36 @@
+import { appendFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { Guide } from '../../fakes/guide.ts';
+import { MAIN, startInstance } from '../../fakes/instance.ts';
+import { Collector } from './collector.ts';
+
+it('deploy/tracing.md turns traces on in a broker that serves, and begins one', async () => {
+  const collector = new Collector();
+  await collector.listen();
+  onTestFinished(() => collector.close());
+  const { directory, stop } = await startInstance();
+  onTestFinished(async () => void (await stop()));
+  const guide = new Guide('deploy/tracing.md', {
+    cwd: directory,
+    program: MAIN,
+    env: { LASTMILE_INSTANCE: directory, OTEL_EXPORTER_OTLP_ENDPOINT: collector.url },
+    fill: { 'http://127.0.0.1:4318': collector.url },
+  });
+  await writeFile(join(directory, 'README.md'), 'anything');
+  await appendFile(join(directory, 'lastmile.yaml'), `${guide.take('Turn it on')}\n`);
+
+  const id = /^trace (\w{32})$/m.exec(await guide.next('Turn it on'))?.[1];
+
+  const services = () =>
+    new Set(
+      collector.spans.filter(({ traceId }) => traceId === id).map(({ resource }) => resource['service.name']),
+    );
+  await vi.waitFor(
+    () =>
+      expect(services()).toEqual(
+        new Set(['lastmile-cli', 'lastmile-gateway', 'lastmile', 'lastmile-token-worker']),
+      ),
+    { timeout: 30_000 },
+  );
+});
