@@ -32,7 +32,9 @@ export default defineConfig({
           ...shared,
           name: 'integration',
           include: ['test/{integration,fault}/**/*.test.ts'],
-          fileParallelism: false,
+          // One file alone leaves a processor idle for half of its time. Each has its own directories and ports.
+          maxWorkers: 2,
+          sequence: { groupOrder: 1 },
         },
       },
       {
