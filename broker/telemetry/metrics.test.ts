@@ -9,7 +9,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type MetricSources, metricTable } from './metric-table.ts';
 import { Metrics } from './metrics.ts';
 import { startMetricsFile } from './metrics-file.ts';
@@ -149,6 +149,13 @@ describe('the metrics', () => {
     expect(rows).toHaveLength(metricTable(sources).length + 1);
     const page = readFileSync(new URL('../../deploy/observability.md', import.meta.url), 'utf8');
     expect(page.match(/^\| `lastmile_.*/gm)?.sort()).toEqual(rows.sort());
+  });
+
+  it('are not turned off by the environment, which stays as it is', async () => {
+    vi.stubEnv('OTEL_SDK_DISABLED', 'true');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect(await new Metrics(sources).text()).toContain('lastmile_serving 1');
+    expect(process.env['OTEL_SDK_DISABLED']).toBe('true');
   });
 
   it('are whole for each of several who collect at once', async () => {

@@ -1,12 +1,12 @@
 /**
  * The metrics of the broker, collected by OpenTelemetry's SDK for whoever takes them out: the file, the metrics gateway, the courier.
  *
- * The SDK is loaded by the first collection, so that a broker that nobody watches pays nothing. Nothing is registered globally and no
+ * The SDK is loaded by the first collection, so that a broker that nobody watches pays nothing. Nothing stays registered globally and no
  * exporter is started: the broker opens neither a listener nor an outbound connection.
  */
 
-import type { Histogram } from '@opentelemetry/api';
-import type { ResourceMetrics } from '@opentelemetry/sdk-metrics';
+import type { Histogram, Meter } from '@opentelemetry/api';
+import type { MetricReader, ResourceMetrics } from '@opentelemetry/sdk-metrics';
 import { type MetricSources, metricTable } from './metric-table.ts';
 
 const LATENCY_SECONDS = [0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
@@ -57,7 +57,8 @@ export class Metrics {
 }
 
 async function startSdk(sources: MetricSources): Promise<Sdk> {
-  const [sdk, { PrometheusSerializer }, { resourceFromAttributes }] = await loadMetricsSdk();
+  const modules = await loadMetricsSdk();
+  const { sdk, PrometheusSerializer } = modules;
   class Reader extends sdk.MetricReader {
     protected override onForceFlush = (): Promise<void> => Promise.resolve();
     protected override onShutdown = (): Promise<void> => Promise.resolve();
@@ -69,10 +70,7 @@ async function startSdk(sources: MetricSources): Promise<Sdk> {
         ? sdk.AggregationTemporality.DELTA
         : sdk.AggregationTemporality.CUMULATIVE,
   });
-  const meter = new sdk.MeterProvider({
-    resource: resourceFromAttributes({ 'service.name': 'lastmile' }),
-    readers: [reader],
-  }).getMeter('lastmile');
+  const meter = meterOf(modules, reader);
   for (const { name, kind, description, read } of metricTable(sources)) {
     const instrument =
       kind === 'counter'
@@ -98,11 +96,40 @@ async function startSdk(sources: MetricSources): Promise<Sdk> {
   };
 }
 
-/** For who wants the first collection to be quick. */
-export function loadMetricsSdk() {
-  return Promise.all([
+/** Every exporter is named, as none, and the SDK sees no `OTEL_*`: those would make it call out, or turn the metrics off. */
+function meterOf(
+  { NodeSDK, api, resourceFromAttributes }: Awaited<ReturnType<typeof loadMetricsSdk>>,
+  reader: MetricReader,
+): Meter {
+  const { env } = process;
+  // Nothing else runs until it is put back.
+  process.env = {};
+  try {
+    new NodeSDK({
+      resource: resourceFromAttributes({ 'service.name': 'lastmile' }),
+      autoDetectResources: false,
+      metricReaders: [reader],
+      spanProcessors: [],
+      logRecordProcessors: [],
+      textMapPropagator: null,
+    }).start();
+    return api.metrics.getMeter('lastmile');
+  } finally {
+    process.env = env;
+    // The meter stays good, and the next SDK of this process finds the place free.
+    api.metrics.disable();
+    api.context.disable();
+  }
+}
+
+/** Takes some hundred milliseconds the first time. For who wants the first collection to be quick. */
+export async function loadMetricsSdk() {
+  const [{ NodeSDK }, sdk, { PrometheusSerializer }, { resourceFromAttributes }, api] = await Promise.all([
+    import('@opentelemetry/sdk-node'),
     import('@opentelemetry/sdk-metrics'),
     import('@opentelemetry/exporter-prometheus'),
     import('@opentelemetry/resources'),
+    import('@opentelemetry/api'),
   ]);
+  return { NodeSDK, sdk, PrometheusSerializer, resourceFromAttributes, api };
 }
