@@ -68,6 +68,7 @@ export const GATEWAY_CODE: RoleCode = {
 
 export const PUBLICATION_CODE: RoleCode = {
   own: [
+    'broker/gateway/child/begin-listening',
     'broker/gateway/child/https-listener',
     'broker/gateway/child/publication/',
     'broker/gateway/child/strangers',
@@ -82,6 +83,7 @@ export const PUBLICATION_CODE: RoleCode = {
 
 export const METRICS_CODE: RoleCode = {
   own: [
+    'broker/gateway/child/begin-listening',
     'broker/gateway/child/https-listener',
     'broker/gateway/child/metrics/',
     'broker/gateway/child/strangers',

@@ -3,13 +3,9 @@
  * anything to the broker, not even a count.
  */
 
-import {
-  connectToParent,
-  dropPermissions,
-  dropPrivileges,
-  readChildArguments,
-} from '../../../../hsm-adapters/processes/child-side.ts';
+import { connectToParent, readChildArguments } from '../../../../hsm-adapters/processes/child-side.ts';
 import { EdgeFrame, type Inherited, type MetricsConfiguration } from '../../protocol.ts';
+import { beginListening } from '../begin-listening.ts';
 import { HttpListener } from '../https-listener.ts';
 import { LastReport } from './last-report.ts';
 
@@ -57,25 +53,6 @@ const channel = connectToParent({
 });
 
 async function start(configuration: MetricsConfiguration & Inherited): Promise<void> {
-  const { host: address, port, notServing, descriptors, isWaiting } = configuration;
-  const sayReady = (): void =>
-    channel.send(EdgeFrame.Listening, 0, Buffer.from(JSON.stringify({ address, port })));
-  report.takeHealth(notServing);
-  if (isWaiting) {
-    sayReady();
-    await mayAccept.promise;
-  }
-  try {
-    await listener.listen(descriptors[0]!);
-  } catch (error) {
-    const { code = 'UNKNOWN', message } = error as NodeJS.ErrnoException;
-    channel.send(EdgeFrame.ListenFailed, 0, Buffer.from(JSON.stringify({ code, message })));
-    channel.end();
-    return;
-  }
-  // In the same turn of the event loop as `listen`: nothing of a stranger has been read yet.
-  dropPrivileges(user);
-  dropPermissions(['net', 'fs.read']);
-  listener.open();
-  if (!isWaiting) sayReady();
+  report.takeHealth(configuration.notServing);
+  await beginListening(listener, configuration, { channel, user, mayAccept: mayAccept.promise });
 }

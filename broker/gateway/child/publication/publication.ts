@@ -5,12 +5,7 @@
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import {
-  connectToParent,
-  dropPermissions,
-  dropPrivileges,
-  readChildArguments,
-} from '../../../../hsm-adapters/processes/child-side.ts';
+import { connectToParent, readChildArguments } from '../../../../hsm-adapters/processes/child-side.ts';
 import type { CertificateUpdate } from '../../../proto/certificate-update.ts';
 import {
   type Answer,
@@ -23,6 +18,7 @@ import {
   type Refusal,
   type TlsMaterial,
 } from '../../protocol.ts';
+import { beginListening } from '../begin-listening.ts';
 import { HttpsListener } from '../https-listener.ts';
 import { PublicTiles } from './public-tiles.ts';
 import { refuseUnfit, StaticDocuments } from './static-documents.ts';
@@ -91,33 +87,15 @@ async function drain(lingerMs: number): Promise<void> {
 }
 
 async function start(configuration: PublicationConfiguration & Inherited): Promise<void> {
-  const { tls, maxConnections, host, port, descriptors, isWaiting } = configuration;
+  const { tls, maxConnections } = configuration;
   const opened = new HttpsListener(configuration, tls, {
     maxConnections,
     refused: (reason) => count(refused, reason),
     request: (request, response) => void answer(request, response, opened.authority),
   });
   listener = opened;
-  const sayReady = (): void =>
-    channel.send(EdgeFrame.Listening, 0, Buffer.from(JSON.stringify({ address: host, port })));
-  if (isWaiting) {
-    sayReady();
-    await mayAccept.promise;
-  }
-  try {
-    await opened.listen(descriptors[0]!);
-  } catch (error) {
-    const { code = 'UNKNOWN', message } = error as NodeJS.ErrnoException;
-    channel.send(EdgeFrame.ListenFailed, 0, Buffer.from(JSON.stringify({ code, message })));
-    channel.end();
-    return;
-  }
-  // In the same turn of the event loop as `listen`: nothing of a stranger has been read yet.
-  dropPrivileges(user);
-  dropPermissions(['net', 'fs.read']);
-  opened.open();
-  setInterval(tellCounts, SWEEP_MS).unref();
-  if (!isWaiting) sayReady();
+  if (await beginListening(opened, configuration, { channel, user, mayAccept: mayAccept.promise }))
+    setInterval(tellCounts, SWEEP_MS).unref();
 }
 
 async function answer(request: IncomingMessage, response: ServerResponse, authority: string): Promise<void> {
