@@ -66,10 +66,12 @@ async function run(
   const open = (options: IdentityOptions) => connect({ ...at(instance.workloadsPort), ...options });
   const writeBundle = async () => putFile(instance, 'bundle.pem', await agent.bundle());
   await writeBundle();
-  await using admin = await connectControl({
-    ...at(instance.controlPort),
-    svid: { workloadApi: address, spiffeId: IDENTITIES['operator'] },
-  });
+  const asOperator = () =>
+    connectControl({
+      ...at(instance.controlPort),
+      svid: { workloadApi: address, spiffeId: IDENTITIES['operator'] },
+    });
+  await using admin = await asOperator();
   const { kinds, x509Svid, jwtSvid, afterRotation } = await kindsOf(
     agent,
     address,
@@ -130,8 +132,10 @@ async function run(
     };
     const untilAuthorities = async (count: number): Promise<void> => {
       await writeBundle();
+      // Not `admin`: an idle client keeps its connection under the former authority, which the broker ends in mid-call.
+      await using watching = await asOperator();
       await untilStatus(
-        admin,
+        watching,
         ({ trustDomains: [own] }) => own?.x509Authorities === count && own.jwtAuthorities === count,
         PATIENCE_MS,
       );
