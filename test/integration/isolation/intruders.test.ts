@@ -47,6 +47,8 @@ afterAll(() => {
 /** The drops of the real program, out of its source: a program that stops dropping lets the intruder through. */
 function dropsOf(path: string): string[] {
   const source = readFileSync(join(treeRoot(), path), 'utf8');
+  if (/\bawait beginListening\(.*\buser\b/.test(source))
+    return dropsOf('broker/gateway/child/begin-listening.ts');
   const calls = [...source.matchAll(/^ *dropPermissions\((\[[^\]]*\])\);$/gm)];
   expect(calls, path).toHaveLength(1);
   expect(source, path).toMatch(/^ *dropPrivileges\((child\.|readChildArguments\(\)\.)?user\);$/m);
