@@ -55,6 +55,7 @@ export class Arrivals {
       session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
         if (isBeyond(headers['grpc-timeout'], this.maxDeadlineMs)) delete headers['grpc-timeout'];
         keepNoNeighbours(stream);
+        stream.on('close', forgetCall);
         this.#current = {
           stream,
           headerBytes: sizeOf(headers),
@@ -125,6 +126,14 @@ function keepNoNeighbours(stream: ServerHttp2Stream): void {
     own.set(piece);
     return push(own, encoding);
   };
+}
+
+/**
+ * Node keeps a session's streams in a Map, whose old tables carry closed ones into the old generation (see `UnderWay`). By
+ * these listeners of grpc-js, the call would go with its stream: metadata, buffers and all that is kept for it here.
+ */
+function forgetCall(this: ServerHttp2Stream): void {
+  this.removeAllListeners('data').removeAllListeners('end');
 }
 
 const UNIT_MS: Readonly<Record<string, number>> = {

@@ -7,6 +7,7 @@ import {
   status,
 } from '@grpc/grpc-js';
 import { type FrameChannel, TIMED } from '../../../hsm-adapters/processes/frame-channel.ts';
+import { UnderWay } from '../../../hsm-adapters/processes/under-way.ts';
 import type { Method } from '../../proto/methods.ts';
 import { FairQueue } from '../../tokens/fair-queue.ts';
 import {
@@ -81,15 +82,14 @@ export class Calls implements Desk {
   readonly #listener: Pick<Listener, 'find'>;
   readonly #arrivals: Pick<Arrivals, 'take' | 'leave'>;
   readonly #shed: ShedCalls;
-  readonly #waiting = new Map<number, Waiting>();
-  readonly #open = new Set<OpenCall>();
+  readonly #waiting = new UnderWay<Waiting>();
+  readonly #open = new UnderWay<OpenCall>();
   readonly #header = Buffer.alloc(REQUEST_HEADER_BYTES);
   readonly #backlog = new FairQueue<Unsent>(() => 1);
   readonly #timing: Timing;
   #timer: NodeJS.Timeout | undefined;
   /** Of those that wait. */
   #watches = 0;
-  #lastId = 0;
   #draining = false;
 
   constructor(
@@ -126,14 +126,10 @@ export class Calls implements Desk {
     if (payload.length > MAX_PAYLOAD_BYTES) return TOO_LARGE;
     const now = performance.now();
     if (deadline <= now) return DEADLINE;
-    do {
-      this.#lastId = (this.#lastId + 1) >>> 0;
-    } while (this.#waiting.has(this.#lastId));
-    const id = this.#lastId;
     const since = context.method.streaming ? now : (context.arrival.at ?? now);
     const arrivedAt = this.configuration.isTracing === true ? since : undefined;
     const waiting: Waiting = { call, context, deadline, arrivedAt, payload };
-    this.#waiting.set(id, waiting);
+    const id = this.#waiting.add(waiting);
     if (context.method.isWatch) this.#watches += 1;
     if (this.#backlog.size === 0 && this.#channel.pendingBytes < PIPE_BYTES) this.#send({ id, waiting });
     else {
@@ -180,10 +176,8 @@ export class Calls implements Desk {
 
   /** Who waits for this answer, and does not any more. */
   #take(id: number): Waiting | undefined {
-    const waiting = this.#waiting.get(id);
-    if (waiting === undefined) return undefined;
-    this.#waiting.delete(id);
-    if (waiting.context.method.isWatch) this.#watches -= 1;
+    const waiting = this.#waiting.take(id);
+    if (waiting?.context.method.isWatch) this.#watches -= 1;
     return waiting;
   }
 
@@ -227,22 +221,22 @@ export class Calls implements Desk {
       call.failed(id, DEADLINE);
     }
     this.#backlog.sweep(({ waiting }) => waiting.payload === undefined);
-    for (const call of this.#open) call.sweep(now);
+    for (const [, call] of this.#open) call.sweep(now);
     this.#timing.flush();
   }
 
   /** Streams read no more, get what they wait for, and end. */
   drain(): void {
     this.#draining = true;
-    for (const call of this.#open) call.drain();
+    for (const [, call] of this.#open) call.drain();
   }
 
-  opened(call: OpenCall): void {
-    this.#open.add(call);
+  opened(call: OpenCall): number {
+    return this.#open.add(call);
   }
 
-  ended(call: OpenCall, { arrival }: CallContext): void {
-    this.#open.delete(call);
+  ended(place: number, { arrival }: CallContext): void {
+    this.#open.take(place);
     this.#arrivals.leave(arrival.stream);
   }
 

@@ -45,8 +45,8 @@ export interface Desk {
   submit(call: OpenCall, context: CallContext, payload: Buffer, deadline: number): number | CallFailure;
   /** Nobody wants the answer any more. */
   cancel(id: number): void;
-  opened(call: OpenCall): void;
-  ended(call: OpenCall, context: CallContext): void;
+  opened(call: OpenCall): number;
+  ended(place: number, context: CallContext): void;
 }
 
 export interface OpenCall {
@@ -129,6 +129,7 @@ export class UnaryCall implements OpenCall {
   readonly #holding: Holding;
   /** From the headers on. */
   readonly #deadline: number;
+  #place = -1;
   #isAnnounced = false;
   /** Refused or ended: grpc-js goes on telling what arrives after that. */
   #isOver = false;
@@ -151,7 +152,7 @@ export class UnaryCall implements OpenCall {
   }
 
   onReceiveMetadata(): void {
-    this.#desk.opened(this);
+    this.#place = this.#desk.opened(this);
     const { connection, arrival, method } = this.#context;
     const { workload } = connection;
     const isOneTooMany = !(method.isWatch ? workload.beginWatch() : workload.begin());
@@ -206,7 +207,7 @@ export class UnaryCall implements OpenCall {
     const { workload } = this.#context.connection;
     if (this.#context.method.isWatch) workload.endWatch();
     else workload.end();
-    this.#desk.ended(this, this.#context);
+    this.#desk.ended(this.#place, this.#context);
   }
 
   answered(_id: number, payload: Buffer): void {
@@ -248,6 +249,7 @@ export class StreamCall implements OpenCall {
   /** Answers that the client has not taken: HTTP/2 flow control holds them here. */
   #untaken = 0;
   #takenAt = 0;
+  #place = -1;
   #isReading = false;
   #halfClosed = false;
   #draining = false;
@@ -265,7 +267,7 @@ export class StreamCall implements OpenCall {
   }
 
   onReceiveMetadata(_metadata: Metadata): void {
-    this.#desk.opened(this);
+    this.#place = this.#desk.opened(this);
     if (!this.#holding.begin()) {
       this.#end(BUSY);
       return;
@@ -307,7 +309,7 @@ export class StreamCall implements OpenCall {
   onCancel(): void {
     this.#stop();
     this.#holding.end();
-    this.#desk.ended(this, this.#context);
+    this.#desk.ended(this.#place, this.#context);
   }
 
   answered(id: number, payload: Buffer): void {

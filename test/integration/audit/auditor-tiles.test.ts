@@ -33,7 +33,7 @@ const desk: Desk = {
     return 1;
   },
   cancel: () => undefined,
-  opened: () => undefined,
+  opened: () => 0,
   ended: () => undefined,
 };
 const server = createServer().on('stream', (stream: ServerHttp2Stream, headers) =>
