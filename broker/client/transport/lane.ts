@@ -1,10 +1,10 @@
 /** One gRPC channel, and the SVID that it was made with. */
 
-import { Client, connectivityState, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
+import { Client, connectivityState, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
 import { untilClosed } from '../workload-api/until-closed.ts';
 import { deferred } from './deferred.ts';
-import { fromServiceError } from './errors.ts';
+import { fromServiceError, LastmileError } from './errors.ts';
 import { brokerIdentityCheck, serverName, type Target } from './handshake.ts';
 import { cancelled, deadlineExceeded, type Patience } from './retry.ts';
 import { isInTime, type Svid } from './svid.ts';
@@ -38,6 +38,7 @@ export class Lane {
         // A retry policy in a DNS record would repeat uses of a key behind our back.
         'grpc.service_config_disable_resolution': 1,
         'grpc.enable_http_proxy': 0,
+        'grpc.enable_channelz': 0,
         // Whoever sees it fail asks why, and puts a fresh channel in its place: until then it is not to dial again.
         'grpc.initial_reconnect_backoff_ms': 1000,
         'grpc.max_reconnect_backoff_ms': 2000,
@@ -112,7 +113,14 @@ export async function connected(client: Client, patience: Patience): Promise<boo
   }
 }
 
-/** One unary call on a connected channel. @throws LastmileError and nothing else */
+/**
+ * One unary call on a connected channel.
+ *
+ * On the channel itself: `makeUnaryRequest` takes a stack trace for every call, and wraps it in an event emitter and
+ * interceptors that nobody has here.
+ *
+ * @throws LastmileError and nothing else
+ */
 export function call<Out extends object>(
   client: Client,
   path: string,
@@ -121,28 +129,56 @@ export function call<Out extends object>(
   patience: Patience,
   metadata: Metadata = new Metadata(),
 ): Promise<Out> {
-  const { promise, resolve, reject } = deferred<Out>();
   const { signal } = patience;
   const remainingMs = patience.deadlineAt - performance.now();
   if (signal?.aborted) throw cancelled(signal, 'no');
   if (remainingMs <= 0) throw deadlineExceeded('no');
+  const { promise, resolve, reject } = deferred<Out>();
+  const started = client.getChannel().createCall(path, Date.now() + remainingMs, null, null, null);
   const abort = (): void => {
-    started.cancel();
+    started.cancelWithStatus(status.CANCELLED, 'cancelled by the caller');
     reject(cancelled(signal!, 'unknown'));
   };
-  const started = client.makeUnaryRequest<Buffer, Out>(
-    path,
-    (bytes) => bytes,
-    response.decode,
-    request,
-    metadata,
-    { deadline: Date.now() + remainingMs },
-    (error: ServiceError | null, response?: Out) => {
-      signal?.removeEventListener('abort', abort);
-      if (error !== null) reject(fromServiceError(error));
-      else resolve(response as Out);
+  let answer: Buffer | undefined;
+  started.start(metadata, {
+    onReceiveMetadata: () => undefined,
+    onReceiveMessage: (message: Buffer) => {
+      answer = message;
     },
-  );
+    onReceiveStatus: (ended) => {
+      signal?.removeEventListener('abort', abort);
+      try {
+        resolve(outcome(ended, answer, response));
+      } catch (error) {
+        reject(error);
+      }
+    },
+  });
+  started.startRead();
+  started.sendMessageWithContext({}, request);
+  started.halfClose();
   signal?.addEventListener('abort', abort, { once: true });
   return promise;
+}
+
+/** @throws LastmileError */
+function outcome<Out extends object>(
+  ended: StatusObject,
+  answer: Buffer | undefined,
+  codec: Codec<never, Out>,
+): Out {
+  if (ended.code !== status.OK) {
+    const error = new Error(`${ended.code} ${status[ended.code]}: ${ended.details}`);
+    throw fromServiceError(Object.assign(error, ended));
+  }
+  try {
+    if (answer === undefined) throw new Error('there is no message');
+    return codec.decode(answer);
+  } catch (cause) {
+    throw new LastmileError('INTERNAL', `the answer cannot be read: ${(cause as Error).message}`, {
+      code: 'INTERNAL',
+      performed: 'unknown',
+      cause,
+    });
+  }
 }

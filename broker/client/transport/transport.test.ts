@@ -5,6 +5,7 @@ import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { FakeBroker } from '../../../test/fakes/fake-broker.ts';
 import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/svid-files.ts';
 import { BROKER, OK, PAYMENTS, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { codec } from '../../proto/codec.ts';
 
 let issuer: SvidIssuer;
 let fixture: TransportFixture;
@@ -152,6 +153,26 @@ describe('a handshake that the broker refuses', () => {
     await expect(random(await fixture.open())).rejects.toMatchObject({
       reason: 'PROTOCOL_MISMATCH',
       performed: 'no',
+    });
+  });
+});
+
+describe('an answer that cannot be read', () => {
+  it('may have been performed', async () => {
+    const { encode } = codec<object, never>('lastmile.v1.GenerateRandomRequest');
+    const decode = (): never => {
+      throw new RangeError('cut short');
+    };
+    const method = {
+      path: '/lastmile.v1.KeyUse/GenerateRandom',
+      isNamed: false,
+      request: { encode, decode },
+      response: { encode, decode },
+    };
+    await expect((await fixture.open()).unary(method, {}, {})).rejects.toMatchObject({
+      reason: 'INTERNAL',
+      performed: 'unknown',
+      message: expect.stringContaining('cut short'),
     });
   });
 });
