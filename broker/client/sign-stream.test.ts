@@ -1,8 +1,9 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
-import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { FakeBroker, refusal, statusMessage } from '../../test/fakes/fake-broker.ts';
 import { SvidIssuer, writeSvidFiles } from '../../test/fakes/svid-files.ts';
 import { openTransport } from './identity/open.ts';
@@ -97,6 +98,27 @@ describe('SignStream', () => {
     for (const index of [2, 0, 1]) answer(index);
     expect(await Promise.all(all)).toEqual(['signed a', 'signed b', 'signed c']);
     expect(broker.accepted).toHaveLength(1);
+    await stream.end();
+  });
+
+  it('sends what is asked for together in few writes, in order, each under an id of its own', async () => {
+    let writes = 0;
+    const count = (): void => {
+      writes += 1;
+    };
+    subscribe('http2.client.stream.bodyChunkSent', count);
+    onTestFinished(() => void unsubscribe('http2.client.stream.bodyChunkSent', count));
+    const stream = await open();
+    const texts = Array.from({ length: 200 }, (_, number) => String(number));
+    const all = texts.map((text) => sign(stream, text));
+    await arrived(texts.length);
+    for (const index of texts.keys()) answer(index);
+    await Promise.all(all);
+    expect(received.map(({ request }) => String(request.sign.message))).toEqual(texts);
+    const ids = received.map(({ request }) => Buffer.from(request.sign.requestId).toString('hex'));
+    expect(new Set(ids.filter((id) => id.length === 32)).size).toBe(texts.length);
+    expect(writes).toBeGreaterThan(0);
+    expect(writes).toBeLessThan(10);
     await stream.end();
   });
 

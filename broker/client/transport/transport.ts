@@ -10,6 +10,7 @@ import { Prover } from './prover.ts';
 import { jitteredBackoff, type Patience, type RetryPolicy, withRetries } from './retry.ts';
 import { CLOCKS, type SvidClocks } from './svid.ts';
 import { type OpenTelemetryApi, type Traced, tracedBy } from './tracing.ts';
+import { writeAheadOn } from './write-ahead.ts';
 
 /** How to reach a broker, and as whom. */
 export interface ConnectOptions extends IdentityOptions {
@@ -49,10 +50,24 @@ export interface CallOptions {
 }
 
 const REQUEST_ID_BYTES = 16;
+/** Drawing random bytes costs the same for one id as for so many. */
+const IDS_A_DRAW = 64;
+/** Never written to again: an id is a view of it for as long as its request is tried. */
+let drawn = Buffer.alloc(0);
+let taken = 0;
+
+function randomRequestId(): Uint8Array {
+  if (taken === drawn.length) {
+    drawn = randomBytes(IDS_A_DRAW * REQUEST_ID_BYTES);
+    taken = 0;
+  }
+  taken += REQUEST_ID_BYTES;
+  return drawn.subarray(taken - REQUEST_ID_BYTES, taken);
+}
 
 /** @throws LastmileError REQUEST_INVALID */
 export function requestIdFor({ requestId }: CallOptions): Uint8Array {
-  if (requestId === undefined) return randomBytes(REQUEST_ID_BYTES);
+  if (requestId === undefined) return randomRequestId();
   if (requestId.length >= REQUEST_ID_BYTES && requestId.length <= 64) return requestId;
   throw new LastmileError('REQUEST_INVALID', 'requestId must be 16 to 64 bytes', {
     code: 'INVALID_ARGUMENT',
@@ -205,6 +220,7 @@ export class Transport {
       throw await this.#explained(error, route, patience).finally(() => lane.release());
     });
     const { connection } = lane;
+    writeAheadOn(path);
     const stream = lane.client.makeBidiStreamRequest<In, Out>(
       path,
       (message) => proving.signed(request.encode(message)),
