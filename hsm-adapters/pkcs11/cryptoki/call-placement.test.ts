@@ -2,15 +2,21 @@ import { describe, expect, it } from 'vitest';
 import { MeasuredPlacement, ON_THREADS, type Placement } from './call-placement.ts';
 
 const QUICK = 0.04;
+const COLD = 0.2;
 const SLOW = 0.5;
 
-/** Runs `count` calls that take `milliseconds` when they are inline; on a thread they return at once. */
+/** Runs `count` calls that take `milliseconds` when they are inline; on a thread they return at once. Before each the thread sleeps for `restMs`. */
 function caller() {
   let now = 0;
-  const placement = new MeasuredPlacement(() => now);
-  return (count: number, milliseconds: number): Placement[] => {
+  let slept = 0;
+  const placement = new MeasuredPlacement(
+    () => now,
+    () => slept,
+  );
+  return (count: number, milliseconds: number, restMs = 0): Placement[] => {
     const seen: Placement[] = [];
     for (let call = 0; call < count; call += 1) {
+      slept += restMs;
       placement.place((where) => {
         seen.push(where);
         if (where === 'inline') now += milliseconds;
@@ -59,8 +65,32 @@ describe('calls', () => {
     expect(inlineOf(call(1025, SLOW))).toBe(1);
   });
 
+  it('that are short and come alone stay, and come back from threads at once', () => {
+    const call = caller();
+    expect(inlineOf(call(100, COLD, 1))).toBe(100);
+    expect(inlineOf(call(100, COLD))).toBe(4);
+    expect(inlineOf(call(100, COLD, 1))).toBe(100);
+  });
+
+  it.each([
+    ['are long, however seldom they come', 1, 1000],
+    ['leave the thread little rest', COLD, COLD],
+  ])('that %s go to threads', (_what, milliseconds, restMs) => {
+    expect(inlineOf(caller()(100, milliseconds, restMs))).toBe(4);
+  });
+
+  it('that come in bursts go to threads, though the first of each seems alone', () => {
+    const call = caller();
+    const burst = () => [...call(1, COLD, 10), ...call(3, COLD)];
+    burst();
+    expect(burst().at(-1)).toBe('thread');
+  });
+
   it('that fail by throwing are nobody else’s measure', () => {
-    const placement = new MeasuredPlacement(() => 0);
+    const placement = new MeasuredPlacement(
+      () => 0,
+      () => 0,
+    );
     expect(() =>
       placement.place(() => {
         throw new Error('not begun');

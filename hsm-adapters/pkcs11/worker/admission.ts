@@ -115,7 +115,12 @@ export class Admission {
   /** `ckaId`: what its calls are counted under. */
   bind(ref: number, object: Omit<BoundObject, 'knownGood' | 'placement' | 'counter'>, ckaId = ''): void {
     const computesHere = this.profile.transport.kind === 'in process';
-    const placement = computesHere ? new MeasuredPlacement(() => performance.now()) : ON_THREADS;
+    const placement = computesHere
+      ? new MeasuredPlacement(
+          () => performance.now(),
+          () => performance.nodeTiming.idleTime,
+        )
+      : ON_THREADS;
     const counter = this.counters.of(ckaId, object.handle);
     this.#objects.set(ref, { ...object, knownGood: undefined, placement, counter });
   }
