@@ -3,9 +3,11 @@
  *
  * The text is untrusted until it is accepted: size and depth are bounded while the parser runs, anchors, aliases,
  * tags and directives are refused (no billion laughs, no types by name), and names are strings without duplicates.
+ * The `yaml` package says what a text means; `plain-yaml.ts` is a short cut to the same for most texts.
  */
 
-import { Composer, CST, isMap, isScalar, isSeq, Lexer, LineCounter, type Node, Parser } from 'yaml';
+import { Composer, CST, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, type Node, Parser } from 'yaml';
+import { type Place, readPlainYaml } from './plain-yaml.ts';
 import { quoteSource, type SourceIssue } from './source-issue.ts';
 
 interface YamlSourceOptions {
@@ -35,16 +37,16 @@ export class YamlSource {
   readonly file: string | undefined;
   /** Plain objects without prototype, arrays, strings, finite numbers, booleans, null. */
   readonly value: unknown;
-  readonly #root: Node | null;
-  readonly #lines: LineCounter;
+  readonly #root: Place;
   readonly #text: string;
+  #lines: LineCounter | undefined;
 
-  constructor(file: string | undefined, value: unknown, root: Node | null, lines: LineCounter, text: string) {
+  constructor(file: string | undefined, value: unknown, root: Place, text: string, lines?: LineCounter) {
     this.file = file;
     this.value = value;
     this.#root = root;
-    this.#lines = lines;
     this.#text = text;
+    this.#lines = lines;
   }
 
   /**
@@ -56,7 +58,7 @@ export class YamlSource {
     message: string,
     hints: { at?: 'key' | 'value'; expected?: string | undefined; nearest?: string | undefined } = {},
   ): SourceIssue {
-    const { line, col } = this.#lines.linePos(this.#offset(path, hints.at ?? 'value'));
+    const { line, col } = this.#position(this.#offset(path, hints.at ?? 'value'));
     return {
       file: this.file,
       line: Math.max(line, 1),
@@ -81,7 +83,7 @@ export class YamlSource {
         start += Math.min(offset, value.length);
       else start = this.#offset(path, 'value');
     }
-    const { line, col } = this.#lines.linePos(start);
+    const { line, col } = this.#position(start);
     return {
       file: this.file,
       line: Math.max(line, 1),
@@ -102,31 +104,31 @@ export class YamlSource {
   }
 
   #offset(path: YamlPath, at: 'key' | 'value'): number {
-    let node: Node | null = this.#root;
-    let offset = node?.range?.[0] ?? 0;
+    let place = this.#root;
+    let offset = place.at ?? 0;
     for (const [depth, step] of path.entries()) {
-      let next: Node | null = null;
-      let key: Node | undefined;
-      if (isMap(node)) {
-        const pair = node.items.find((item) => isScalar(item.key) && item.key.value === step);
-        key = pair?.key as Node | undefined;
-        next = (pair?.value as Node | null | undefined) ?? null;
-      } else if (isSeq(node) && typeof step === 'number') {
-        next = (node.items[step] as Node | undefined) ?? null;
-      }
-      if (key === undefined && next === null) return offset;
-      const isLast = depth === path.length - 1;
-      offset =
-        (isLast && at === 'key' ? key : undefined)?.range?.[0] ??
-        next?.range?.[0] ??
-        key?.range?.[0] ??
-        offset;
+      const { parts = [] } = place;
+      const next = typeof step === 'number' ? parts[step] : parts.find(({ name }) => name === step);
+      if (next === undefined || (typeof step === 'number' && next.name !== undefined)) return offset;
       // Something missing inside a named part is reported at the name.
-      if (!isLast && key?.range) offset = key.range[0];
-      node = next;
+      const isAtName = at === 'key' || depth < path.length - 1;
+      offset = (isAtName ? next.nameAt : undefined) ?? next.at ?? next.nameAt ?? offset;
+      place = next;
     }
     return offset;
   }
+
+  #position(offset: number): { readonly line: number; readonly col: number } {
+    this.#lines ??= linesOf(this.#text);
+    return this.#lines.linePos(offset);
+  }
+}
+
+function linesOf(text: string): LineCounter {
+  const lines = new LineCounter();
+  lines.addNewLine(0);
+  for (let end = text.indexOf('\n'); end >= 0; end = text.indexOf('\n', end + 1)) lines.addNewLine(end + 1);
+  return lines;
 }
 
 export function formatPath(path: YamlPath): string {
@@ -139,20 +141,11 @@ export function formatPath(path: YamlPath): string {
 export function parseYamlSource(input: Uint8Array | string, options: YamlSourceOptions = {}): ParsedYaml {
   const { file } = options;
   const maxBytes = options.maxBytes ?? DEFAULT_MAX_BYTES;
-  const refuse = (line: number, column: number, message: string): ParsedYaml => ({
-    ok: false,
-    issues: [{ file, line, column, path: '', message }],
-  });
+  const refuse = refusing(file);
 
   if (input.length > maxBytes) return refuse(1, 1, `the file is larger than ${maxBytes} bytes`);
   const text = typeof input === 'string' ? input : decodeUtf8(input);
   if (text === undefined) return refuse(1, 1, 'the file is not UTF-8 text');
-
-  const lines = new LineCounter();
-  const at = (offset: number, message: string): ParsedYaml => {
-    const { line, col } = lines.linePos(offset);
-    return refuse(Math.max(line, 1), Math.max(col, 1), message);
-  };
 
   const forbidden = FORBIDDEN.exec(text);
   if (forbidden !== null) {
@@ -164,6 +157,24 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
       `the invisible character U+${code} is not allowed here`,
     );
   }
+
+  const plain = readPlainYaml(text);
+  if (plain === undefined) return parseWithPackage(text, file);
+  return { ok: true, source: new YamlSource(file, plain.value, plain, text) };
+}
+
+function refusing(file: string | undefined): (line: number, column: number, message: string) => ParsedYaml {
+  return (line, column, message) => ({ ok: false, issues: [{ file, line, column, path: '', message }] });
+}
+
+/** Any YAML, and every mistake in it. The text is of bounded size and has no forbidden character. */
+export function parseWithPackage(text: string, file: string | undefined): ParsedYaml {
+  const refuse = refusing(file);
+  const lines = new LineCounter();
+  const at = (offset: number, message: string): ParsedYaml => {
+    const { line, col } = lines.linePos(offset);
+    return refuse(Math.max(line, 1), Math.max(col, 1), message);
+  };
 
   // The parser is fed by hand so that depth is bounded before anything recurses, and so that what is never
   // allowed is refused where it stands.
@@ -238,7 +249,20 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
   });
   return issues.length > 0
     ? { ok: false, issues }
-    : { ok: true, source: new YamlSource(file, value, root, lines, text) };
+    : { ok: true, source: new YamlSource(file, value, placeOf(root), text, lines) };
+}
+
+// Of an accepted document: its depth is bounded, and its names are texts.
+function placeOf(node: unknown, key?: unknown): Place {
+  let parts: Place[] | undefined;
+  if (isMap(node)) parts = node.items.map((pair) => placeOf(pair.value, pair.key));
+  else if (isSeq(node)) parts = node.items.map((item) => placeOf(item));
+  return {
+    at: isNode(node) ? node.range?.[0] : undefined,
+    name: isScalar(key) ? String(key.value) : undefined,
+    nameAt: isScalar(key) ? key.range?.[0] : undefined,
+    parts,
+  };
 }
 
 function decodeUtf8(bytes: Uint8Array): string | undefined {
