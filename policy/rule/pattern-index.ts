@@ -3,12 +3,23 @@
 import type { Pattern } from './pattern.ts';
 
 interface IndexNode {
-  readonly literals: Map<string, IndexNode>;
-  one: IndexNode | undefined;
-  many: IndexNode | undefined;
+  /** By the next segment of a pattern, wildcards included: no segment of a name is one. */
+  readonly next: Map<string, IndexNode | Bud>;
   /** A `**` node stays active whatever segment comes. */
   readonly staysActive: boolean;
+  /** How many segments lead here. */
+  readonly depth: number;
+  /** Of the patterns that end here. */
   readonly values: number[];
+}
+
+/**
+ * The only pattern with its beginning, until another pattern or a name comes this way. Nodes for all of its segments
+ * take more memory than the rest of its rule.
+ */
+interface Bud {
+  readonly segments: readonly string[];
+  readonly value: number;
 }
 
 /**
@@ -16,27 +27,10 @@ interface IndexNode {
  * ten thousand rules about other workloads are never looked at.
  */
 export class PatternIndex {
-  readonly #root = emptyNode(false);
+  readonly #root = emptyNode(false, 0);
 
-  add(pattern: Pattern, value: number): void {
-    let node = this.#root;
-    for (const segment of pattern.segments) {
-      if (segment === '*') {
-        node.one ??= emptyNode(false);
-        node = node.one;
-      } else if (segment === '**') {
-        node.many ??= emptyNode(true);
-        node = node.many;
-      } else {
-        let next = node.literals.get(segment);
-        if (next === undefined) {
-          next = emptyNode(false);
-          node.literals.set(segment, next);
-        }
-        node = next;
-      }
-    }
-    if (node.values.at(-1) !== value) node.values.push(value);
+  add({ segments }: Pattern, value: number): void {
+    put(this.#root, { segments, value });
   }
 
   /** Values of every pattern that matches, each once. `segments` must be of a well-formed name. */
@@ -47,9 +41,8 @@ export class PatternIndex {
       const next = new Set<IndexNode>();
       for (const node of active) {
         if (node.staysActive) activate(next, node);
-        if (node.one !== undefined) activate(next, node.one);
-        const literal = node.literals.get(segment);
-        if (literal !== undefined) activate(next, literal);
+        activate(next, childOf(node, '*'));
+        activate(next, childOf(node, segment));
       }
       active = next;
     }
@@ -59,12 +52,35 @@ export class PatternIndex {
   }
 }
 
-function emptyNode(staysActive: boolean): IndexNode {
-  return { literals: new Map(), one: undefined, many: undefined, staysActive, values: [] };
+function emptyNode(staysActive: boolean, depth: number): IndexNode {
+  return { next: new Map(), staysActive, depth, values: [] };
+}
+
+function put(node: IndexNode, bud: Bud): void {
+  const segment = bud.segments[node.depth];
+  if (segment === undefined) {
+    if (node.values.at(-1) !== bud.value) node.values.push(bud.value);
+    return;
+  }
+  const child = childOf(node, segment);
+  if (child === undefined) node.next.set(segment, bud);
+  else put(child, bud);
+}
+
+/** A bud that stands there becomes a node. */
+function childOf(node: IndexNode, segment: string): IndexNode | undefined {
+  const known = node.next.get(segment);
+  if (known === undefined || 'next' in known) return known;
+  const child = emptyNode(segment === '**', node.depth + 1);
+  put(child, known);
+  node.next.set(segment, child);
+  return child;
 }
 
 // `**` may stand for nothing.
-function activate(active: Set<IndexNode>, node: IndexNode): void {
+function activate(active: Set<IndexNode>, node: IndexNode | undefined): void {
+  if (node === undefined) return;
   active.add(node);
-  if (node.many !== undefined) active.add(node.many);
+  const many = childOf(node, '**');
+  if (many !== undefined) active.add(many);
 }

@@ -28,7 +28,11 @@ it('matching is that of a naive matcher, one by one and through the index', () =
   fc.assert(
     fc.property(fc.array(pattern, { maxLength: 6 }), fc.constantFrom(...NAMES), (patterns, name) => {
       const index = new PatternIndex();
-      for (const [i, one] of patterns.entries()) index.add(one, i);
+      for (const [i, one] of patterns.entries()) {
+        index.add(one, i);
+        // Looking changes what the index is made of.
+        if (i === 2) index.find(name.toReversed());
+      }
       const expected = patterns.flatMap((one, i) => (naiveMatches(one.segments, name) ? [i] : []));
       expect(patterns.flatMap((one, i) => (matchesPattern(one, name) ? [i] : []))).toEqual(expected);
       expect([...index.find(name)].toSorted()).toEqual(expected);
