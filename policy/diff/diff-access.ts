@@ -57,8 +57,8 @@ interface Side {
 
 interface RuleOfSide {
   readonly rule: LoadedRule;
-  /** What it asks beyond names; empty: nothing. */
-  readonly terms: string;
+  /** What it asks beyond names; empty: nothing. Worked out when it is first asked for, which of most rules it never is. */
+  readonly terms: () => string;
   /** It refers to something that has changed. */
   readonly isRedefined: boolean;
 }
@@ -154,10 +154,13 @@ function groupsOf(people: ReadonlySet<string>, { groups }: LoadedPolicy): string
 function sideOf({ loaded, document }: PolicyText, redefined: readonly string[]): Side {
   const sources = listOf(document.rules);
   const rules = loaded.rules.map((rule) => {
-    const fields = Object.entries(sources[rule.index] ?? {}).filter(([field]) => !STATIC_FIELDS.has(field));
-    const terms = fields.length === 0 ? '' : canonical(Object.fromEntries(fields));
-    const isRedefined = redefined.some((name) => terms.includes(name));
-    return { rule, terms: isRedefined ? `${terms} redefined` : terms, isRedefined };
+    let known: string | undefined;
+    const terms = (): string => {
+      known ??= writtenTerms(sources[rule.index] ?? {});
+      return known;
+    };
+    const isRedefined = redefined.some((name) => terms().includes(name));
+    return { rule, terms: isRedefined ? () => `${terms()} redefined` : terms, isRedefined };
   });
   const [byWorkload, byKey, byTypedKey] = [new PatternIndex(), new PatternIndex(), new PatternIndex()];
   for (const { rule } of rules) {
@@ -168,6 +171,11 @@ function sideOf({ loaded, document }: PolicyText, redefined: readonly string[]):
     }
   }
   return { rules, byWorkload, byKey, byTypedKey };
+}
+
+function writtenTerms(source: object): string {
+  const fields = Object.entries(source).filter(([field]) => !STATIC_FIELDS.has(field));
+  return fields.length === 0 ? '' : canonical(Object.fromEntries(fields));
 }
 
 function isTyped({ effect, operations }: LoadedRule): boolean {
@@ -258,12 +266,12 @@ function accessOf(side: Side, workload: readonly string[], key: readonly string[
       for (const algorithm of algorithmsOf(operation)) {
         if (rule.algorithms !== undefined && !rule.algorithms.includes(algorithm)) continue;
         const what = `${operation} ${algorithm}`;
-        if (rule.effect === 'deny' && terms === '') push(access.denied, what, rule.id);
+        if (rule.effect === 'deny' && terms() === '') push(access.denied, what, rule.id);
         else {
           const entry = access.allowed.get(what) ?? { rules: [], terms: [] };
           if (rule.effect === 'allow') entry.rules.push(rule.id);
           // The rule that a term stands in does not matter; that it is a denial does.
-          entry.terms.push(`${rule.effect} ${terms}`);
+          entry.terms.push(`${rule.effect} ${terms()}`);
           access.allowed.set(what, entry);
         }
       }

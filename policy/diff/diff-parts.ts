@@ -85,7 +85,8 @@ function listChanges(part: string, before: readonly Part[], after: readonly Part
   for (const [id, item] of old) {
     const now = next.get(id);
     if (now === undefined) changes.push({ change: 'removed', part, id, fields: fieldChanges(item, {}) });
-    else {
+    // Most are written as they were, which is quicker seen than compared field by field.
+    else if (JSON.stringify(item) !== JSON.stringify(now)) {
       const fields = fieldChanges(item, now);
       if (fields.length > 0) changes.push({ change: 'changed', part, id, fields });
     }
