@@ -205,7 +205,7 @@ export class PolicyHolder {
       },
       // By what was taken up last, not by the last look: a policy that was activated meanwhile was written here too.
       looked: ([found]) => {
-        if (found?.bytes !== undefined && policyHash(found.bytes) !== this.#seenHash)
+        if (found?.bytes !== undefined && `sha256:${found.sha256}` !== this.#seenHash)
           void this.#reloadQuietly();
       },
       onTrouble: (message, error) => log('warn', message, { error: String(error) }),
@@ -226,7 +226,7 @@ export class PolicyHolder {
         const bytes = await readFile(this.#options.file);
         hash = policyHash(bytes);
         if (governedChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED);
-        const policy = await this.#replaceBy(bytes, '', async () => undefined);
+        const policy = await this.#replaceBy(bytes, hash, '', async () => undefined);
         this.#refusal = '';
         this.#seenHash = hash;
         return policy;
@@ -333,7 +333,7 @@ export class PolicyHolder {
       if (bytes === undefined)
         throw new Failure('REQUEST_INVALID', 'no policy of this hash was ever in force or proposed here');
       try {
-        const policy = await this.#replaceBy(bytes, by, () => this.#writeFile(bytes));
+        const policy = await this.#replaceBy(bytes, hash, by, () => this.#writeFile(bytes));
         this.#refusal = this.#unwritten;
         // Else the file is what it was, and says nothing new.
         if (this.#unwritten === '') this.#seenHash = hash;
@@ -404,10 +404,17 @@ export class PolicyHolder {
     this.#watched?.close();
   }
 
-  /** @throws PolicyError, AuditError, or what `write` throws: then nothing has changed in here */
-  async #replaceBy(bytes: Uint8Array, by: string, write: () => Promise<void>): Promise<PolicySet> {
+  /**
+   * @param hash of `bytes`
+   * @throws PolicyError, AuditError, or what `write` throws: then nothing has changed in here
+   */
+  async #replaceBy(
+    bytes: Uint8Array,
+    hash: string,
+    by: string,
+    write: () => Promise<void>,
+  ): Promise<PolicySet> {
     const before = this.#policy.hash;
-    const hash = policyHash(bytes);
     this.#unwritten = '';
     if (hash === before) {
       await write();
