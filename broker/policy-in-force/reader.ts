@@ -5,6 +5,7 @@ import { Worker } from 'node:worker_threads';
 import { policySetOf } from '../../policy/decide/compile.ts';
 import { RuleTable } from '../../policy/decide/rule-table.ts';
 import type { PolicySet } from '../../policy/decision.ts';
+import { RuleCompactor } from '../../policy/load/compact-rules.ts';
 import type { LoadedPolicy, PolicyOptions } from '../../policy/load/load.ts';
 import type { LoadedRule } from '../../policy/load/load-rule.ts';
 import type { SeveralKeys } from '../keys/public-keys.ts';
@@ -54,7 +55,11 @@ const LIMIT_MS = 60_000;
 export async function readPolicy(policy: PolicyToRead): Promise<PolicyReading> {
   const { reading, pieces } = await askThread(policy);
   const rules: LoadedRule[] = [];
-  await inSlices(pieces, (piece) => rules.push(...(deserialize(piece) as LoadedRule[])));
+  // What rules had in common, each piece has a copy of.
+  const compactor = new RuleCompactor();
+  await inSlices(pieces, (piece) => {
+    for (const rule of deserialize(piece) as LoadedRule[]) rules.push(compactor.compact(rule));
+  });
   return { ...reading, loaded: { ...reading.loaded, rules } };
 }
 

@@ -36,7 +36,7 @@ export type Evaluation =
   /** In words, bounded, without line breaks. */
   | { readonly ok: false; readonly message: string };
 
-type CompiledExpression =
+export type CompiledExpression =
   | { readonly ok: true; readonly expression: Expression; readonly warnings: readonly FactWarning[] }
   /** `offset`: in the text, UTF-16 code units. */
   | {

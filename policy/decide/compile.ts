@@ -51,7 +51,7 @@ export function compilePolicy(bytes: Uint8Array, options: CompileOptions): Polic
 }
 
 /**
- * The second half alone. Reading the text takes nearly all of the time (a second for ten thousand rules), and what
+ * The second half alone. Reading and checking the text take nearly all of the time, and what
  * `loadPolicy` returns is plain data: a broker that must not pause can have it read in another thread.
  *
  * @throws PolicyError
@@ -71,7 +71,7 @@ export function compileLoadedPolicy(loaded: LoadedPolicy, hash: string): PolicyS
 export function policySetOf(loaded: LoadedPolicy, table: RuleTable): PolicySet {
   if (loaded.issues.length > 0) throw new PolicyError(loaded.issues);
   // A deny rule that is left out would allow.
-  if (table.rules.length !== loaded.rules.length) throw new RangeError('not every rule is in the table');
+  if (table.size !== loaded.rules.length) throw new RangeError('not every rule is in the table');
   return new CompiledPolicy(loaded, table);
 }
 
@@ -108,7 +108,7 @@ class CompiledPolicy implements PolicySet {
   readonly #loaded: LoadedPolicy;
   readonly #groups: ReadonlyMap<string, ReadonlySet<string>>;
   readonly #requestsAs: ReadonlyMap<string, readonly Pattern[]>;
-  readonly #rules: readonly DecidingRule[];
+  readonly #table: RuleTable;
   readonly #roles: readonly LoadedRole[];
   readonly #defaultDeny: Decision;
   readonly #byWorkload: PatternIndex;
@@ -140,7 +140,7 @@ class CompiledPolicy implements PolicySet {
         [...(spiffeId === undefined ? [] : [spiffeId]), ...alsoRequestsAs].map(parseSpiffeIdPattern),
       ]),
     );
-    this.#rules = table.rules;
+    this.#table = table;
     this.#byWorkload = table.byWorkload;
     this.#byKey = table.byKey;
     this.#byTypedKey = table.byTypedKey;
@@ -196,7 +196,7 @@ class CompiledPolicy implements PolicySet {
     const decision = this.decide(question);
     const verdicts = (asked: KeyUseQuestion) => {
       const view = new RequestView(asked, this.maxClockDoubtMs);
-      return this.#rules.map((rule) => verdictOf(rule, view));
+      return this.#loaded.rules.map(({ index }) => verdictOf(this.#table.rule(index), view));
     };
     const theirs = subjectsQuestion(question);
     const ofSubject =
@@ -207,7 +207,7 @@ class CompiledPolicy implements PolicySet {
   ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[] {
     return [...(this.#identity(spiffeId) ?? [])]
       .sort((a, b) => a - b)
-      .map((index) => this.#rules[index]!)
+      .map((index) => this.#table.rule(index))
       .filter(({ effect }) => effect === 'allow')
       .map(({ id, keys, operations, dynamic }) => ({
         id,
@@ -355,17 +355,14 @@ class CompiledPolicy implements PolicySet {
     const candidates: DecidingRule[] = [];
     if (key === '') {
       for (const index of mine) {
-        const rule = this.#rules[index];
-        if (rule?.operations.includes('random')) candidates.push(rule);
+        const rule = this.#table.rule(index);
+        if (rule.operations.includes('random')) candidates.push(rule);
       }
       return candidates;
     }
     const ofKey = this.#byKey.find(key.split('/'));
     const [fewer, more] = ofKey.size < mine.size ? [ofKey, mine] : [mine, ofKey];
-    for (const index of fewer) {
-      const rule = this.#rules[index];
-      if (rule !== undefined && more.has(index)) candidates.push(rule);
-    }
+    for (const index of fewer) if (more.has(index)) candidates.push(this.#table.rule(index));
     return candidates;
   }
 

@@ -6,20 +6,26 @@ import { PatternIndex } from '../rule/pattern-index.ts';
 import type { DecidingRule } from './deciding-rule.ts';
 import { RuleAtMoment } from './rule-at-moment.ts';
 
+interface AllowTerms {
+  readonly dormantAfterMs: number | undefined;
+  readonly notBefore: number | undefined;
+}
+
+const NO_TERMS: AllowTerms = Object.freeze({ dormantAfterMs: undefined, notBefore: undefined });
+
 /** Filled in the order of the file, then handed to `policySetOf`, which owns it from there on. */
 export class RuleTable {
   readonly hash: string;
-  /** The indexes hold places in this list. */
-  readonly rules: DecidingRule[] = [];
   readonly byWorkload = new PatternIndex();
   readonly byKey = new PatternIndex();
   /** Keys of allow rules of typed signing. */
   readonly byTypedKey = new PatternIndex();
-  readonly allowRules = new Map<
-    string,
-    { dormantAfterMs: number | undefined; notBefore: number | undefined }
-  >();
+  readonly allowRules = new Map<string, AllowTerms>();
   readonly observing: { readonly rule: string; readonly until: number }[] = [];
+  /** The indexes hold places in this list. */
+  readonly #rules: LoadedRule[] = [];
+  /** Made when a rule is first asked: of a large policy, most never are. */
+  readonly #deciding = new Map<number, DecidingRule>();
 
   /** @param hash of the policy: every decision names it */
   constructor(hash: string) {
@@ -28,19 +34,37 @@ export class RuleTable {
 
   add(rule: LoadedRule): void {
     const { id, index, effect, operations, dormantAfterMs, dynamic } = rule;
-    this.rules.push({
-      ...rule,
-      dynamic: dynamic === undefined ? undefined : new RuleAtMoment(dynamic),
-      decision: Object.freeze({ effect, rule: id, policyHash: this.hash }),
-    });
+    this.#rules.push(rule);
     for (const pattern of rule.workloads) this.byWorkload.add(pattern, index);
     const isTyped = effect === 'allow' && TYPED_OPERATIONS.some((typed) => operations.includes(typed));
     for (const pattern of rule.keys) {
       this.byKey.add(pattern, index);
       if (isTyped) this.byTypedKey.add(pattern, index);
     }
-    if (effect === 'allow')
-      this.allowRules.set(id, { dormantAfterMs, notBefore: dynamic?.schedule.notBefore });
+    if (effect === 'allow') {
+      const notBefore = dynamic?.schedule.notBefore;
+      const hasTerms = dormantAfterMs !== undefined || notBefore !== undefined;
+      this.allowRules.set(id, hasTerms ? { dormantAfterMs, notBefore } : NO_TERMS);
+    }
     if (dynamic?.observeUntil !== undefined) this.observing.push({ rule: id, until: dynamic.observeUntil });
+  }
+
+  get size(): number {
+    return this.#rules.length;
+  }
+
+  /** @throws RangeError for a place that has no rule */
+  rule(index: number): DecidingRule {
+    const known = this.#deciding.get(index);
+    if (known !== undefined) return known;
+    const rule = this.#rules[index];
+    if (rule === undefined) throw new RangeError(`there is no rule ${index}`);
+    const deciding = {
+      ...rule,
+      dynamic: rule.dynamic === undefined ? undefined : new RuleAtMoment(rule.dynamic),
+      decision: Object.freeze({ effect: rule.effect, rule: rule.id, policyHash: this.hash }),
+    };
+    this.#deciding.set(index, deciding);
+    return deciding;
   }
 }

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { base, JWT, OK, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import { base, JWT, OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import { loadPolicy } from './load.ts';
 
 const NOW = Date.parse('2026-11-23T12:00:00Z');
 
@@ -216,4 +217,20 @@ describe('expressions are placed in the file', () => {
       'only there for `sign-dsse`',
     );
   });
+});
+
+it.each([
+  [
+    'operations',
+    `${JWT}, when: 'request.operation == "sign-jwt"'`,
+    `${OK}, when: 'request.operation == "sign-jwt"'`,
+  ],
+  ['purpose', `${JWT}, guards: [{monotonic: request.bytes}]`, `${JWT}, when: request.bytes`],
+])('an expression that is right in one rule is judged anew in a rule of other %s', (_, right, wrong) => {
+  const found = (...lines: string[]): string[] => {
+    const { issues, warnings } = loadPolicy(policyBytes(rules(...lines)));
+    return [...issues, ...warnings].map(({ path }) => path);
+  };
+  expect(found(`{id: a, ${right}}`)).toEqual([]);
+  expect(found(`{id: a, ${right}}`, `{id: b, ${wrong}}`)).toContain('rules[1].when');
 });

@@ -1,10 +1,11 @@
 /** One rule of a policy file, and everything that can be wrong in it. */
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
-import { compileExpression, type ExpressionKind } from '../condition/expression.ts';
+import { type CompiledExpression, compileExpression, type ExpressionKind } from '../condition/expression.ts';
 import { type Limit, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../decision.ts';
 import { formatDuration, parseDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
+import type { RecentMemo } from '../names/recent-memo.ts';
 import type { Quorum } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
 import type { IdentityTerms } from '../rule/identity-terms.ts';
@@ -65,6 +66,8 @@ export interface RuleContext {
   readonly sources: readonly EvidenceSource[] | undefined;
   readonly now: number | undefined;
   readonly report: Report;
+  /** What was found of the expressions of this policy, by all that it depends on: many rules have the same. */
+  readonly expressions: RecentMemo<CompiledExpression>;
 }
 
 /** An observing rule refuses nothing: it is for a trial, not for good. */
@@ -180,9 +183,14 @@ function checkExpression(
   kind: ExpressionKind,
   path: YamlPath,
   operations: readonly Operation[],
-  { report, profiles, sources }: RuleContext,
+  { report, profiles, sources, expressions }: RuleContext,
 ): void {
-  const compiled = compileExpression(text, kind, { profiles: [...profiles], operations, sources });
+  const question = `${kind} ${operations.join()} ${text}`;
+  let compiled = expressions.get(question);
+  if (compiled === undefined) {
+    compiled = compileExpression(text, kind, { profiles: [...profiles], operations, sources });
+    expressions.set(question, compiled);
+  }
   if (!compiled.ok) {
     const { offset, message } = compiled;
     const words = `the expression: ${message}${placeIn(text, offset)}`;
@@ -266,7 +274,8 @@ function loadLimits(rule: RuleDocument, path: YamlPath, report: Report): Limit[]
     if (rule.operations.includes('random') && by.includes('key')) {
       report.refuse([...at, 'by'], '`random` uses no key to count by', 'workload, trust-domain or rule');
     }
-    const id = `${rule.id}/${by}/${unit}/${perMs === undefined ? 'life' : formatDuration(perMs)}/${window}`;
+    // Joined, it is kept as one text; of a template, the runtime keeps every piece.
+    const id = [rule.id, by, unit, perMs === undefined ? 'life' : formatDuration(perMs), window].join('/');
     if (limits.some((other) => other.id === id)) {
       report.refuse(at, 'an earlier limit counts the same; one of them says nothing');
     }

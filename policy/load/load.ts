@@ -5,6 +5,7 @@
 
 import type { CertificateProfile, MethodDecision } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
+import { RecentMemo } from '../names/recent-memo.ts';
 import type { Approver, Governance } from '../quorum.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
@@ -18,6 +19,7 @@ import { Report } from '../source/report.ts';
 import { type ParsedYaml, parseYamlSource, type YamlPath } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
 import { readSource } from '../source/source-schema.ts';
+import { RuleCompactor } from './compact-rules.ts';
 import { type KnownNames, rulesOverlap, warnOfIdleRules } from './idle-rules.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
@@ -76,6 +78,7 @@ export interface LoadedPolicy {
 
 /** Ten thousand rules with a window, limits and a condition each. */
 export const MAX_POLICY_BYTES = 8 * 1024 * 1024;
+const MEMO_EXPRESSIONS = 64;
 /** The role of the administrators of lastmile.yaml. No role or rule can have this id. */
 const ADMINISTRATORS_ROLE = 'administrators';
 
@@ -125,8 +128,10 @@ export function loadPolicySource(parsed: ParsedYaml, options: PolicyOptions = {}
     profiles: new Set(certificateProfiles.map(({ id }) => id)),
     now: options.now,
     report,
+    expressions: new RecentMemo(MEMO_EXPRESSIONS),
   };
-  const rules = document.rules.map((rule, i) => loadRule(rule, i, context));
+  const compactor = new RuleCompactor();
+  const rules = document.rules.map((rule, i) => compactor.compact(loadRule(rule, i, context)));
   const callers = (method: string): readonly Pattern[] =>
     roles.flatMap(({ members, methods }) =>
       methods.some((pattern) => roleMethodMatches(pattern, method)) ? members : [],
