@@ -1,7 +1,9 @@
 /** Approvals as JWS (RFC 7515, RFC 7797), for approvers with a key file or a signing service of their own. */
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { decodeProtectedHeader, errors, flattenedVerify } from 'jose';
+import { decodeProtectedHeader } from 'jose/decode/protected_header';
+import { JOSEError } from 'jose/errors';
+import { flattenedVerify } from 'jose/jws/flattened/verify';
 import { currentName } from '../../../hsm-adapters/algorithms.ts';
 import { jwkKindFor } from '../../../policy/load/approver-key.ts';
 import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
@@ -84,7 +86,7 @@ export async function verifyJws(compact: string, enrolled: string, document: str
     });
     return true;
   } catch (error) {
-    if (error instanceof errors.JOSEError) return false;
+    if (error instanceof JOSEError) return false;
     throw error;
   }
 }

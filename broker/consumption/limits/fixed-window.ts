@@ -1,6 +1,6 @@
 /** Fixed windows counted by rate-limiter-flexible, over windows that the caller holds. */
 
-import { RateLimiterRes } from 'rate-limiter-flexible';
+import RateLimiterRes from 'rate-limiter-flexible/lib/RateLimiterRes.js';
 import RateLimiterStoreAbstract from 'rate-limiter-flexible/lib/RateLimiterStoreAbstract.js';
 import type { FixedWindow } from '../../../policy/counting/fixed-window.ts';
 

@@ -2,7 +2,7 @@
  * All limits of a request in one step: windows are counted in this process, budgets for life at the store.
  */
 
-import { RateLimiterRes } from 'rate-limiter-flexible';
+import RateLimiterRes from 'rate-limiter-flexible/lib/RateLimiterRes.js';
 import { FixedWindowCounter } from '../../../policy/counting/fixed-window.ts';
 import { burstOf, SmoothWindow, type UsageSpan } from '../../../policy/counting/smooth-window.ts';
 import type { Limit } from '../../../policy/decision.ts';

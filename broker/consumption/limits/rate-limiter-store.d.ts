@@ -13,3 +13,10 @@ declare module 'rate-limiter-flexible/lib/RateLimiterStoreAbstract.js' {
   }
   export = RateLimiterStoreAbstract;
 }
+
+// By its path as well: the entry point loads a store for every database that the package knows.
+declare module 'rate-limiter-flexible/lib/RateLimiterRes.js' {
+  import { RateLimiterRes } from 'rate-limiter-flexible';
+
+  export = RateLimiterRes;
+}

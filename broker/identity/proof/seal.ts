@@ -1,7 +1,7 @@
 /** Encrypts a plaintext to the key that a proof names, so that the gateway it passes through cannot read it. */
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { CompactEncrypt } from 'jose';
+import { CompactEncrypt } from 'jose/jwe/compact/encrypt';
 import { invalid, isObject } from './read-proof.ts';
 
 const WANTED = 'must have a public P-256 key, as a JWK, in `seal`';
