@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { Socket } from 'node:net';
 import { Worker } from 'node:worker_threads';
 import { FrameChannel, type FrameError, type FrameHandlers } from './frame-channel.ts';
+import { collectAfterLoading } from './modest-memory.ts';
 
 /**
  * What every child process does with what it inherited: descriptor 3 is the pipe to the broker, descriptor 4 its
@@ -66,9 +67,10 @@ function isId(value: unknown): value is number {
 
 /**
  * The channel to the broker. When it closes, for whatever reason, `closed` is called and the process exits: a
- * child without its broker has nothing to do.
+ * child without its broker has nothing to do. A child calls this when it has loaded, and before it has work.
  */
 export function connectToParent(handlers: FrameHandlers): FrameChannel {
+  collectAfterLoading();
   const socket = new Socket({ fd: PIPE_DESCRIPTOR, readable: true, writable: true });
   return new FrameChannel(socket, {
     frame: (type, id, payload) => handlers.frame(type, id, payload),

@@ -44,6 +44,8 @@ const EVERY_ROLE = [
   '--no-experimental-sqlite',
   '--disable-sigusr1',
   '--disable-warning=ExperimentalWarning',
+  // For `collectAfterLoading`.
+  '--expose-gc',
   // Node strips types with WebAssembly, once: optimising that takes a quarter of a child's start, and 15 MiB for good.
   ...(EXTENSION === '.ts' ? ['--liftoff-only'] : []),
 ] as const;

@@ -28,6 +28,8 @@ describe('configuration', () => {
     const { worker } = openToken({ config: { environment: { SOFTHSM2_CONF: 'softhsm2.conf' } } });
     expect(worker.spec.env).toEqual({
       MALLOC_ARENA_MAX: '2',
+      MALLOC_MMAP_THRESHOLD_: '2097152',
+      MALLOC_TRIM_THRESHOLD_: '2097152',
       SOFTHSM2_CONF: 'softhsm2.conf',
       UV_THREADPOOL_SIZE: '3',
     });

@@ -4,6 +4,7 @@ import type { TokenConfig } from '../adapter.ts';
 import type { ChildSpec } from '../processes/child-process.ts';
 import type { ChildUser } from '../processes/child-side.ts';
 import { entryUrl, treeRoot, workerFlags } from '../processes/isolation.ts';
+import { MALLOC_THRESHOLDS } from '../processes/modest-memory.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 import type { PinSource } from './pin-source.ts';
 
@@ -79,6 +80,7 @@ function workerEnvironment(config: TokenConfig): Record<string, string> {
   // An arena for each thread that calls the module would keep what the busiest moment of each has freed.
   return {
     MALLOC_ARENA_MAX: '2',
+    ...MALLOC_THRESHOLDS,
     ...config.environment,
     UV_THREADPOOL_SIZE: String(Math.min(1024, config.sessions + 1)),
   };

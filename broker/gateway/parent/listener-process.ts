@@ -11,6 +11,7 @@ import {
 } from '../../../hsm-adapters/processes/child-process.ts';
 import type { FrameChannel } from '../../../hsm-adapters/processes/frame-channel.ts';
 import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
+import { MALLOC_THRESHOLDS } from '../../../hsm-adapters/processes/modest-memory.ts';
 import type { Log, LogLevel } from '../../telemetry/log.ts';
 import {
   EdgeFrame,
@@ -35,7 +36,7 @@ export class ProtocolError extends Error {
  */
 const MODEST_MEMORY = {
   flags: ['--max-semi-space-size=4', '--initial-old-space-size=32', '--heap-growing-percent=60'],
-  env: { MALLOC_ARENA_MAX: '1', UV_THREADPOOL_SIZE: '1' },
+  env: { MALLOC_ARENA_MAX: '1', ...MALLOC_THRESHOLDS, UV_THREADPOOL_SIZE: '1' },
 } as const;
 
 /** A gateway that is away is an outage of everything behind it: it may not back off for as long as other processes. */

@@ -32,7 +32,10 @@ if (child.role !== 'native') {
 results['pid'] = String(process.pid);
 results['uid'] = String(process.getuid?.());
 results['what came with the environment'] = Object.keys(process.env)
-  .filter((name) => !/^(PWD|OLDPWD|SHLVL|_|UV_THREADPOOL_SIZE|MALLOC_ARENA_MAX)$/.test(name))
+  .filter(
+    (name) =>
+      !/^(PWD|OLDPWD|SHLVL|_|UV_THREADPOOL_SIZE|MALLOC_(ARENA_MAX|(MMAP|TRIM)_THRESHOLD_))$/.test(name),
+  )
   .join(' ');
 for (const [name, intrusion] of Object.entries(intrusions(targets, process.ppid))) {
   results[name] = await attempt(intrusion);
