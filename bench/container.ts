@@ -2,13 +2,14 @@
 
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { HEAP_FLAGS } from '../broker/start/process/heap-flags.ts';
+import { HEAP_ENVIRONMENT, HEAP_FLAGS } from '../broker/start/process/heap-flags.ts';
 import { configure, readmeOn } from '../test/with-tools/container/deployment.ts';
 import { BASE, Engine } from '../test/with-tools/container/engine.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
 
 const ROUNDS = 5;
+const VARIABLES = Object.entries(HEAP_ENVIRONMENT).map(([name, value]) => `${name}=${value}`);
 
 /** Each prints the nanoseconds from its first command to the broker's line `serving`, and ends the broker. */
 const SERVING = `grep -q '^{"serving":'`;
@@ -18,7 +19,7 @@ const CONTAINED = `began=$(date +%s%N)
   echo $(($(date +%s%N) - began))
   { docker exec lastmile lastmile-health && docker stop lastmile && docker rm lastmile; } >/dev/null`;
 const BARE = `began=$(date +%s%N)
-  exec 3< <(exec node --disable-sigusr1 ${HEAP_FLAGS.join(' ')} /var/lib/build/broker/main.js serve --instance /etc/lastmile 2>/run/bare.log)
+  exec 3< <(${VARIABLES.join(' ')} exec node --disable-sigusr1 ${HEAP_FLAGS.join(' ')} /var/lib/build/broker/main.js serve --instance /etc/lastmile 2>/run/bare.log)
   broker=$!
   ${SERVING} <&3
   echo $(($(date +%s%N) - began))

@@ -4,6 +4,7 @@
  */
 
 import { parentPort } from 'node:worker_threads';
+import { collectAfterLoading } from '../../hsm-adapters/processes/modest-memory.ts';
 import { readBatch, type Verdict, writeVerdicts } from './batch.ts';
 import { CheckCache } from './check.ts';
 import { VerifierError } from './verifier-error.ts';
@@ -42,6 +43,7 @@ function verdictOf(error: unknown): Verdict {
 
 const port = parentPort;
 if (port === null) throw new Error('verifier-thread.ts is the entry of a thread');
+collectAfterLoading();
 port.on('message', (batch: ArrayBuffer) => {
   const verdicts = writeVerdicts(answer(batch));
   port.postMessage(verdicts, [verdicts]);

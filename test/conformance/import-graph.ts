@@ -103,7 +103,11 @@ export const RULES: Readonly<Record<string, Rule>> = {
   // Files, for whoever holds some: their ways, modes and content. It knows nothing of what is in them.
   'broker/files/': { local: [], packages: [], builtins: any },
   'broker/failure/': { local: [...ADAPTER, ENTRY, ...CONTRACT], packages: [], builtins: [] },
-  'broker/verify/': { local: [...ADAPTER, 'policy/names/'], packages: ['@noble/curves'], builtins: any },
+  'broker/verify/': {
+    local: [...ADAPTER, 'policy/names/', `${PROCESSES}modest-memory.ts`],
+    packages: ['@noble/curves'],
+    builtins: any,
+  },
 
   'broker/identity/': { local: ['policy/names/', FAILURE, ...CONTRACT], packages: [], builtins: [] },
   'broker/identity/credential/': {

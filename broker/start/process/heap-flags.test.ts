@@ -1,7 +1,9 @@
 import { execFileSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { HEAP_FLAGS, keepHeapModest } from './heap-flags.ts';
+import { HEAP_ENVIRONMENT, HEAP_FLAGS, keepHeapModest } from './heap-flags.ts';
+
+const FOR_SOURCES = ['--liftoff-only', '--expose-gc'];
 
 type Replacement = { file: string; args: readonly string[]; env: NodeJS.ProcessEnv };
 
@@ -32,17 +34,23 @@ describe('a program that serves', () => {
       '--disable-sigusr1',
       HEAP_FLAGS[0],
       ...HEAP_FLAGS.slice(1),
+      ...FOR_SOURCES,
       'main.js',
       'serve',
     ]);
-    expect(by?.env).toMatchObject({ PATH: '/bin' });
+    expect(by?.env).toMatchObject({ ...HEAP_ENVIRONMENT, PATH: '/bin' });
   });
 
-  it('does so once, whatever became of the flags, and leaves no trace in its environment', () => {
+  it('starts itself again for the environment alone, and keeps what its operator has set there', () => {
+    const { by } = replaced([...HEAP_FLAGS, ...FOR_SOURCES], { MALLOC_ARENA_MAX: '4' });
+    expect(by?.env).toMatchObject({ ...HEAP_ENVIRONMENT, MALLOC_ARENA_MAX: '4' });
+  });
+
+  it('does so once, whatever became of the flags, and leaves no mark in its environment', () => {
     const { by } = replaced([]);
     const again = replaced([], { ...by!.env });
     expect(again.by).toBeUndefined();
-    expect(again.env).toEqual({});
+    expect(again.env).toEqual(HEAP_ENVIRONMENT);
   });
 
   it('keeps what its operator says of the same, in NODE_OPTIONS as well', () => {
@@ -51,6 +59,7 @@ describe('a program that serves', () => {
       '/bin/node',
       '--max_semi_space_size=64',
       '--no-parallel-scavenge',
+      ...FOR_SOURCES,
       'main.js',
       'serve',
     ]);
@@ -74,7 +83,7 @@ describe('a program that serves', () => {
   });
 
   it('goes on as it is with the flags, and where a program cannot be replaced', () => {
-    expect(replaced(HEAP_FLAGS).by).toBeUndefined();
+    expect(replaced([...HEAP_FLAGS, ...FOR_SOURCES], { ...HEAP_ENVIRONMENT }).by).toBeUndefined();
     const program = { execPath: '/bin/node', execArgv: [], argv: [], env: {} };
     expect(() => keepHeapModest(program)).not.toThrow();
   });

@@ -11,11 +11,22 @@
  * Its children are started with flags of their own (hsm-adapters/processes/isolation.ts).
  */
 
+import { MALLOC_THRESHOLDS } from '../../../hsm-adapters/processes/modest-memory.ts';
+
 export const HEAP_FLAGS: readonly string[] = [
   '--max-semi-space-size=16',
   '--no-parallel-scavenge',
   '--heap-growing-percent=60',
 ];
+
+/** For the type stripper, which every thread loads from sources: it is not optimised, and what it leaves is collected. */
+const SOURCE_FLAGS = import.meta.url.endsWith('.ts') ? ['--liftoff-only', '--expose-gc'] : [];
+
+/** An arena for each thread would keep what the busiest moment of each has freed: compilers, the reader of a policy. */
+export const HEAP_ENVIRONMENT: Readonly<Record<string, string>> = {
+  MALLOC_ARENA_MAX: '1',
+  ...MALLOC_THRESHOLDS,
+};
 
 /** Set while the program starts itself again: whatever becomes of the flags, it does so once. */
 const MARK = 'LASTMILE_HEAP_FLAGS';
@@ -31,7 +42,7 @@ interface Startable {
 }
 
 /**
- * Replaces the program by itself with `HEAP_FLAGS`, for the size of the young generation is fixed when V8 starts. The
+ * Replaces the program by itself with `HEAP_FLAGS` and `HEAP_ENVIRONMENT`, which V8 and glibc read when they start. The
  * process stays the same, with its id, its parent and its standard streams. What it was started with of the same names
  * stands. Call it before anything is opened.
  *
@@ -41,12 +52,17 @@ export function keepHeapModest(program: Startable): void {
   const { execPath, execArgv, argv, env, execve } = program;
   const isMarked = env[MARK] !== undefined;
   delete env[MARK];
-  // Node has marked the sockets of systemd close-on-exec by now: they would be lost. The unit names the flags itself.
+  // Node has marked the sockets of systemd close-on-exec by now: they would be lost. The unit names all this itself.
   if (env['LISTEN_FDS'] !== undefined) return;
   const missing = missingHeapFlags(program);
-  if (missing.length === 0 || isMarked || execve === undefined) return;
+  const isInForce = missing.length === 0 && Object.keys(HEAP_ENVIRONMENT).every((name) => name in env);
+  if (isInForce || isMarked || execve === undefined) return;
   try {
-    execve(execPath, [execPath, ...execArgv, ...missing, ...argv.slice(1)], { ...env, [MARK]: '1' });
+    execve(execPath, [execPath, ...execArgv, ...missing, ...argv.slice(1)], {
+      ...HEAP_ENVIRONMENT,
+      ...env,
+      [MARK]: '1',
+    });
   } catch (error) {
     // More memory is no reason not to serve.
     program.emitWarning?.(`the heap is not kept modest: ${error instanceof Error ? error.message : error}`);
@@ -55,7 +71,7 @@ export function keepHeapModest(program: Startable): void {
 
 export function missingHeapFlags({ execArgv, env }: Pick<Startable, 'execArgv' | 'env'>): readonly string[] {
   const given = new Set([...execArgv, ...(env['NODE_OPTIONS'] ?? '').split(/\s+/)].map(flagName));
-  return HEAP_FLAGS.filter((flag) => !given.has(flagName(flag)));
+  return [...HEAP_FLAGS, ...SOURCE_FLAGS].filter((flag) => !given.has(flagName(flag)));
 }
 
 /** V8 takes underscores for dashes. */

@@ -6,7 +6,7 @@
 
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
 import type { Log } from '../../telemetry/log.ts';
-import { missingHeapFlags } from '../process/heap-flags.ts';
+import { HEAP_ENVIRONMENT, missingHeapFlags } from '../process/heap-flags.ts';
 import { closeSockets, type Sockets } from '../process/sockets.ts';
 import { Link } from './link.ts';
 import { type FromKeeper, messageOf, START_VARIABLE, type Start, type ToKeeper } from './messages.ts';
@@ -126,7 +126,7 @@ export class Keeper {
     const flags = [...process.execArgv, ...missingHeapFlags(process)];
     try {
       const child = startProcess(process.execPath, [...flags, program, 'serve', '--config', configPath], {
-        env: { ...process.env, [START_VARIABLE]: JSON.stringify(start) },
+        env: { ...HEAP_ENVIRONMENT, ...process.env, [START_VARIABLE]: JSON.stringify(start) },
         stdio: [
           'ignore',
           'inherit',

@@ -3,7 +3,7 @@
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { HEAP_FLAGS } from '../../../broker/start/process/heap-flags.ts';
+import { HEAP_ENVIRONMENT, HEAP_FLAGS } from '../../../broker/start/process/heap-flags.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { BootedSystemd } from './booted-systemd.ts';
@@ -32,8 +32,10 @@ test('the unit lets the broker write where its README says, and nowhere else', (
   expect(valuesOf('ProtectSystem')).toEqual(['strict']);
 });
 
-test('the unit has the flags that a broker with inherited sockets cannot give itself', () => {
+test('the unit has the flags and variables that a broker with inherited sockets cannot give itself', () => {
   expect(valuesOf('ExecStart')).toEqual(expect.arrayContaining([...HEAP_FLAGS]));
+  const variables = Object.entries(HEAP_ENVIRONMENT).map(([name, value]) => `${name}=${value}`);
+  expect(valuesOf('Environment')).toEqual(expect.arrayContaining(variables));
 });
 
 describe.runIf(IS_ROOT)('as root: under systemd as process 1', { timeout: 240_000 }, () => {
