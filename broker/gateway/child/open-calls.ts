@@ -45,7 +45,7 @@ export interface Desk {
   submit(call: OpenCall, context: CallContext, payload: Buffer, deadline: number): number | CallFailure;
   /** Nobody wants the answer any more. */
   cancel(id: number): void;
-  opened(call: OpenCall): number;
+  opened(call: OpenCall): number; // Its place, for `ended`.
   ended(place: number, context: CallContext): void;
 }
 
