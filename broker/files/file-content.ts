@@ -45,16 +45,15 @@ async function readAll(handle: FileHandle, path: string, maxBytes: number): Prom
   if (!stats.isFile()) throw new NotReadable(`${path} is not a file`);
   const tooLarge = (): NotReadable => new NotReadable(`${path} is larger than ${maxBytes} bytes`);
   if (stats.size > maxBytes) throw tooLarge();
-  // One byte more than it says: whether it has grown shows.
-  const buffer = Buffer.alloc(Math.min(stats.size, maxBytes) + 1);
-  const parts: Buffer[] = [];
+  // One byte more than it says: whether it has grown shows. Not copied: a policy has megabytes, and is read at every look.
+  let buffer = Buffer.alloc(stats.size + 1);
   let length = 0;
   for (;;) {
-    const { bytesRead } = await handle.read(buffer, 0, buffer.length);
-    if (bytesRead === 0) return Buffer.concat(parts, length);
+    const { bytesRead } = await handle.read(buffer, length, buffer.length - length);
+    if (bytesRead === 0) return buffer.subarray(0, length);
     length += bytesRead;
     if (length > maxBytes) throw tooLarge();
-    parts.push(Buffer.from(buffer.subarray(0, bytesRead)));
+    if (length === buffer.length) buffer = Buffer.concat([buffer], Math.min(2 * length, maxBytes + 1));
   }
 }
 
