@@ -29,13 +29,13 @@ const reading: PolicyReading = {
     ? { isCompared: false, differences: [] }
     : compared(before, text)),
 };
-const pieces = Array.from({ length: Math.ceil(loaded.rules.length / RULES_IN_PIECE) }, (_, piece) =>
+const apart = Array.from({ length: Math.ceil(loaded.rules.length / RULES_IN_PIECE) }, (_, piece) =>
   serialize(loaded.rules.slice(piece * RULES_IN_PIECE, (piece + 1) * RULES_IN_PIECE)),
 );
-port.postMessage(
-  { reading, pieces } satisfies PackedReading,
-  pieces.map(({ buffer }) => buffer),
-);
+// A buffer of its own: a small one of `Buffer.concat` is part of a pool, which cannot be handed over.
+const pieces = new Uint8Array(Buffer.concat(apart));
+const lengths = apart.map(({ length }) => length);
+port.postMessage({ reading, pieces, lengths } satisfies PackedReading, [pieces.buffer]);
 
 function compared(old: Uint8Array, next: PolicyText): Omit<PolicyReading, 'loaded'> {
   const result = diffPolicyTexts(readPolicyText(old, { isInForce: true }), next, MAX_PAIRS);

@@ -7,8 +7,8 @@ import { compileInSlices, readPolicy } from './reader.ts';
 
 afterEach(() => vi.restoreAllMocks());
 
-// No multiple of the rules in a piece.
-const bytes = policyOf(131, 'full');
+// No multiple of the rules in a piece, and more bytes than are copied at a time.
+const bytes = policyOf(139, 'full');
 const loaded = loadPolicy(bytes);
 
 test('what comes from the thread in pieces is what is read without one', async () => {
@@ -29,7 +29,7 @@ test('the event loop turns while a policy is compiled, and it decides as one tha
   expect(turns).toBeGreaterThan(loaded.rules.length / 5);
   const atOnce = compileLoadedPolicy(loaded, 'sha256:a');
   // As text: a decision has functions, which are never equal.
-  for (const question of questionsOf(131))
+  for (const question of questionsOf(139))
     expect(JSON.stringify(policy.explain(question))).toBe(JSON.stringify(atOnce.explain(question)));
 });
 

@@ -32,8 +32,10 @@ export interface PolicyReading {
 export interface PackedReading {
   /** Without rules. */
   readonly reading: PolicyReading;
-  /** Lists of a few rules each, as `v8.serialize` writes them. */
-  readonly pieces: readonly Uint8Array[];
+  /** Lists of a few rules each, as `v8.serialize` writes them, in one buffer: hundreds take long to receive. */
+  readonly pieces: Uint8Array;
+  /** Of each piece, in their order. */
+  readonly lengths: readonly number[];
 }
 
 /** Started from source or from a build, with the extension that this very file has. */
@@ -45,19 +47,23 @@ const MAX_HEAP_MIB = 1024;
 /** Parsing makes a tree of short-lived objects many times the size of the text. */
 const YOUNG_HEAP_MIB = 192;
 const LIMIT_MS = 60_000;
+const BYTES_IN_COPY = 64 * 1024;
 
 /**
- * Reads a policy in a thread of its own: ten thousand rules take a second, in which the broker goes on signing. What
+ * Reads a policy in a thread of its own: ten thousand rules take a second or two, in which the broker goes on signing. What
  * comes back is plain data; conditions are compiled from it by whoever decides.
  *
  * @throws Error when the thread ended without an answer, as for lack of memory
  */
 export async function readPolicy(policy: PolicyToRead): Promise<PolicyReading> {
-  const { reading, pieces } = await askThread(policy);
+  const { reading, pieces, lengths } = await askThread(policy);
   const rules: LoadedRule[] = [];
   // What rules had in common, each piece has a copy of.
   const compactor = new RuleCompactor();
-  await inSlices(pieces, (piece) => {
+  let end = 0;
+  await inSlices(lengths, (length) => {
+    const piece = pieces.subarray(end, end + length);
+    end += length;
     for (const rule of deserialize(piece) as LoadedRule[]) rules.push(compactor.compact(rule));
   });
   return { ...reading, loaded: { ...reading.loaded, rules } };
@@ -70,12 +76,23 @@ export async function compileInSlices(loaded: LoadedPolicy, hash: string): Promi
   return policySetOf(loaded, table);
 }
 
+/** For the thread to keep. Left to `Worker`, megabytes are copied in one go. */
+async function copyInSlices(bytes: Uint8Array): Promise<Uint8Array<ArrayBuffer>> {
+  const copy = new Uint8Array(bytes.length);
+  const starts = Array.from({ length: Math.ceil(bytes.length / BYTES_IN_COPY) }, (_, i) => i * BYTES_IN_COPY);
+  await inSlices(starts, (start) => copy.set(bytes.subarray(start, start + BYTES_IN_COPY), start));
+  return copy;
+}
+
 async function askThread(policy: PolicyToRead): Promise<PackedReading> {
+  const bytes = await copyInSlices(policy.bytes);
+  const before = policy.before && (await copyInSlices(policy.before));
   const worker = new Worker(ENTRY, {
     name: 'policy-reader',
     env: {},
     execArgv: [],
-    workerData: policy,
+    workerData: { ...policy, bytes, before } satisfies PolicyToRead,
+    transferList: before === undefined ? [bytes.buffer] : [bytes.buffer, before.buffer],
     resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MIB, maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
   });
   const answer = Promise.withResolvers<PackedReading>();
