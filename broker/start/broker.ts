@@ -63,7 +63,7 @@ import type { Parts, Prepared } from './parts.ts';
 import { openPublishing } from './publication.ts';
 import { routerOf } from './router-of.ts';
 import { openSignedLog } from './signed-log.ts';
-import { followGenerations } from './software-generation.ts';
+import { describeProgram, followGenerations } from './software-generation.ts';
 import { StateInStep } from './state-in-step.ts';
 import { StatusReport } from './status-report.ts';
 import { Exporting } from './telemetry/exporting.ts';
@@ -242,8 +242,9 @@ export async function openCore(
   });
 
   tokens.watch((token) => generation.tokenChanged(token));
-  // A token that is away has had its chances already, and requests are held meanwhile.
-  if (adopted === undefined || prepared?.handedOverSize === undefined) await tokens.settled();
+  // The program is hashed while workers start. In an upgrade requests are held, and a token that is away has had its chances.
+  if (adopted === undefined || prepared?.handedOverSize === undefined)
+    await Promise.all([tokens.settled(), describeProgram()]);
   opened.defer(() => tokens.workers.close());
   await tokens.workers.begin();
   await keys.settled();
