@@ -2,12 +2,13 @@
 
 import type { KeyObject } from 'node:crypto';
 import { once } from 'node:events';
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect, type TLSSocket } from 'node:tls';
 import { loadConfig } from '../../broker/config/config.ts';
 import { signWithKey } from '../../broker/proto/key-signature.ts';
 import { AUDIENCE, FakeIssuer } from '../../test/fakes/issuers.ts';
+import { eachLiveFile } from '../../test/fakes/live-files.ts';
 import { BenchChild } from '../child.ts';
 import { brokerProcesses, cpuMs } from '../linux-processes.ts';
 import { median } from '../statistics.ts';
@@ -111,6 +112,5 @@ async function exchangeBare(socket: TLSSocket, key: KeyObject, jwt: string): Pro
 }
 
 function bytesIn(directory: string): number {
-  const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
-  return names.reduce((sum, name) => sum + statSync(join(directory, name)).size, 0);
+  return eachLiveFile(directory, (path) => statSync(path).size).reduce((sum, size) => sum + size, 0);
 }

@@ -1,4 +1,4 @@
-import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -7,6 +7,7 @@ import { freePort } from '../fakes/free-port.ts';
 import { MAIN, type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { operator, untilStatus, workload } from '../fakes/instance-clients.ts';
 import { editYaml, reload } from '../fakes/instance-config.ts';
+import { copyLiveLog } from '../fakes/live-files.ts';
 import { witnessPolicyText } from '../fakes/witness.ts';
 import { Daemon } from '../with-tools/modules/daemon.ts';
 import { built, counterpart, GO, goInstall, HERE, must, type Need, type Ran, run } from './support.ts';
@@ -58,7 +59,7 @@ counterpart('the log, to programs that are not ours', [GO, SSH], () => {
     const { receipt, entry } = await payments.getReceipt(leafIndex);
     await writeFile(file(`${name}.tlog-proof`), receipt);
     await writeFile(file(`${name}.entry`), entry);
-    await cp(join(instance.directory, 'audit'), file(name), { recursive: true });
+    copyLiveLog(join(instance.directory, 'audit'), file(name));
     return { leafIndex, size: Number(checkpoint.split('\n')[1]), checkpoint };
   }
 

@@ -17,6 +17,7 @@ import { ecdsaFromDer, FACTS } from '../../broker/keys/algorithms.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../fakes/instance.ts';
 import { operator, PAYMENTS, workload } from '../fakes/instance-clients.ts';
 import { endPolicyWith } from '../fakes/instance-policy.ts';
+import { copyLiveLog } from '../fakes/live-files.ts';
 import { makeLogSigner } from '../fakes/log-signer.ts';
 
 /**
@@ -138,7 +139,7 @@ beforeAll(async () => {
   client.close();
   await lastmile('audit', 'verifier-key', '--out', at('log.vkey'), '--as', 'auditor');
   await lastmile('audit', 'checkpoint', '--out', at('checkpoint'), '--as', 'auditor');
-  await cp(join(instance.directory, 'audit'), at('log'), { recursive: true });
+  copyLiveLog(join(instance.directory, 'audit'), at('log'));
 });
 
 afterAll(async () => {

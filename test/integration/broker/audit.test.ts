@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
@@ -14,6 +14,7 @@ import {
   refusal,
   workload,
 } from '../../fakes/instance-clients.ts';
+import { eachLiveFile } from '../../fakes/live-files.ts';
 
 /** What the log tells of every use, and what it never tells. */
 
@@ -207,9 +208,13 @@ describe('secrets', () => {
       ),
     );
     const secrets = [plaintext, associatedData, mac, dataKey.plaintext, random, message, ...pins];
-    const files = ['audit', 'state'].flatMap((name) => filesIn(join(instance.directory, name)));
+    const files = ['audit', 'state'].flatMap((name) =>
+      eachLiveFile(join(instance.directory, name), (path) =>
+        statSync(path).isFile() ? [readFileSync(path)] : [],
+      ).flat(),
+    );
     expect(files.length).toBeGreaterThan(3);
-    const written = [...files.map((file) => readFileSync(file)), Buffer.from(instance.output())];
+    const written = [...files, Buffer.from(instance.output())];
     const found: string[] = [];
     for (const [i, secret] of secrets.entries()) {
       // A digest of a card number is the card number; that of a signed message is meant to be there.
@@ -233,11 +238,5 @@ describe('secrets', () => {
         Buffer.from(bytes.toString(encoding).replace(/=+$/, '')),
       ),
     ];
-  }
-
-  function filesIn(directory: string): string[] {
-    return readdirSync(directory, { recursive: true, encoding: 'utf8' })
-      .map((name) => join(directory, name))
-      .filter((path) => statSync(path).isFile());
   }
 });

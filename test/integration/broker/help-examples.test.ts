@@ -1,9 +1,10 @@
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { examplesOf, VERBS, words } from '../../conformance/lastmile-program.ts';
+import { copyLiveLog } from '../../fakes/live-files.ts';
 import { type Ended, typeIn } from '../../fakes/terminal.ts';
 import { KEY, startTreasury, type Treasury } from '../approvals/treasury.ts';
 
@@ -179,7 +180,7 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     mkdirSync(join(cwd, 'kept'), { recursive: true });
     const kept = await runPatiently(['audit', 'checkpoint', '--out', 'kept/checkpoint.2026-11-01']);
     expect(kept).toMatchObject({ code: 0 });
-    cpSync(join(cwd, '.lastmile/audit'), join(cwd, 'evidence'), { recursive: true });
+    copyLiveLog(join(cwd, '.lastmile/audit'), join(cwd, 'evidence'));
     here.set('/mnt/evidence/log', 'evidence');
   },
   'lastmile approvals list': async () => {

@@ -1,8 +1,10 @@
-import { chmod, readdir, stat } from 'node:fs/promises';
+import { statSync } from 'node:fs';
+import { chmod, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { workload } from '../../fakes/instance-clients.ts';
+import { eachLiveFile } from '../../fakes/live-files.ts';
 
 let instance: RunningInstance;
 let umask: number;
@@ -18,16 +20,13 @@ afterAll(async () => {
 });
 
 /** Everything below state and log that somebody else may read or change. */
-async function open(): Promise<string[]> {
-  const found: string[] = [];
-  for (const part of ['state', 'audit', 'tokens']) {
-    const top = join(instance.directory, part);
-    for (const name of ['', ...(await readdir(top, { recursive: true }))]) {
-      const { mode } = await stat(join(top, name));
-      if ((mode & 0o077) !== 0) found.push(`${join(part, name)} ${(mode & 0o777).toString(8)}`);
-    }
-  }
-  return found;
+function open(): string[] {
+  const look = (path: string) => ({ path, mode: statSync(path).mode & 0o777 });
+  return ['state', 'audit', 'tokens']
+    .map((part) => join(instance.directory, part))
+    .flatMap((top) => [look(top), ...eachLiveFile(top, look)])
+    .filter(({ mode }) => (mode & 0o077) !== 0)
+    .map(({ path, mode }) => `${path} ${mode.toString(8)}`);
 }
 
 async function sign(): Promise<void> {
@@ -42,7 +41,7 @@ async function sign(): Promise<void> {
 describe('A12: what a broker keeps', () => {
   test('is for its owner alone, under any umask', async () => {
     await sign();
-    expect(await open()).toEqual([]);
+    expect(open()).toEqual([]);
   });
 
   test('of an earlier version is taken back at the next start', async () => {
@@ -51,9 +50,9 @@ describe('A12: what a broker keeps', () => {
     const databases = (await readdir(state)).filter((name) => name.endsWith('.db'));
     expect(databases).toContain('state.db');
     for (const name of databases) await chmod(join(state, name), 0o644);
-    expect(await open()).not.toEqual([]);
+    expect(open()).not.toEqual([]);
     instance = await instance.serveAgain();
     await sign();
-    expect(await open()).toEqual([]);
+    expect(open()).toEqual([]);
   });
 });
