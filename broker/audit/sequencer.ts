@@ -11,14 +11,11 @@ import { PublishSchedule } from './publish/publish-schedule.ts';
 import { Publisher } from './publish/publisher.ts';
 import type { CheckpointSigner } from './publish/signers.ts';
 import { Retention } from './retention/retention.ts';
-import { type Batch, BatchBuilder, type Waiter } from './write/batch.ts';
+import { type Batch, BatchBuilder, durableOf, type Waiter } from './write/batch.ts';
 import { type Clock, sleep, systemClock } from './write/clock.ts';
 import { RefusalCounter } from './write/refusals.ts';
 import { rescuedSegment } from './write/rescued.ts';
 import { SegmentWriter } from './write/segment-writer.ts';
-
-// Entries indexed before the event loop gets a turn: about a millisecond.
-const ROWS_PER_TURN = 2048;
 
 /** Who speaks in the entries that the log writes about itself. */
 export const LOG_SUBJECT = 'lastmile';
@@ -93,7 +90,8 @@ export class Sequencer implements AuditLog {
     this.#publisher = new Publisher(published, {
       storage: options.storage,
       origin: options.origin,
-      onPublished: (rows, treeSize) => this.#published(rows, treeSize),
+      onPublishing: () => index.mark(),
+      onPublished: (treeSize) => this.#published(treeSize),
       checkDirectory: () => this.#watch.check(),
       onSigned: (tree) => options.onSigned?.(tree),
       onWarning: this.#warn,
@@ -324,7 +322,8 @@ export class Sequencer implements AuditLog {
     this.#failure = undefined;
     this.#hasGivenUp = false;
     for (const batch of batches) {
-      this.#publisher.add(batch);
+      this.#publisher.add(durableOf(batch));
+      this.#index.take(batch.rows);
       for (const { leafIndex, resolve } of batch.waiters.splice(0)) resolve({ leafIndex });
     }
     this.#schedule.later();
@@ -351,14 +350,11 @@ export class Sequencer implements AuditLog {
     for (const { reject } of waiters) reject(error);
   }
 
-  async #published(rows: Parameters<LogIndex['add']>[0], treeSize: number): Promise<void> {
+  async #published(treeSize: number): Promise<void> {
     try {
-      for (let at = 0; at < rows.length && this.#isIndexing; at += ROWS_PER_TURN) {
-        this.#index.add(rows.slice(at, at + ROWS_PER_TURN));
-        await new Promise((resolve) => setImmediate(resolve));
-      }
+      if (this.#isIndexing) this.#index.save();
     } catch (error) {
-      // The next start reads what is missing from the log; until then queries read those bundles themselves.
+      // The next start reads what is missing from the log; until then the sums are in memory.
       this.#isIndexing = false;
       this.#warn('the index of the audit log cannot be written', error);
     }

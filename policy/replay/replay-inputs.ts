@@ -54,17 +54,15 @@ export function encodeInputs(circumstances: Circumstances): Inputs {
   const doubt = Math.ceil(clockDoubtMs);
   if (!Number.isSafeInteger(at)) throw new TypeError('the time of a request is not a time');
   if (Number.isNaN(doubt) || doubt < 0) throw new TypeError('the doubt of a clock is not a duration');
-  return {
-    at,
-    ...(doubt === 0 ? {} : { doubt: Number.isSafeInteger(doubt) ? doubt : 'unknown' }),
-    bytes,
-    content,
-    ...(version === 0 ? {} : { pinned: version }),
-    evidence: evidence.slice(0, MAX_EVIDENCE).map((kind) => kind.slice(0, MAX_WORD)),
-    ...(svidIssuedAt > 0 ? { issued: svidIssuedAt } : {}),
-    peer: peerAddress.slice(0, MAX_WORD),
-    ...(typed === undefined ? {} : { typed: encodeTyped(typed) }),
-  };
+  // In the order of their names, in which an entry has them.
+  const inputs: Record<string, InputValue> = { at, bytes, content };
+  if (doubt !== 0) inputs['doubt'] = Number.isSafeInteger(doubt) ? doubt : 'unknown';
+  inputs['evidence'] = evidence.slice(0, MAX_EVIDENCE).map((kind) => kind.slice(0, MAX_WORD));
+  if (svidIssuedAt > 0) inputs['issued'] = svidIssuedAt;
+  inputs['peer'] = peerAddress.slice(0, MAX_WORD);
+  if (version !== 0) inputs['pinned'] = version;
+  if (typed !== undefined) inputs['typed'] = encodeTyped(typed);
+  return inputs;
 }
 
 function encodeTyped({ type, facts }: NonNullable<Circumstances['typed']>): InputValue {

@@ -24,6 +24,9 @@ const SCHEMA = `
   INSERT OR IGNORE INTO state VALUES (1, 0, '');
   PRAGMA user_version = ${INDEX_FORMAT};`;
 
+/** Rows that are looked at together: a fraction of a millisecond, and soon enough for their objects to die young. */
+const ROWS_AT_A_TIME = 128;
+
 /**
  * Finds entries without reading all of them.
  *
@@ -34,6 +37,13 @@ export class LogIndex {
   readonly #db: DatabaseSync;
   #size: number;
   #lastHash: string;
+  /** Taken, and not looked at yet. */
+  #fresh: EntryRow[] = [];
+  #last: EntryRow | undefined;
+  /** Of what was taken since the last mark. */
+  #open = new UseSums();
+  /** What the next `save` writes: the sums up to that entry. */
+  #marked: { readonly last: EntryRow; readonly uses: UseSums } | undefined;
   readonly #putUse: StatementSync;
   readonly #putState: StatementSync;
 
@@ -55,7 +65,7 @@ export class LogIndex {
     this.#putState = this.#db.prepare('UPDATE state SET size = ?, last_hash = ?');
   }
 
-  /** Entries that it covers: those before this leaf index. */
+  /** Entries that it has saved: those before this leaf index. */
   get size(): number {
     return this.#size;
   }
@@ -65,20 +75,50 @@ export class LogIndex {
     return this.#lastHash;
   }
 
-  /** Of the entries that it covers. */
+  /** Of all entries that it has taken, saved or not. A version can have several sums. */
   versionUses(key: string): VersionUse[] {
-    return this.#db.prepare('SELECT * FROM uses WHERE key = ?').all(key) as unknown as VersionUse[];
+    this.#digest();
+    const saved = this.#db.prepare('SELECT * FROM uses WHERE key = ?').all(key) as unknown as VersionUse[];
+    return [...saved, ...(this.#marked?.uses.of(key) ?? []), ...this.#open.of(key)];
   }
 
-  /** Adds the entries from leaf index `size` on, in one transaction. */
-  add(rows: readonly EntryRow[]): void {
-    const last = rows.at(-1);
-    if (last === undefined) return;
-    const uses = new UseSums();
-    for (const row of rows) {
-      uses.add(row);
-    }
+  /** Takes the next durable entries. */
+  take(rows: readonly EntryRow[]): void {
+    for (const row of rows) this.#fresh.push(row);
+    if (this.#fresh.length >= ROWS_AT_A_TIME) this.#digest();
+  }
+
+  /** The next `save` ends with what was taken so far: an index that is ahead of the published tree is made anew at a start. */
+  mark(): void {
+    this.#digest();
+    if (this.#last === undefined) return;
+    const uses = this.#marked?.uses ?? new UseSums();
+    uses.merge(this.#open);
+    this.#marked = { last: this.#last, uses };
+    this.#open = new UseSums();
+    this.#last = undefined;
+  }
+
+  /** In one transaction. @throws what SQLite throws; nothing is forgotten then */
+  save(): void {
+    if (this.#marked === undefined) return;
+    const { last, uses } = this.#marked;
     this.#advance(last.leaf + 1, last.hash, uses.all());
+    this.#marked = undefined;
+  }
+
+  /** Takes and saves published entries, from leaf index `size` on. */
+  add(rows: readonly EntryRow[]): void {
+    this.take(rows);
+    this.mark();
+    this.save();
+  }
+
+  #digest(): void {
+    const rows = this.#fresh;
+    this.#fresh = [];
+    this.#last = rows.at(-1) ?? this.#last;
+    for (const row of rows) this.#open.add(row);
     this.search.add(rows);
   }
 

@@ -14,10 +14,8 @@ import { MissingError, PrunedError } from '../tlog/published.ts';
 import { nodesFromTiles, type ReadNode, TILE_WIDTH } from '../tlog/tile.ts';
 import { formatTlogProof } from '../tlog/tlog-proof.ts';
 import { WITNESSED } from '../tlog/witness/cosignature.ts';
-import { rowOf } from '../write/batch.ts';
 import type { LogIndex } from './log-index.ts';
 import { durableEntries, type EntryFilter, type EntryPage, readEntriesFrom } from './query.ts';
-import { UseSums } from './use-sums.ts';
 
 // A quarter of a million entries: a second or two, of which no turn of the event loop has more than one bundle.
 const MAX_BUNDLES_PER_PAGE = 1000;
@@ -229,22 +227,8 @@ export class LogReader implements VersionUses {
     return bundle.slice(leafIndex % TILE_WIDTH);
   }
 
-  versionUses(key: string): Promise<readonly VersionUse[]> {
-    return reading(this.#versionUses(key));
-  }
-
-  async #versionUses(key: string): Promise<readonly VersionUse[]> {
-    // The index and the place where it ends are read in one turn of the event loop: no entry counts twice, or not at all.
-    const indexed = this.#index.versionUses(key);
-    const later = new UseSums();
-    const rows = this.#publisher.rowsFrom(this.#index.size);
-    if (rows !== undefined) {
-      for (const row of rows) if (row.key === key) later.add(row);
-    } else {
-      for await (const { entry } of this.read(this.#index.size))
-        if (entry.key === key) later.add(rowOf(entry, ''));
-    }
-    return [...this.#inherited.uses.filter((use) => use.key === key), ...indexed, ...later.all()];
+  async versionUses(key: string): Promise<readonly VersionUse[]> {
+    return [...this.#inherited.uses.filter((use) => use.key === key), ...this.#index.versionUses(key)];
   }
 
   #has(leafIndex: number): boolean {

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import type { Attempt, EntryDraft } from '../entry/entry.ts';
 import type { Sequencer } from '../sequencer.ts';
+import { rowOf } from '../write/batch.ts';
 import { LogIndex } from './log-index.ts';
 
 let fixture: AuditLogFixture;
@@ -68,27 +69,45 @@ it('uses of versions are the same before they are indexed, after that, and in an
   expect(await (await fixture.open()).reader.versionUses('payments/jwt')).toMatchObject(sums(2));
 });
 
-it('they are read from the log where the index cannot be written', async () => {
+it('they are kept in memory where the index cannot be written, and read from the log at the next start', async () => {
   const log = await fixture.open();
-  vi.spyOn(LogIndex.prototype, 'add').mockImplementation(() => {
+  const save = vi.spyOn(LogIndex.prototype, 'save').mockImplementation(() => {
     throw new Error('the disk is full');
   });
-  for (const draft of DRAFTS) await log.append(draft);
-  await published(log);
-  expect(await log.reader.versionUses('payments/jwt')).toMatchObject(sums(1));
+  for (const times of [1, 2]) {
+    for (const draft of DRAFTS) await log.append(draft);
+    await published(log);
+    expect(await log.reader.versionUses('payments/jwt')).toMatchObject(sums(times));
+  }
+  await log.close();
+  expect(save).toHaveBeenCalledOnce();
+  save.mockRestore();
+  expect(await (await fixture.open()).reader.versionUses('payments/jwt')).toMatchObject(sums(2));
 });
 
-it('no entry is parsed for them while the index catches up with what was published', async () => {
-  const log = await fixture.open();
-  for (const draft of DRAFTS) await log.append(draft);
-  const read = vi.spyOn(log.reader, 'read');
-  const { add } = LogIndex.prototype;
-  let meanwhile: Promise<unknown> | undefined;
-  vi.spyOn(LogIndex.prototype, 'add').mockImplementationOnce(function (this: LogIndex, rows) {
-    meanwhile = log.reader.versionUses('payments/jwt');
-    add.call(this, rows);
-  });
-  await published(log);
-  expect(await meanwhile).toMatchObject(sums(1));
-  expect(read).not.toHaveBeenCalled();
+it('an entry that comes while the log is published counts once, and is saved when it is published itself', () => {
+  const rows = [...DRAFTS, ...DRAFTS].map((draft, leaf) =>
+    rowOf(
+      { ...draft, v: 1, leaf, time: '2026-03-01T12:00:00.000Z', salt: '', seq: leaf, prev: '' },
+      `hash ${leaf}`,
+    ),
+  );
+  const index = new LogIndex(':memory:');
+  const uses = () => index.versionUses('payments/jwt').reduce((sum, one) => sum + one.uses, 0);
+  index.take(rows.slice(0, DRAFTS.length));
+  const once = uses();
+  expect(once).toBeGreaterThan(0);
+  index.mark();
+  index.take(rows.slice(DRAFTS.length));
+  expect(uses()).toBe(2 * once);
+  index.save();
+  expect([index.size, index.lastHash, uses()]).toEqual([
+    DRAFTS.length,
+    `hash ${DRAFTS.length - 1}`,
+    2 * once,
+  ]);
+  index.mark();
+  index.save();
+  expect([index.size, uses()]).toEqual([rows.length, 2 * once]);
+  index.close();
 });

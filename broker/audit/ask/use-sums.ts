@@ -21,36 +21,60 @@ export class UseSums {
   add({ key, operation, time, use }: EntryRow): void {
     if (key === undefined || use === undefined) return;
     const { version, generation, expiresAt } = use;
-    const sums = this.#sums.get(key) ?? [];
-    if (sums.length === 0) this.#sums.set(key, sums);
     for (const { token, performed } of use.attempts) {
       if (performed === 'no') continue;
-      let sum = sums.findLast(
-        (one) =>
-          one.version === version &&
-          one.token === token &&
-          one.operation === operation &&
-          one.generation === generation,
-      );
-      if (sum === undefined) {
-        sum = {
-          key,
-          version,
-          operation,
-          generation,
-          token,
-          uses: 0,
-          unexpiring: 0,
-          expiresAt: 0,
-          pinnedAt: '',
-        };
-        sums.push(sum);
-      }
+      const sum = this.#sumOf({ key, version, operation, generation, token });
       sum.uses++;
       if (expiresAt === undefined) sum.unexpiring++;
       else sum.expiresAt = Math.max(sum.expiresAt, expiresAt);
       if (use.isPinned && time > sum.pinnedAt) sum.pinnedAt = time;
     }
+  }
+
+  merge(other: UseSums): void {
+    for (const more of other.all()) {
+      const sum = this.#sumOf(more);
+      sum.uses += more.uses;
+      sum.unexpiring += more.unexpiring;
+      sum.expiresAt = Math.max(sum.expiresAt, more.expiresAt);
+      if (more.pinnedAt > sum.pinnedAt) sum.pinnedAt = more.pinnedAt;
+    }
+  }
+
+  #sumOf({
+    key,
+    version,
+    operation,
+    generation,
+    token,
+  }: Pick<Sum, 'key' | 'version' | 'operation' | 'generation' | 'token'>): Sum {
+    const sums = this.#sums.getOrInsertComputed(key, () => []);
+    const known = sums.findLast(
+      (one) =>
+        one.version === version &&
+        one.token === token &&
+        one.operation === operation &&
+        one.generation === generation,
+    );
+    if (known !== undefined) return known;
+    const sum = {
+      key,
+      version,
+      operation,
+      generation,
+      token,
+      uses: 0,
+      unexpiring: 0,
+      expiresAt: 0,
+      pinnedAt: '',
+    };
+    sums.push(sum);
+    return sum;
+  }
+
+  /** As they are now. */
+  of(key: string): VersionUse[] {
+    return (this.#sums.get(key) ?? []).map((sum) => ({ ...sum }));
   }
 
   all(): VersionUse[] {

@@ -10,6 +10,7 @@ import {
   type EntryDraft,
   type EntryKind,
 } from './entry.ts';
+import { JsonBytes } from './json-bytes.ts';
 
 /** What the sequencer adds to a draft. */
 export interface EntryPlace {
@@ -57,8 +58,6 @@ export const BOUNDS = {
   attempts: 8,
 } as const;
 
-// What JSON writes as it stands: printable ASCII but the quotation mark and the backslash.
-const PLAIN = /^[ !#-[\]-~]*$/;
 // The longest mark is an ellipsis, a plus sign and the digits of a count.
 const MARK_BYTES = 16;
 
@@ -74,40 +73,61 @@ export function boundString(text: string, max: number): string {
   return `${cut}…+${bytes - Buffer.byteLength(cut)}`;
 }
 
-function quote(text: string, max: number): string {
-  const bounded = boundString(text, max);
-  return PLAIN.test(bounded) ? `"${bounded}"` : JSON.stringify(bounded.toWellFormed());
+/** Each of these writes one member. `name` has its comma, quotes and colon. */
+function text(out: JsonBytes, name: string, value: string, max: number): void {
+  out.ascii(name);
+  if (value.length > max || !out.plain(value))
+    out.json(JSON.stringify(boundString(value, max).toWellFormed()));
 }
 
-function count(value: number, field: string): string {
-  if (!Number.isSafeInteger(value) || value < 0) throw new TypeError(`${field} is not a whole number`);
-  return String(value);
+function count(out: JsonBytes, name: string, value: number): void {
+  if (!Number.isSafeInteger(value) || value < 0)
+    throw new TypeError(`${name.slice(2, -2)} is not a whole number`);
+  out.ascii(name).ascii(String(value));
 }
 
 /** Durations come from clocks that have fractions; entries have none. */
-function micros(value: number, field: string): string {
-  return count(Math.round(value), field);
+function micros(out: JsonBytes, name: string, value: number): void {
+  count(out, name, Math.round(value));
 }
 
-function content(value: DigestedContent): string {
-  const digest = value.sha256 === undefined ? '' : `,"sha256":${quote(value.sha256, BOUNDS.short)}`;
-  return `{"bytes":${count(value.bytes, 'bytes')},"kind":${quote(value.kind, BOUNDS.short)}${digest}}`;
+function content(out: JsonBytes, name: string, value: DigestedContent): void {
+  const start = out.ascii(name).length;
+  count(out, ',"bytes":', value.bytes);
+  text(out, ',"kind":', value.kind, BOUNDS.short);
+  if (value.sha256 !== undefined) text(out, ',"sha256":', value.sha256, BOUNDS.short);
+  enclose(out, start);
 }
 
-function attempt(value: Attempt): string {
-  const ckr = value.ckr === undefined ? '' : `"ckr":${quote(value.ckr, BOUNDS.short)},`;
-  const reason = value.reason === undefined ? '' : `,"reason":${quote(value.reason, BOUNDS.short)}`;
-  return (
-    `{${ckr}"micros":${micros(value.micros, 'micros')},"outcome":${quote(value.outcome, BOUNDS.short)},` +
-    `"performed":${quote(value.performed, BOUNDS.short)}${reason},"token":${quote(value.token, BOUNDS.short)}}`
-  );
+function attempts(out: JsonBytes, name: string, all: readonly Attempt[]): void {
+  out.ascii(name).ascii('[');
+  const first = Math.max(0, all.length - BOUNDS.attempts);
+  for (let i = first; i < all.length; i++) {
+    const value = all[i]!;
+    const start = out.ascii(i === first ? '' : ',').length;
+    if (value.ckr !== undefined) text(out, ',"ckr":', value.ckr, BOUNDS.short);
+    micros(out, ',"micros":', value.micros);
+    text(out, ',"outcome":', value.outcome, BOUNDS.short);
+    text(out, ',"performed":', value.performed, BOUNDS.short);
+    if (value.reason !== undefined) text(out, ',"reason":', value.reason, BOUNDS.short);
+    text(out, ',"token":', value.token, BOUNDS.short);
+    enclose(out, start);
+  }
+  out.ascii(']');
 }
 
 /** Free-form fields: canonical, and replaced as a whole by their size where they exceed their bound. */
-function freeForm(value: unknown, max: number): string {
-  const text = canonicalize(value);
-  const bytes = text.length * 3 <= max ? 0 : Buffer.byteLength(text);
-  return bytes <= max ? text : `{"omittedBytes":${bytes}}`;
+function freeForm(out: JsonBytes, name: string, value: unknown, max: number): void {
+  const start = out.ascii(name).length;
+  const bytes = out.value(value).length - start;
+  if (bytes <= max) return;
+  out.length = start;
+  out.ascii(`{"omittedBytes":${bytes}}`);
+}
+
+/** Makes an object of the members from `start` on: the comma of the first becomes the brace. */
+function enclose(out: JsonBytes, start: number): void {
+  out.ascii('}').buffer[start] = 0x7b;
 }
 
 const callerTexts = new WeakMap<object, string>();
@@ -124,46 +144,56 @@ function callerText(value: object, field: 'attested' | 'authorities'): string {
 }
 
 /**
- * The entry in canonical JSON (RFC 8785): names in order, no white space.
+ * Appends the entry in canonical JSON (RFC 8785): names in order, no white space.
  *
  * Written field by field, in order, because it stands in the path of every key use: sorting and walking a generic
  * value costs several times as much.
  *
- * @throws TypeError for a number that is not whole; the caller's operation then fails closed
+ * @throws TypeError for a number that is not whole; the caller's operation then fails closed. A part of the entry is in `out` then.
  */
-export function formatEntry(draft: EntryDraft, place: EntryPlace): string {
-  let text = '{';
-  if (draft.algorithm !== undefined) text += `"algorithm":${quote(draft.algorithm, BOUNDS.short)},`;
-  if (draft.attempts !== undefined)
-    text += `"attempts":[${draft.attempts.slice(-BOUNDS.attempts).map(attempt).join(',')}],`;
-  if (draft.attested !== undefined) text += `"attested":${callerText(draft.attested, 'attested')},`;
+export function writeEntry(out: JsonBytes, draft: EntryDraft, place: EntryPlace): void {
+  const start = out.length;
+  if (draft.algorithm !== undefined) text(out, ',"algorithm":', draft.algorithm, BOUNDS.short);
+  if (draft.attempts !== undefined) attempts(out, ',"attempts":', draft.attempts);
+  if (draft.attested !== undefined) out.ascii(',"attested":').json(callerText(draft.attested, 'attested'));
   if (draft.authorities !== undefined)
-    text += `"authorities":${callerText(draft.authorities, 'authorities')},`;
-  if (draft.credential !== undefined) text += `"credential":${quote(draft.credential, BOUNDS.short)},`;
-  text += `"decision":${quote(draft.decision, BOUNDS.short)},`;
-  if (draft.detail !== undefined) text += `"detail":${freeForm(draft.detail, BOUNDS.detail)},`;
-  if (draft.generation !== undefined) text += `"generation":${count(draft.generation, 'generation')},`;
-  if (draft.input !== undefined) text += `"input":${content(draft.input)},`;
-  if (draft.inputs !== undefined) text += `"inputs":${freeForm(draft.inputs, BOUNDS.inputs)},`;
-  if (draft.key !== undefined) text += `"key":${quote(draft.key, BOUNDS.key)},`;
-  text += `"kind":${quote(draft.kind, BOUNDS.short)},`;
-  if (draft.latencyMicros !== undefined)
-    text += `"latencyMicros":${micros(draft.latencyMicros, 'latencyMicros')},`;
-  text += `"leaf":${place.leaf},"operation":${quote(draft.operation, BOUNDS.short)},`;
-  if (draft.output !== undefined) text += `"output":${content(draft.output)},`;
-  if (draft.peer !== undefined) text += `"peer":${quote(draft.peer, BOUNDS.peer)},`;
-  if (draft.performed !== undefined) text += `"performed":${quote(draft.performed, BOUNDS.short)},`;
-  if (draft.policy !== undefined) text += `"policy":${quote(draft.policy, BOUNDS.policy)},`;
-  text += `"prev":"${place.prev}",`;
-  if (draft.proof === true) text += '"proof":true,';
-  if (draft.reason !== undefined) text += `"reason":${quote(draft.reason, BOUNDS.short)},`;
-  if (draft.repeats !== undefined) text += `"repeats":${count(draft.repeats, 'repeats')},`;
-  if (draft.request !== undefined) text += `"request":${quote(draft.request, BOUNDS.request)},`;
-  if (draft.rule !== undefined) text += `"rule":${quote(draft.rule, BOUNDS.rule)},`;
-  text += `"salt":"${place.salt}","seq":${place.seq},"subject":${quote(draft.subject, BOUNDS.subject)},"time":"${place.time}"`;
-  if (draft.traceId !== undefined) text += `,"traceId":${quote(draft.traceId, BOUNDS.short)}`;
-  text += `,"v":${ENTRY_VERSION}`;
-  return draft.version === undefined ? `${text}}` : `${text},"version":${count(draft.version, 'version')}}`;
+    out.ascii(',"authorities":').json(callerText(draft.authorities, 'authorities'));
+  if (draft.credential !== undefined) text(out, ',"credential":', draft.credential, BOUNDS.short);
+  text(out, ',"decision":', draft.decision, BOUNDS.short);
+  if (draft.detail !== undefined) freeForm(out, ',"detail":', draft.detail, BOUNDS.detail);
+  if (draft.generation !== undefined) count(out, ',"generation":', draft.generation);
+  if (draft.input !== undefined) content(out, ',"input":', draft.input);
+  if (draft.inputs !== undefined) freeForm(out, ',"inputs":', draft.inputs, BOUNDS.inputs);
+  if (draft.key !== undefined) text(out, ',"key":', draft.key, BOUNDS.key);
+  text(out, ',"kind":', draft.kind, BOUNDS.short);
+  if (draft.latencyMicros !== undefined) micros(out, ',"latencyMicros":', draft.latencyMicros);
+  count(out, ',"leaf":', place.leaf);
+  text(out, ',"operation":', draft.operation, BOUNDS.short);
+  if (draft.output !== undefined) content(out, ',"output":', draft.output);
+  if (draft.peer !== undefined) text(out, ',"peer":', draft.peer, BOUNDS.peer);
+  if (draft.performed !== undefined) text(out, ',"performed":', draft.performed, BOUNDS.short);
+  if (draft.policy !== undefined) text(out, ',"policy":', draft.policy, BOUNDS.policy);
+  text(out, ',"prev":', place.prev, BOUNDS.short);
+  if (draft.proof === true) out.ascii(',"proof":true');
+  if (draft.reason !== undefined) text(out, ',"reason":', draft.reason, BOUNDS.short);
+  if (draft.repeats !== undefined) count(out, ',"repeats":', draft.repeats);
+  if (draft.request !== undefined) text(out, ',"request":', draft.request, BOUNDS.request);
+  if (draft.rule !== undefined) text(out, ',"rule":', draft.rule, BOUNDS.rule);
+  text(out, ',"salt":', place.salt, BOUNDS.short);
+  count(out, ',"seq":', place.seq);
+  text(out, ',"subject":', draft.subject, BOUNDS.subject);
+  text(out, ',"time":', place.time, BOUNDS.short);
+  if (draft.traceId !== undefined) text(out, ',"traceId":', draft.traceId, BOUNDS.short);
+  count(out, ',"v":', ENTRY_VERSION);
+  if (draft.version !== undefined) count(out, ',"version":', draft.version);
+  enclose(out, start);
+}
+
+/** The same as a text of its own. */
+export function formatEntry(draft: EntryDraft, place: EntryPlace): string {
+  const out = new JsonBytes(1024);
+  writeEntry(out, draft, place);
+  return out.buffer.toString('utf8', 0, out.length);
 }
 
 export const ENTRY_KINDS: ReadonlySet<string> = new Set<EntryKind>([

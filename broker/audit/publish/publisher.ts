@@ -1,7 +1,7 @@
 /** Makes tiles, entry bundles, tree head and checkpoint out of durable entries, and reads them back. */
 
 import { formatTreeHead, type TreeHead } from '../tlog/checkpoint.ts';
-import { TlogError } from '../tlog/hash.ts';
+import { HASH_BYTES, TlogError } from '../tlog/hash.ts';
 import { parseVerifierKey } from '../tlog/note.ts';
 import { PRUNED, type Pruned } from '../tlog/pruned.ts';
 import { requireTile } from '../tlog/published.ts';
@@ -15,7 +15,7 @@ import {
   tileWidth,
 } from '../tlog/tile.ts';
 import type { HashTile, TreeEdge } from '../tlog/tree-edge.ts';
-import type { Batch, EntryRow } from '../write/batch.ts';
+import type { DurableBatch } from '../write/batch.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
 import { type WholeFile, WholeFiles } from '../write/whole-files.ts';
 import { PrunedPrefix } from './pruned-prefix.ts';
@@ -41,8 +41,10 @@ export interface Published {
 interface PublisherOptions {
   readonly storage: Storage;
   readonly origin: string;
+  /** What was added so far is being published; the next `onPublished` tells of that, unless this comes again first. */
+  readonly onPublishing: () => void;
   /** Entries up to `treeSize` are in published tiles. */
-  readonly onPublished: (rows: readonly EntryRow[], treeSize: number) => Promise<void>;
+  readonly onPublished: (treeSize: number) => Promise<void>;
   /** Rejects when nothing may be published into the directory as it is. */
   readonly checkDirectory?: () => Promise<void>;
   /** A checkpoint of this tree is durable. */
@@ -72,10 +74,8 @@ export class Publisher {
   #bundle: Uint8Array;
   #checkpoint: SignedCheckpoint | undefined;
   #signers: readonly CheckpointSigner[] = [];
-  #waiting: Batch[] = [];
+  #waiting: DurableBatch[] = [];
   #waitingBytes = 0;
-  /** Rows of the entries that were published last, until `onPublished` is done with them. */
-  #justPublished: readonly EntryRow[] = [];
   #taken = Promise.withResolvers<void>();
   #partials: Set<string>;
   #checkpointPartials: ReadonlySet<string> = new Set();
@@ -109,7 +109,7 @@ export class Publisher {
   }
 
   /** Durable and not published, from leaf index `treeSize` on. */
-  get waiting(): readonly Batch[] {
+  get waiting(): readonly DurableBatch[] {
     return this.#waiting;
   }
 
@@ -130,7 +130,7 @@ export class Publisher {
   /** Entries that are durable, published or not. */
   get durableSize(): number {
     const last = this.#waiting.at(-1);
-    return last === undefined ? this.treeSize : last.firstLeaf + last.rows.length;
+    return last === undefined ? this.treeSize : last.firstLeaf + last.entries;
   }
 
   get hasWork(): boolean {
@@ -151,14 +151,13 @@ export class Publisher {
   /** Root hash that the tree will have at a size between `treeSize` and `durableSize`. */
   rootAhead(size: number): Uint8Array {
     const edge = this.#edge.clone();
-    for (const { rows } of this.#waiting)
-      for (const { leaf, hash } of rows)
-        if (leaf < size) edge.append(Buffer.from(hash, 'base64url'), () => undefined);
+    for (const { entries, hashes } of this.#waiting)
+      for (let i = 0; i < entries && edge.size < size; i++) edge.append(hashAt(hashes, i), () => undefined);
     return edge.root();
   }
 
   /** Durable entries, in order. */
-  add(batch: Batch): void {
+  add(batch: DurableBatch): void {
     this.#waiting.push(batch);
     this.#waitingBytes += batch.body.length;
   }
@@ -197,6 +196,7 @@ export class Publisher {
   async #extend(): Promise<void> {
     const batches = [...this.#waiting];
     if (batches.length === 0) return;
+    this.#options.onPublishing();
     await this.#options.checkDirectory?.();
     const edge = this.#edge.clone();
     const files: WholeFile[] = [];
@@ -204,13 +204,13 @@ export class Publisher {
       files.push({ path: tilePath(tile), bytes: tile.bytes });
     };
     let bundle: Uint8Array[] = [this.#bundle];
-    for (const { body, rows } of batches) {
+    for (const { firstLeaf, body, entries, hashes } of batches) {
+      if (firstLeaf !== edge.size) throw new TlogError(`entry ${firstLeaf} is out of order`);
       let from = 0;
       let at = 0;
-      for (const row of rows) {
-        if (row.leaf !== edge.size) throw new TlogError(`entry ${row.leaf} is out of order`);
+      for (let i = 0; i < entries; i++) {
         at += 2 + body.readUInt16BE(at);
-        edge.append(Buffer.from(row.hash, 'base64url'), addTile);
+        edge.append(hashAt(hashes, i), addTile);
         if (edge.size % TILE_WIDTH === 0) {
           bundle.push(body.subarray(from, at));
           from = at;
@@ -242,15 +242,13 @@ export class Publisher {
     await this.files.write([{ path: TREE_HEAD, bytes: Buffer.from(head) }]);
 
     this.#edge = edge;
-    this.#justPublished = batches.flatMap(({ rows }) => rows);
     this.#bundle = rest;
     this.#waiting = this.#waiting.slice(batches.length);
     for (const { body } of batches) this.#waitingBytes -= body.length;
     this.#taken.resolve();
     this.#taken = Promise.withResolvers();
     await this.#removeOldPartials();
-    await this.#options.onPublished(this.#justPublished, edge.size);
-    this.#justPublished = [];
+    await this.#options.onPublished(edge.size);
   }
 
   async #sign(): Promise<void> {
@@ -318,13 +316,6 @@ export class Publisher {
     return { firstLeaf: this.treeSize, entries: this.#waiting.flatMap(entriesOf) };
   }
 
-  /** Of all durable entries from this published size on; undefined when some of them are no longer in memory. */
-  rowsFrom(size: number): readonly EntryRow[] | undefined {
-    const skipped = size - (this.treeSize - this.#justPublished.length);
-    if (skipped < 0 || size > this.treeSize) return undefined;
-    return this.#justPublished.slice(skipped).concat(this.#waiting.flatMap(({ rows }) => rows));
-  }
-
   unpublishedEntry(leafIndex: number): Uint8Array | undefined {
     const batch = this.#waiting.findLast(({ firstLeaf }) => firstLeaf <= leafIndex);
     return batch === undefined ? undefined : entriesOf(batch)[leafIndex - batch.firstLeaf];
@@ -352,9 +343,13 @@ export class Publisher {
   }
 }
 
-function entriesOf({ body, rows }: Batch): Uint8Array[] {
+function hashAt(hashes: Buffer, index: number): Uint8Array {
+  return hashes.subarray(index * HASH_BYTES, (index + 1) * HASH_BYTES);
+}
+
+function entriesOf({ body, entries }: DurableBatch): Uint8Array[] {
   let at = 0;
-  return rows.map(() => {
+  return Array.from({ length: entries }, () => {
     const end = at + 2 + body.readUInt16BE(at);
     const entry = body.subarray(at + 2, end);
     at = end;

@@ -2,11 +2,13 @@
 
 import { hash, randomFillSync } from 'node:crypto';
 import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.ts';
-import { BOUNDS, boundString, type Entry, formatEntry } from '../entry/entry-format.ts';
+import { BOUNDS, boundString, type Entry, type EntryPlace, writeEntry } from '../entry/entry-format.ts';
+import { JsonBytes } from '../entry/json-bytes.ts';
+import { HASH_BYTES } from '../tlog/hash.ts';
 import type { SubjectHeads } from '../tlog/heads/subject-heads.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
 
-/** What the index and the publisher need to know of an entry without reading it. */
+/** What the index needs to know of an entry without reading it. */
 export interface EntryRow {
   readonly leaf: number;
   readonly time: string;
@@ -50,6 +52,19 @@ export interface Batch {
   readonly waiters: Waiter[];
 }
 
+/** What is kept of a batch until it is published: bytes alone, so that no object of a request outlives it by a second. */
+export interface DurableBatch extends Pick<Batch, 'firstLeaf' | 'body'> {
+  readonly entries: number;
+  /** Their leaf hashes, one after the other. */
+  readonly hashes: Buffer;
+}
+
+export function durableOf({ firstLeaf, body, rows }: Batch): DurableBatch {
+  const hashes = Buffer.allocUnsafe(rows.length * HASH_BYTES);
+  for (const row of rows) hashes.write(row.hash, (row.leaf - firstLeaf) * HASH_BYTES, 'base64url');
+  return { firstLeaf, body, entries: rows.length, hashes };
+}
+
 const SALT_BYTES = 16;
 const FIRST_CAPACITY = 256 * 1024;
 
@@ -63,8 +78,7 @@ export class BatchBuilder {
   #nextLeaf: number;
   /** Of all entries that have a place. Only the builder sets them. */
   readonly heads: SubjectHeads;
-  #bytes = Buffer.allocUnsafeSlow(FIRST_CAPACITY);
-  #length = 0;
+  readonly #out = new JsonBytes(FIRST_CAPACITY);
   #firstLeaf: number;
   #rows: EntryRow[] = [];
   #waiters: Waiter[] = [];
@@ -84,7 +98,7 @@ export class BatchBuilder {
   }
 
   get bytes(): number {
-    return this.#length;
+    return this.#out.length;
   }
 
   /**
@@ -97,18 +111,14 @@ export class BatchBuilder {
     const head = this.heads.get(subject);
     const seq = head === undefined ? 0 : head.seq + 1;
     const time = this.#timeText(timeMs);
-    const text = formatEntry(draft, { leaf, time, salt: this.#salt(), seq, prev: head?.head ?? '' });
-
-    this.#reserve(2 + text.length * 3);
-    const at = this.#length;
-    const written = this.#bytes.write(text, at + 2);
-    if (written > MAX_ENTRY_BYTES) throw new TypeError('entry is larger than 65,535 bytes');
+    const at = this.#out.length;
+    const written = this.#write(draft, { leaf, time, salt: this.#salt(), seq, prev: head?.head ?? '' });
+    const { buffer } = this.#out;
     // The leaf hash is over 0x00 and the entry: the length's second byte stands in for the 0x00 for a moment.
-    this.#bytes[at + 1] = 0;
-    const leafHash = hash('sha256', this.#bytes.subarray(at + 1, at + 2 + written), 'base64url');
-    this.#bytes.writeUInt16BE(written, at);
+    buffer[at + 1] = 0;
+    const leafHash = hash('sha256', buffer.subarray(at + 1, at + 2 + written), 'base64url');
+    buffer.writeUInt16BE(written, at);
 
-    this.#length = at + 2 + written;
     this.#nextLeaf = leaf + 1;
     this.heads.set({ subject, seq, head: leafHash, leaf });
     const { kind, operation, decision } = draft;
@@ -134,11 +144,11 @@ export class BatchBuilder {
   /** What was added since the last call. */
   seal(): Batch | undefined {
     if (this.#rows.length === 0) return undefined;
-    const body = Buffer.from(this.#bytes.subarray(0, this.#length));
+    const body = Buffer.from(this.#out.buffer.subarray(0, this.#out.length));
     const batch = { firstLeaf: this.#firstLeaf, body, rows: this.#rows, waiters: this.#waiters };
     this.#rows = [];
     this.#waiters = [];
-    this.#length = 0;
+    this.#out.length = 0;
     this.#firstLeaf = this.#nextLeaf;
     return batch;
   }
@@ -148,11 +158,18 @@ export class BatchBuilder {
     return this.#waiters.splice(0);
   }
 
-  #reserve(more: number): void {
-    if (this.#length + more <= this.#bytes.length) return;
-    const larger = Buffer.allocUnsafeSlow(Math.max(this.#bytes.length * 2, this.#length + more));
-    larger.set(this.#bytes.subarray(0, this.#length));
-    this.#bytes = larger;
+  /** Behind two bytes for its length; whole or not at all. @returns that length */
+  #write(draft: EntryDraft, place: EntryPlace): number {
+    const at = this.#out.length;
+    try {
+      writeEntry(this.#out.skip(2), draft, place);
+      const written = this.#out.length - at - 2;
+      if (written > MAX_ENTRY_BYTES) throw new TypeError('entry is larger than 65,535 bytes');
+      return written;
+    } catch (error) {
+      this.#out.length = at;
+      throw error;
+    }
   }
 
   #salt(): string {

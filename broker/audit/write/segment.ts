@@ -32,7 +32,7 @@ export function segmentGeneration(name: string): number | undefined {
 
 export function encodeBatch(firstLeaf: number, entries: number, body: readonly Uint8Array[]): Buffer {
   const bodyBytes = body.reduce((sum, { length }) => sum + length, 0);
-  const bytes = Buffer.allocUnsafeSlow(BATCH_HEADER_BYTES + bodyBytes);
+  const bytes = Buffer.allocUnsafe(BATCH_HEADER_BYTES + bodyBytes);
   bytes.set(MAGIC, 0);
   bytes.writeUInt32BE(bodyBytes, 8);
   bytes.writeUInt32BE(entries, 12);

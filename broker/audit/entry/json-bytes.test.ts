@@ -1,0 +1,50 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { SubjectHeads } from '../tlog/heads/subject-heads.ts';
+import { splitBundle } from '../tlog/tile.ts';
+import { BatchBuilder } from '../write/batch.ts';
+import { canonicalize } from './canonical.ts';
+import type { EntryDraft } from './entry.ts';
+import { parseEntry } from './entry-format.ts';
+import { JsonBytes } from './json-bytes.ts';
+
+function written(value: unknown): string {
+  // Too small for anything: it grows in the middle of every kind of value.
+  const out = new JsonBytes(1).value(value);
+  return out.buffer.toString('utf8', 0, out.length);
+}
+
+test.each(['binary', 'binary-ascii'] as const)(
+  'writes what `canonicalize` makes, of %s texts',
+  (stringUnit) => {
+    fc.assert(
+      fc.property(fc.jsonValue({ stringUnit }), (value) => {
+        expect(written(value)).toBe(canonicalize(value));
+      }),
+    );
+  },
+);
+
+test('orders names by their code units, also those that look like numbers, and leaves out what is undefined', () => {
+  expect(written({ a: undefined, b: -0, 10: 1, 9: [], B: {} })).toBe('{"10":1,"9":[],"B":{},"b":0}');
+});
+
+test.each([[[undefined]], [Number.NaN], ['a\ud800'], [{ '\udc00': 1 }], [1n]])('refuses %o', (value) => {
+  expect(() => written(value)).toThrow(TypeError);
+});
+
+test('a draft that fails half way leaves no byte among the entries around it', () => {
+  const draft: EntryDraft = { kind: 'log', subject: 'lastmile', operation: 'log.open', decision: 'allow' };
+  const builder = new BatchBuilder(0, new SubjectHeads());
+  const add = (one: EntryDraft) =>
+    builder.add(
+      one,
+      0,
+      () => undefined,
+      () => undefined,
+    );
+  add(draft);
+  expect(() => add({ ...draft, version: 0.5 })).toThrow('version is not a whole number');
+  add(draft);
+  expect(splitBundle(builder.seal()!.body).map((bytes) => parseEntry(bytes).leaf)).toEqual([0, 1]);
+});
