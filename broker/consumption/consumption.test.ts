@@ -72,7 +72,8 @@ class Uses {
     const caller = callerOf();
     const call = callFor();
     const digest = (): Buffer => digestNow('sha256', content, 'buffer');
-    return this.#answers.once(caller, call, { id, method: 'KeyUse.Sign', digest }, async () => {
+    const asked = { id, method: 'KeyUse.Sign', digest: () => digest().toString('base64url') };
+    return this.#answers.once(caller, call, asked, async () => {
       const { request } = call;
       const consumed = await this.#consumption.take({
         decision: { effect: 'allow', rule: 'r', policyHash: '', alternatives: [allowance] },

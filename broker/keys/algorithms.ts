@@ -19,8 +19,15 @@ interface AlgorithmFacts {
   /** Hash of the message, by node:crypto's name; undefined where the token takes the message itself. */
   readonly hash: HashName | undefined;
   readonly digestBytes: number;
-  /** The group order, for normalising ECDSA signatures; bytes of r and of s. */
-  readonly curve: { readonly order: bigint; readonly bytes: number } | undefined;
+  readonly curve: CurveFacts | undefined;
+}
+
+interface CurveFacts {
+  /** Of the group, for normalising ECDSA signatures; as a number, and as s is written. */
+  readonly order: bigint;
+  readonly orderBytes: Uint8Array;
+  /** Of r, and of s. */
+  readonly bytes: number;
 }
 
 // FIPS 186-5 (SP 800-186, section 3.2.1).
@@ -39,9 +46,14 @@ function factsOf(algorithm: Algorithm): AlgorithmFacts {
     purpose: purposeOf(algorithm),
     hash: isDigested ? row.hash : undefined,
     digestBytes: isDigested ? HASH_BYTES[row.hash] : 0,
-    curve:
-      row.scheme === 'ecdsa' ? { order: ORDERS[row.curve], bytes: COORDINATE_BYTES[row.curve] } : undefined,
+    curve: row.scheme === 'ecdsa' ? curveFacts(row.curve) : undefined,
   };
+}
+
+function curveFacts(curve: Curve): CurveFacts {
+  const order = ORDERS[curve];
+  const bytes = COORDINATE_BYTES[curve];
+  return { order, orderBytes: Buffer.from(order.toString(16).padStart(2 * bytes, '0'), 'hex'), bytes };
 }
 
 export const FACTS = Object.fromEntries(
@@ -58,14 +70,18 @@ export function sha256Text(bytes: Uint8Array): string {
 }
 
 /** r‖min(s, n−s): one digest for a signature, whichever of its two forms somebody presents later. */
-export function normaliseEcdsa(signature: Uint8Array, curve: { order: bigint; bytes: number }): Uint8Array {
-  const raw = Buffer.from(signature.buffer, signature.byteOffset, signature.byteLength);
-  // The upper half of the order begins far above any s whose first byte is small: most need no arithmetic.
-  if (curve.bytes !== 66 && raw[curve.bytes]! < 0x7f) return raw;
-  const s = BigInt(`0x${raw.toString('hex', curve.bytes)}`);
-  if (s <= curve.order >> 1n) return raw;
-  const low = (curve.order - s).toString(16).padStart(curve.bytes * 2, '0');
-  return Buffer.concat([raw.subarray(0, curve.bytes), Buffer.from(low, 'hex')]);
+export function normaliseEcdsa(signature: Uint8Array, { orderBytes, bytes }: CurveFacts): Uint8Array {
+  // The upper half of the order begins far above any s whose first byte is small: half of them need no arithmetic.
+  if (bytes !== 66 && signature[bytes]! < 0x7f) return signature;
+  const other = Buffer.from(signature);
+  let borrow = 0;
+  for (let at = bytes - 1; at >= 0; at--) {
+    const difference = orderBytes[at]! - signature[bytes + at]! - borrow;
+    other[bytes + at] = difference & 0xff;
+    borrow = difference < 0 ? 1 : 0;
+  }
+  // An s beyond the order has no other form.
+  return borrow === 0 && other.compare(signature) < 0 ? other : signature;
 }
 
 /** Ecdsa-Sig-Value (RFC 3279, section 2.2.3) of r‖s. */

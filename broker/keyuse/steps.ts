@@ -47,6 +47,7 @@ import type { TokenPool } from '../tokens/token-pool.ts';
 import { type ContentForApprovers, nothingToShow } from './content-for-approvers.ts';
 import { GuardedToken } from './guarded-token.ts';
 import { fittingAlgorithm, isNamed, isOpening, noneInUse, stateObjection } from './key-fitness.ts';
+import { type HandOut, Release, SharedGrounds } from './release.ts';
 import { SuccessorWait } from './successor-wait.ts';
 import {
   type Intent,
@@ -88,6 +89,7 @@ export class Steps {
   readonly #options: StepsOptions;
   readonly #quarantine: Quarantine;
   readonly #successors: SuccessorWait;
+  readonly #grounds = new SharedGrounds();
 
   constructor(options: StepsOptions) {
     this.#options = options;
@@ -96,13 +98,13 @@ export class Steps {
   }
 
   /** Runs one request; a refusal is on record before the caller hears of it. */
-  async recorded<T>(run: () => Promise<T>): Promise<T> {
-    try {
-      return await run();
-    } catch (error) {
-      throw error instanceof Refused ? await this.refuse(error) : error;
-    }
+  recorded<T>(run: () => Promise<T>): Promise<T> {
+    return run().catch(this.#onRecord);
   }
+
+  readonly #onRecord = async (error: unknown): Promise<never> => {
+    throw error instanceof Refused ? await this.refuse(error) : error;
+  };
 
   /** Puts a refusal on record; what the caller is told then. */
   async refuse({ use, failure, decision, notes }: Refused): Promise<Failure> {
@@ -110,14 +112,12 @@ export class Steps {
     use.call.trace?.enter('entry');
     try {
       await audit.appendRefusal({
-        ...subjectOf(use, generation()),
-        decision: 'deny',
+        ...subjectOf(use, generation(), 'deny'),
         reason: failure.reason,
         performed: 'no',
         rule: decision?.rule ?? '',
         policy: decision?.policyHash ?? policy().hash,
         inputs: { ...seen(use), ...notes },
-        latencyMicros: use.call.elapsedMicros,
       });
     } catch (error) {
       return auditFailure(error, 'no');
@@ -260,7 +260,7 @@ export class Steps {
     return this.#options.policy().takesRawSigning(key) || version?.rawSigning === true;
   }
 
-  #ask({ caller, operation, key, algorithm }: Use, circumstances: Circumstances): Decision {
+  #ask({ caller, operation, key, algorithm }: Omit<Use, 'call'>, circumstances: Circumstances): Decision {
     return this.#options.policy().decide({
       spiffeId: caller.identity.spiffeId.id,
       operation,
@@ -560,13 +560,9 @@ export class Steps {
     const settled = consumed.settle('yes');
     if (settled !== undefined) await settled;
     try {
-      const draft: EntryDraft = {
-        ...entryOf(work, generation()),
-        decision: 'allow',
-        performed: 'yes',
-        ...(output === undefined ? {} : { output }),
-        ...(detail === undefined ? undefined : { detail }),
-      };
+      const draft = entryOf(work, generation(), 'yes');
+      draft.output = output;
+      draft.detail = detail;
       const { leafIndex } = await audit.append(draft);
       permitted.call.trace?.recorded(leafIndex);
       consumption.recorded(leafIndex, draft);
@@ -598,18 +594,17 @@ export class Steps {
     const { request, trace } = permitted.call;
     trace?.enter('entry');
     await consumed.settle(performed);
-    const draft = { ...entryOf(work, generation()), reason, performed };
+    const draft = { ...entryOf(work, generation(), performed), reason };
     try {
       // What never reached a token is a refusal like any other: a flood of them is counted, not written out.
       if (attempts.length === 0 && performed === 'no') {
         await audit.appendRefusal({ ...draft, decision: DENIALS.has(reason) ? 'deny' : 'allow' });
         trace?.recorded();
       } else {
-        const entry: EntryDraft = { ...draft, decision: 'allow' };
-        const { leafIndex } = await audit.append(entry);
+        const { leafIndex } = await audit.append(draft);
         trace?.recorded(leafIndex);
         if (performed !== 'no') {
-          consumption.recorded(leafIndex, entry);
+          consumption.recorded(leafIndex, draft);
           request?.used(consumed.record, attempts, leafIndex);
         }
       }
@@ -622,17 +617,22 @@ export class Steps {
 
   /** For the same request, made again. `leafIndex`: undefined for what leaves no entry. */
   released(permitted: Permitted, leafIndex: number | undefined): Released {
-    return {
-      bytes: permitted.circumstances.typed === undefined ? 0 : TYPED_FACTS_BYTES,
-      handOut: (caller, call) => this.#handOut(permitted, leafIndex, caller, call),
-    };
+    const { request } = permitted.call;
+    const repeats = leafIndex === undefined ? undefined : (request?.earlier?.leafIndex ?? leafIndex);
+    return new Release(
+      this.#handOut,
+      this.#grounds.of(permitted),
+      permitted.circumstances,
+      request?.id,
+      repeats,
+    );
   }
 
   /**
    * The same SPIFFE ID can come back with other evidence, or without a proof. It gets an earlier result only if every rule that
    * holds for the first caller holds for it too: it is not known here which of them was paid for.
    */
-  #lesserIdentity(first: Use, again: Use): Failure | undefined {
+  #lesserIdentity(first: Omit<Use, 'call'>, again: Use): Failure | undefined {
     // Whatever the rules ask for: the gateway has seen the request, and could repeat it without its proof.
     if (first.caller.seal !== undefined && again.caller.seal === undefined)
       return denied({ missing: ['a result that was sealed is repeated only sealed'], lacksProof: true });
@@ -650,14 +650,8 @@ export class Steps {
    * A result that was released before is handed out once more, to the same workload: as long as it may ask for it, and on
    * record. @throws Failure
    */
-  async #handOut(
-    before: Permitted,
-    leafIndex: number | undefined,
-    caller: Caller,
-    call: Call,
-  ): Promise<void> {
+  readonly #handOut: HandOut = async ({ before, request, repeats }, caller, call) => {
     const { decision, version } = before;
-    const { request } = before.call;
     const { audit, generation } = this.#options;
     const { evidence, attested, svidIssuedAt, isProven } = identityFacts(caller);
     const circumstances = { ...before.circumstances, evidence, attested, svidIssuedAt, isProven };
@@ -666,30 +660,26 @@ export class Steps {
       this.#lesserIdentity(before, permitted) ??
       this.recheck(permitted, new NothingConsumed(decision.rule, undefined), 'released');
     if (change instanceof Failure) throw await this.refuse(new Refused(permitted, change, decision));
-    if (leafIndex === undefined) return;
+    if (repeats === undefined) return;
     try {
       await audit.append({
-        ...subjectOf(permitted, generation()),
-        ...(version === undefined ? {} : { version: version.version }),
-        decision: 'allow',
+        ...subjectOf(permitted, generation(), 'allow'),
+        version: version?.version,
         performed: 'no',
         rule: decision.rule,
         policy: decision.policyHash,
-        repeats: request?.earlier?.leafIndex ?? leafIndex,
-        ...(request === undefined ? {} : { request: request.id }),
-        latencyMicros: call.elapsedMicros,
+        repeats,
+        request,
       });
     } catch (error) {
       throw auditFailure(error, 'yes');
     }
-  }
+  };
 }
 
 type FindingIn<T> = (value: T, token: TokenAdapter) => string | undefined | Promise<string | undefined>;
 
 const MAX_MISSING_LENGTH = 200;
-/** About what the facts of a typed request keep. */
-const TYPED_FACTS_BYTES = 2048;
 
 const endWith: Objecting = (refused) => {
   throw refused;

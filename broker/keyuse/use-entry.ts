@@ -25,17 +25,44 @@ export const DENIALS: ReadonlySet<Reason> = new Set<Reason>([
   'REQUEST_INVALID',
 ]);
 
-/** What entries of every kind say of a use, whatever was decided. `generation`: of the software, by leaf index. */
-export function subjectOf(use: Use, generation: number): Omit<EntryDraft, 'decision'> {
+/** A draft that its maker fills in. */
+type Draft = { -readonly [Field in keyof EntryDraft]: EntryDraft[Field] };
+
+/**
+ * What entries of every kind say of a use, whatever was decided. `generation`: of the software, by leaf index.
+ *
+ * With every field that a use can have, so that all drafts have one shape and none is copied to be completed.
+ */
+export function subjectOf(use: Use, generation: number, decision: EntryDraft['decision']): Draft {
   const { caller, key, algorithm } = use;
+  const { subject, credential, peer, authorities, attested, proof } = callerFields(caller);
   return {
     kind: 'key-use',
-    ...callerFields(caller),
+    subject,
+    credential,
+    peer,
+    authorities,
+    attested,
+    proof,
     operation: use.recordedAs ?? use.operation,
-    ...(key === '' ? {} : { key }),
-    ...(algorithm === '' ? {} : { algorithm }),
+    key: key === '' ? undefined : key,
+    algorithm: algorithm === '' ? undefined : algorithm,
     generation,
     traceId: use.call.trace?.traceId,
+    decision,
+    latencyMicros: use.call.elapsedMicros,
+    version: undefined,
+    rule: undefined,
+    policy: undefined,
+    reason: undefined,
+    performed: undefined,
+    input: undefined,
+    output: undefined,
+    attempts: undefined,
+    inputs: undefined,
+    request: undefined,
+    repeats: undefined,
+    detail: undefined,
   };
 }
 
@@ -43,22 +70,20 @@ export function subjectOf(use: Use, generation: number): Omit<EntryDraft, 'decis
 export function entryOf(
   { permitted, consumed, attempts, input }: Work,
   generation: number,
-): Omit<EntryDraft, 'decision'> {
+  performed: Performed,
+): Draft {
   const { decision, version, call } = permitted;
-  const { request } = call;
-  const repeats = request?.earlier?.leafIndex;
-  return {
-    ...subjectOf(permitted, generation),
-    ...(version === undefined ? {} : { version: version.version }),
-    rule: consumed.rule,
-    policy: decision.policyHash,
-    ...(input === undefined ? {} : { input }),
-    attempts,
-    inputs: inputsOf(permitted, consumed),
-    latencyMicros: call.elapsedMicros,
-    ...(request === undefined ? {} : { request: request.id }),
-    ...(repeats === undefined ? {} : { repeats }),
-  };
+  const draft = subjectOf(permitted, generation, 'allow');
+  draft.version = version?.version;
+  draft.rule = consumed.rule;
+  draft.policy = decision.policyHash;
+  draft.performed = performed;
+  draft.input = input;
+  draft.attempts = attempts;
+  draft.inputs = inputsOf(permitted, consumed);
+  draft.request = call.request?.id;
+  draft.repeats = call.request?.earlier?.leafIndex;
+  return draft;
 }
 
 /** One try on one token. `started`: `performance.now()`. */
@@ -131,7 +156,7 @@ function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDr
   const rules = consumed.allowance?.rules;
   const hasCosts = charges.length > 0 || guards.length > 0 || approval !== undefined;
   // Of plain uses nothing is remembered beyond the broker's life: their entries have the id alone.
-  const digest = request !== undefined && (hasCosts || request.isKept) ? request.digestText : undefined;
+  const digest = request !== undefined && (hasCosts || request.isKept) ? request.digest : undefined;
   if (!hasCosts && observed.length === 0 && digest === undefined && rules === undefined)
     return seen(permitted);
   const costs: { [name: string]: EntryValue } = {

@@ -145,7 +145,7 @@ class Flow<T> {
   readonly name: string;
   /** Virtual time at which its next item starts. */
   tag: number;
-  #items: T[] = [];
+  #items: (T | undefined)[] = [];
   #head = 0;
 
   constructor(name: string, tag: number) {
@@ -166,7 +166,8 @@ class Flow<T> {
   }
 
   shift(): void {
-    this.#head++;
+    // What has left is not kept alive by its place.
+    this.#items[this.#head++] = undefined;
     if (this.#head === this.#items.length) {
       this.#items = [];
       this.#head = 0;
@@ -178,7 +179,7 @@ class Flow<T> {
 
   remove(isDone: (item: T) => boolean): number {
     const before = this.length;
-    this.#items = this.#items.slice(this.#head).filter((item) => !isDone(item));
+    this.#items = this.#items.slice(this.#head).filter((item) => !isDone(item!));
     this.#head = 0;
     return before - this.#items.length;
   }

@@ -93,19 +93,19 @@ export class TokenPool {
     return this.#waiting;
   }
 
-  health(token: TokenAdapter): TokenHealth {
+  health(token: TokenAdapter, now: number = performance.now()): TokenHealth {
     let health = this.#health.get(token);
     if (health === undefined) {
       health = new TokenHealth();
       this.#health.set(token, health);
     }
-    health.loggedIn(token.loginGeneration + (token.swaps ?? 0), performance.now());
+    health.loggedIn(token.loginGeneration + (token.swaps ?? 0), now);
     return health;
   }
 
   load(token: TokenAdapter): TokenLoad {
     const now = performance.now();
-    const health = this.health(token);
+    const health = this.health(token, now);
     return {
       serviceMs: health.serviceMs(now, this.#inFlight(token) > 0),
       circuit: health.circuit(now),
@@ -163,7 +163,8 @@ export class TokenPool {
     const { token } = binding;
     this.#taken.set(token, (this.#taken.get(token) ?? 1) - 1);
     if (isPlace(binding)) {
-      this.health(token).ended(binding.stay, verdictOf(error), performance.now(), error);
+      const now = performance.now();
+      this.health(token, now).ended(binding.stay, verdictOf(error), now, error);
     }
     this.pump();
   }
@@ -193,12 +194,13 @@ export class TokenPool {
    * are not passed over for keys on many. Whether there was room for one.
    */
   #serveNext(): boolean {
-    const queues = [...this.#queues.values()]
-      .filter(({ items }) => items.size > 0)
-      .sort((a, b) => a.given - b.given);
+    const queues =
+      this.#queues.size === 1
+        ? this.#queues.values()
+        : [...this.#queues.values()].sort((a, b) => a.given - b.given);
     for (const queue of queues) {
       const { flows } = queue.items;
-      if (!queue.items.take((waiting) => this.#serve(waiting, queue))) continue;
+      if (flows === 0 || !queue.items.take((waiting) => this.#serve(waiting, queue))) continue;
       this.#given = Math.max(this.#given, queue.given);
       queue.given += 1 / flows;
       return true;
@@ -242,7 +244,7 @@ export class TokenPool {
     let least = Number.POSITIVE_INFINITY;
     let fastest = 0;
     for (const { token } of candidates) {
-      const { estimateMs } = this.health(token);
+      const { estimateMs } = this.health(token, now);
       if (estimateMs === undefined) return 0;
       least = Math.min(least, estimateMs);
       fastest += token.capacity / Math.max(estimateMs, Number.MIN_VALUE);
@@ -283,7 +285,7 @@ export class TokenPool {
   #take({ token, object, permitted }: Binding, now: number): Place {
     const before = this.#inFlight(token);
     this.#taken.set(token, (this.#taken.get(token) ?? 0) + 1);
-    return { token, object, permitted, stay: this.health(token).given(now, before, token.capacity) };
+    return { token, object, permitted, stay: this.health(token, now).given(now, before, token.capacity) };
   }
 
   /** What was given to it and is not over; and what its worker still owes, though nobody waits for it any more. */
@@ -301,7 +303,7 @@ export class TokenPool {
     const bound = version === undefined ? this.#anyToken() : this.#keys.bindings(version.id);
     const all = only === undefined ? bound : bound.filter(({ token }) => only.has(token.info?.serial ?? ''));
     const isCandidate = (binding: Binding): boolean =>
-      this.#isUsable(binding) && this.health(binding.token).circuit(now) !== 'open';
+      this.#isUsable(binding) && this.health(binding.token, now).circuit(now) !== 'open';
     const usable = all.every(isCandidate) ? all : all.filter(isCandidate);
     if (usable.length === 0) throw this.#nothingServes(version);
     if (except !== undefined && usable.length > 1) return usable.filter(({ token }) => token !== except);
@@ -329,14 +331,14 @@ export class TokenPool {
     for (let i = 0; i < candidates.length; i++) {
       const candidate = candidates[(first + i) % candidates.length]!;
       const { token } = candidate;
-      const health = this.health(token);
+      const health = this.health(token, now);
       if (!health.admits(now)) continue;
       const inFlight = this.#inFlight(token);
       const known = this.#serviceMs(token, now);
       const isEqual = known <= fastest * EQUALS;
       const isDegraded = token.state === 'degraded';
       const serviceMs = (isEqual ? fastest : known) * (isDegraded ? DEGRADED_FACTOR : 1);
-      const hasRoom = inFlight < this.#depth(token);
+      const hasRoom = inFlight < this.#depth(token, health);
       const isTrial = health.circuit(now) === 'half-open' || (health.isDue(now) && (!isEqual || isDegraded));
       if (isTrial && inFlight === 0) return candidate;
       const cost = serviceMs * (1 + (inFlight + (hasRoom ? 0 : waiting)) / token.capacity);
@@ -349,15 +351,14 @@ export class TokenPool {
   }
 
   #serviceMs(token: TokenAdapter, now: number): number {
-    return this.health(token).serviceMs(now, this.#inFlight(token) > 0) || UNKNOWN_SERVICE_MS;
+    return this.health(token, now).serviceMs(now, this.#inFlight(token) > 0) || UNKNOWN_SERVICE_MS;
   }
 
   /**
    * How many operations it may have at once. What is more than its sessions do waits there in the order in which it
    * came, and the share of those who come later waits with it: so it is little where an operation takes long.
    */
-  #depth(token: TokenAdapter): number {
-    const { estimateMs } = this.health(token);
+  #depth(token: TokenAdapter, { estimateMs }: TokenHealth): number {
     const more = estimateMs === undefined ? PIPELINING : WAY_MS / estimateMs;
     return Math.ceil(token.capacity * (1 + Math.min(PIPELINING - 1, more)));
   }

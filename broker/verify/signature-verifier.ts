@@ -90,7 +90,8 @@ export class SignatureVerifier {
     let pending = 0;
     let pendingBytes = input.data.length + input.signature.length;
     let idlest = 0;
-    for (const [index, thread] of this.#threads.entries()) {
+    for (let index = 0; index < this.#threads.length; index++) {
+      const thread = this.#threads[index];
       pending += thread?.pending ?? 0;
       pendingBytes += thread?.pendingBytes ?? 0;
       if ((thread?.pending ?? 0) < (this.#threads[idlest]?.pending ?? 0)) idlest = index;

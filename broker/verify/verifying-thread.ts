@@ -30,6 +30,7 @@ export class VerifyingThread {
   readonly #lost: (thread: VerifyingThread) => void;
   /** Least recently used first. */
   readonly #keyNumbers = new Map<Uint8Array, number>();
+  #latestKey: Uint8Array | undefined;
   #batch: BatchWriter | undefined;
   #gathered: Question[] = [];
   /** Batches posted and not answered, oldest first. */
@@ -94,7 +95,10 @@ export class VerifyingThread {
 
   #numberOf(publicKey: Uint8Array, batch: BatchWriter): number {
     const known = this.#keyNumbers.get(publicKey);
+    const isLatest = publicKey === this.#latestKey;
+    this.#latestKey = publicKey;
     if (known !== undefined) {
+      if (isLatest) return known;
       this.#keyNumbers.delete(publicKey);
       this.#keyNumbers.set(publicKey, known);
       return known;

@@ -27,6 +27,10 @@ export class UnderWay<T extends object> {
     return this.#last;
   }
 
+  get(number: number): T | undefined {
+    return this.#places.get(number)?.value;
+  }
+
   /** Removes it. Undefined: it has been taken before, or never was there. */
   take(number: number): T | undefined {
     const place = this.#places.get(number);

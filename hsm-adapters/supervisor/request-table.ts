@@ -11,6 +11,7 @@ import {
 import type { Timers } from '../processes/child-process.ts';
 import { FrameError } from '../processes/frame-channel.ts';
 import { MOMENT_BYTES, readMoment } from '../processes/shared-clock.ts';
+import { UnderWay } from '../processes/under-way.ts';
 import { type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import type { MeteredObject } from './use-meter.ts';
 
@@ -54,8 +55,7 @@ interface RequestTableEvents {
 export class RequestTable {
   readonly #timers: Timers;
   readonly #events: RequestTableEvents;
-  readonly #pending = new Map<number, Pending>();
-  #nextId = 1;
+  readonly #pending = new UnderWay<Pending>();
   #operations = 0;
   #administrations = 0;
   /** Meaningful while `#administrations` is not 0. */
@@ -96,7 +96,6 @@ export class RequestTable {
     const left = deadline - now;
     if (left <= 0) return Promise.reject(failed('DEADLINE_EXCEEDED', 'no'));
     return new Promise<T>((resolve, reject) => {
-      const id = this.#takeId();
       const pending: Pending = {
         resolve: resolve as (result: unknown) => void,
         reject,
@@ -115,14 +114,15 @@ export class RequestTable {
         metered,
         calls,
       };
+      const id = this.#pending.add(pending);
       try {
         send(id, workerMilliseconds(left));
       } catch (cause) {
+        this.#pending.take(id);
         if (!(cause instanceof FrameError)) throw cause;
         reject(new AdapterError('REQUEST_INVALID', cause.message, { performed: 'no', cause }));
         return;
       }
-      this.#pending.set(id, pending);
       this.#operations += 1;
       metered?.asked(calls, context.isOwn === true);
       if (signal !== undefined) {
@@ -136,10 +136,8 @@ export class RequestTable {
   /** Enters an act of key administration: no deadline of a caller's, only the one after which the module hangs. */
   administration<T>(limitMs: number, decode: Decode<T>, send: (id: number) => void): Promise<T> {
     return new Promise<T>((resolve, reject) => {
-      const id = this.#takeId();
       const hangsAt = this.#timers.now() + limitMs;
-      send(id);
-      this.#pending.set(id, {
+      const id = this.#pending.add({
         resolve: resolve as (result: unknown) => void,
         reject,
         decode,
@@ -154,10 +152,16 @@ export class RequestTable {
         metered: undefined,
         calls: 0,
       });
+      try {
+        send(id);
+      } catch (cause) {
+        this.#pending.take(id);
+        throw cause;
+      }
       this.#administrations += 1;
       this.#administrationUntil = hangsAt;
       // It runs on the worker's main thread: what waits behind it is slow, and does not hang before it does.
-      for (const pending of this.#pending.values()) pending.hangsAt = Math.max(pending.hangsAt, hangsAt);
+      for (const [, pending] of this.#pending) pending.hangsAt = Math.max(pending.hangsAt, hangsAt);
       this.#wakeBy(hangsAt);
     });
   }
@@ -205,8 +209,7 @@ export class RequestTable {
 
   /** The worker is gone: nothing of what it was asked will be answered, and any of it may have happened. */
   failAll(message: string): void {
-    const all = [...this.#pending.values()];
-    this.#pending.clear();
+    const all = [...this.#pending].map(([id]) => this.#pending.take(id)!);
     this.#operations = 0;
     this.#administrations = 0;
     this.#isHanging = false;
@@ -221,21 +224,13 @@ export class RequestTable {
     }
   }
 
-  #takeId(): number {
-    // Ids come round after 2^32 requests; one that is still waiting is passed over.
-    while (this.#pending.has(this.#nextId)) this.#nextId = (this.#nextId + 1) >>> 0;
-    const id = this.#nextId;
-    this.#nextId = (id + 1) >>> 0;
-    return id;
-  }
-
   #abort(id: number, pending: Pending): void {
     pending.isAborted = true;
     this.#events.cancel(id);
   }
 
   #remove(id: number, pending: Pending): void {
-    this.#pending.delete(id);
+    this.#pending.take(id);
     if (pending.answer === WorkerFrame.Done) this.#operations -= 1;
     else this.#administrations -= 1;
   }

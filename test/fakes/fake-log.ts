@@ -46,13 +46,13 @@ export class FakeLog implements AuditLog {
 
   async append(draft: EntryDraft): Promise<Appended> {
     await this.#write(draft);
-    this.entries.push(draft);
+    this.entries.push(asWritten(draft));
     return { leafIndex: this.entries.length - 1 };
   }
 
   async appendRefusal(draft: EntryDraft): Promise<Appended | undefined> {
     await this.#write(draft);
-    this.refusals.push(draft);
+    this.refusals.push(asWritten(draft));
     return undefined;
   }
 
@@ -70,4 +70,9 @@ export class FakeLog implements AuditLog {
     const rejection = this.rejection(draft);
     if (rejection !== undefined) throw rejection;
   }
+}
+
+/** A field that is undefined is not in the entry. */
+function asWritten(draft: EntryDraft): EntryDraft {
+  return Object.fromEntries(Object.entries(draft).filter(([, value]) => value !== undefined)) as EntryDraft;
 }

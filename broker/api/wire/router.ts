@@ -238,6 +238,8 @@ export class Router {
     // Not before the work is over: what was cancelled may still be waiting with all its bytes.
     const over = (): void => {
       this.#forget(reply);
+      // The Map's earlier tables still have it, and would take the whole request into the old generation (see UnderWay).
+      own.calls.length = 0;
       this.#workloads.give(id, bytesOf(request), method);
       // Refusals of a stream's messages are answers, too. Strangers share one quota: a flood must not shut out who comes to attest.
       if (asker.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(asker, Date.now()))
@@ -278,7 +280,13 @@ export class Router {
     const onStreamFailure = ({ reason }: Failure): void => {
       inStream = reason;
     };
-    this.#dispatch(method, asking, newCall, request, onStreamFailure).then(
+    let answer: Promise<Uint8Array>;
+    try {
+      answer = this.#dispatch(method, asking, newCall, request, onStreamFailure);
+    } catch (error) {
+      answer = Promise.reject(error);
+    }
+    answer.then(
       (bytes) => end(inStream, () => reply.ok(bytes)),
       (error: unknown) => {
         const failure = failureOf(error);
@@ -303,7 +311,8 @@ export class Router {
       : 0;
   }
 
-  async #dispatch(
+  /** Throws, or rejects. Not `async`: each such function on a request's way is half a kilobyte for as long as that takes. */
+  #dispatch(
     method: Method,
     { connected, caller, refusal }: Asking,
     newCall: (deadline: number, traceparent?: string) => Call,
@@ -316,10 +325,12 @@ export class Router {
       if (attestation === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
       if (caller !== undefined)
         return attestation.GetIdentity(caller, newCall(request.deadline), request.payload);
-      if (method.name === 'GetChallenge') return attestation.GetChallenge(connected, request.payload);
-      const { bytes, identity } = await attestation.Attest(connected, request.payload);
-      this.#authenticated(request, connected, identity);
-      return bytes;
+      if (method.name === 'GetChallenge')
+        return Promise.resolve(attestation.GetChallenge(connected, request.payload));
+      return attestation.Attest(connected, request.payload).then(({ bytes, identity }) => {
+        this.#authenticated(request, connected, identity);
+        return bytes;
+      });
     }
     if (method.name === 'SignStream') {
       return this.#options.keyUse.signStream(

@@ -7,6 +7,7 @@ import { asFailure, denied, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
+import type { Signed } from '../../keyuse/operations/signing.ts';
 import type { Content } from '../../keyuse/request-form.ts';
 import type { DecryptRequest__Output } from '../../proto/gen/lastmile/v1/DecryptRequest.ts';
 import type { EncryptRequest__Output } from '../../proto/gen/lastmile/v1/EncryptRequest.ts';
@@ -56,10 +57,10 @@ export function keyUseHandlers(
   const streamRequest = message<SignStreamRequest__Output>('SignStreamRequest');
   const streamResponse = reply('SignStreamResponse');
 
-  async function sign(caller: Caller, call: Call, request: SignRequest__Output): Promise<object> {
+  function sign(caller: Caller, call: Call, request: SignRequest__Output): Promise<Signed> {
     call.waitsForApproval = request.waitForApproval;
     call.isEmergency = request.emergency;
-    const done = await onceSign(caller, call, request, () =>
+    return onceSign(caller, call, request, () =>
       keyUse.signing.sign(caller, call, {
         key: request.key,
         version: request.version,
@@ -68,8 +69,12 @@ export function keyUseHandlers(
         der: isDer(request.signatureFormat),
       }),
     );
-    return { signature: done.signature, version: done.version, log: log(done.leafIndex) };
   }
+  const signed = ({ signature, version, leafIndex }: Signed): object => ({
+    signature,
+    version,
+    log: log(leafIndex),
+  });
 
   const verifyRequest = message<VerifyRequest__Output>('VerifyRequest');
   const verifyResponse = reply('VerifyResponse');
@@ -100,7 +105,7 @@ export function keyUseHandlers(
     ...typedHandlers(keyUse, typed, log),
 
     Sign: async (caller, call, payload) =>
-      signResponse(await sign(caller, call, signRequest.decode(payload))),
+      signResponse(signed(await sign(caller, call, signRequest.decode(payload)))),
 
     signStream: async (caller, makeCall, deadline, payload, onFailure) => {
       const request = streamRequest.decode(payload);
@@ -114,7 +119,7 @@ export function keyUseHandlers(
         const call = makeCall(own, request.traceparent);
         if (request.sign === null || request.sign === undefined)
           throw new Failure('REQUEST_INVALID', 'sign is missing');
-        return streamResponse({ requestId, signed: await sign(caller, call, request.sign) });
+        return streamResponse({ requestId, signed: signed(await sign(caller, call, request.sign)) });
       } catch (error) {
         const failure = asFailure(error);
         onFailure(failure);

@@ -34,7 +34,7 @@ export function onceFor(answers: Answers, secret: Uint8Array): (method: string) 
       const subject = actsFor(caller.identity);
       const start =
         subject === undefined ? prefix : Buffer.concat([secret, Buffer.from(`${method} ${subject}\0`)]);
-      const digest = (): Uint8Array => digestNow('sha256', Buffer.concat([start, encode(request)]), 'buffer');
+      const digest = (): string => digestNow('sha256', Buffer.concat([start, encode(request)]), 'base64url');
       return answers.once(caller, call, { id: request.requestId, method, digest }, run);
     };
   };

@@ -50,16 +50,11 @@ async function ask(
   }: { caller?: Caller; call?: Call; bytes?: number } = {},
 ): Promise<'ran' | 'answered'> {
   const before = runs;
-  await answers.once(
-    caller,
-    call,
-    { id, method: 'KeyUse.Sign', digest: () => Buffer.alloc(32) },
-    async () => {
-      runs++;
-      release(call);
-      return { signature: randomBytes(bytes) };
-    },
-  );
+  await answers.once(caller, call, { id, method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) }, async () => {
+    runs++;
+    release(call);
+    return { signature: randomBytes(bytes) };
+  });
   return runs > before ? 'ran' : 'answered';
 }
 const ids = (count: number): Buffer[] => Array.from({ length: count }, () => randomBytes(16));
@@ -110,7 +105,7 @@ describe('answers', () => {
     open();
     const frame = Buffer.alloc(64, 1);
     const call = callFor();
-    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => Buffer.alloc(32) };
+    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) };
     const run = async () => {
       release(call);
       return { signature: frame.subarray(0, 8) };
@@ -119,15 +114,31 @@ describe('answers', () => {
     frame.fill(9);
     const again = await answers.once(callerOf(), callFor(), asked, run);
     expect([...again.signature]).toEqual([1, 1, 1, 1, 1, 1, 1, 1]);
-    // Nor of Buffer's pool: eight bytes would keep 64 KiB, which no limit counts.
-    expect(again.signature.buffer.byteLength).toBe(8);
+    // Nor of the one who had them last.
+    again.signature.fill(7);
+    expect([...(await answers.once(callerOf(), callFor(), asked, run)).signature]).toEqual(Array(8).fill(1));
+    expect(handedOut).toHaveLength(2);
+  });
+
+  test('come back with every field as it was: all bytes as bytes, and texts as texts', async () => {
+    open();
+    const call = callFor();
+    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) };
+    const every = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
+    const answer = { version: 2, text: 'ÿ€', every, none: Buffer.alloc(0), valid: false };
+    const run = async () => {
+      release(call);
+      return answer;
+    };
+    await answers.once(callerOf(), call, asked, run);
+    expect(await answers.once(callerOf(), callFor(), asked, run)).toStrictEqual(answer);
     expect(handedOut).toHaveLength(1);
   });
 
   test('are waited for no longer than whoever waits has time, and what runs goes on', async () => {
     open();
     const { promise, resolve } = Promise.withResolvers<object>();
-    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => Buffer.alloc(32) };
+    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) };
     const first = answers.once(callerOf(), callFor(), asked, () => promise);
     const never = async (): Promise<object> => {
       throw new Error('ran twice');
@@ -144,7 +155,7 @@ describe('answers', () => {
 
   test('of which nothing came are none: whoever waited runs by itself', async () => {
     open();
-    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => Buffer.alloc(32) };
+    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) };
     const { promise, reject } = Promise.withResolvers<object>();
     const first = answers.once(callerOf(), callFor(), asked, () => promise);
     const second = answers.once(callerOf(), callFor(), asked, async () => ({ by: 'second' }));
@@ -163,7 +174,7 @@ describe('answers', () => {
     const other = answers.once(
       callerOf(API),
       callFor(),
-      { id, method: 'KeyUse.Sign', digest: () => Buffer.alloc(32, 1) },
+      { id, method: 'KeyUse.Sign', digest: () => 'B'.repeat(43) },
       async () => ({}),
     );
     expect(await failureOf(other)).toMatchObject({ reason: 'REQUEST_INVALID' });

@@ -9,6 +9,7 @@ import {
   anotherRequest,
   MAX_REQUEST_ID_BYTES,
   MIN_REQUEST_ID_BYTES,
+  type Released,
   type RequestMemory,
   RequestUse,
 } from './request-use.ts';
@@ -43,7 +44,8 @@ interface AskedOnce {
   readonly id: Uint8Array;
   /** Such as `KeyUse.Sign`. */
   readonly method: string;
-  readonly digest: () => Uint8Array;
+  /** base64url. */
+  readonly digest: () => string;
 }
 
 interface AnswersOptions {
@@ -57,32 +59,78 @@ interface AnswersOptions {
 
 /** The requests of one SPIFFE ID. */
 class Workload {
-  /** By `RequestUse.id`. */
+  readonly subject: string;
+  /** By `Slot.id`. */
   readonly slots = new Map<string, Slot>();
   readonly line = new Line<Slot>();
   bytes = 0;
+
+  constructor(subject: string) {
+    this.subject = subject;
+  }
 }
 
-/** One request that carries an id. */
+/**
+ * One request that carries an id. Tens of thousands live for minutes, and the collector copies and marks every object that one
+ * holds: so it lets go of its request once that is answered, and has bytes as strings, which are one object and not three.
+ */
 class Slot {
-  readonly use: RequestUse;
+  /** Those of its `RequestUse`. */
+  readonly id: string;
+  readonly digest: string;
   readonly workload: Workload;
   readonly amongOwn: Place<Slot>;
   readonly amongAll: Place<Slot>;
   /** `performance.now()`. */
   readonly expiresAt: number;
-  /** Settles when the try that is under way is over. */
-  running: Promise<void> | undefined;
-  answer: object | undefined;
+  state: RequestUse | KeptAnswer;
+  /** Who waits for the try that is under way; undefined: there is none. */
+  waiting: (() => void)[] | undefined;
   bytes = 0;
 
   constructor(use: RequestUse, workload: Workload, all: Line<Slot>, expiresAt: number) {
-    this.use = use;
+    this.id = use.id;
+    this.digest = use.digest;
+    this.state = use;
     this.workload = workload;
     this.amongOwn = workload.line.join(this);
     this.amongAll = all.join(this);
-    this.expiresAt = expiresAt;
+    this.expiresAt = Math.ceil(expiresAt);
     workload.slots.set(use.id, this);
+  }
+}
+
+/** An answer of plain fields, with bytes of its own: those of a frame, or of Buffer's pool, would keep all of that. */
+class KeptAnswer {
+  readonly released: Released;
+  /** Of its texts and bytes. */
+  readonly length: number = 0;
+  readonly #fields: Record<string, unknown>;
+  /** A bit for each field, in their order, that stands for bytes. */
+  readonly #areBytes: number = 0;
+
+  constructor(answer: object, released: Released) {
+    this.released = released;
+    this.#fields = { ...answer };
+    let bit = 1;
+    for (const name in this.#fields) {
+      const value = this.#fields[name];
+      if (value instanceof Uint8Array || typeof value === 'string') this.length += value.length;
+      if (value instanceof Uint8Array) {
+        this.#fields[name] = asBuffer(value).toString('latin1');
+        this.#areBytes |= bit;
+      }
+      bit <<= 1;
+    }
+  }
+
+  get answer(): object {
+    return Object.fromEntries(
+      Object.entries(this.#fields).map(([name, value], index) => [
+        name,
+        (this.#areBytes >> index) & 1 ? Buffer.from(value as string, 'latin1') : value,
+      ]),
+    );
   }
 }
 
@@ -122,33 +170,46 @@ export class Answers {
     asked: AskedOnce,
     run: () => Promise<T>,
   ): Promise<T> {
-    const { id } = asked;
-    if (id.length === 0) return run();
-    if (id.length < MIN_REQUEST_ID_BYTES || id.length > MAX_REQUEST_ID_BYTES) {
+    if (asked.id.length === 0) return run();
+    if (asked.id.length < MIN_REQUEST_ID_BYTES || asked.id.length > MAX_REQUEST_ID_BYTES) {
       const text = `request_id must be ${MIN_REQUEST_ID_BYTES} to ${MAX_REQUEST_ID_BYTES} bytes`;
       throw await this.#options.refuse(caller, call, asked.method, new Failure('REQUEST_INVALID', text));
     }
     const subject = caller.identity.spiffeId.id;
-    const name = Buffer.from(id).toString('base64url');
+    const id = asBuffer(asked.id).toString('base64url');
     const digest = asked.digest();
-    for (;;) {
-      const slot = this.#workloads.get(subject)?.slots.get(name);
-      if (slot === undefined)
-        return this.#run(
-          this.#open({ subject, id: Uint8Array.from(id), digest: copyOf(digest) }, call, caller),
-          call,
-          run,
-        );
-      if (!sameBytes(slot.use.name.digest, digest))
+    let slot = this.#find(subject, id);
+    for (; slot !== undefined; slot = this.#find(subject, id)) {
+      if (!sameBytes(Buffer.from(slot.digest), Buffer.from(digest)))
         throw await this.#options.refuse(caller, call, asked.method, anotherRequest());
-      if (slot.running !== undefined) {
-        await overOrOut(slot.running, call);
-        continue;
-      }
-      const { answer, use } = slot;
-      if (answer === undefined) return this.#run(slot, call, run);
-      await use.released!.handOut(caller, call);
-      return answer as T;
+      if (slot.waiting === undefined) break;
+      await overOrOut(slot.waiting, call);
+    }
+    slot ??= this.#open(
+      new RequestUse({ subject, id, digest }, this.#options.now(), this.#options.requests),
+      call,
+      caller,
+    );
+    const { state } = slot;
+    if (state instanceof KeptAnswer) {
+      await state.released.handOut(caller, call);
+      return state.answer as T;
+    }
+    const waiting: (() => void)[] = [];
+    slot.waiting = waiting;
+    call.request = state;
+    try {
+      const answer = await run();
+      if (state.released === undefined) this.#drop(slot);
+      else this.#keep(slot, new KeptAnswer(answer, state.released));
+      return answer;
+    } catch (error) {
+      // Nothing was done for it: whoever asks again asks anew.
+      if (state.earlier === undefined) this.#drop(slot);
+      throw state.earlier === undefined ? error : notForNothing(error);
+    } finally {
+      slot.waiting = undefined;
+      for (const over of waiting) over();
     }
   }
 
@@ -160,32 +221,12 @@ export class Answers {
     this.#workloads.clear();
   }
 
-  async #run<T extends object>(slot: Slot, call: Call, run: () => Promise<T>): Promise<T> {
-    const { promise, resolve: over } = Promise.withResolvers<void>();
-    slot.running = promise;
-    call.request = slot.use;
-    try {
-      const answer = await run();
-      if (slot.use.released === undefined) this.#drop(slot);
-      else this.#keep(slot, answer);
-      return answer;
-    } catch (error) {
-      // Nothing was done for it: whoever asks again asks anew.
-      if (slot.use.earlier === undefined) this.#drop(slot);
-      throw slot.use.earlier === undefined ? error : notForNothing(error);
-    } finally {
-      slot.running = undefined;
-      over();
-    }
+  #find(subject: string, id: string): Slot | undefined {
+    return this.#workloads.get(subject)?.slots.get(id);
   }
 
-  #open(of: RequestUse['name'], call: Call, { identity }: Caller): Slot {
-    let workload = this.#workloads.get(of.subject);
-    if (workload === undefined) {
-      workload = new Workload();
-      this.#workloads.set(of.subject, workload);
-    }
-    const use = new RequestUse(of, this.#options.now(), this.#options.requests);
+  #open(use: RequestUse, call: Call, { identity }: Caller): Slot {
+    const workload = this.#workloads.getOrInsertComputed(use.subject, (subject) => new Workload(subject));
     const slot = new Slot(use, workload, this.#all, Math.max(performance.now() + KEPT_MS, call.deadline));
     this.#count(slot, SLOT_BYTES);
     if (identity.credential.type === 'issued' && !this.#counted.has(identity)) {
@@ -197,16 +238,9 @@ export class Answers {
     return slot;
   }
 
-  /** The answer as it is, with bytes of its own: those of a frame, or of Buffer's pool, would keep all of that. */
-  #keep(slot: Slot, answer: object): void {
-    const own: Record<string, unknown> = {};
-    let { bytes } = slot.use.released!;
-    for (const [field, value] of Object.entries(answer)) {
-      own[field] = value instanceof Uint8Array ? copyOf(value) : value;
-      if (value instanceof Uint8Array || typeof value === 'string') bytes += value.length;
-    }
-    slot.answer = own;
-    this.#count(slot, bytes);
+  #keep(slot: Slot, kept: KeptAnswer): void {
+    slot.state = kept;
+    this.#count(slot, kept.released.bytes + kept.length);
     this.#makeRoom(slot.workload);
   }
 
@@ -219,51 +253,54 @@ export class Answers {
   /** The oldest go, but none whose run is under way: how many those are is bounded where requests come in. */
   #makeRoom(workload: Workload): void {
     const { perWorkload, bytesPerWorkload, total, bytes } = this.#limits;
-    for (const slot of workload.line) {
-      if (workload.line.size <= perWorkload && workload.bytes <= bytesPerWorkload) break;
-      if (slot.running === undefined) this.#drop(slot);
-    }
-    for (const slot of this.#all) {
-      if (this.#all.size <= total && this.#bytes <= bytes) break;
-      if (slot.running === undefined) this.#drop(slot);
+    this.#dropOldest(
+      workload.line,
+      () => workload.line.size > perWorkload || workload.bytes > bytesPerWorkload,
+    );
+    this.#dropOldest(this.#all, () => this.#all.size > total || this.#bytes > bytes);
+  }
+
+  #dropOldest(line: Line<Slot>, isTooMuch: () => boolean): void {
+    for (let place = line.first; place !== undefined && isTooMuch(); ) {
+      const slot = place.value;
+      place = place.behind;
+      if (slot.waiting === undefined) this.#drop(slot);
     }
   }
 
   #forgetExpired(): void {
     const now = performance.now();
-    for (const slot of this.#all) if (slot.running === undefined && slot.expiresAt <= now) this.#drop(slot);
+    for (const slot of this.#all) if (slot.waiting === undefined && slot.expiresAt <= now) this.#drop(slot);
     if (this.#all.size > 0) return;
     clearInterval(this.#sweep);
     this.#sweep = undefined;
   }
 
   #drop(slot: Slot): void {
-    const { workload, use, bytes } = slot;
+    const { workload, id, bytes } = slot;
     // Dropped already, or `close` has forgotten it.
-    if (this.#workloads.get(use.name.subject)?.slots.get(use.id) !== slot) return;
-    workload.slots.delete(use.id);
+    if (this.#find(workload.subject, id) !== slot) return;
+    workload.slots.delete(id);
     workload.line.leave(slot.amongOwn);
     this.#all.leave(slot.amongAll);
     this.#count(slot, -bytes);
-    if (workload.slots.size === 0) this.#workloads.delete(use.name.subject);
+    if (workload.slots.size === 0) this.#workloads.delete(workload.subject);
   }
 }
 
-/** Not of Buffer's pool. Up to 64 bytes stand in V8's heap, and cost no allocation of the system's. */
-function copyOf(bytes: Uint8Array): Buffer {
-  const copy = Buffer.alloc(bytes.length);
-  copy.set(bytes);
-  return copy;
+function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes);
 }
 
 /** Waits for a try of another call, as long as this one is waited for. @throws Failure */
-async function overOrOut(running: Promise<void>, call: Call): Promise<void> {
+async function overOrOut(waiting: (() => void)[], call: Call): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const timer = setTimeout(resolve, Math.max(0, call.deadline - performance.now()));
   call.addEventListener('abort', resolve);
   if (call.aborted) resolve();
+  waiting.push(resolve);
   try {
-    await Promise.race([running, promise]);
+    await promise;
   } finally {
     clearTimeout(timer);
     call.removeEventListener('abort', resolve);

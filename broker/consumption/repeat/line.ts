@@ -20,6 +20,10 @@ export class Line<T> implements Iterable<T> {
     return this.#size;
   }
 
+  get first(): Place<T> | undefined {
+    return this.#first;
+  }
+
   join(value: T): Place<T> {
     const place: Place<T> = { value, before: this.#last, behind: undefined };
     if (this.#last === undefined) this.#first = place;

@@ -65,16 +65,17 @@ export interface Released {
   /** What it keeps in memory beside the answer. */
   readonly bytes: number;
   /** Whether this caller may have it once more, judged as it was at first; on record when it may. @throws Failure */
-  readonly handOut: (caller: Caller, call: Call) => Promise<void>;
+  handOut(caller: Caller, call: Call): Promise<void>;
 }
 
 /** Which request this is, as its caller names it. */
 interface RequestName {
   /** SPIFFE ID: another workload's requests are others. */
   readonly subject: string;
-  readonly id: Uint8Array;
-  /** Of the request's fields but its id and whether it would wait, made with the broker's secret. */
-  readonly digest: Uint8Array;
+  /** As entries have it: base64url. */
+  readonly id: string;
+  /** Likewise. Of the request's fields but its id and whether it would wait, made with the broker's secret. */
+  readonly digest: string;
 }
 
 /**
@@ -84,10 +85,10 @@ interface RequestName {
  * written together with what is taken, before a token is asked: a crash at any moment leaves either nothing taken, or a
  * record of what was taken and for which bytes. So does an answer of the store that gets lost: the next try looks it up.
  */
-export class RequestUse {
-  readonly name: RequestName;
-  /** As entries have it: base64url. */
+export class RequestUse implements RequestName {
+  readonly subject: string;
   readonly id: string;
+  readonly digest: string;
   /** Milliseconds of the Unix epoch: the moment for which its content is built. */
   at: number;
   /** What was drawn for what is built, in the order in which its builder asks: the same for every try. */
@@ -107,16 +108,18 @@ export class RequestUse {
   #content: Uint8Array | undefined;
   #attempts: readonly Attempt[] = [];
 
-  constructor(name: RequestName, at: number, memory: Omit<RequestMemory, 'secret'>) {
-    this.name = name;
-    this.id = Buffer.from(name.id).toString('base64url');
+  constructor({ subject, id, digest }: RequestName, at: number, memory: Omit<RequestMemory, 'secret'>) {
+    this.subject = subject;
+    this.id = id;
+    this.digest = digest;
     this.at = at;
     this.#memory = memory;
   }
 
-  /** As entries have it: base64url. */
-  get digestText(): string {
-    return Buffer.from(this.name.digest).toString('base64url');
+  /** As the state has it. */
+  get #stored(): { readonly subject: string; readonly id: Buffer; readonly digest: Buffer } {
+    const { subject, id, digest } = this;
+    return { subject, id: Buffer.from(id, 'base64url'), digest: Buffer.from(digest, 'base64url') };
   }
 
   /** Its result is kept whole, whatever its rule costs. */
@@ -142,7 +145,7 @@ export class RequestUse {
    */
   async lookUp(): Promise<void> {
     if (this.#isLookedUp || this.earlier !== undefined) return;
-    const { subject, id, digest } = this.name;
+    const { subject, id, digest } = this.#stored;
     let row: ReturnType<typeof storedRequest> | undefined;
     let logged: ReturnType<LoggedRequests['find']>;
     try {
@@ -154,7 +157,7 @@ export class RequestUse {
     }
     if (
       (row !== undefined && !sameBytes(row.digest, digest)) ||
-      (logged !== undefined && logged.digest !== this.digestText)
+      (logged !== undefined && logged.digest !== this.digest)
     )
       throw anotherRequest();
     this.#isLookedUp = true;
@@ -234,7 +237,7 @@ export class RequestUse {
     this.#attempts = [];
     if (!this.#isStored) return [];
     this.#isStored = false;
-    return [{ kind: 'remove-request', subject: this.name.subject, id: this.name.id }];
+    return [{ kind: 'remove-request', subject: this.subject, id: this.#stored.id }];
   }
 
   /** A try is over whose use counts, whatever came of it. `leafIndex`: of its entry; undefined: none could be written. */
@@ -254,7 +257,7 @@ export class RequestUse {
     return {
       kind: 'put-request',
       row: rowOf({
-        ...this.name,
+        ...this.#stored,
         at: this.at,
         version: this.version,
         randoms: this.randoms,

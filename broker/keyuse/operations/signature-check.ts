@@ -42,13 +42,15 @@ export class SignatureCheck {
     let isValid = curve === undefined || signature.length === 2 * curve.bytes;
     if (isValid && (version.verify === 'always' || (version.verify === 'sampled' && this.#isSampled()))) {
       const object = version.objects.find((candidate) => candidate.tokenSerial === token.info?.serial);
+      const asked = verifiable(jose, content, data);
       try {
         isValid =
           object !== undefined &&
           (await this.#verifier.verify({
             algorithm: jose as SignatureAlgorithm,
             publicKey: object.publicKey,
-            ...verifiable(jose, content, data),
+            content: asked.content,
+            data: asked.data,
             signature,
           }));
       } catch (error) {

@@ -20,6 +20,10 @@ export interface SignRequest {
   readonly der: boolean;
 }
 
+export interface Signed extends Done {
+  readonly signature: Uint8Array;
+}
+
 export class Signing {
   readonly #steps: Steps;
   readonly #check: SignatureCheck;
@@ -29,7 +33,7 @@ export class Signing {
     this.#check = check;
   }
 
-  sign(caller: Caller, call: Call, request: SignRequest): Promise<Done & { readonly signature: Uint8Array }> {
+  sign(caller: Caller, call: Call, request: SignRequest): Promise<Signed> {
     return this.#steps.recorded(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'sign',
