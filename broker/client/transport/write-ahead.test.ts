@@ -17,3 +17,26 @@ test('a stream that is over fails the write, as it would have', async () => {
   const error = await new Promise((resolve) => stream.write(Buffer.alloc(1), resolve));
   expect(error).toMatchObject({ code: 'ERR_STREAM_DESTROYED' });
 });
+
+test('a writer that does not ask when its message is written, or names an encoding, is served as before', async () => {
+  const taken: string[] = [];
+  const stream = new Writable({
+    write: (chunk: Buffer, _encoding, done) => {
+      taken.push(chunk.toString());
+      done();
+    },
+  });
+  writeAhead(stream);
+  stream.write(Buffer.from('a'));
+  await new Promise((resolve) => stream.write('62', 'hex', resolve));
+  expect(taken).toEqual(['a', 'b']);
+});
+
+test('two copies of this client in one process, which both hear of a stream, write a message once', () => {
+  const stream = new Writable({ highWaterMark: 100, write: () => undefined });
+  writeAhead(stream);
+  writeAhead(stream);
+  const written: number[] = [];
+  stream.write(Buffer.alloc(40), () => written.push(1));
+  expect([written, stream.writableLength]).toEqual([[1], 40]);
+});
