@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import type { Attempt, EntryDraft } from '../entry/entry.ts';
+import { BlockBuilder } from '../search/block.ts';
 import type { Sequencer } from '../sequencer.ts';
 import { rowOf } from '../write/batch.ts';
 import { LogIndex } from './log-index.ts';
@@ -110,4 +111,15 @@ it('an entry that comes while the log is published counts once, and is saved whe
   index.save();
   expect([index.size, uses()]).toEqual([rows.length, 2 * once]);
   index.close();
+});
+
+it('an entry that cannot be indexed is acknowledged, counted and found all the same', async () => {
+  const log = await fixture.open();
+  const add = vi.spyOn(BlockBuilder.prototype, 'add').mockImplementationOnce(() => {
+    throw new Error('a mistake in a dimension');
+  });
+  await Promise.all(Array.from({ length: 200 }, () => DRAFTS.map((draft) => log.append(draft))).flat());
+  expect(add.mock.results[0]?.type).toBe('throw');
+  expect(await log.reader.versionUses('payments/jwt')).toMatchObject(sums(200));
+  expect(await log.reader.query({ operation: 'log.open' })).toHaveLength(1);
 });

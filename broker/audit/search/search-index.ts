@@ -44,7 +44,13 @@ export class SearchIndex {
       if (leaf % BLOCK_ROWS === 0 && this.store.summary(number) === undefined) this.#builder(number, 0);
       const builder = this.#unfinished.get(number);
       if (builder?.nextLeaf !== leaf) continue;
-      builder.add(fields, time);
+      try {
+        builder.add(fields, time);
+      } catch (error) {
+        // Those who wait for their entries must not hear of it. The block is made from the log when it is asked for.
+        this.#unfinished.delete(number);
+        this.#onWarning(`entry ${leaf} cannot be indexed: questions read the entries instead`, error);
+      }
       if (builder.isFull) this.#finish(number, builder);
     }
   }
