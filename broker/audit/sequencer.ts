@@ -196,8 +196,8 @@ export class Sequencer implements AuditLog {
    * See AuditLog. While writing fails, appends wait for it to work again, `giveUpMs` at most: an entry whose append was
    * rejected may still come into the log, and the operation it tells of has then had its result withheld.
    */
-  append(draft: EntryDraft): Promise<Appended> {
-    return this.#append(draft).appended;
+  append(draft: EntryDraft, mayWaitMs = 0): Promise<Appended> {
+    return this.#append(draft, mayWaitMs).appended;
   }
 
   async appendRefusal(draft: EntryDraft): Promise<Appended | undefined> {
@@ -287,7 +287,7 @@ export class Sequencer implements AuditLog {
     }
   }
 
-  #append(draft: EntryDraft): { bytes: number; appended: Promise<Appended> } {
+  #append(draft: EntryDraft, mayWaitMs = 0): { bytes: number; appended: Promise<Appended> } {
     const { stage, begun } = draft.detail ?? {};
     if (begun !== undefined) this.#begun.delete(begun);
     const failure = this.#refusal();
@@ -305,7 +305,8 @@ export class Sequencer implements AuditLog {
         reject(new AuditError('AUDIT_UNAVAILABLE', 'the entry cannot be written', cause));
       }
     });
-    this.#writer.kick();
+    if (mayWaitMs > 0) this.#writer.kickWithin(mayWaitMs);
+    else this.#writer.kick();
     return { bytes, appended };
   }
 

@@ -554,7 +554,7 @@ export class Steps {
     detail?: EntryDraft['detail'],
   ): Promise<number> {
     const { consumed, permitted, attempts } = work;
-    const { audit, generation, consumption } = this.#options;
+    const { audit, generation, consumption, pool } = this.#options;
     const { request } = permitted.call;
     permitted.call.trace?.enter('entry');
     const settled = consumed.settle('yes');
@@ -563,7 +563,9 @@ export class Steps {
       const draft = entryOf(work, generation(), 'yes');
       draft.output = output;
       draft.detail = detail;
-      const { leafIndex } = await audit.append(draft);
+      // While others wait for a token, none stands idle for this answer, and more entries are about to come: one write
+      // serves them all, and one wake-up of the gateway and of their callers.
+      const { leafIndex } = await audit.append(draft, pool.waiting > 0 ? permitted.call.slackMs : 0);
       permitted.call.trace?.recorded(leafIndex);
       consumption.recorded(leafIndex, draft);
       this.used(permitted);

@@ -146,8 +146,10 @@ export interface AuditLog {
   /**
    * Makes the entry durable. Resolves to its leaf index once it is on disk: only then may a result be released.
    * Rejects with AuditError; then the result is withheld.
+   *
+   * @param mayWaitMs so long it may wait for other entries, to share their write
    */
-  append(draft: EntryDraft): Promise<Appended>;
+  append(draft: EntryDraft, mayWaitMs?: number): Promise<Appended>;
   /**
    * A refusal: the first of its kind (subject, key, operation, reason) is appended like any entry; repeats within
    * the window are counted, resolve at once, and become one `refusals` entry when the window closes.

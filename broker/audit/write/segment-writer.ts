@@ -57,6 +57,10 @@ export class SegmentWriter {
   readonly #pending: Batch[] = [];
   #retired: Segment[] = [];
   #isScheduled = false;
+  /** Something was added that may not wait, or no longer. */
+  #isDue = false;
+  /** What may wait is due by then, `performance.now()`. */
+  #latest: { readonly at: number; readonly callOff: () => void } | undefined;
   #running: Promise<void> | undefined;
   #isStopped = false;
   readonly #stopped = Promise.withResolvers<void>();
@@ -75,6 +79,7 @@ export class SegmentWriter {
 
   /** Writes what there is, soon: everything of this turn of the event loop goes together. */
   kick(): void {
+    this.#isDue = true;
     if (this.#isScheduled || this.#running !== undefined || this.#isStopped) return;
     this.#isScheduled = true;
     setImmediate(() => {
@@ -83,10 +88,19 @@ export class SegmentWriter {
     });
   }
 
+  /** As `kick`, for what may wait for others: it goes with the next that may not, or after `milliseconds`. */
+  kickWithin(milliseconds: number): void {
+    const at = performance.now() + milliseconds;
+    if (this.#isDue || this.#isStopped || (this.#latest !== undefined && this.#latest.at <= at)) return;
+    this.#latest?.callOff();
+    this.#latest = { at, callOff: this.#options.clock.after(milliseconds, () => this.kick()) };
+  }
+
   /** Ends after the attempt under way; what is pending stays so. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#stopped.resolve();
+    this.#latest?.callOff();
     this.#callOffWatch?.();
     // A storage that does not answer does not keep the process.
     await Promise.race([this.#running, sleep(this.#options.clock, this.#options.giveUpMs)]);
@@ -135,7 +149,10 @@ export class SegmentWriter {
 
   async #run(): Promise<void> {
     let retryMs = FIRST_RETRY_MS;
-    while (!this.#isStopped) {
+    while (!this.#isStopped && (this.#isDue || this.#pending.length > 0)) {
+      this.#isDue = false;
+      this.#latest?.callOff();
+      this.#latest = undefined;
       const fresh = this.#options.take();
       if (fresh !== undefined) this.#pending.push(fresh);
       if (this.#pending.length === 0) break;

@@ -7,6 +7,9 @@ import type { RequestUse } from './request-use.ts';
 /** For an answer to be written, sent and read: `Call.answerBy`. */
 const LEAST_ROOM_MS = 250;
 const MOST_ROOM_MS = 2000;
+/** `Call.slackMs`. */
+const SLACK_SHARE = 1 / 8;
+const MOST_SLACK_MS = 8;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**
@@ -44,6 +47,13 @@ export class Call implements CancelSignal, OperationContext {
     const time = Math.max(0, this.deadline - this.started);
     const room = Math.min(MOST_ROOM_MS, Math.max(LEAST_ROOM_MS, time / 10));
     return this.deadline - Math.min(room, time / 2);
+  }
+
+  /** Whole milliseconds that its caller will hardly notice: an eighth of what it has waited already, and 8 at most. */
+  get slackMs(): number {
+    const now = performance.now();
+    const slack = Math.min((now - this.started) * SLACK_SHARE, MOST_SLACK_MS, this.answerBy - now);
+    return this.#isHurried ? 0 : Math.max(0, Math.floor(slack));
   }
 
   /** Calls `end` at `answerBy`, or as soon as the call is hurried. @returns cancels that */

@@ -1,0 +1,52 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import type { Sequencer } from '../sequencer.ts';
+import { readSegment, SEGMENTS } from './segment.ts';
+
+let fixture: AuditLogFixture;
+let log: Sequencer;
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  log = await fixture.open();
+  vi.spyOn(performance, 'now').mockImplementation(() => fixture.clock.now());
+});
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await fixture.close();
+});
+
+/** How many entries each write had, after the one that opened the log. */
+async function writes(): Promise<number[]> {
+  // More turns than a write to this storage takes.
+  for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
+  const [name] = await fixture.storage.list(SEGMENTS);
+  const { batches } = readSegment(await fixture.storage.read(`${SEGMENTS}/${name}`));
+  return batches.slice(1).map(({ entries }) => entries.length);
+}
+
+it('entries that may wait are not acknowledged meanwhile, and are written together when the first has waited enough', async () => {
+  const acknowledged = vi.fn();
+  const all = [8, 3, 5].map((ms) => log.append(draftOf('a'), ms).then(acknowledged));
+  fixture.clock.advance(2);
+  expect(await writes()).toEqual([]);
+  expect(acknowledged).not.toHaveBeenCalled();
+  fixture.clock.advance(1);
+  await Promise.all(all);
+  expect(await writes()).toEqual([3]);
+});
+
+it('one that may not wait takes them along at once, and the next ones wait anew', async () => {
+  await Promise.all([log.append(draftOf('a'), 2), log.append(draftOf('b'))]);
+  const later = log.append(draftOf('a'), 8);
+  fixture.clock.advance(7);
+  expect(await writes()).toEqual([2]);
+  fixture.clock.advance(1);
+  await later;
+  expect(await writes()).toEqual([2, 1]);
+});
+
+it('none is left behind when the log is closed', async () => {
+  const waiting = log.append(draftOf('a'), 8);
+  await log.close();
+  expect(await waiting).toEqual({ leafIndex: 1 });
+});

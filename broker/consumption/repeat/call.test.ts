@@ -1,0 +1,24 @@
+import { afterEach, expect, test, vi } from 'vitest';
+import { Call } from './call.ts';
+
+afterEach(() => {
+  vi.restoreAllMocks();
+});
+
+test.each([
+  { deadline: 10_000, waited: 7, slack: 0 },
+  { deadline: 10_000, waited: 24, slack: 3 },
+  { deadline: 10_000, waited: 5000, slack: 8 },
+  { deadline: 1000, waited: 748, slack: 2 },
+  { deadline: 1000, waited: 900, slack: 0 },
+])(
+  'after $waited of $deadline ms a call has $slack to spare, and none when it is hurried',
+  ({ deadline, waited, slack }) => {
+    const now = vi.spyOn(performance, 'now').mockReturnValue(0);
+    const call = new Call(deadline);
+    now.mockReturnValue(waited);
+    expect(call.slackMs).toBe(slack);
+    call.hurry();
+    expect(call.slackMs).toBe(0);
+  },
+);
