@@ -10,7 +10,7 @@ import { BudgetRows, type BudgetStore } from '../state/budget-rows.ts';
 import type { StateStore } from '../state/database.ts';
 import { GuardRows } from '../state/guard-rows.ts';
 import { requireSeen } from '../state/log-rows.ts';
-import { asPort } from '../state/port.ts';
+import { portOf } from '../state/port.ts';
 import { RequestRows } from '../state/request-rows.ts';
 import { SqliteWriter } from '../state/writes.ts';
 import type { Log } from '../telemetry/log.ts';
@@ -67,8 +67,8 @@ export async function openConsumption(options: {
       }),
   });
 
-  const guards = asPort(new GuardRows(store));
-  const budgets = asPort(new BudgetRows(store));
+  const guards = portOf(GuardRows, store);
+  const budgets = portOf(BudgetRows, store);
   // Of budgets too: they are put right before guards are.
   const progress = await guards.progress();
   const onGap = (end: number): void => requireSeen(progress, end);
@@ -109,7 +109,7 @@ export async function openConsumption(options: {
   differences.isAheadOfLog ||= check.isAheadOfLog;
 
   opening.move();
-  const requests = asPort(new RequestRows(store));
+  const requests = portOf(RequestRows, store);
   let snapshotAt = audit.size;
   const keepUp = async (): Promise<void> => {
     clock.observe();

@@ -10,6 +10,7 @@ const TRANSIENT: ReadonlyMap<string, number> = new Map([
   ['BUSY', 100],
   ['TOKEN_UNREACHABLE', 1_000],
   ['AUDIT_UNAVAILABLE', 1_000],
+  ['STATE_UNAVAILABLE', 1_000],
 ]);
 
 export function isTransient(reason: string): boolean {

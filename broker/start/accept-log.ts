@@ -16,7 +16,7 @@ import { StateStore } from '../state/database.ts';
 import { KeyRows } from '../state/key-rows.ts';
 import { LogRows, SignedTreeMemory } from '../state/log-rows.ts';
 import { PolicyRows } from '../state/policy-rows.ts';
-import { asPort } from '../state/port.ts';
+import { portOf } from '../state/port.ts';
 import { requireWritableLog } from './backup/in-broker/restored.ts';
 import { verifierKeysIn } from './signed-log.ts';
 import { checkLogFormat } from './upgrade/log-format.ts';
@@ -65,7 +65,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
     using _lock = lockDirectory(directory);
     const remembered = new SignedTreeMemory(store, origin).last;
     const rows = new PolicyRows(store);
-    const catalog = await KeyCatalog.open(asPort(new KeyRows(store)));
+    const catalog = await KeyCatalog.open(portOf(KeyRows, store));
     const open = async (signedTree: typeof remembered): Promise<Sequencer> =>
       openAuditLog({
         storage: new FileStorage(directory),

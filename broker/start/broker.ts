@@ -6,8 +6,7 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { KeyUse } from '../api/workload/key-use.ts';
-import { ApprovalService } from '../approvals/approval-service.ts';
-import type { IsFrozen } from '../approvals/signatures/tally.ts';
+import type { ApprovalService } from '../approvals/approval-service.ts';
 import { systemClock } from '../audit/write/clock.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -21,24 +20,18 @@ import { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { Destructions } from '../keys/destruction/destructions.ts';
 import { KeyCatalog } from '../keys/key-catalog.ts';
 import { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
-import { isOnToken, severalKeysIn } from '../keys/public-keys.ts';
 import { PROVE_AGAIN_MS } from '../keys/token-keys.ts';
 import { DormantRules } from '../policy-in-force/dormant-rules.ts';
-import { PolicyHistory } from '../policy-in-force/history.ts';
-import { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
-import { ApprovalRows } from '../state/approval-rows.ts';
 import { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import { FreezeRows } from '../state/freeze-rows.ts';
 import { Freezes } from '../state/freezes.ts';
 import { KeyRows } from '../state/key-rows.ts';
-import { PolicyRows } from '../state/policy-rows.ts';
-import { asPort } from '../state/port.ts';
+import { portOf } from '../state/port.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { ConsumerRows } from '../state/rotation/consumer-rows.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
 import { MinDecryptRows } from '../state/rotation/min-decrypt-rows.ts';
-import { SqliteWriter } from '../state/writes.ts';
 import { RefusalNotes } from '../status/refusal-notes.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import { obstaclesToServing } from '../status/serving.ts';
@@ -51,9 +44,8 @@ import { openReconciling } from './audit/reconciling.ts';
 import { startRetention } from './audit/retaining.ts';
 import { openSinks, SINKS_LIMIT_MS } from './audit/sinks.ts';
 import { LogWitnesses } from './audit/witnessing.ts';
-import { evidenceSources } from './config/evidence-sources.ts';
-import { followConfiguration, reloadAll } from './config/reloading.ts';
-import type { Core } from './core.ts';
+import { followConfiguration } from './config/reloading.ts';
+import { type Core, coreOf } from './core.ts';
 import { openAttesting } from './identity/attesting.ts';
 import { openRotating } from './keys/rotating.ts';
 import { keysOnTokens, provenKeys } from './keys-on-tokens.ts';
@@ -61,7 +53,8 @@ import { metricsOf } from './metrics-of.ts';
 import { openPagesAndCourier } from './pages-and-courier.ts';
 import type { Parts, Prepared } from './parts.ts';
 import { openPublishing } from './publication.ts';
-import { routerOf } from './router-of.ts';
+import { approvalService } from './rooms/approving.ts';
+import { openPolicy } from './rooms/deciding.ts';
 import { openSignedLog } from './signed-log.ts';
 import { describeProgram, followGenerations } from './software-generation.ts';
 import { StateInStep } from './state-in-step.ts';
@@ -97,7 +90,7 @@ export async function openCore(
   await claimLogFormat(config.audit.directory);
   const verifier = prepared?.verifier ?? new SignatureVerifier({ isIdleInline: true });
   workers.defer(() => verifier.close());
-  const catalog = prepared?.catalog ?? (await KeyCatalog.open(asPort(new KeyRows(store))));
+  const catalog = prepared?.catalog ?? (await KeyCatalog.open(portOf(KeyRows, store)));
   const signedLog = opened.adopt(await openSignedLog({ ...prepared, config, store, catalog, log }), (open) =>
     open.close(),
   );
@@ -107,6 +100,7 @@ export async function openCore(
   const state = opened.adopt(await StateInStep.open({ config, store, audit, log, writes }), (open) =>
     open.close(),
   );
+  const { cluster } = state;
   await catalog.reload();
   // Policy and key use ask for approvals, and those go by the clock of key use: nobody is asked before all are there.
   let approvals: ApprovalService | undefined;
@@ -114,26 +108,16 @@ export async function openCore(
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up yet');
     return approvals;
   };
-  const policy = await PolicyHolder.open({
-    file: config.policy,
+  const base = { store, cluster, catalog, audit, log };
+  const policy = await openPolicy({
+    ...base,
+    config,
+    tls,
     compiled: prepared?.policy,
-    history: await PolicyHistory.open(join(config.state, 'policies')),
-    administrators: config.administrators,
-    trustDomain: config.trustDomain,
-    audit,
-    store: asPort(new PolicyRows(store)),
-    evidenceSources: evidenceSources(config),
-    severalKeys: () => severalKeysIn(catalog),
-    names: () => ({
-      trustDomains: tls.bundles.map(({ trustDomain }) => trustDomain),
-      knownKeys: catalog.names(),
-      knownWorkloads: audit.heads.workloads(),
-    }),
     approvals: () => approvals,
-    log,
   });
   const users = await processUsers(config);
-  const freezes = await Freezes.open(asPort(new FreezeRows(store)), writes);
+  const freezes = await Freezes.open(portOf(FreezeRows, store), writes);
   let isClosing = false;
   const firstLeaf = audit.size;
   const adopted = await prepared?.adoptTokens(audit);
@@ -142,7 +126,7 @@ export async function openCore(
   workers.defer(() => tokens.close());
   // While the log is open: every login has to come into it.
   opened.defer(() => tokens.closeJournal());
-  const counts = asPort(new EncryptionRows(store));
+  const counts = portOf(EncryptionRows, store);
   const onTokens = keysOnTokens({
     config,
     proven: adopted ?? provenKeys({ config, tokens, catalog, audit, counts, log }),
@@ -152,7 +136,7 @@ export async function openCore(
     weight: (workload) => policy.current.weight(workload),
     certificateProfiles: () => policy.current.certificateProfiles,
   });
-  const { encryptions, keys, pool, administration } = onTokens;
+  const { encryptions, keys, pool } = onTokens;
   const refusalNotes = opened.adopt(new RefusalNotes(log, systemClock), (open) => open.close());
   const refusedHandshakes = new RefusedHandshakes({
     audit,
@@ -179,21 +163,9 @@ export async function openCore(
     log,
   });
   opened.defer(() => consumption.close());
-  const isFrozen: IsFrozen = (approver) => freezes.isApproverFrozen(approver);
-  approvals = new ApprovalService({
-    store: asPort(new ApprovalRows(store)),
-    writer: new SqliteWriter(store),
-    audit,
-    policy: () => policy.current,
-    clock: consumption.clock,
-    isFrozen,
-    isTokenKey: (publicKey) => isOnToken(catalog, publicKey),
-    relyingParty: pagesAndCourier.party,
-    get notify() {
-      return pagesAndCourier.notify;
-    },
-    log,
-  });
+  const { clock } = consumption;
+  const deciding = { ...base, policy, freezes, reader: audit.reader, clock };
+  approvals = approvalService({ ...deciding, pagesAndCourier });
   opened.defer(() => people().close());
   const { unfounded } = await approvals.start(audit.reader);
   if (unfounded > 0) state.differences.add('approval', 'against which the log speaks', undefined, unfounded);
@@ -204,14 +176,14 @@ export async function openCore(
   const reconciling = opened.use(openReconciling({ ...counting, isSuccessor: adopted !== undefined }));
   const consumers = opened.adopt(
     await KeyConsumers.open({
-      store: asPort(new ConsumerRows(store)),
+      store: portOf(ConsumerRows, store),
       now: () => consumption.clock.now(),
       after: (milliseconds, run) => systemClock.after(milliseconds, run),
       log,
     }),
     (open) => open.close(),
   );
-  const minDecrypt = await MinDecryptVersions.open(asPort(new MinDecryptRows(store)), catalog);
+  const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog);
   const keyUse: KeyUse = new KeyUse({
     onIssued: (certificate) => certificates.issued(certificate),
     policy: () => policy.current,
@@ -257,12 +229,10 @@ export async function openCore(
   const witnessing = opened.use(await LogWitnesses.open({ config, signedLog, pagesAndCourier, log }));
   await witnessing.start(() => signedLog.connectSigner(keys), prepared?.handedOverSize !== undefined);
   void reconciling.reconciler.schedule();
-  const { clock } = consumption;
-  const base = { store, catalog, policy, freezes, audit, reader: audit.reader, clock, log };
   const { rotations, plans } = opened.use(
     await openRotating({
       ...onTokens,
-      ...base,
+      ...deciding,
       signers: signedLog.signers,
       consumers,
       onChange: (key) => keyUse.watch.changed(key),
@@ -272,18 +242,18 @@ export async function openCore(
   );
   const destructions = await Destructions.open({
     ...onTokens,
-    ...base,
-    store: asPort(new DestructionRows(store)),
+    ...deciding,
+    store: portOf(DestructionRows, store),
     terms: (key) => policy.current.keyTerms(key),
   });
   opened.defer(() => destructions.close());
-  opened.use(new DormantRules(base));
+  opened.use(new DormantRules(deciding));
   opened.adopt(setInterval(() => keys.proveAgain(), PROVE_AGAIN_MS).unref(), clearInterval);
-  const publishing = openPublishing(opened, { ...base, config, configuration, signedLog, keyUse });
+  const publishing = openPublishing(opened, { ...deciding, config, configuration, signedLog, keyUse });
   const { certificates, publication } = publishing;
   const attesting = opened.use(
     openAttesting({
-      ...base,
+      ...deciding,
       settings: () => configuration.current.attestation,
       appraiser: issuers.appraiser,
       tls,
@@ -305,6 +275,7 @@ export async function openCore(
     signedLog,
     witnessing,
     state,
+    cluster,
     catalog,
     minDecrypt,
     freezes,
@@ -351,49 +322,13 @@ export async function openCore(
   const writing = closing.use(opened.move());
   closing.defer(() => witnessing.flush());
 
-  return {
-    get config() {
-      return configuration.current;
-    },
-    tls,
-    issuers,
-    administration,
-    catalog,
-    keys,
-    audit,
-    policy,
+  return coreOf(parts, {
+    report,
     metrics,
-    notServing: parts.notServing,
-    requests: parts.requests,
-    warnings: () => report.warnings(),
-    files: parts.files,
-    configuration,
-    reload: (by) => reloadAll(parts, by),
-    announce: () => generation.announce(),
-    pagesAndCourier,
-    publication,
-    pages: () =>
-      pagesAndCourier.pages({
-        service: people(),
-        policy: () => policy.current,
-        isFrozen,
-        now: () => consumption.clock.now(),
-      }),
-    refused: (reason, count) => refusedHandshakes.count(reason, count),
-    refusedPeer: (peer) => refusalNotes.note(peer),
-    router: (connections) => routerOf(parts, { report, metrics, connections }),
-    listensThrough: (gateways) => report.gatewaysAre(gateways),
-    consumers,
-    attesting,
-    reconciling,
-    closePool: () => pool.close(),
     store,
-    tokens,
-    writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
-    release: () => writing.disposeAsync(),
-    close: () =>
-      Promise.all([sinks.flush(SINKS_LIMIT_MS.end), parts.exporting.flush()]).then(() =>
-        closing.disposeAsync(),
-      ),
-  };
+    counts,
+    refusedPeer: (peer) => refusalNotes.note(peer),
+    writing,
+    closing,
+  });
 }

@@ -9,8 +9,12 @@ import type { TokenKeys } from '../keys/token-keys.ts';
 import type { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import type { StateStore } from '../state/database.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
+import { SINKS_LIMIT_MS } from './audit/sinks.ts';
+import { reloadAll } from './config/reloading.ts';
 import type { Listenable } from './listening.ts';
 import type { Parts } from './parts.ts';
+import { routerOf } from './router-of.ts';
+import type { StatusReport } from './status-report.ts';
 import type { Writer } from './upgrade/relay.ts';
 
 /** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
@@ -37,4 +41,63 @@ export interface Core
   /** The first part of `close`: another broker can have state and log then, while the token workers are still there. */
   release(): Promise<void>;
   close(): Promise<void>;
+}
+
+interface Beside extends Pick<Core, 'store' | 'refusedPeer'> {
+  readonly metrics: Metrics;
+  readonly report: StatusReport;
+  readonly counts: Core['writer']['encryptions'];
+  /** What writes to state and log. */
+  readonly writing: AsyncDisposableStack;
+  /** All of it, the token workers too. */
+  readonly closing: AsyncDisposableStack;
+}
+
+export function coreOf(parts: Parts, { report, counts, writing, closing, ...beside }: Beside): Core {
+  const { configuration, tls, issuers, administration, catalog, keys, policy, tokens } = parts;
+  const { pagesAndCourier, publication, consumers, attesting, reconciling, files, requests } = parts;
+  const { audit } = parts.signedLog;
+  return {
+    ...beside,
+    get config() {
+      return configuration.current;
+    },
+    tls,
+    issuers,
+    administration,
+    catalog,
+    keys,
+    audit,
+    policy,
+    notServing: parts.notServing,
+    requests,
+    warnings: () => report.warnings(),
+    files,
+    configuration,
+    reload: (by) => reloadAll(parts, by),
+    announce: () => parts.generation.announce(),
+    pagesAndCourier,
+    publication,
+    pages: () =>
+      pagesAndCourier.pages({
+        service: parts.approvals,
+        policy: () => policy.current,
+        isFrozen: (approver) => parts.freezes.isApproverFrozen(approver),
+        now: () => parts.consumption.clock.now(),
+      }),
+    refused: (reason, count) => parts.refusedHandshakes.count(reason, count),
+    router: (connections) => routerOf(parts, { report, metrics: beside.metrics, connections }),
+    listensThrough: (gateways) => report.gatewaysAre(gateways),
+    consumers,
+    attesting,
+    reconciling,
+    closePool: () => parts.pool.close(),
+    tokens,
+    writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
+    release: () => writing.disposeAsync(),
+    close: () =>
+      Promise.all([parts.sinks.flush(SINKS_LIMIT_MS.end), parts.exporting.flush()]).then(() =>
+        closing.disposeAsync(),
+      ),
+  };
 }

@@ -23,6 +23,7 @@ import type { CompiledPolicy, PolicyHolder } from '../policy-in-force/policy-in-
 import type { StateStore } from '../state/database.ts';
 import type { Freezes } from '../state/freezes.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
+import type { Cluster, ClusterRepair } from '../state/shared/cluster.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { RequestCounter } from '../telemetry/request-counter.ts';
@@ -62,6 +63,8 @@ export interface Parts extends KeysOnTokens {
   readonly signedLog: SignedLog;
   readonly witnessing: LogWitnesses;
   readonly state: StateInStep;
+  /** Undefined: this broker is alone. */
+  readonly cluster: (Cluster & ClusterRepair) | undefined;
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;
   readonly policy: PolicyHolder;

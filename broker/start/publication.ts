@@ -19,7 +19,7 @@ import { RestoreRows } from '../state/backup/restore-rows.ts';
 import { CertificateRows } from '../state/certificates/certificate-rows.ts';
 import { CrlRows } from '../state/certificates/crl-rows.ts';
 import type { StateStore } from '../state/database.ts';
-import { asPort } from '../state/port.ts';
+import { portOf } from '../state/port.ts';
 import type { Log } from '../telemetry/log.ts';
 import { within } from './process/within.ts';
 import type { SignedLog } from './signed-log.ts';
@@ -56,8 +56,8 @@ export function openPublishing(
   const { store, catalog, policy, keyUse, signedLog, clock, log } = options;
   const numberFloor = new RestoreRows(store).last()?.numberFloor ?? 0;
   const certificates = new Certificates({
-    store: asPort(new CertificateRows(store)),
-    crlStore: asPort(new CrlRows(store)),
+    store: portOf(CertificateRows, store),
+    crlStore: portOf(CrlRows, store),
     catalog,
     profiles: () => policy.current.certificateProfiles,
     signing: keyUse.ownSigning,

@@ -9,6 +9,7 @@ import { replayEntry, replayState, StateMark } from '../replay/state-replay.ts';
 import type { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
+import type { Cluster, ClusterRepair } from '../state/shared/cluster.ts';
 import type { Log } from '../telemetry/log.ts';
 import { goOnFromRestore, restoreWarnings } from './backup/in-broker/restored.ts';
 import { stateSnapshots } from './backup/in-broker/snapshots.ts';
@@ -33,6 +34,8 @@ export class StateInStep {
   /** What differed; others that hold rows of theirs against the log add to it. */
   readonly differences = new Differences();
   readonly snapshots: StateSnapshots;
+  /** Undefined: this broker is alone. */
+  readonly cluster: (Cluster & ClusterRepair) | undefined = undefined;
   readonly #options: StateInStepOptions;
   #mark: StateMark | undefined;
   #timer: NodeJS.Timeout | undefined;

@@ -11,7 +11,7 @@ import {
 import type { StateStore } from './database.ts';
 import { LogRows } from './log-rows.ts';
 import type { Port } from './port.ts';
-import { SqliteWriter, type Write } from './writes.ts';
+import { type Write, WriteRows } from './writes.ts';
 
 /** One request for approvals. What it says has no authority: signatures and the log have. */
 export interface ApprovalRow extends UseCount {
@@ -107,12 +107,12 @@ const COLUMNS = `id, request_key AS requestKey, act, catalog_entry AS catalogEnt
 export class ApprovalRows {
   readonly #store: StateStore;
   readonly #uses: UseRows;
-  readonly #writer: SqliteWriter;
+  readonly #writer: WriteRows;
 
   constructor(store: StateStore) {
     this.#store = store;
     this.#uses = new UseRows(store);
-    this.#writer = new SqliteWriter(store);
+    this.#writer = new WriteRows(store);
   }
 
   /** All with these states, by `change`. */

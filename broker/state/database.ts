@@ -14,254 +14,11 @@ import { commandName } from '../advice/command.ts';
 import { ForeignDatabaseError, headerOf, type OwnDatabase } from '../files/own-database.ts';
 import { openPrivateDatabase, whyNotOpened } from '../files/private-database.ts';
 import { VERSION } from '../telemetry/version.ts';
+import { MIGRATIONS } from './file/migrations.ts';
 
 export class StateError extends Error {
   override readonly name = 'StateError';
 }
-
-/** One array element a version of the schema; never edited once released. */
-const MIGRATIONS: readonly string[] = [
-  `
-  CREATE TABLE key_version (
-    name TEXT NOT NULL, version INTEGER NOT NULL, purpose TEXT NOT NULL, algorithms TEXT NOT NULL,
-    spec TEXT NOT NULL, state TEXT NOT NULL, created_at TEXT NOT NULL, provenance TEXT NOT NULL,
-    verify TEXT NOT NULL, decrypt_only INTEGER NOT NULL, PRIMARY KEY (name, version)
-  ) STRICT;
-  CREATE TABLE token_object (
-    name TEXT NOT NULL, version INTEGER NOT NULL, token_serial TEXT NOT NULL, cka_id TEXT NOT NULL,
-    public_key BLOB NOT NULL, proof BLOB NOT NULL, PRIMARY KEY (name, version, token_serial)
-  ) STRICT;
-  CREATE TABLE encryption_count (
-    name TEXT NOT NULL, version INTEGER NOT NULL, reserved INTEGER NOT NULL, PRIMARY KEY (name, version)
-  ) STRICT;
-  CREATE TABLE freeze (
-    kind TEXT NOT NULL, subject TEXT NOT NULL, reason TEXT NOT NULL, by TEXT NOT NULL, since TEXT NOT NULL,
-    PRIMARY KEY (kind, subject)
-  ) STRICT;
-  CREATE TABLE login_attempt (
-    token_serial TEXT NOT NULL, pin_reference TEXT NOT NULL, outcome TEXT NOT NULL, at TEXT NOT NULL,
-    PRIMARY KEY (token_serial, pin_reference)
-  ) STRICT;
-  `,
-  `
-  CREATE TABLE limit_budget (
-    counter TEXT NOT NULL, subject TEXT NOT NULL, used INTEGER NOT NULL, PRIMARY KEY (counter, subject)
-  ) STRICT, WITHOUT ROWID;
-  CREATE TABLE guard_history (
-    id INTEGER PRIMARY KEY, guard TEXT NOT NULL, key TEXT NOT NULL, kind TEXT NOT NULL,
-    count INTEGER NOT NULL, UNIQUE (guard, key)
-  ) STRICT;
-  CREATE TABLE guard_number (
-    history INTEGER NOT NULL, value INTEGER NOT NULL, content BLOB NOT NULL, PRIMARY KEY (history, value)
-  ) STRICT, WITHOUT ROWID;
-  CREATE TABLE guard_value (
-    history INTEGER NOT NULL, hash BLOB NOT NULL, content BLOB NOT NULL, PRIMARY KEY (history, hash)
-  ) STRICT, WITHOUT ROWID;
-  CREATE TABLE log_progress (
-    what TEXT PRIMARY KEY, entries INTEGER NOT NULL
-  ) STRICT, WITHOUT ROWID;
-  `,
-  // One object is one key. What was found on a token outlives the broker that found it.
-  `
-  CREATE UNIQUE INDEX one_owner ON token_object (token_serial, cka_id);
-  CREATE TABLE token_finding (
-    token_serial TEXT PRIMARY KEY, finding TEXT NOT NULL, at TEXT NOT NULL
-  ) STRICT, WITHOUT ROWID;
-  CREATE TABLE signed_tree (
-    origin TEXT PRIMARY KEY, tree_size INTEGER NOT NULL, root_hash TEXT NOT NULL
-  ) STRICT, WITHOUT ROWID;
-  `,
-  // What an operator took out of service stays out when the broker restarts.
-  `
-  CREATE TABLE token_drain (name TEXT PRIMARY KEY, at TEXT NOT NULL) STRICT, WITHOUT ROWID;
-  `,
-  // Keys that are there were made before anybody could say so.
-  `
-  ALTER TABLE key_version ADD COLUMN raw_signing INTEGER NOT NULL DEFAULT 0;
-  `,
-  `
-  CREATE TABLE approval (
-    id TEXT PRIMARY KEY, request_key TEXT NOT NULL, act TEXT NOT NULL, catalog_entry TEXT NOT NULL,
-    quorum TEXT NOT NULL, state TEXT NOT NULL, reason TEXT NOT NULL, closed_by TEXT NOT NULL,
-    opened_at INTEGER NOT NULL, not_after INTEGER NOT NULL, closed_at INTEGER NOT NULL,
-    used INTEGER NOT NULL, taken INTEGER NOT NULL, change INTEGER NOT NULL, opened_leaf INTEGER
-  ) STRICT;
-  CREATE UNIQUE INDEX approval_change ON approval (change);
-  CREATE INDEX approval_state ON approval (state, closed_at);
-  CREATE TABLE approval_attachment (
-    approval TEXT PRIMARY KEY, content BLOB NOT NULL
-  ) STRICT;
-  CREATE TABLE approval_vote (
-    approval TEXT NOT NULL, number INTEGER NOT NULL, approver TEXT NOT NULL, key TEXT NOT NULL,
-    signature TEXT NOT NULL, leaf INTEGER, PRIMARY KEY (approval, number)
-  ) STRICT;
-  CREATE TABLE approval_notice (
-    approval TEXT NOT NULL, kind TEXT NOT NULL, at INTEGER NOT NULL, PRIMARY KEY (approval, kind, at)
-  ) STRICT, WITHOUT ROWID;
-  `,
-  // Where there is none yet, the log tells, read as a whole.
-  `
-  CREATE TABLE policy_known (
-    role TEXT PRIMARY KEY CHECK (role IN ('in-force', 'next')), hash TEXT NOT NULL, governed INTEGER NOT NULL
-  ) STRICT, WITHOUT ROWID;
-  `,
-  // Which token a label stands for; where there is no row yet, the log tells. A replica that is gone is still part of
-  // what the key was: its public half verifies what it has signed.
-  `
-  CREATE TABLE token_known (
-    name TEXT NOT NULL, label TEXT NOT NULL, serial TEXT NOT NULL, at TEXT NOT NULL, PRIMARY KEY (name, label)
-  ) STRICT, WITHOUT ROWID;
-  ALTER TABLE token_object ADD COLUMN taken_off_at TEXT NOT NULL DEFAULT '';
-  ALTER TABLE key_version ADD COLUMN made_with INTEGER NOT NULL DEFAULT 0;
-  UPDATE key_version SET made_with = (
-    SELECT count(*) FROM token_object o WHERE o.name = key_version.name AND o.version = key_version.version
-  );
-  `,
-  `
-  CREATE TABLE request (
-    subject TEXT NOT NULL, id BLOB NOT NULL, digest BLOB NOT NULL, at INTEGER NOT NULL, body TEXT NOT NULL,
-    result BLOB, PRIMARY KEY (subject, id)
-  ) STRICT, WITHOUT ROWID;
-  CREATE INDEX request_at ON request (at);
-  CREATE TABLE request_secret (one INTEGER PRIMARY KEY CHECK (one = 1), secret BLOB NOT NULL) STRICT;
-  `,
-  // Uses that were given back, by their numbers: none is above the budget.
-  `
-  ALTER TABLE approval ADD COLUMN returned TEXT NOT NULL DEFAULT '[]';
-  `,
-  // What tells a state that is older than the log from one that is not. Until then guards were what it was held against
-  // the log for, and encryptions that were reserved are taken for made.
-  `
-  ALTER TABLE login_attempt ADD COLUMN number INTEGER NOT NULL DEFAULT 0;
-  ALTER TABLE encryption_count ADD COLUMN used INTEGER NOT NULL DEFAULT 0;
-  UPDATE encryption_count SET used = reserved;
-  INSERT INTO log_progress (what, entries) SELECT 'state', entries FROM log_progress WHERE what = 'guards';
-  `,
-  `
-  ALTER TABLE approval ADD COLUMN why TEXT NOT NULL DEFAULT '';
-  `,
-  // When a key came into its state, for whoever verifies with it. Of what was destroyed before this, nobody knows.
-  `
-  ALTER TABLE key_version ADD COLUMN state_since TEXT NOT NULL DEFAULT '';
-  UPDATE key_version SET state_since = created_at WHERE state = 'active';
-  `,
-  // Uses that hold a guarded value and have not given it back: the last one that does frees it.
-  `
-  ALTER TABLE guard_number ADD COLUMN reservations INTEGER NOT NULL DEFAULT 1;
-  ALTER TABLE guard_value ADD COLUMN reservations INTEGER NOT NULL DEFAULT 1;
-  `,
-  `
-  CREATE TABLE rotation (
-    key TEXT PRIMARY KEY, version INTEGER NOT NULL, step TEXT NOT NULL, since INTEGER NOT NULL,
-    overlap_ms INTEGER NOT NULL, keep_ms INTEGER, paused INTEGER NOT NULL, by TEXT NOT NULL, reason TEXT NOT NULL
-  ) STRICT, WITHOUT ROWID;
-  `,
-  // Versions that the log knows and the state has lost: their numbers are not given to other keys.
-  `
-  CREATE TABLE key_lost (name TEXT PRIMARY KEY, version INTEGER NOT NULL) STRICT, WITHOUT ROWID;
-  `,
-  `
-  CREATE TABLE key_consumer (
-    key TEXT NOT NULL, workload TEXT NOT NULL, version INTEGER NOT NULL, used_at INTEGER NOT NULL,
-    looked_at INTEGER NOT NULL, PRIMARY KEY (key, workload, version)
-  ) STRICT, WITHOUT ROWID;
-  `,
-  `
-  ALTER TABLE rotation ADD COLUMN algorithm TEXT NOT NULL DEFAULT '';
-  `,
-  // Those that are under way were begun by somebody who did not expect them to wait.
-  `
-  ALTER TABLE rotation ADD COLUMN wait_ms INTEGER;
-  `,
-  // A key that somebody else may have is no less so when it is destroyed.
-  `
-  ALTER TABLE key_version ADD COLUMN compromised_at TEXT NOT NULL DEFAULT '';
-  UPDATE key_version SET compromised_at = state_since WHERE state LIKE 'compromised%';
-  CREATE TABLE key_destruction (
-    key TEXT NOT NULL, version INTEGER NOT NULL, due_at INTEGER NOT NULL, abandoned INTEGER NOT NULL,
-    done TEXT NOT NULL, by TEXT NOT NULL, reason TEXT NOT NULL, PRIMARY KEY (key, version)
-  ) STRICT, WITHOUT ROWID;
-  `,
-  `
-  ALTER TABLE rotation ADD COLUMN plan TEXT NOT NULL DEFAULT '';
-  CREATE TABLE rotation_plan (
-    id TEXT PRIMARY KEY, selectors TEXT NOT NULL, started_at INTEGER NOT NULL, deadline INTEGER NOT NULL,
-    at_most INTEGER NOT NULL, paused INTEGER NOT NULL, by TEXT NOT NULL, reason TEXT NOT NULL
-  ) STRICT, WITHOUT ROWID;
-  CREATE TABLE rotation_plan_key (
-    plan TEXT NOT NULL, key TEXT NOT NULL, version INTEGER NOT NULL, place INTEGER NOT NULL, PRIMARY KEY (plan, key)
-  ) STRICT, WITHOUT ROWID;
-  CREATE TABLE key_set_age (
-    path TEXT PRIMARY KEY, max_age_ms INTEGER NOT NULL, cached_until INTEGER NOT NULL
-  ) STRICT, WITHOUT ROWID;
-  `,
-  `
-  CREATE TABLE key_min_decrypt (key TEXT PRIMARY KEY, version INTEGER NOT NULL) STRICT, WITHOUT ROWID;
-  `,
-  // The devices that a configured token has been, and replicas that a restore brought after their version was made.
-  `
-  CREATE TABLE token_device (
-    name TEXT NOT NULL, serial TEXT NOT NULL, firmware TEXT NOT NULL, mode TEXT NOT NULL, PRIMARY KEY (name, serial)
-  ) STRICT, WITHOUT ROWID;
-  INSERT INTO token_device SELECT DISTINCT name, serial, '', 'unknown' FROM token_known;
-  ALTER TABLE token_object ADD COLUMN restored INTEGER NOT NULL DEFAULT 0;
-  `,
-  `
-  ALTER TABLE key_consumer ADD COLUMN stated TEXT NOT NULL DEFAULT '';
-  `,
-  `
-  CREATE TABLE certificate (
-    change INTEGER PRIMARY KEY AUTOINCREMENT, serial TEXT NOT NULL, authority_key_id TEXT NOT NULL,
-    issuer_name TEXT NOT NULL, profile TEXT NOT NULL, name TEXT NOT NULL, not_before INTEGER NOT NULL,
-    not_after INTEGER NOT NULL, key TEXT NOT NULL, version INTEGER NOT NULL, workload TEXT NOT NULL,
-    credential TEXT NOT NULL, issued_at INTEGER NOT NULL, revoked_at INTEGER NOT NULL DEFAULT 0,
-    reason_code INTEGER NOT NULL DEFAULT 0, UNIQUE (serial, authority_key_id)
-  ) STRICT;
-  CREATE INDEX certificate_revoked ON certificate (issuer_name, change, not_after) WHERE revoked_at > 0;
-  CREATE INDEX certificate_expiry ON certificate (not_after) WHERE revoked_at = 0;
-  CREATE INDEX certificate_of_key ON certificate (authority_key_id, revoked_at > 0, not_after);
-  CREATE TABLE crl (
-    path TEXT PRIMARY KEY, key TEXT NOT NULL, version INTEGER NOT NULL, authority_key_id TEXT NOT NULL,
-    number INTEGER NOT NULL, signed_at INTEGER NOT NULL, next_update INTEGER NOT NULL, covers INTEGER NOT NULL,
-    revoked INTEGER NOT NULL, der BLOB NOT NULL
-  ) STRICT;
-  `,
-  // The version that last changed the schema. Older versions read it to say why they refuse: its form never changes.
-  `
-  CREATE TABLE written_by (one INTEGER PRIMARY KEY CHECK (one = 1), version TEXT NOT NULL) STRICT;
-  `,
-  `
-  CREATE TABLE token_pin (
-    serial TEXT PRIMARY KEY, number INTEGER NOT NULL, held INTEGER NOT NULL, step TEXT NOT NULL, old TEXT NOT NULL,
-    next TEXT NOT NULL
-  ) STRICT;
-  `,
-  `
-  ALTER TABLE rotation ADD COLUMN overrules INTEGER NOT NULL DEFAULT 0;
-  ALTER TABLE rotation_plan ADD COLUMN algorithm TEXT NOT NULL DEFAULT '';
-  `,
-  // Where the next version of the log's key is made.
-  `
-  ALTER TABLE rotation ADD COLUMN token TEXT;
-  `,
-  `
-  ALTER TABLE token_pin ADD COLUMN written TEXT NOT NULL DEFAULT '';
-  `,
-  `
-  CREATE TABLE bearer (
-    digest TEXT NOT NULL, number INTEGER NOT NULL, holder TEXT NOT NULL, pod TEXT NOT NULL, at INTEGER NOT NULL,
-    expires INTEGER NOT NULL, PRIMARY KEY (digest, number)
-  ) STRICT, WITHOUT ROWID;
-  CREATE INDEX bearer_expiry ON bearer (expires);
-  CREATE INDEX bearer_rebinds ON bearer (pod, at) WHERE number > 0;
-  `,
-  "ALTER TABLE log_progress ADD COLUMN root_hash TEXT NOT NULL DEFAULT '';",
-  // Logs that a restore from a backup has begun, and the budgets of which nobody knew then how much was used.
-  `CREATE TABLE restore (origin TEXT PRIMARY KEY, predecessor TEXT NOT NULL, at TEXT NOT NULL,
-    number_floor INTEGER NOT NULL, sums TEXT NOT NULL) STRICT;
-  CREATE TABLE limit_spent (counter TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
-  `,
-];
 
 /** `PRAGMA user_version` of a state that this version has opened. */
 export const STATE_SCHEMA: number = MIGRATIONS.length;
@@ -286,8 +43,20 @@ const OWN: OwnDatabase = { applicationId: 0x4c4d7374, tables: ['key_version', 'f
 /** `PRAGMA application_id` of a state that a broker can open, and of one in a backup, `LMbk`, which no version does. */
 export const STATE_IDS = { live: OWN.applicationId, backup: 0x4c4d626b } as const;
 
+/** A class of tables, as ports know it. */
+export type RowsClass<T extends object = object> = new (store: StateStore) => T;
+
+/** Takes the steps of ports where several brokers share them. */
+export interface Sharing {
+  /** @throws Failure STATE_UNAVAILABLE; what the method throws */
+  call(Rows: RowsClass, method: string, parameters: readonly unknown[]): Promise<unknown>;
+}
+
 export class StateStore {
+  /** Set while the broker is one of a cluster: see `portOf`. */
+  sharing: Sharing | undefined;
   #db!: DatabaseSync;
+  #isApplying = false;
   readonly #statements = new Map<string, StatementSync>();
 
   /**
@@ -306,7 +75,8 @@ export class StateStore {
     }
     try {
       this.#db.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;');
-      if (schema === 'brought up to date') this.#migrate();
+      this.#db.function('is_applying', () => Number(this.#isApplying));
+      if (schema === 'brought up to date') this.applying(() => this.#migrate());
     } catch (cause) {
       this.#db.close();
       throw notOpened(file, cause);
@@ -336,18 +106,29 @@ export class StateStore {
     this.transaction(() => this.#db.exec(RENAME_PIN_COMMANDS));
   }
 
-  /** What is called within another one belongs to that: all of it is durable, or nothing. */
+  /** What is called within another one is durable with that, or not at all; when it throws, it alone is undone. */
   transaction<T>(body: () => T): T {
-    if (this.#db.isTransaction) return body();
-    this.#db.exec('BEGIN IMMEDIATE');
+    const isInner = this.#db.isTransaction;
+    this.sql(isInner ? 'SAVEPOINT inner' : 'BEGIN IMMEDIATE').run();
     try {
       const result = body();
-      this.#db.exec('COMMIT');
+      this.sql(isInner ? 'RELEASE inner' : 'COMMIT').run();
       return result;
     } catch (cause) {
       // On a full disk SQLite has rolled back already, and to be told so would hide why.
-      if (this.#db.isTransaction) this.#db.exec('ROLLBACK');
+      if (this.#db.isTransaction) this.#db.exec(isInner ? 'ROLLBACK TO inner; RELEASE inner' : 'ROLLBACK');
       throw cause;
+    }
+  }
+
+  /** In the state of a cluster's broker, triggers refuse every change of a shared table but those made within this. */
+  applying<T>(body: () => T): T {
+    const before = this.#isApplying;
+    this.#isApplying = true;
+    try {
+      return body();
+    } finally {
+      this.#isApplying = before;
     }
   }
 

@@ -10,6 +10,7 @@ import { type ApprovalEnding, UseRows } from './approval-uses.ts';
 import { type BudgetClaim, BudgetRows } from './budget-rows.ts';
 import type { StateStore } from './database.ts';
 import { type GuardClaim, GuardRows } from './guard-rows.ts';
+import { type Port, portOf } from './port.ts';
 import { type RequestRow, RequestRows } from './request-rows.ts';
 
 /** What a use takes of what never comes back. */
@@ -57,8 +58,29 @@ export interface ReservationStore extends StateWriter {
   refusal(claims: readonly Claim[]): Promise<Refusal | undefined>;
 }
 
-/** In the broker's own SQLite file. */
+/** In the broker's SQLite file, and in that of every other broker of its cluster. */
 export class SqliteWriter implements ReservationStore {
+  readonly #port: Port<WriteRows>;
+
+  constructor(store: StateStore) {
+    this.#port = portOf(WriteRows, store);
+  }
+
+  async write(writes: readonly Write[]): Promise<void> {
+    if (writes.length > 0) await this.#port.write(writes);
+  }
+
+  reserve(claims: readonly Claim[], writes: readonly Write[]): Promise<Refusal | undefined> {
+    return this.#port.reserve(claims, writes);
+  }
+
+  refusal(claims: readonly Claim[]): Promise<Refusal | undefined> {
+    return this.#port.refusal(claims);
+  }
+}
+
+/** The steps behind `ReservationStore`. */
+export class WriteRows {
   readonly #store: StateStore;
   readonly #requests: RequestRows;
   readonly #budgets: BudgetRows;
@@ -73,8 +95,8 @@ export class SqliteWriter implements ReservationStore {
     this.#uses = new UseRows(store);
   }
 
-  async write(writes: readonly Write[]): Promise<void> {
-    if (writes.length > 0) this.#store.transaction(() => this.within(writes));
+  write(writes: readonly Write[]): void {
+    this.#store.transaction(() => this.within(writes));
   }
 
   /** For the stores of this broker that take something in the same transaction: it is theirs, and open. */
@@ -82,16 +104,17 @@ export class SqliteWriter implements ReservationStore {
     for (const write of writes) this.#one(write);
   }
 
-  async reserve(claims: readonly Claim[], writes: readonly Write[]): Promise<Refusal | undefined> {
+  reserve(claims: readonly Claim[], writes: readonly Write[]): Refusal | undefined {
     return this.#unlessUndone(() => {
       this.#take(claims);
       this.within(writes);
     });
   }
 
-  async refusal(claims: readonly Claim[]): Promise<Refusal | undefined> {
+  refusal(claims: readonly Claim[]): Refusal | undefined {
     return this.#unlessUndone(() => {
-      this.#take(claims);
+      // Nothing of it stays.
+      this.#store.applying(() => this.#take(claims));
       throw new Undone(undefined);
     });
   }

@@ -13,7 +13,7 @@ import type { ProcessUsers } from '../config/process-users.ts';
 import { Failure } from '../failure/failure.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
 import type { StateStore } from '../state/database.ts';
-import { asPort } from '../state/port.ts';
+import { portOf } from '../state/port.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import { PinRows } from '../state/rotation/pin-rows.ts';
 import { KnownTokenRows, TokenRows, type TokenStore } from '../state/token-rows.ts';
@@ -72,9 +72,9 @@ export class ConfiguredTokens {
 
   /** Starts their workers. One that an operator took out of service stays so. */
   static async open(options: ConfiguredTokensOptions): Promise<ConfiguredTokens> {
-    const store = asPort(new TokenRows(options.store));
+    const store = portOf(TokenRows, options.store);
     const pins = await PinsInForce.open({
-      store: asPort(new PinRows(options.store)),
+      store: portOf(PinRows, options.store),
       known: new KnownTokenRows(options.store),
       audit: options.audit,
     });

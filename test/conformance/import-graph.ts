@@ -223,10 +223,14 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/audit/': { local: ['broker/audit/', FILES, ...CONTRACT], packages: [], builtins: any },
 
   'broker/state/': {
-    local: [FILES, FAILURE, PIN_COMMAND, 'policy/names/', ...CONTRACT],
+    local: ['broker/state/file/', FILES, FAILURE, PIN_COMMAND, 'policy/names/', ...CONTRACT],
     packages: [],
     builtins: any,
   },
+  'broker/state/file/': { local: [], packages: [], builtins: [] },
+  'broker/state/shared/': { local: ['broker/state/', FAILURE, ...CONTRACT], packages: [], builtins: any },
+  // Keeps the state of one broker in step with the others'. Rooms know it by `Cluster` alone.
+  'broker/cluster/': { local: ['broker/state/', FAILURE, ...CONTRACT], packages: ['zod'], builtins: any },
   'broker/state/rotation/': { local: ['broker/state/', ...CONTRACT], packages: [], builtins: [] },
   'broker/state/backup/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/identity/': { local: ['broker/state/'], packages: [], builtins: [] },

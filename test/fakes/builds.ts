@@ -94,7 +94,7 @@ await import(${JSON.stringify(MAIN)});
 }
 
 /** The prelude of version 9.0.0, which adds a table to the state. */
-export const NEWER_STATE = `patch('state/database.ts', /\\];\\s+(?=\\/\\*\\* .PRAGMA user_version)/, "'CREATE TABLE later (a TEXT) STRICT;'];");
+export const NEWER_STATE = `patch('state/file/migrations.ts', /\\];\\s*$/, "'CREATE TABLE later (a TEXT) STRICT;'];");
 patch('telemetry/version.ts', ').version', ") && '9.0.0'");`;
 
 export function upgrade(

@@ -47,6 +47,7 @@ const GRPC_CODES: Readonly<Record<string, number>> = {
   TOKEN_UNREACHABLE: 14,
   AUDIT_UNAVAILABLE: 14,
   AUDIT_INCONSISTENT: 15,
+  STATE_UNAVAILABLE: 14,
 };
 
 /** `google.rpc.Status` as the broker writes it. */

@@ -67,6 +67,7 @@ const ADVICE: Readonly<Record<LastmileReason, string>> = {
   TOKEN_LOGIN_BLOCKED: `an operator sees with ${lastmile`tokens list`} which token it is, corrects the PIN where it is kept, then ${lastmile`tokens unblock TOKEN --reason '…'`}`,
   AUDIT_UNAVAILABLE: `the broker cannot write its log, or a mandatory copy of it, and uses no key until it can; an operator sees with ${lastmile`status`} why`,
   AUDIT_INCONSISTENT: 'the log is damaged or was cut; keep the directory as it is and call the security team',
+  STATE_UNAVAILABLE: `this broker is out of touch with what its cluster shares: try again, or at another broker; an operator sees with ${lastmile`status`} why`,
   DEADLINE_EXCEEDED: 'try again with a longer --timeout',
   CANCELLED: 'the call was cancelled',
   INTERNAL: "the cause is in the broker's log",

@@ -65,7 +65,13 @@ describe('an error of the connection', () => {
 });
 
 describe('retry', () => {
-  const transient = new Set(['BUSY', 'TOKEN_UNREACHABLE', 'AUDIT_UNAVAILABLE', 'BROKER_UNREACHABLE']);
+  const transient = new Set([
+    'BUSY',
+    'TOKEN_UNREACHABLE',
+    'AUDIT_UNAVAILABLE',
+    'STATE_UNAVAILABLE',
+    'BROKER_UNREACHABLE',
+  ]);
   const matrix = [...REASONS, ...CLIENT_REASONS].flatMap((reason) =>
     (['no', 'unknown', 'yes'] as const).map((performed) => [reason, performed] as const),
   );

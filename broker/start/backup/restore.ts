@@ -27,7 +27,7 @@ import { STATE_IDS, StateStore } from '../../state/database.ts';
 import { FreezeRows } from '../../state/freeze-rows.ts';
 import { KeyRows } from '../../state/key-rows.ts';
 import { LogRows } from '../../state/log-rows.ts';
-import { asPort } from '../../state/port.ts';
+import { portOf } from '../../state/port.ts';
 import { configureRetention } from '../audit/retaining.ts';
 import { verifierKeysIn } from '../signed-log.ts';
 import { checkLogFormat, claimLogFormat } from '../upgrade/log-format.ts';
@@ -295,7 +295,7 @@ function openLog(
 }
 
 function catalogOf(store: StateStore): Promise<KeyCatalog> {
-  return KeyCatalog.open(asPort(new KeyRows(store)));
+  return KeyCatalog.open(portOf(KeyRows, store));
 }
 
 async function treeOf(directory: string): Promise<TreeHead> {

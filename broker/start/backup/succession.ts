@@ -33,7 +33,7 @@ import { GuardRows } from '../../state/guard-rows.ts';
 import { KeyRows } from '../../state/key-rows.ts';
 import { LogRows } from '../../state/log-rows.ts';
 import { type KnownPolicy, PolicyRows } from '../../state/policy-rows.ts';
-import { asPort } from '../../state/port.ts';
+import { portOf } from '../../state/port.ts';
 import { DestructionRows } from '../../state/rotation/destruction-rows.ts';
 import { PlanRows } from '../../state/rotation/plan-rows.ts';
 import { RotationRows } from '../../state/rotation/rotation-rows.ts';
@@ -152,7 +152,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
       if (one.leafIndex >= fromLeaf) yield one;
     }
   }
-  await checkGuards(asPort(new GuardRows(store)), {
+  await checkGuards(portOf(GuardRows, store), {
     size: Number.MAX_SAFE_INTEGER,
     read: (fromLeaf) => guardedIn(looked(fromLeaf)),
   });

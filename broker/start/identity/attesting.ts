@@ -18,7 +18,7 @@ import { hasAuthority, type TrustBundles } from '../../identity/x509/trust-bundl
 import type { StateStore } from '../../state/database.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import { BearerRows } from '../../state/identity/bearer-rows.ts';
-import { asPort } from '../../state/port.ts';
+import { portOf } from '../../state/port.ts';
 
 interface AttestingOptions {
   readonly settings: () => Pick<AttestationConfig, 'credentialLifetimeMs' | 'selfSigned'>;
@@ -65,7 +65,7 @@ export function openAttesting(options: AttestingOptions): Attesting {
     ...options,
     credentials,
     evidence,
-    bind: bindingsIn(asPort(new BearerRows(store)), now),
+    bind: bindingsIn(portOf(BearerRows, store), now),
     hasRole: (spiffeId) => hasRole(policy.current, spiffeId),
     hasRule: (caller) => rulesOf(caller).length > 0,
     now,

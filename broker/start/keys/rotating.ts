@@ -11,7 +11,7 @@ import { issuerObjection } from '../../policy-in-force/issuer-terms.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
 import { RestoreRows } from '../../state/backup/restore-rows.ts';
 import type { StateStore } from '../../state/database.ts';
-import { asPort } from '../../state/port.ts';
+import { portOf } from '../../state/port.ts';
 import { KeySetAgeRows } from '../../state/rotation/key-set-age-rows.ts';
 import { PlanRows } from '../../state/rotation/plan-rows.ts';
 import { RotationRows } from '../../state/rotation/rotation-rows.ts';
@@ -36,7 +36,7 @@ export interface Rotating extends AsyncDisposable {
 
 /** Both go on with what is under way. */
 export async function openRotating({ store, policy, tell, signers, ...needs }: Needs): Promise<Rotating> {
-  const keySetAges = asPort(new KeySetAgeRows(store));
+  const keySetAges = portOf(KeySetAgeRows, store);
   const noteAges = (): void => {
     for (const { as, maxAgeMs } of policy.current.publications)
       keySetAges.handOut(as, maxAgeMs, needs.clock.now()).catch((error: unknown) =>
@@ -51,7 +51,7 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
   const common = { ...needs, terms: (key: string) => policy.current.keyTerms(key) };
   const plans: RotationPlans = await RotationPlans.open({
     ...common,
-    store: asPort(new PlanRows(store)),
+    store: portOf(PlanRows, store),
     rotations: () => rotations,
     // What a successor without any certificate would be refused for.
     isIssuer: (version) =>
@@ -70,7 +70,7 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
     ...common,
     restoredAt: restore && Date.parse(restore.at),
     logKey,
-    store: asPort(new RotationRows(store)),
+    store: portOf(RotationRows, store),
     keySetAges,
     isImportUnchecked: (key) =>
       policy.current.lifecycleQuorum('Admin.ActivateKeyVersion', key) !== undefined &&

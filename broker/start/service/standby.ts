@@ -23,7 +23,7 @@ import { STATE_SCHEMA, StateStore } from '../../state/database.ts';
 import { EncryptionRows } from '../../state/encryption-rows.ts';
 import { KeyRows } from '../../state/key-rows.ts';
 import { SignedTreeMemory } from '../../state/log-rows.ts';
-import { asPort } from '../../state/port.ts';
+import { portOf } from '../../state/port.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { loadMetricsSdk } from '../../telemetry/metrics.ts';
 import { ConfiguredTokens } from '../../tokens/configured-tokens.ts';
@@ -72,7 +72,7 @@ export async function openStandby(
   // Opening it rehearses the migrations.
   const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
   store.makeReadOnly();
-  const catalog = await KeyCatalog.open(asPort(new KeyRows(store)));
+  const catalog = await KeyCatalog.open(portOf(KeyRows, store));
   await readLog(config, store, catalog);
   const policy = await compilePolicy(config, offer);
   const index = opened.use(new NextIndex(offer, heartbeat(relay, link)));
@@ -111,7 +111,7 @@ export async function openStandby(
     const isCurrent = tokenRows(store) === before.tokens;
     relay.writeWith({
       audit,
-      encryptions: asPort(new EncryptionRows(store)),
+      encryptions: portOf(EncryptionRows, store),
       ledgerOf: (name) => tokens.ledgerOf(name),
     });
     if (isCurrent) {

@@ -1,0 +1,226 @@
+/** One broker as a member of its cluster: the way of its ports into the journal, and what its rooms know of the others. */
+
+import type { KeyObject } from 'node:crypto';
+import { Failure } from '../failure/failure.ts';
+import type { RowsClass, Sharing, StateStore } from '../state/database.ts';
+import { type Call, type CallOf, decodeCall } from '../state/shared/call.ts';
+import type { Cluster, ClusterRepair, Peer } from '../state/shared/cluster.ts';
+import { type Durability, type Journal, JournalError } from '../state/shared/journal.ts';
+import { nameOfPort, stepOf } from '../state/shared/ports.ts';
+import { Replica } from '../state/shared/replica.ts';
+import type { Log } from '../telemetry/log.ts';
+import { Exchange } from './exchange.ts';
+import { enter } from './joining.ts';
+import { unavailable } from './sender.ts';
+import { type Members, Statements } from './statements.ts';
+
+export interface MemberOptions {
+  readonly store: StateStore;
+  /** Closed with the member, also when that cannot be opened. */
+  readonly journal: Journal;
+  /** Of the cluster. */
+  readonly name: string;
+  readonly origin: string;
+  /** Ed25519. Its public half is among `members`, under `origin`. */
+  readonly privateKey: KeyObject;
+  /** As configured now. */
+  readonly members: () => Members;
+  /** Whether to spend on a database whose fail-over may lose that. */
+  readonly acceptsLoss: () => boolean;
+  /** For snapshots, in a directory that nobody else can read. */
+  readonly scratchFile: string;
+  /** The highest version that this broker's log says it has gone by. */
+  readonly seenVersion?: number;
+  /** Records between two snapshots. */
+  readonly snapshotEvery?: number;
+  readonly lookEveryMs?: number;
+  readonly log: Log;
+}
+
+const CONFIRM_MS = 1500;
+
+export class Member implements Cluster, ClusterRepair, Sharing {
+  readonly origin: string;
+  readonly #journal: Journal;
+  readonly #replica: Replica;
+  readonly #exchange: Exchange;
+
+  private constructor({ origin, journal }: MemberOptions, replica: Replica, exchange: Exchange) {
+    this.origin = origin;
+    this.#journal = journal;
+    this.#replica = replica;
+    this.#exchange = exchange;
+  }
+
+  /**
+   * Founds or joins the cluster where the state is of none, and catches up. From then on the ports of `store` are shared.
+   *
+   * @throws StateError
+   */
+  static async open(options: MemberOptions): Promise<Member> {
+    const { store, journal, seenVersion = 0, snapshotEvery = 10_000, lookEveryMs = 500 } = options;
+    await using opening = new AsyncDisposableStack();
+    opening.defer(() => journal.close());
+    const replica = new Replica(store);
+    const statements = new Statements(options.origin, options.privateKey, options.members);
+    const parts = { ...options, replica, statements, seenVersion, snapshotEvery, lookEveryMs };
+    const exchange = new Exchange({ ...parts, remembered: await enter(parts, options.name) });
+    await exchange.start();
+    // Whoever founds has made the snapshot that the next one joins with.
+    await exchange.upkeep.settled();
+    await exchange.followers.tell();
+    opening.move();
+    const member = new Member(options, replica, exchange);
+    store.sharing = member;
+    return member;
+  }
+
+  async call(Rows: RowsClass, method: string, parameters: readonly unknown[]): Promise<unknown> {
+    const call = { port: nameOfPort(Rows), method, parameters };
+    const step = stepOf(call.port, method);
+    if (step === undefined) throw new Error(`${call.port}.${method} is not among the shared steps`);
+    if (step === 'fresh') await this.#read();
+    if (step === 'fresh' || step === 'local') return this.#replica.run(call);
+    const exchange = this.#exchange;
+    if (step === 'restrict') exchange.sender.keep(call);
+    const obstacle = step === 'restrict' ? exchange.cutOff : exchange.obstacle;
+    if (obstacle !== undefined) throw unavailable(obstacle);
+    const outcome = exchange.sender.add(call, step);
+    exchange.wake();
+    return outcome;
+  }
+
+  #read(): Promise<void> {
+    const exchange = this.#exchange;
+    return exchange.afterLook(() => {
+      if (exchange.cutOff !== undefined) throw unavailable(exchange.cutOff);
+      if (!exchange.sender.isSettled) throw unavailable('an earlier commit is not settled yet');
+    });
+  }
+
+  get version(): number {
+    return this.#exchange.view.version;
+  }
+
+  viewAgeMs(): number {
+    return performance.now() - this.#exchange.freshAt;
+  }
+
+  get obstacle(): string | undefined {
+    return this.#exchange.obstacle;
+  }
+
+  get durability(): Durability | undefined {
+    return this.#exchange.durability;
+  }
+
+  get isSteward(): boolean {
+    return this.#exchange.isSteward;
+  }
+
+  peers(): readonly Peer[] {
+    return this.#exchange.peers.list();
+  }
+
+  follow<T extends object>(
+    Rows: RowsClass<T>,
+    listener: (calls: readonly CallOf<T>[]) => void | Promise<void>,
+  ): Disposable {
+    const { followers } = this.#exchange;
+    const following = followers.add(nameOfPort(Rows), (calls) => listener(calls as readonly CallOf<T>[]));
+    void followers.tell();
+    return following;
+  }
+
+  unsent<T extends object>(Rows: RowsClass<T>): readonly CallOf<T>[] {
+    const name = nameOfPort(Rows);
+    return this.#replica
+      .unsent()
+      .map(decodeCall)
+      .filter(({ port }) => port === name) as CallOf<T>[];
+  }
+
+  async catchUp(): Promise<void> {
+    await this.#read();
+    if (!(await this.#exchange.followers.tell()))
+      throw unavailable('a change made at another broker is not in force here');
+  }
+
+  async confirmed(): ReturnType<Cluster['confirmed']> {
+    const { version } = this;
+    const isSent = this.#replica.unsent().length === 0;
+    const has = (peer: Peer): boolean =>
+      isSent && peer.version >= version && this.#exchange.view.isOfOurHistory(peer.origin);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const look = (): void => {
+      if (!isSent || this.peers().every((peer) => has(peer) || !peer.isLive)) resolve();
+    };
+    using waiting = new DisposableStack();
+    waiting.adopt(setTimeout(resolve, CONFIRM_MS), clearTimeout);
+    waiting.use(this.watch(look));
+    look();
+    await promise;
+    const peers = this.peers();
+    return { confirmed: peers.filter(has), unconfirmed: peers.filter((peer) => !has(peer)) };
+  }
+
+  report(name: string, value: () => unknown): Disposable {
+    const { reports } = this.#exchange.heart;
+    reports.set(name, value);
+    return { [Symbol.dispose]: () => void reports.delete(name) };
+  }
+
+  announce(): void {
+    this.#exchange.announce();
+  }
+
+  watch(listener: () => void): Disposable {
+    const { watchers } = this.#exchange;
+    watchers.add(listener);
+    return { [Symbol.dispose]: () => void watchers.delete(listener) };
+  }
+
+  awaited(): readonly string[] {
+    const { view } = this.#exchange;
+    return [...new Set([...view.awaited(), ...view.ahead()])];
+  }
+
+  goOnWithout(origins: readonly string[], alongside: readonly Call[]): Promise<void> {
+    const exchange = this.#exchange;
+    return this.#operate(() => {
+      const awaited = this.awaited();
+      if (exchange.view.doubt === undefined && awaited.length === 0)
+        throw new Failure(
+          'CONFLICT',
+          exchange.view.fault ?? 'nothing is in doubt, and no broker is waited for',
+        );
+      const others = awaited.filter((origin) => !origins.includes(origin));
+      if (others.length > 0) throw new Failure('CONFLICT', `${others.join(', ')} is waited for too`);
+      return exchange.goOn(alongside);
+    });
+  }
+
+  rewriteJournal(): Promise<void> {
+    const { view } = this.#exchange;
+    return this.#operate(async ({ epoch, head }) => {
+      if (view.isElsewhere) throw new Failure('CONFLICT', view.fault!);
+      const { cluster } = view;
+      await this.#journal.rewrite({ epoch, headVersion: head.version, cluster, base: this.#replica.base });
+    });
+  }
+
+  async #operate(errand: Parameters<typeof Exchange.prototype.afterLook<void>>[0]): Promise<void> {
+    try {
+      await this.#exchange.afterLook(errand);
+    } catch (error) {
+      if (!(error instanceof JournalError)) throw error;
+      throw unavailable(error.message, error.kind === 'unknown' ? 'unknown' : 'no');
+    }
+  }
+
+  /** Before the state is closed. Its ports refuse what is shared from then on. */
+  async close(): Promise<void> {
+    await this.#exchange.close();
+    await this.#journal.close();
+  }
+}

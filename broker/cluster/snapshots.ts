@@ -1,0 +1,46 @@
+/** Snapshots of the shared tables: made by the steward so that the journal can be pruned, taken by a broker that is new or far behind. */
+
+import { hash } from 'node:crypto';
+import { StateError } from '../state/database.ts';
+import type { Journal } from '../state/shared/journal.ts';
+import type { Replica } from '../state/shared/replica.ts';
+import { installSnapshot, takeSnapshot } from '../state/shared/snapshot-file.ts';
+import type { Statements } from './statements.ts';
+
+export interface SnapshotParts {
+  readonly replica: Replica;
+  readonly journal: Journal;
+  readonly statements: Statements;
+  /** Where a snapshot lies while it is made or taken. */
+  readonly scratchFile: string;
+}
+
+/** @throws JournalError; what the disk throws */
+export async function publishSnapshot(parts: SnapshotParts, cluster: string): Promise<void> {
+  const { position, content } = await takeSnapshot(parts.replica, parts.scratchFile);
+  const statement = parts.statements.sign('snapshot', { cluster, position, sha256: hash('sha256', content) });
+  await parts.journal.putSnapshot({ version: position.version, statement, content });
+}
+
+/** @throws StateError when there is none that counts, or it is not ahead of `afterVersion`; JournalError */
+export async function adoptSnapshot(
+  parts: SnapshotParts,
+  cluster: string,
+  afterVersion: number,
+): Promise<void> {
+  const snapshot = await parts.journal.snapshot();
+  if (snapshot === undefined)
+    throw new StateError(
+      'the shared database has no snapshot yet: a broker of the cluster that runs makes one within seconds; start this one again then',
+    );
+  const statement = parts.statements.read('snapshot', cluster, snapshot.statement);
+  if (typeof statement === 'string') throw new StateError(`the snapshot in the shared database ${statement}`);
+  const { position, sha256 } = statement;
+  if (sha256 !== hash('sha256', snapshot.content))
+    throw new StateError(`the snapshot in the shared database is not what ${statement.origin} has signed`);
+  if (position.version <= afterVersion)
+    throw new StateError(
+      `the snapshot in the shared database is of version ${position.version}, and this broker has seen ${afterVersion}`,
+    );
+  await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content: snapshot.content });
+}

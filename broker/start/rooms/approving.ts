@@ -1,0 +1,46 @@
+/** Puts approvals together with what they have to know of the other rooms. */
+
+import { ApprovalService } from '../../approvals/approval-service.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { BrokerClock } from '../../consumption/clock.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { isOnToken } from '../../keys/public-keys.ts';
+import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
+import { ApprovalRows } from '../../state/approval-rows.ts';
+import type { StateStore } from '../../state/database.ts';
+import type { Freezes } from '../../state/freezes.ts';
+import { portOf } from '../../state/port.ts';
+import { SqliteWriter } from '../../state/writes.ts';
+import type { Log } from '../../telemetry/log.ts';
+
+type Options = ConstructorParameters<typeof ApprovalService>[0];
+
+interface ApprovalParts {
+  readonly store: StateStore;
+  readonly audit: Sequencer;
+  readonly catalog: KeyCatalog;
+  readonly policy: PolicyHolder;
+  readonly freezes: Freezes;
+  readonly clock: BrokerClock;
+  readonly pagesAndCourier: { readonly party: Options['relyingParty']; readonly notify: Options['notify'] };
+  readonly log: Log;
+}
+
+/** Not started yet. */
+export function approvalService(parts: ApprovalParts): ApprovalService {
+  const { store, audit, catalog, policy, freezes, clock, pagesAndCourier, log } = parts;
+  return new ApprovalService({
+    store: portOf(ApprovalRows, store),
+    writer: new SqliteWriter(store),
+    audit,
+    policy: () => policy.current,
+    clock,
+    isFrozen: (approver) => freezes.isApproverFrozen(approver),
+    isTokenKey: (publicKey) => isOnToken(catalog, publicKey),
+    relyingParty: pagesAndCourier.party,
+    get notify() {
+      return pagesAndCourier.notify;
+    },
+    log,
+  });
+}

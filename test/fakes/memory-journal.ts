@@ -1,0 +1,166 @@
+/** A cluster's database in memory, which a test can cut off, put back, and write to as an intruder would. */
+
+import { setImmediate } from 'node:timers/promises';
+import {
+  type Durability,
+  type Journal,
+  JournalError,
+  nextRoot,
+  type Page,
+  type Position,
+  recordId,
+  type Signed,
+  type Snapshot,
+  type StoredRecord,
+} from '../../broker/state/shared/journal.ts';
+
+interface Content {
+  cluster: string | undefined;
+  base: Position;
+  records: (StoredRecord & Position)[];
+  heartbeats: Map<string, Signed & { readonly at: number }>;
+  snapshot: Snapshot | undefined;
+}
+
+/** One broker's way to it. */
+export interface Line extends Journal {
+  isCut: boolean;
+  /** What becomes of the next append: its answer is lost after the deed, or it is held up on its way, for `deliver`. */
+  mishap: 'answer lost' | 'held up' | undefined;
+  deliver(): void;
+}
+
+const PAGE = 100;
+
+export function emptyContent(): Content {
+  return {
+    cluster: undefined,
+    base: { version: 0, root: '' },
+    records: [],
+    heartbeats: new Map(),
+    snapshot: undefined,
+  };
+}
+
+export class MemoryDatabase {
+  content = emptyContent();
+  epoch = 1;
+  durability: Durability = 'single';
+  readonly #listeners = new Map<Line, () => void>();
+
+  get head(): Position {
+    const { version, root } = this.content.records.at(-1) ?? this.content.base;
+    return { version, root };
+  }
+
+  backup(): Content {
+    return structuredClone(this.content);
+  }
+
+  /** As a fail-over to a standby that was behind, or a restore. */
+  restore(content: Content, timeline: 'new timeline' | 'same timeline' = 'new timeline'): void {
+    this.content = structuredClone(content);
+    if (timeline === 'new timeline') this.epoch++;
+  }
+
+  /** At the head, unchecked. */
+  add({ origin, body, signature }: Signed): void {
+    const { version, root } = this.head;
+    this.content.records.push({
+      origin,
+      body,
+      signature,
+      version: version + 1,
+      root: nextRoot(root, recordId({ body })),
+    });
+  }
+
+  #page(from: number): Page {
+    const { cluster, base, records } = this.content;
+    return {
+      epoch: String(this.epoch),
+      cluster,
+      base: base.version,
+      head: this.head,
+      rootAtFrom: cluster && [base, ...records].find(({ version }) => version === from)?.root,
+      records: records
+        .filter(({ version }) => version > from)
+        .slice(0, PAGE)
+        .map(({ root: _, ...record }) => record),
+    };
+  }
+
+  #notify(): void {
+    for (const [line, notice] of this.#listeners) if (!line.isCut) notice();
+  }
+
+  connect(): Line {
+    const reach = async <T>(step: () => T): Promise<T> => {
+      await setImmediate();
+      if (line.isCut) throw new JournalError('away', 'the shared database cannot be reached');
+      return step();
+    };
+    const line: Line = {
+      isCut: false,
+      mishap: undefined,
+      deliver: () => undefined,
+      look: (from) =>
+        reach(() => ({
+          ...this.#page(from),
+          durability: this.durability,
+          heartbeats: [...this.content.heartbeats.values()].map(({ at, ...signed }) => ({
+            ...signed,
+            ageMs: performance.now() - at,
+          })),
+          snapshotVersion: this.content.snapshot?.version,
+        })),
+      append: ({ epoch, from, records, isAtHead, isUrgent }) =>
+        reach(() => {
+          const append = (): void => {
+            const page = this.#page(from.version);
+            if (page.epoch !== epoch || page.rootAtFrom !== from.root) return;
+            if (isAtHead && page.head.version !== from.version) return;
+            for (const record of records)
+              if (!this.content.records.some(({ body }) => Buffer.compare(body, record.body) === 0))
+                this.add(record);
+            if (isUrgent) this.#notify();
+          };
+          const { mishap } = line;
+          line.mishap = undefined;
+          if (mishap === 'held up') {
+            line.deliver = append;
+            line.isCut = true;
+          } else append();
+          if (mishap !== undefined) throw new JournalError('unknown', 'the connection has ended');
+          return this.#page(from.version);
+        }),
+      beat: (heartbeat, isUrgent) =>
+        reach(() => {
+          this.content.heartbeats.set(heartbeat.origin, { ...heartbeat, at: performance.now() });
+          if (isUrgent) this.#notify();
+        }),
+      rewrite: ({ epoch, headVersion, cluster, base }) =>
+        reach(() => {
+          if (epoch !== String(this.epoch) || headVersion !== this.head.version) return;
+          this.restore({ ...emptyContent(), cluster, base });
+          this.#notify();
+        }),
+      snapshot: () => reach(() => this.content.snapshot),
+      putSnapshot: (snapshot) =>
+        reach(() => {
+          if (snapshot.version >= (this.content.snapshot?.version ?? 0)) this.content.snapshot = snapshot;
+        }),
+      prune: (version) =>
+        reach(() => {
+          const { content } = this;
+          const last = content.records.find((record) => record.version === version);
+          if (last === undefined || version > (content.snapshot?.version ?? 0)) return;
+          content.base = { version, root: last.root };
+          content.records = content.records.filter((record) => record.version > version);
+        }),
+      listen: (notice) => void this.#listeners.set(line, notice),
+      close: async () => void this.#listeners.delete(line),
+    };
+    return line;
+  }
+}
