@@ -11,7 +11,7 @@ import { PolicyHistory } from '../../policy-in-force/history.ts';
 import { type CompiledPolicy, PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
 import type { StateStore } from '../../state/database.ts';
 import { PolicyRows } from '../../state/policy-rows.ts';
-import { portOf } from '../../state/port.ts';
+import { asPort } from '../../state/port.ts';
 import type { Log } from '../../telemetry/log.ts';
 import { evidenceSources } from '../config/evidence-sources.ts';
 
@@ -37,7 +37,7 @@ export async function openPolicy(parts: PolicyParts): Promise<PolicyHolder> {
     administrators: config.administrators,
     trustDomain: config.trustDomain,
     audit,
-    store: portOf(PolicyRows, store),
+    store: asPort(new PolicyRows(store)),
     evidenceSources: evidenceSources(config),
     severalKeys: () => severalKeysIn(catalog),
     names: () => ({

@@ -16,7 +16,6 @@ import { FreezeRows } from '../freeze-rows.ts';
 import { GuardRows } from '../guard-rows.ts';
 import { BearerRows } from '../identity/bearer-rows.ts';
 import { KeyRows } from '../key-rows.ts';
-import { PolicyRows } from '../policy-rows.ts';
 import { RequestRows } from '../request-rows.ts';
 import { ConsumerRows } from '../rotation/consumer-rows.ts';
 import { DestructionRows } from '../rotation/destruction-rows.ts';
@@ -136,7 +135,6 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: 'change' }),
   pins: port(PinRows, { all: 'local', put: 'change' }),
   plans: port(PlanRows, { all: 'local', add: 'change', pause: 'change', cancel: 'change' }),
-  policy: port(PolicyRows, { known: 'local', begin: 'change', settle: 'change' }),
   // The secret is made before a cluster is founded, and only read from then on.
   requests: port(RequestRows, {
     secret: 'local',
@@ -169,6 +167,7 @@ export const OWN_TABLES: Readonly<Record<string, string>> = {
   token_known: 'what a module shows under a label is a matter of the machine that it runs on',
   signed_tree: 'each broker has a log of its own',
   log_progress: 'each broker has a log of its own',
+  policy_known: 'it is held against the activations in the log of this broker',
   restore: 'which log a restore has begun in place of which is a matter of the broker that writes it',
   cluster_copy: 'what this broker has seen of the database, which is held against the database',
   cluster_record: 'its own copy of the journal, from which the database is put right',

@@ -87,12 +87,15 @@ hold(BearerRows, describeBearerStore);
 hold(KeyRows, describeKeyStore);
 hold(FreezeRows, describeFreezeStore);
 hold(EncryptionRows, describeEncryptionStore);
-hold(PolicyRows, describePolicyStore);
 hold(TokenRows, describeTokenStore);
 holdTaken(BudgetRows, describeBudgetStore);
 holdTaken(GuardRows, describeGuardStore);
 holdTaken(RequestRows, describeRequestStore);
-for (const [name, reach] of Object.entries(WAYS)) describePolicyHistory(name, reach);
+// One broker's own, and behind ports all the same.
+for (const [name, reach] of Object.entries(WAYS)) {
+  describePolicyStore(name, () => reach(asPort(new PolicyRows(new StateStore(':memory:')))));
+  describePolicyHistory(name, reach);
+}
 
 test('every table is behind a port that has a suite, or it is said why it is one broker’s own', () => {
   const tables = new StateStore(':memory:')
