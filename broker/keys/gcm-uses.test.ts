@@ -4,12 +4,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AnswerLost, type Awkwardness, awkward } from '../../test/fakes/awkward-store.ts';
+import { MemoryCluster, once } from '../../test/fakes/memory-cluster.ts';
 import { rejectionOf } from '../../test/fakes/rejection.ts';
 import { encryptionsIn } from '../../test/fakes/stores.ts';
 import { Failure } from '../failure/failure.ts';
 import { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
-import { asPort } from '../state/port.ts';
+import { asPort, portOf } from '../state/port.ts';
 import { EncryptionCounter, MAX_ENCRYPTIONS, RecentIvs, WARN_ENCRYPTIONS } from './gcm-uses.ts';
 
 const BLOCK = 65_536;
@@ -184,5 +185,41 @@ describe('RecentIvs', () => {
     for (const iv of [a, b, c, d]) expect(ivs.admit('k#1', iv)).toBe(true);
     for (const iv of [b, c, d]) expect(ivs.admit('k#1', iv)).toBe(false);
     expect(ivs.admit('k#1', a)).toBe(true);
+  });
+});
+
+describe('EncryptionCounter in a cluster', () => {
+  async function start(all: MemoryCluster) {
+    const members = await all.startAll();
+    return members.map((member) => {
+      const counter = new EncryptionCounter(portOf(EncryptionRows, member.store), () => undefined);
+      counter.share(member.cluster);
+      return { ...member, counter, rows: new EncryptionRows(member.store) };
+    });
+  }
+
+  it('reserves the next block while the last one lasts, and writes nothing with the mark', async () => {
+    await using all = new MemoryCluster(['a', 'b']);
+    const [a, b] = await start(all);
+    for (const { counter } of [a!, b!]) counter.expect('k', 1);
+    await once(a!, () => a!.rows.reserved('k', 1) === 2 * 4096);
+    await a!.counter.take('k', 1);
+    await once(b!, () => b!.rows.reserved('k', 1) === 2 * 4096 + BLOCK);
+    a!.counter.mark(a!.rows)();
+    expect(a!.rows.count('k', 1).used).toBe(0);
+  });
+
+  it('uses up its block without the database, and then refuses', async () => {
+    await using all = new MemoryCluster(['a']);
+    const a = (await start(all))[0]!;
+    a.counter.expect('k', 1);
+    await once(a, () => a.rows.reserved('k', 1) === 4096);
+    a.line.isCut = true;
+    await once(a, () => a.cluster.obstacle !== undefined);
+    for (let used = 0; used < 4096; used++) await a.counter.take('k', 1);
+    expect((await refusalOf(a.counter.take('k', 1))).reason).toBe('STATE_UNAVAILABLE');
+    a.line.isCut = false;
+    await once(a, () => a.cluster.obstacle === undefined);
+    await a.counter.take('k', 1);
   });
 });

@@ -2,12 +2,15 @@
 
 import { Failure } from '../failure/failure.ts';
 import type { EncryptionRows, EncryptionStore } from '../state/encryption-rows.ts';
+import type { Cluster } from '../state/shared/cluster.ts';
 import { IV_BYTES } from './ciphertext.ts';
 
 /** NIST SP 800-38D, section 8.3: at most 2^32 invocations a key with random 96-bit IVs. */
 export const MAX_ENCRYPTIONS = 2 ** 32;
 export const WARN_ENCRYPTIONS = 2 ** 31;
 const BLOCK = 65_536;
+/** For a key that this broker has not used yet. Every start loses one: a broker that keeps crashing is not to use keys up. */
+const FIRST_BLOCK = 4096;
 
 /**
  * How often each AES-GCM key version has encrypted, over all tokens. Reserved durably in blocks before a token is
@@ -22,10 +25,25 @@ export class EncryptionCounter {
   readonly #coming = new Map<string, Promise<void>>();
   /** Since `mark` was called last. */
   readonly #taken = new Map<string, { readonly name: string; readonly version: number; count: number }>();
+  /** Have no room for another block. */
+  readonly #full = new Set<string>();
+  #cluster: Pick<Cluster, 'obstacle'> | undefined;
 
   constructor(store: EncryptionStore, onWarning: (keyId: string, reserved: number) => void) {
     this.#store = store;
     this.#onWarning = onWarning;
+  }
+
+  /** From now on blocks are reserved before they are needed: no request waits for the database, or needs it while one lasts. */
+  share(cluster: Pick<Cluster, 'obstacle'>): void {
+    this.#cluster = cluster;
+    this.#taken.clear();
+  }
+
+  /** In a cluster: has a small block in hand for a version that may be asked to encrypt. */
+  expect(name: string, version: number): void {
+    const id = `${name}#${version}`;
+    if (!this.#left.has(id)) this.#reserveAhead(id, name, version, FIRST_BLOCK);
   }
 
   reserved(name: string, version: number): Promise<number> {
@@ -45,30 +63,44 @@ export class EncryptionCounter {
       const left = this.#left.get(id) ?? 0;
       if (left > 0) {
         this.#left.set(id, left - 1);
+        if (this.#cluster !== undefined && left <= BLOCK / 2) this.#reserveAhead(id, name, version, BLOCK);
         break;
       }
-      let coming = this.#coming.get(id);
-      if (coming === undefined) {
-        coming = this.#reserve(id, name, version).finally(() => this.#coming.delete(id));
-        this.#coming.set(id, coming);
-      }
-      await coming;
+      await this.#nextBlock(id, name, version, BLOCK);
     }
+    // What was made is counted so that one log can put an older state right. In a cluster the journal does that.
+    if (this.#cluster !== undefined) return;
     const taken = this.#taken.get(id);
     if (taken === undefined) this.#taken.set(id, { name, version, count: 1 });
     else taken.count += 1;
   }
 
-  async #reserve(id: string, name: string, version: number): Promise<void> {
-    const reserved = await this.#store.reserve(name, version, BLOCK, MAX_ENCRYPTIONS);
+  #reserveAhead(id: string, name: string, version: number, size: number): void {
+    if (this.#cluster?.obstacle !== undefined || this.#coming.has(id) || this.#full.has(id)) return;
+    // Whoever finds nothing left asks again, and is told why it fails.
+    void Promise.allSettled([this.#nextBlock(id, name, version, size)]);
+  }
+
+  #nextBlock(id: string, name: string, version: number, size: number): Promise<void> {
+    let coming = this.#coming.get(id);
+    if (coming === undefined) {
+      coming = this.#reserve(id, name, version, size).finally(() => this.#coming.delete(id));
+      this.#coming.set(id, coming);
+    }
+    return coming;
+  }
+
+  async #reserve(id: string, name: string, version: number, size: number): Promise<void> {
+    const reserved = await this.#store.reserve(name, version, size, MAX_ENCRYPTIONS);
     if (reserved === undefined) {
+      this.#full.add(id);
       throw new Failure(
         'KEY_UNUSABLE',
         'the key has made the 2^32 encryptions that AES-GCM allows: create a new version',
       );
     }
-    if (reserved - BLOCK < WARN_ENCRYPTIONS && reserved >= WARN_ENCRYPTIONS) this.#onWarning(id, reserved);
-    this.#left.set(id, BLOCK);
+    if (reserved - size < WARN_ENCRYPTIONS && reserved >= WARN_ENCRYPTIONS) this.#onWarning(id, reserved);
+    this.#left.set(id, (this.#left.get(id) ?? 0) + size);
   }
 
   /**

@@ -137,6 +137,7 @@ export async function openCore(
     certificateProfiles: () => policy.current.certificateProfiles,
   });
   const { encryptions, keys, pool } = onTokens;
+  if (cluster !== undefined) encryptions.share(cluster);
   const refusalNotes = opened.adopt(new RefusalNotes(log, systemClock), (open) => open.close());
   const refusedHandshakes = new RefusedHandshakes({
     audit,
