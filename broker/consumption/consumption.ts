@@ -125,8 +125,7 @@ export class Consumption {
     const rehearsed = costs.request?.earlier === undefined ? observed : [];
     for (const observation of rehearsed) {
       const charges = this.#charges(observation.limits, costs);
-      const counted =
-        charges.length === 0 || (await this.#options.limits.consume(charges, this.#options.now())).ok;
+      const counted = charges.length === 0 || (await this.#rehearse(charges));
       seen.push(
         counted ? observation : { ...observation, missing: [...observation.missing, 'a limit is used up'] },
       );
@@ -140,6 +139,17 @@ export class Consumption {
           : await this.#takeFirst(alternatives!, costs);
     consumed.observed = seen;
     return consumed;
+  }
+
+  /** False: a limit would have refused. */
+  async #rehearse(charges: readonly Charge[]): Promise<boolean> {
+    try {
+      return (await this.#options.limits.consume(charges, this.#options.now())).ok;
+    } catch (error) {
+      // What refuses nothing does not do so for want of a cluster's database either.
+      if (error instanceof Failure && error.reason === 'STATE_UNAVAILABLE') return true;
+      throw error;
+    }
   }
 
   #charges(limits: Allowance['limits'], { identity, key, bytes }: Costs): readonly Charge[] {
@@ -212,11 +222,10 @@ export class Consumption {
         });
       } catch (error) {
         // What was not approved did not run. But an approval whose store gave no answer may have given a use.
-        const isUnanswered = error instanceof Failure && error.reason === 'BUSY';
+        const isUnanswered = error instanceof Failure && ['BUSY', 'STATE_UNAVAILABLE'].includes(error.reason);
         await new ConsumedNow({ ...options, isUnanswered }).settle('no');
         // One rule's refusal hides no other rule; what is broken for all of them is told at once.
-        if (!(error instanceof Failure) || error.reason === 'BUSY' || error.reason.startsWith('AUDIT_'))
-          throw error;
+        if (!(error instanceof Failure) || isUnanswered || error.reason.startsWith('AUDIT_')) throw error;
         if (needed === undefined || needed.reason !== 'APPROVAL_REQUIRED') needed = error;
       }
     }

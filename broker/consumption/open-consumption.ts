@@ -12,8 +12,10 @@ import { GuardRows } from '../state/guard-rows.ts';
 import { requireSeen } from '../state/log-rows.ts';
 import { portOf } from '../state/port.ts';
 import { RequestRows } from '../state/request-rows.ts';
+import type { Cluster } from '../state/shared/cluster.ts';
 import { SqliteWriter } from '../state/writes.ts';
 import type { Log } from '../telemetry/log.ts';
+import { budgetsInCluster, guardsInCluster, pruneRequests } from './among-brokers.ts';
 import { BrokerClock } from './clock.ts';
 import { Consumption } from './consumption.ts';
 import { decodeGuards, decodeSnapshot, snapshotsOf } from './guards/guard-entries.ts';
@@ -50,13 +52,15 @@ const GUARD_SNAPSHOT_ENTRIES = 100_000;
 export async function openConsumption(options: {
   readonly audit: CountedLog;
   readonly store: StateStore;
+  /** Undefined: this broker is alone. */
+  readonly cluster?: Cluster | undefined;
   readonly stateDirectory: string;
   readonly approvals: Approvals;
   /** What was found to be older than the log is said there, with what others have found. */
   readonly differences: Differences;
   readonly log: Log;
 }): Promise<OpenConsumption> {
-  const { audit, store, differences, log } = options;
+  const { audit, store, cluster, differences, log } = options;
   const lastEntryTimeMs = await timeOfLastEntry(audit);
   const clock = new BrokerClock({
     lastEntryTimeMs,
@@ -68,10 +72,14 @@ export async function openConsumption(options: {
   });
 
   const guards = portOf(GuardRows, store);
-  const budgets = portOf(BudgetRows, store);
+  const budgetRows = portOf(BudgetRows, store);
+  const budgets = cluster === undefined ? budgetRows : budgetsInCluster(budgetRows);
   // Of budgets too: they are put right before guards are.
   const progress = await guards.progress();
-  const onGap = (end: number): void => requireSeen(progress, end);
+  const onGap = (end: number): void => {
+    // A cluster's journal has what was used, whichever entries of one log this copy has been held against.
+    if (cluster === undefined) requireSeen(progress, end);
+  };
   using opening = new DisposableStack();
   const index = opening.adopt(new UsageIndex(join(options.stateDirectory, 'limits.db')), (open) =>
     open.close(open.size, clock.steadyNow()),
@@ -92,7 +100,8 @@ export async function openConsumption(options: {
       entries: caughtUp.counted,
     });
   differences.lacksPrunedUsage = index.hasGap;
-  if (index.hasGap) index.closeGap(await budgetsAfter(budgets, usages(audit, progress, onGap)));
+  if (index.hasGap)
+    index.closeGap(cluster === undefined ? await budgetsAfter(budgets, usages(audit, progress, onGap)) : []);
   // A state put back from an old copy has used less of a budget than the log says.
   const raised = await budgets.raise(index.budgetTotals());
   if (raised > 0) differences.add('budget', 'of limits', undefined, raised);
@@ -100,9 +109,9 @@ export async function openConsumption(options: {
   const onError = (message: string, cause: unknown): void => log('error', message, { error: String(cause) });
   const limits = new MemoryLimits({ state: writer, history: index, startedMs: clock.steadyNow(), onError });
 
-  const check = await checkGuards(guards, {
+  const check = await checkGuards(cluster === undefined ? guards : guardsInCluster(guards), {
     size: audit.size,
-    read: (fromLeaf) => guardedIn(audit.reader.read(fromLeaf, onGap)),
+    read: (fromLeaf) => guardedIn(audit.reader.read(fromLeaf, onGap), cluster === undefined),
   });
   if (check.firstMissing !== undefined)
     differences.add('guard', 'of rules', check.firstMissing, check.missing);
@@ -110,6 +119,7 @@ export async function openConsumption(options: {
 
   opening.move();
   const requests = portOf(RequestRows, store);
+  const prune = cluster === undefined ? requests.prune : pruneRequests(requests, cluster);
   let snapshotAt = audit.size;
   const keepUp = async (): Promise<void> => {
     clock.observe();
@@ -118,7 +128,7 @@ export async function openConsumption(options: {
       index.prune(clock.steadyNow());
       // They agree with all that is durable: a value is reserved before its entry is written.
       await guards.absorb([], audit.size);
-      await requests.prune(clock.now());
+      await prune(clock.now());
     } catch (error) {
       log('warn', 'counters could not be written, and will be counted again from the log', {
         error: String(error),
@@ -162,7 +172,13 @@ export async function openConsumption(options: {
       },
       onError,
     }),
-    requests: { store: requests, writer, logged: index, secret: await requests.secret() },
+    requests: {
+      store: requests,
+      isShared: cluster !== undefined,
+      writer,
+      logged: index,
+      secret: await requests.secret(),
+    },
     warnings: () => {
       const doubt = clock.doubtMs();
       return doubt === 0
@@ -242,12 +258,18 @@ function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUs
   return { leafIndex, timeMs, charges, request: { subject, id: request, digest, rule, isLasting } };
 }
 
-/** Those of the entries that tell of guarded values. @throws Error */
+/**
+ * Those of the entries that tell of guarded values.
+ *
+ * @param withSnapshots in a cluster they have numbers that another broker had only reserved, and may have given back since
+ * @throws Error
+ */
 export async function* guardedIn(
   entries: AsyncIterable<{ readonly leafIndex: number; readonly entry: Entry }>,
+  withSnapshots = true,
 ): AsyncGenerator<GuardedEntry> {
   for await (const { leafIndex, entry } of entries) {
-    if (entry.kind === 'log' && entry.operation === 'guards.snapshot') {
+    if (withSnapshots && entry.kind === 'log' && entry.operation === 'guards.snapshot') {
       for (const { key, ...head } of decodeSnapshot(entry.detail?.['heads']))
         yield { leafIndex, time: entry.time, key, guards: [head] };
       continue;

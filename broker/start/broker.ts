@@ -153,6 +153,7 @@ export async function openCore(
   const consumption = await openConsumption({
     audit,
     store,
+    cluster,
     stateDirectory: config.state,
     approvals: {
       take: async (petition) => people().take(petition),

@@ -57,6 +57,8 @@ export type GuardStore = Port<Pick<GuardRows, 'progress' | 'absorb' | 'heads'>>;
 
 const UNKNOWN_CONTENT = new Uint8Array(32);
 
+type History = { readonly id: number; readonly count: number };
+
 interface ContentRow {
   readonly content: Uint8Array;
 }
@@ -120,6 +122,19 @@ export class GuardRows {
     });
   }
 
+  /** How many values of each use `absorb` would add. */
+  lacking(uses: readonly LoggedGuards[]): readonly number[] {
+    return uses.map(({ key, guards }) => guards.filter((guard) => this.#lacks({ ...guard, key })).length);
+  }
+
+  /** As `absorb`, for brokers that share the values and have a log each. */
+  add(uses: readonly LoggedGuards[]): void {
+    this.#store.transaction(() => {
+      for (const { key, guards, content = UNKNOWN_CONTENT } of uses)
+        for (const guard of guards) this.#absorb({ ...guard, key }, content);
+    });
+  }
+
   /** Entries of the log that the values are known to agree with. */
   progress(): number {
     return new LogRows(this.#store).progress('guards');
@@ -147,6 +162,14 @@ export class GuardRows {
     }));
   }
 
+  #lacks(logged: GuardValue & { readonly key: string }): boolean {
+    const id = this.#find(logged)?.id;
+    if (id === undefined) return true;
+    if (logged.kind === 'unique') return this.#contentOf(id, logged.hash) === undefined;
+    const highest = this.#highest(id);
+    return highest === undefined || highest.value < logged.value;
+  }
+
   /** Whether it was missing. */
   #absorb(logged: GuardValue & { readonly key: string }, content: Uint8Array): boolean {
     const { id } = this.#history(logged);
@@ -162,14 +185,20 @@ export class GuardRows {
     return true;
   }
 
-  #history({ guard, key, kind }: Pick<GuardHead, 'guard' | 'key' | 'kind'>): { id: number; count: number } {
-    const name = `${kind} ${guard}`;
+  #find({ guard, key, kind }: Pick<GuardHead, 'guard' | 'key' | 'kind'>): History | undefined {
+    return this.#store
+      .sql('SELECT id, count FROM guard_history WHERE guard = ? AND key = ?')
+      .get(`${kind} ${guard}`, key) as History | undefined;
+  }
+
+  #history(of: Pick<GuardHead, 'guard' | 'key' | 'kind'>): History {
+    const { guard, key, kind } = of;
     const row =
-      this.#store.sql('SELECT id, count FROM guard_history WHERE guard = ? AND key = ?').get(name, key) ??
+      this.#find(of) ??
       this.#store
         .sql('INSERT INTO guard_history (guard, key, kind, count) VALUES (?, ?, ?, 0) RETURNING id, count')
-        .get(name, key, kind);
-    return row as { id: number; count: number };
+        .get(`${kind} ${guard}`, key, kind);
+    return row as History;
   }
 
   #highest(history: number): (ContentRow & { readonly value: bigint }) | undefined {

@@ -3,7 +3,7 @@
  * what was taken for it; its absence makes a request that is made again a new one, which takes its own.
  */
 
-import { randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import type { StateStore } from './database.ts';
 import type { Port } from './port.ts';
 
@@ -25,8 +25,22 @@ export interface RequestRow {
   readonly result: Uint8Array | null;
 }
 
+/** One try of a request at one of several brokers, and what it goes by. */
+export interface RequestTry {
+  /** Its own, and `writer` in each body that it writes. */
+  readonly writer: string;
+  /** `digestOfBody` of the row that it has found; undefined: it has found none. */
+  readonly found: string | undefined;
+}
+
+export function digestOfBody({ body }: RequestRow): string {
+  return hash('sha256', body, 'base64url');
+}
+
 /** What it reads is changed by `Write`s alone, together with what the request takes or gives back. */
-export type RequestStore = Port<Pick<RequestRows, 'secret' | 'find' | 'prune'>>;
+export type RequestStore = Port<
+  Pick<RequestRows, 'secret' | 'find' | 'isOvertaken' | 'hasSurplus' | 'prune'>
+>;
 
 export class RequestRows {
   readonly #store: StateStore;
@@ -51,6 +65,13 @@ export class RequestRows {
       .get(subject, id) as unknown as RequestRow | undefined;
   }
 
+  /** Whether the row is neither what this try has found nor what it has written. */
+  isOvertaken(subject: string, id: Uint8Array, { writer, found }: RequestTry): boolean {
+    const row = this.find(subject, id);
+    if (row === undefined) return found !== undefined;
+    return (JSON.parse(row.body) as Partial<RequestTry>).writer !== writer && digestOfBody(row) !== found;
+  }
+
   put({ subject, id, digest, at, body, result }: RequestRow): void {
     this.#store
       .sql('INSERT OR REPLACE INTO request (subject, id, digest, at, body, result) VALUES (?, ?, ?, ?, ?, ?)')
@@ -59,6 +80,17 @@ export class RequestRows {
 
   remove(subject: string, id: Uint8Array): void {
     this.#store.sql('DELETE FROM request WHERE subject = ? AND id = ?').run(subject, id);
+  }
+
+  /** Whether `prune` would forget any. */
+  hasSurplus(nowMs: number): boolean {
+    const { has } = this.#store
+      .sql(
+        `SELECT EXISTS (SELECT 1 FROM request WHERE at < ?) OR (SELECT count(*) FROM request) > ?
+         OR EXISTS (SELECT 1 FROM request GROUP BY subject HAVING count(*) > ?) AS has`,
+      )
+      .get(nowMs - KEPT_MS, MAX_ROWS, MAX_ROWS_PER_SUBJECT) as { has: number };
+    return has === 1;
   }
 
   /** Forgets what is too old or too much, to be called now and then. How many. */

@@ -6,12 +6,13 @@
  * store checks in that very step: of two who take the last unit or the same value at once, one is refused.
  */
 
+import { Failure } from '../failure/failure.ts';
 import { type ApprovalEnding, UseRows } from './approval-uses.ts';
 import { type BudgetClaim, BudgetRows } from './budget-rows.ts';
 import type { StateStore } from './database.ts';
 import { type GuardClaim, GuardRows } from './guard-rows.ts';
 import { type Port, portOf } from './port.ts';
-import { type RequestRow, RequestRows } from './request-rows.ts';
+import { type RequestRow, RequestRows, type RequestTry } from './request-rows.ts';
 
 /** What a use takes of what never comes back. */
 export type Claim = BudgetClaim | GuardClaim;
@@ -20,6 +21,13 @@ export type Write =
   /** What a request that carries an id has taken; or that it has taken nothing. */
   | { readonly kind: 'put-request'; readonly row: RequestRow }
   | { readonly kind: 'remove-request'; readonly subject: string; readonly id: Uint8Array }
+  /** The whole step is refused with BUSY where another broker has gone on with this request. First of its list. */
+  | {
+      readonly kind: 'own-request';
+      readonly subject: string;
+      readonly id: Uint8Array;
+      readonly by: RequestTry;
+    }
   /** For an operation that provably did not run, and once: a claim that is given back twice is somebody else's. */
   | { readonly kind: 'give-back'; readonly claim: Claim }
   /** Uses of an approval, by their numbers. What was used up is approved again; or closed, where it has ended meanwhile. */
@@ -106,8 +114,10 @@ export class WriteRows {
 
   reserve(claims: readonly Claim[], writes: readonly Write[]): Refusal | undefined {
     return this.#unlessUndone(() => {
+      // Before the claims: a request is not told that there is no room where it has taken the last itself.
+      this.within(writes.filter(({ kind }) => kind === 'own-request'));
       this.#take(claims);
-      this.within(writes);
+      this.within(writes.filter(({ kind }) => kind !== 'own-request'));
     });
   }
 
@@ -138,6 +148,10 @@ export class WriteRows {
 
   #one(write: Write): void {
     switch (write.kind) {
+      case 'own-request':
+        if (this.#requests.isOvertaken(write.subject, write.id, write.by))
+          throw new Failure('BUSY', 'another broker has gone on with the same request');
+        return;
       case 'put-request':
         this.#requests.put(write.row);
         return;

@@ -7,7 +7,7 @@ import { type AnswerLimits, Answers } from './answers.ts';
 import type { Call } from './call.ts';
 
 const NOWHERE = {
-  store: { find: async () => undefined },
+  store: { find: async () => undefined, isOvertaken: async () => false },
   writer: { write: async () => undefined },
   logged: { find: () => undefined },
 };

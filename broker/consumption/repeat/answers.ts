@@ -17,6 +17,8 @@ import {
 /** How long an answer can be had again, milliseconds; longer where the caller's own deadline is later. */
 const KEPT_MS = 15 * 60_000;
 const SWEEP_MS = 60_000;
+/** How often a call begins anew because another broker has gone on with the same request: each try there writes four times at most. */
+const MAX_OVERTAKEN = 4;
 
 export interface AnswerLimits {
   /** Answers that are kept for one workload, and for all; the oldest go first. */
@@ -199,17 +201,37 @@ export class Answers {
     slot.waiting = waiting;
     call.request = state;
     try {
-      const answer = await run();
-      if (state.released === undefined) this.#drop(slot);
-      else this.#keep(slot, new KeptAnswer(answer, state.released));
+      const answer = await (this.#options.requests.isShared === true
+        ? this.#amongOthers(slot, call, run)
+        : run());
+      const { released } = call.request;
+      if (released === undefined) this.#drop(slot);
+      else this.#keep(slot, new KeptAnswer(answer, released));
       return answer;
     } catch (error) {
+      const { earlier } = call.request;
       // Nothing was done for it: whoever asks again asks anew.
-      if (state.earlier === undefined) this.#drop(slot);
-      throw state.earlier === undefined ? error : notForNothing(error);
+      if (earlier === undefined) this.#drop(slot);
+      throw earlier === undefined ? error : notForNothing(error);
     } finally {
       slot.waiting = undefined;
       for (const over of waiting) over();
+    }
+  }
+
+  /** A run that fails has seen what other brokers have written: where that is about this request, it goes on from there. */
+  async #amongOthers<T>(slot: Slot, call: Call, run: () => Promise<T>): Promise<T> {
+    for (let overtaken = 0; ; overtaken++) {
+      const use = call.request!;
+      try {
+        return await run();
+      } catch (error) {
+        if (!(await use.isOvertaken())) throw overtaken === 0 ? error : notForNothing(error);
+        call.request = new RequestUse(use, this.#options.now(), this.#options.requests);
+        slot.state = call.request;
+        const isOver = call.aborted || performance.now() >= call.deadline;
+        if (isOver || overtaken === MAX_OVERTAKEN) throw notForNothing(error);
+      }
     }
   }
 

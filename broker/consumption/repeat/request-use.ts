@@ -2,12 +2,12 @@
  * One request that carries an id, over all its tries: what was taken for it, what it is built of, what tokens were asked.
  */
 
-import { hash as digestNow } from 'node:crypto';
+import { hash as digestNow, randomUUID } from 'node:crypto';
 import type { Allowance } from '../../../policy/decision.ts';
 import type { Attempt, EntryValue } from '../../audit/entry/entry.ts';
 import { Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import type { RequestStore } from '../../state/request-rows.ts';
+import { digestOfBody, type RequestStore, type RequestTry } from '../../state/request-rows.ts';
 import type { StateWriter, Write } from '../../state/writes.ts';
 import { sameBytes } from '../../verify/same-bytes.ts';
 import type { Call } from './call.ts';
@@ -54,7 +54,9 @@ interface LoggedRequests {
 
 /** What is known of requests that carry an id, and what makes their digests. */
 export interface RequestMemory {
-  readonly store: Pick<RequestStore, 'find'>;
+  readonly store: Pick<RequestStore, 'find' | 'isOvertaken'>;
+  /** Other brokers write these rows too, and this one may not have seen that yet. */
+  readonly isShared?: boolean;
   readonly writer: StateWriter;
   readonly logged: LoggedRequests;
   readonly secret: Uint8Array;
@@ -104,6 +106,8 @@ export class RequestUse implements RequestName {
   readonly #memory: Omit<RequestMemory, 'secret'>;
   #isLookedUp = false;
   #isStored = false;
+  /** Among several brokers, once it has gone by its row or by there being none. */
+  #try: RequestTry | undefined;
   #record: CostRecord | undefined;
   #content: Uint8Array | undefined;
   #attempts: readonly Attempt[] = [];
@@ -151,6 +155,7 @@ export class RequestUse implements RequestName {
     try {
       const found = await this.#memory.store.find(subject, id);
       row = found && storedRequest(found);
+      this.#goBy(found && digestOfBody(found));
       logged = this.#memory.logged.find(subject, this.id);
     } catch (cause) {
       throw new Failure('BUSY', 'what was done for this request before cannot be looked up now', { cause });
@@ -181,6 +186,12 @@ export class RequestUse implements RequestName {
     };
   }
 
+  /** Whether another broker has gone on with it: nothing can be written for this one any more, and it has to be looked up anew. */
+  async isOvertaken(): Promise<boolean> {
+    if (this.#try === undefined) return false;
+    return this.#memory.store.isOvertaken(this.subject, this.#stored.id, this.#try);
+  }
+
   /** The alternative under which an earlier try took what this one needs; undefined: it takes its own. */
   again(alternatives: readonly Allowance[]): Allowance | undefined {
     const { record, countedBy } = this.earlier ?? {};
@@ -194,7 +205,7 @@ export class RequestUse implements RequestName {
   /** To be written together with what is taken that outlives the broker. */
   take(record: CostRecord): readonly Write[] {
     this.#record = record;
-    return [this.#put()];
+    return this.#put();
   }
 
   /** An earlier try took less than its rule asks for, and the rest is taken now. */
@@ -217,13 +228,13 @@ export class RequestUse implements RequestName {
     }
     if (!this.#isStored) return [];
     this.#attempts = [...this.#attempts, interrupted(token)];
-    return [this.#put()];
+    return this.#put();
   }
 
   /** Keeps what came out, before its entry is written. */
   async keep(result: StoredResult): Promise<void> {
     this.result = result;
-    await this.#memory.writer.write([this.#put()]);
+    await this.#memory.writer.write(this.#put());
   }
 
   /** What this try took was given back: it never was. To be written together with that. */
@@ -232,12 +243,12 @@ export class RequestUse implements RequestName {
     const isTaken = this.earlier !== undefined;
     const isChanged = this.#record !== this.earlier?.record;
     this.#record = this.earlier?.record;
-    if (isTaken) return this.#isStored && isChanged ? [this.#put()] : [];
+    if (isTaken) return this.#isStored && isChanged ? this.#put() : [];
     this.#content = undefined;
     this.#attempts = [];
     if (!this.#isStored) return [];
     this.#isStored = false;
-    return [{ kind: 'remove-request', subject: this.subject, id: this.#stored.id }];
+    return [...this.#condition(), { kind: 'remove-request', subject: this.subject, id: this.#stored.id }];
   }
 
   /** A try is over whose use counts, whatever came of it. `leafIndex`: of its entry; undefined: none could be written. */
@@ -252,11 +263,21 @@ export class RequestUse implements RequestName {
     };
   }
 
-  #put(): Write {
+  #goBy(found: string | undefined): void {
+    if (this.#memory.isShared === true) this.#try = { writer: randomUUID(), found };
+  }
+
+  #condition(): readonly Write[] {
+    if (this.#try === undefined) this.#goBy(undefined);
+    const by = this.#try;
+    return by === undefined ? [] : [{ kind: 'own-request', subject: this.subject, id: this.#stored.id, by }];
+  }
+
+  #put(): readonly Write[] {
     this.#isStored = true;
-    return {
-      kind: 'put-request',
-      row: rowOf({
+    const condition = this.#condition();
+    const row = rowOf(
+      {
         ...this.#stored,
         at: this.at,
         version: this.version,
@@ -265,8 +286,10 @@ export class RequestUse implements RequestName {
         content: this.#content,
         attempts: this.#attempts,
         result: this.result,
-      }),
-    };
+      },
+      this.#try?.writer,
+    );
+    return [...condition, { kind: 'put-request', row }];
   }
 }
 

@@ -26,6 +26,7 @@ interface StoredRequest extends Pick<RequestRow, 'subject' | 'id' | 'digest' | '
 
 /** What a row has as JSON: bytes are base64url. */
 interface Body extends Pick<StoredRequest, 'attempts'> {
+  readonly writer?: string | undefined;
   readonly version?: number | undefined;
   readonly randoms: readonly string[];
   readonly taken?: StoredRequest['record'];
@@ -33,9 +34,11 @@ interface Body extends Pick<StoredRequest, 'attempts'> {
   readonly result?: Omit<StoredResult, 'bytes'> | undefined;
 }
 
-export function rowOf(request: StoredRequest): RequestRow {
+/** @param writer of a `RequestTry`, where there are several brokers */
+export function rowOf(request: StoredRequest, writer?: string): RequestRow {
   const { subject, id, digest, at, version, randoms, record, content, attempts, result } = request;
   const body: Body = {
+    writer,
     version,
     randoms: randoms.map(base64url),
     taken: record,

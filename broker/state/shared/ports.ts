@@ -80,7 +80,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     take: 'spend',
     giveBack: 'spend',
     spend: 'change',
-    raise: 'spend',
+    raise: 'restrict',
   }),
   certificates: port(CertificateRows, {
     select: 'local',
@@ -113,7 +113,10 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   guards: port(GuardRows, {
     progress: 'local',
     heads: 'local',
+    // With no uses: it notes how far this broker's log was read.
     absorb: 'local',
+    lacking: 'local',
+    add: 'restrict',
     take: 'spend',
     giveBack: 'spend',
   }),
@@ -138,7 +141,10 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   // The secret is made before a cluster is founded, and only read from then on.
   requests: port(RequestRows, {
     secret: 'local',
-    find: 'fresh',
+    // What goes by it writes on condition that the row is still that.
+    find: 'local',
+    isOvertaken: 'local',
+    hasSurplus: 'local',
     put: 'spend',
     remove: 'spend',
     prune: 'spend',

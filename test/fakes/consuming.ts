@@ -1,0 +1,148 @@
+/** A broker of a cluster in memory as far as limits, guards and repeated requests go: uses as `Steps` makes them, without a token. */
+
+import { hash } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Approvals } from '../../broker/approvals/act/petition.ts';
+import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
+import { formatEntry, parseEntry } from '../../broker/audit/entry/entry-format.ts';
+import { type OpenConsumption, openConsumption } from '../../broker/consumption/open-consumption.ts';
+import { Answers } from '../../broker/consumption/repeat/answers.ts';
+import { Failure } from '../../broker/failure/failure.ts';
+import type { Performed } from '../../broker/proto/reasons.ts';
+import { Differences } from '../../broker/replay/differences.ts';
+import type { Allowance } from '../../policy/decision.ts';
+import { FakeLog } from './fake-log.ts';
+import { callerOf, callFor } from './key-use-fixture.ts';
+import type { MemoryMember } from './memory-cluster.ts';
+
+interface Asked {
+  readonly content?: string;
+  /** Of the request; empty: it has none. */
+  readonly id?: Uint8Array;
+  /** The broker builds what is signed, with something that it draws. */
+  readonly isBuilt?: boolean;
+  /** What the token makes of it. */
+  readonly token?: () => Performed | Promise<Performed>;
+}
+
+export class Consuming {
+  readonly member: MemoryMember;
+  readonly log: FakeLog;
+  readonly differences: Differences;
+  /** What was signed with the key. */
+  readonly signed: string[] = [];
+  readonly #open: OpenConsumption;
+  readonly #answers: Answers;
+  readonly #directory: string;
+
+  private constructor(
+    { member, log, differences }: Pick<Consuming, 'member' | 'log' | 'differences'>,
+    open: OpenConsumption,
+    directory: string,
+  ) {
+    this.member = member;
+    this.log = log;
+    this.differences = differences;
+    this.#open = open;
+    this.#directory = directory;
+    this.#answers = new Answers({
+      requests: open.requests,
+      now: Date.now,
+      refuse: async (_caller, _call, _method, failure) => failure,
+    });
+  }
+
+  /** @param log of an earlier life */
+  static async open(member: MemoryMember, log: FakeLog = new FakeLog()): Promise<Consuming> {
+    const directory = mkdtempSync(join(tmpdir(), 'lastmile-consuming-'));
+    const differences = new Differences();
+    const bytesOf = (leaf: number) =>
+      Buffer.from(
+        formatEntry(log.entries[leaf]!, { leaf, time: new Date().toISOString(), salt: '', seq: 0, prev: '' }),
+      );
+    const reader = {
+      getEntry: async (leaf: number) => bytesOf(leaf),
+      async *read(from: number) {
+        for (let leafIndex = from; leafIndex < log.size; leafIndex++)
+          yield { leafIndex, bytes: bytesOf(leafIndex), entry: parseEntry(bytesOf(leafIndex)) };
+      },
+    };
+    const open = await openConsumption({
+      ...member,
+      audit: Object.assign(log, { reader }),
+      stateDirectory: directory,
+      approvals: {} as Approvals,
+      differences,
+      log: () => undefined,
+    });
+    return new Consuming({ member, log, differences }, open, directory);
+  }
+
+  /** @returns what was signed, or the reason of the refusal */
+  async sign(costs: Partial<Allowance>, asked: Asked = {}): Promise<string> {
+    const { content = 'a', id = Buffer.alloc(0), isBuilt = false, token = () => 'yes' } = asked;
+    const allowance = { rule: 'r', limits: [], guards: [], isOpenAt: () => true, ...costs };
+    const { consumption } = this.#open;
+    const caller = callerOf();
+    const call = callFor();
+    const run = async () => {
+      const { request } = call;
+      const consumed = await consumption.take({
+        decision: { effect: 'allow', rule: 'r', policyHash: '', alternatives: [allowance] },
+        identity: caller.identity,
+        key: 'app/k',
+        bytes: content.length,
+        isEmergency: false,
+        petition: () => {
+          throw new Error('nobody has to agree');
+        },
+        request,
+      });
+      let signed = content;
+      if (isBuilt && request !== undefined) {
+        request.isBuilt = true;
+        request.randoms[0] ??= Buffer.from(this.member.cluster.origin);
+        signed += ` built by ${Buffer.from(request.randoms[0])}`;
+      }
+      try {
+        await consumed.reserve(() => hash('sha256', signed, 'buffer'), 'one');
+      } catch (error) {
+        await consumed.settle('no');
+        throw error;
+      }
+      const performed = await token();
+      await consumed.settle(performed);
+      if (performed === 'no') throw new Failure('TOKEN_UNREACHABLE', 'no token');
+      this.signed.push(signed);
+      const draft: EntryDraft = {
+        kind: 'key-use',
+        subject: caller.identity.spiffeId.id,
+        operation: 'sign',
+        decision: 'allow',
+        performed,
+        key: 'app/k',
+        inputs: { charges: consumed.charges, guards: consumed.guards },
+      };
+      const { leafIndex } = await this.log.append(draft);
+      consumption.recorded(leafIndex, draft);
+      request?.used(consumed.record, [], leafIndex);
+      if (request !== undefined) request.released = { bytes: 0, handOut: async () => undefined };
+      return { signed };
+    };
+    const digest = () => hash('sha256', content, 'base64url');
+    try {
+      return (await this.#answers.once(caller, call, { id, method: 'KeyUse.Sign', digest }, run)).signed;
+    } catch (error) {
+      if (error instanceof Failure) return error.reason;
+      throw error;
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#answers.close();
+    await this.#open.close();
+    rmSync(this.#directory, { recursive: true });
+  }
+}
