@@ -4,7 +4,7 @@
 # packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
 #
 # Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--fresh] [-- COMMAND ...]
-#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose; rsyslog, syslog-ng, Prometheus and Docker (only unpacked),
+#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose, PostgreSQL; rsyslog, syslog-ng, Prometheus and Docker (only unpacked),
 #             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
 #   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
@@ -141,6 +141,8 @@ missing_packages() {
     if ! command -v grpc_python_plugin >/dev/null; then echo protobuf-compiler-grpc; fi
     # Passkeys on the approvers' pages, with its virtual authenticator; the same places as in test/with-tools/console.
     if ! has_chromium; then echo chromium; fi
+    # The database of several brokers. Tests start servers of their own, by its programs.
+    if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then echo postgresql; fi
     # For deploy/: the JSON Schemas of Kubernetes and CycloneDX, kustomize, and networks of a test's own.
     if ! debian_python_has jsonschema; then echo python3-jsonschema; fi
     if ! command -v kubectl >/dev/null; then echo kubernetes-client; fi
@@ -196,11 +198,11 @@ install_packages() {
   rm -f "$problems"
 }
 
-# What an installation is valid for: these packages, on this kind of machine.
+# The file whose name says what an installation is valid for: these packages, on this kind of machine.
 wanted_stamp() {
   local digest
   if command -v sha256sum >/dev/null; then digest="$(sha256sum <package-lock.json)"; else digest="$(shasum -a 256 <package-lock.json)"; fi
-  echo "${digest%% *} $(uname -sm)"
+  echo "node_modules/.lastmile-stamp-${digest%% *}-$(uname -s)-$(uname -m)"
 }
 
 # The npm package that brings Node 26 for this machine, or nothing.
@@ -215,7 +217,7 @@ node_package() {
 npm_packages_ready() {
   [ -x "$node_directory/node" ] && [ -x node_modules/.bin/node ] && [ -x node_modules/.bin/vitest ] &&
     [ -e node_modules/pkcs11js/build/Release/pkcs11.node ] &&
-    [ -e node_modules/.lastmile-stamp ] && [ "$(cat node_modules/.lastmile-stamp)" = "$1" ]
+    [ -e "$1" ]
 }
 
 # Becomes a command with the machine's own Node, which its npm was made for: `npm start` has ours on the PATH already.
@@ -247,7 +249,7 @@ install_npm_packages() {
   # Not every npm makes this link: 9.2, which Debian and Ubuntu have, does not.
   ln -sf "../$node_package/bin/node" node_modules/.bin/node
   PATH="$node_directory:$PATH" attended bash deploy/addon.sh
-  wanted_stamp >node_modules/.lastmile-stamp
+  : >"$(wanted_stamp)"
 }
 
 packages="$(missing_packages)"

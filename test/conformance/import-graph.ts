@@ -229,6 +229,12 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/state/file/': { local: [], packages: [], builtins: [] },
   'broker/state/shared/': { local: ['broker/state/', FAILURE, ...CONTRACT], packages: [], builtins: any },
+  // The one place that speaks to a cluster's database; what that answers is parsed as a stranger's word.
+  'broker/state/postgres/': {
+    local: ['broker/state/shared/journal.ts'],
+    packages: ['pg', 'zod'],
+    builtins: any,
+  },
   // Keeps the state of one broker in step with the others'. Rooms know it by `Cluster` alone.
   'broker/cluster/': { local: ['broker/state/', FAILURE, ...CONTRACT], packages: ['zod'], builtins: any },
   'broker/state/rotation/': { local: ['broker/state/', ...CONTRACT], packages: [], builtins: [] },

@@ -1,0 +1,166 @@
+/** One connection to whichever of a database's servers is its primary. No wait outlasts its limit, whatever the network does. */
+
+import { readFile } from 'node:fs/promises';
+import { Socket } from 'node:net';
+import pg from 'pg';
+import { JournalError } from '../shared/journal.ts';
+
+export interface DatabaseSettings {
+  readonly hosts: readonly { readonly host: string; readonly port: number }[];
+  readonly name: string;
+  readonly user: string;
+  /** Read at each connection, as `caFile` is. */
+  readonly passwordFile: string;
+  /** Undefined: none. Without `caFile` the roots are those of Node. */
+  readonly tls: { readonly caFile: string | undefined } | undefined;
+  readonly timeoutMs: number;
+}
+
+/** SQLSTATE of errors that end a statement before its commit: syntax and rights, constraints, read-only, lock not had. */
+const ROLLED_BACK = /^(42|3F|23|25006|55P03)/;
+
+export class Session {
+  readonly #socket = new Socket();
+  readonly #client: pg.Client;
+  readonly #address: string;
+  readonly #limitMs: number;
+  /** 0: it is a standby. */
+  #timeline = 0;
+
+  private constructor(config: pg.ClientConfig, limitMs: number) {
+    this.#address = `${config.host}:${config.port}`;
+    this.#limitMs = limitMs;
+    this.#client = new pg.Client({ ...config, stream: () => this.#socket });
+    // What is under way is told by its own promise.
+    this.#client.on('error', () => this.#socket.destroy());
+  }
+
+  /**
+   * Asks all servers at once. Of two that take writes, the one that was promoted later counts.
+   *
+   * @param limitMs for each statement
+   * @throws JournalError
+   */
+  static async open(settings: DatabaseSettings, limitMs: number): Promise<Session> {
+    const { hosts, name: database, user, tls, timeoutMs } = settings;
+    const password = (await readSetting(settings.passwordFile)).replace(/\r?\n$/, '');
+    const ca = tls?.caFile === undefined ? {} : { ca: await readSetting(tls.caFile) };
+    const sessions = hosts.map(
+      ({ host, port }) =>
+        new Session(
+          {
+            host,
+            port,
+            database,
+            user,
+            // A function, so that an empty one is not made up for from the environment.
+            password: () => password,
+            // Without `host`, the certificate of a server that is given by its address is checked for `localhost`.
+            ssl: tls === undefined ? false : { ...ca, host, rejectUnauthorized: true },
+            application_name: 'lastmile',
+          },
+          limitMs,
+        ),
+    );
+    const tries = await Promise.allSettled(
+      sessions.map((session) => session.#within(timeoutMs, session.#connect())),
+    );
+    const [primary] = sessions
+      .filter((session) => session.isOpen && session.#timeline > 0)
+      .toSorted((one, other) => other.#timeline - one.#timeline);
+    for (const session of sessions) if (session !== primary) session.close();
+    if (primary !== undefined) return primary;
+    const findings = tries.map(
+      (tried, i) =>
+        `${sessions[i]!.#address}: ${tried.status === 'rejected' ? wordsOf(tried.reason) : 'a standby'}`,
+    );
+    throw new JournalError('away', `the shared database cannot be reached (${findings.join('; ')})`);
+  }
+
+  async #connect(): Promise<void> {
+    await this.#client.connect();
+    // Nothing rests on the defaults of the server or the role. A lock is given up before this side gives the statement up, and
+    // the server ends a connection whose other end has gone.
+    const { rows } = await this.#client.query<{ timeline: string }>(
+      `SELECT set_config('search_path', 'pg_catalog', false),
+         set_config('default_transaction_isolation', 'read committed', false), set_config('synchronous_commit', 'local', false),
+         set_config('statement_timeout', $1, false), set_config('lock_timeout', $2, false), set_config('jit', 'off', false),
+         set_config('tcp_keepalives_idle', '5', false), set_config('tcp_keepalives_interval', '1', false),
+         set_config('tcp_keepalives_count', '5', false),
+         CASE WHEN pg_is_in_recovery() THEN '0' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END AS timeline`,
+      [this.#limitMs, Math.ceil(this.#limitMs / 2)],
+    );
+    this.#timeline = Number.parseInt(rows[0]!.timeline, 16);
+  }
+
+  get isOpen(): boolean {
+    return !this.#socket.destroyed;
+  }
+
+  /**
+   * One round trip, and one transaction. After a failure the session is closed.
+   *
+   * @param name under which the server keeps it prepared
+   * @returns the first row
+   * @throws JournalError
+   */
+  async run(
+    effect: 'reads' | 'writes',
+    statement: { readonly name?: string; readonly text: string; readonly values?: unknown[] },
+  ): Promise<Readonly<Record<string, unknown>> | undefined> {
+    try {
+      return (await this.#within(this.#limitMs, this.#client.query(statement))).rows[0];
+    } catch (cause) {
+      this.close();
+      const isUndone = cause instanceof pg.DatabaseError && ROLLED_BACK.test(cause.code ?? '');
+      throw new JournalError(
+        effect === 'reads' || isUndone ? 'away' : 'unknown',
+        `the shared database has failed (${this.#address}: ${wordsOf(cause)})`,
+        { cause },
+      );
+    }
+  }
+
+  /** @throws JournalError */
+  async listen(channel: string, notice: () => void): Promise<void> {
+    this.#client.on('notification', notice);
+    await this.run('reads', { text: `LISTEN ${pg.escapeIdentifier(channel)}` });
+  }
+
+  async #within<T>(limitMs: number, work: Promise<T>): Promise<T> {
+    const late = Promise.withResolvers<never>();
+    // Not in the timer itself: after a long turn of the event loop the answer may be there, and not read yet.
+    const timer = setTimeout(
+      () => setImmediate(late.reject, new Error(`no answer within ${limitMs} ms`)),
+      limitMs,
+    );
+    try {
+      return await Promise.race([work, late.promise]);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** Says goodbye, so that the server's log stays quiet, and waits for nothing. */
+  close(): void {
+    if (!this.isOpen) return;
+    void Promise.allSettled([this.#client.end()]);
+    this.#socket.destroy();
+  }
+}
+
+async function readSetting(file: string): Promise<string> {
+  try {
+    return await readFile(file, 'utf8');
+  } catch (cause) {
+    throw new JournalError('away', `the shared database cannot be logged into: ${wordsOf(cause)}`, { cause });
+  }
+}
+
+/** The server chooses them, and they reach terminals and logs. */
+function wordsOf(error: unknown): string {
+  const { message, code } = error as NodeJS.ErrnoException;
+  return String(message || code)
+    .slice(0, 300)
+    .replaceAll(/\p{C}/gu, ' ');
+}

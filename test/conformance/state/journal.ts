@@ -1,0 +1,208 @@
+/** What every database of a cluster has to do. */
+
+import { randomBytes } from 'node:crypto';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import {
+  type Journal,
+  nextRoot,
+  type Position,
+  recordId,
+  type Signed,
+} from '../../../broker/state/shared/journal.ts';
+
+export const BASE: Position = { version: 0, root: 'ab'.repeat(32) };
+
+export function signed(text: string, origin = 'a'): Signed {
+  return { origin, body: Buffer.from(text), signature: Buffer.alloc(64, text) };
+}
+
+/** As a broker that founds a cluster. */
+export async function found(journal: Journal): Promise<void> {
+  const { epoch } = await journal.look(0);
+  await journal.rewrite({ epoch, headVersion: 0, cluster: 'test 1', base: BASE });
+}
+
+/** After the head that a look has just shown. */
+export async function append(
+  journal: Journal,
+  records: readonly Signed[],
+  more: Partial<Parameters<Journal['append']>[0]> = {},
+): ReturnType<Journal['append']> {
+  const { epoch, head: from } = await journal.look(0);
+  return journal.append({
+    epoch,
+    from,
+    records,
+    isAtHead: false,
+    isUrgent: false,
+    waitsForStandby: true,
+    ...more,
+  });
+}
+
+/** @param empty makes a database without anything in it, and returns how a broker connects to that */
+export function describeJournal(name: string, empty: () => Promise<() => Journal>): void {
+  async function two(isFounded = true): Promise<readonly [Journal, Journal]> {
+    const connect = await empty();
+    const both = [connect(), connect()] as const;
+    for (const journal of both) onTestFinished(() => journal.close());
+    if (isFounded) await found(both[0]);
+    return both;
+  }
+  const [A, B, C] = [signed('first'), signed('\0second é', 'b"{,}\\'), signed('third')];
+  const snapshot = (version: number) => ({ version, statement: A, content: Buffer.from(`of ${version}`) });
+
+  describe(`the journal: ${name}`, () => {
+    test('is empty for all who come at once, takes no record so, and is founded by one of them', async () => {
+      const both = await two(false);
+      const looks = await Promise.all(both.map((journal) => journal.look(0)));
+      const nothing = {
+        cluster: undefined,
+        base: 0,
+        head: { version: 0 },
+        rootAtFrom: undefined,
+        heartbeats: [],
+      };
+      expect(looks).toMatchObject([nothing, nothing]);
+      expect((await append(both[0], [A])).records).toEqual([]);
+      expect(await both[0].snapshot()).toBeUndefined();
+      const { epoch } = looks[0]!;
+      await both[0].rewrite({ epoch, headVersion: 0, cluster: 'first', base: BASE });
+      await both[1].rewrite({ epoch, headVersion: 0, cluster: 'second', base: BASE });
+      expect(await both[1].look(0)).toMatchObject({ cluster: 'first', head: BASE, rootAtFrom: BASE.root });
+    });
+
+    test('numbers records, chains their hashes, and gives their bytes back', async () => {
+      const [one, other] = await two();
+      const first = nextRoot(BASE.root, recordId(A));
+      const head = { version: 2, root: nextRoot(first, recordId(B)) };
+      const records = [
+        { ...A, version: 1 },
+        { ...B, version: 2 },
+      ];
+      expect(await append(one, [A, B])).toMatchObject({ head, rootAtFrom: BASE.root, records });
+      expect(await other.look(1)).toMatchObject({ head, rootAtFrom: first, records: records.slice(1) });
+      expect(await other.look(3)).toMatchObject({ head, rootAtFrom: undefined, records: [] });
+    });
+
+    test('takes a record once, however often it is sent', async () => {
+      const [one, other] = await two();
+      await append(one, [A, A]);
+      const { records } = await append(other, [A, B], { from: BASE });
+      expect(records).toEqual([
+        { ...A, version: 1 },
+        { ...B, version: 2 },
+      ]);
+    });
+
+    test('takes none of another epoch, after another history, or for a head that is no more', async () => {
+      const [one] = await two();
+      await append(one, [A]);
+      for (const more of [
+        { epoch: 'another' },
+        { from: { version: 1, root: BASE.root } },
+        { from: { version: 2, root: BASE.root } },
+        { from: BASE, isAtHead: true },
+      ])
+        expect((await append(one, [B], more)).head.version).toBe(1);
+      expect((await append(one, [B], { isAtHead: true })).head.version).toBe(2);
+    });
+
+    test('puts what two send at once into one order without a gap', async () => {
+      const both = await two();
+      await Promise.all(
+        both.map(async (journal, who) => {
+          for (let i = 0; i < 20; i++) await append(journal, [signed(`${who} ${i}`)]);
+        }),
+      );
+      const { records, head } = await both[0].look(0);
+      expect(records.map(({ version }) => version)).toEqual(Array.from({ length: 40 }, (_, i) => i + 1));
+      expect(records.map(recordId).reduce(nextRoot, BASE.root)).toBe(head.root);
+    });
+
+    test('gives many records, and large ones, page by page', async () => {
+      const [one] = await two();
+      const sent = Array.from({ length: 600 }, (_, i) => ({
+        ...A,
+        body: randomBytes(i < 2 ? 1_100_000 : 16),
+      }));
+      await append(one, sent);
+      const ids: string[] = [];
+      for (let pages = 0; pages < 10; pages++)
+        ids.push(...(await one.look(ids.length)).records.map(recordId));
+      expect(ids).toEqual(sent.map(recordId));
+      expect((await one.look(0)).records.length).toBeLessThan(600);
+    });
+
+    test('keeps the last heartbeat of each origin', async () => {
+      const [one, other] = await two();
+      for (const heartbeat of [A, B, C]) await one.beat(heartbeat, false);
+      const { heartbeats } = await other.look(0);
+      expect(heartbeats.toSorted((x, y) => x.origin.localeCompare(y.origin))).toMatchObject([C, B]);
+      expect(heartbeats.every(({ ageMs }) => ageMs >= 0)).toBe(true);
+    });
+
+    test('tells the others of what is urgent, and of nothing else', async () => {
+      const [one, other] = await two();
+      let told = 0;
+      let next = Promise.withResolvers<void>();
+      other.listen(() => {
+        told++;
+        next.resolve();
+      });
+      await other.look(0);
+      await append(one, [A]);
+      await one.beat(A, false);
+      await append(one, [B], { isUrgent: true });
+      await next.promise;
+      next = Promise.withResolvers();
+      await one.beat(A, true);
+      await next.promise;
+      await other.look(0);
+      expect(told).toBe(2);
+    });
+
+    test('keeps the newest snapshot, and prunes up to that and no further', async () => {
+      const [one, other] = await two();
+      await append(one, [A, B, C]);
+      const before = await one.look(2);
+      await one.prune(1);
+      expect((await one.look(0)).base).toBe(0);
+      await one.putSnapshot(snapshot(2));
+      await other.putSnapshot(snapshot(1));
+      expect(await other.snapshot()).toEqual(snapshot(2));
+      for (const version of [3, 2, 1]) await one.prune(version);
+      expect(await other.look(2)).toEqual({ ...before, base: 2, snapshotVersion: 2 });
+      expect((await other.look(1)).rootAtFrom).toBeUndefined();
+      await one.putSnapshot(snapshot(3));
+      await one.prune(3);
+      expect((await other.look(3)).head).toEqual(before.head);
+    });
+
+    test('is rewritten as it was seen or not at all, and then of another epoch', async () => {
+      const [one, other] = await two();
+      const { epoch } = await append(one, [A]);
+      await one.beat(A, false);
+      await one.putSnapshot(snapshot(1));
+      const rewriting = {
+        epoch,
+        headVersion: 1,
+        cluster: 'test 1',
+        base: { version: 7, root: 'cd'.repeat(32) },
+      };
+      await other.rewrite({ ...rewriting, headVersion: 0 });
+      await other.rewrite({ ...rewriting, epoch: 'another' });
+      expect(await one.look(0)).toMatchObject({ epoch, head: { version: 1 } });
+      await other.rewrite(rewriting);
+      const look = await one.look(0);
+      expect(look).toMatchObject({
+        base: 7,
+        head: rewriting.base,
+        records: [],
+        heartbeats: [],
+        snapshotVersion: undefined,
+      });
+      expect(look.epoch).not.toBe(epoch);
+    });
+  });
+}

@@ -1,0 +1,64 @@
+/** The way from one client to some ports of the loopback, which a test can break. It runs in the test's own event loop. */
+
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+
+export class NetworkPath {
+  readonly #servers: Server[] = [];
+  readonly #sockets = new Set<Socket>();
+  #state: 'whole' | 'cut' | 'black hole' = 'whole';
+
+  static async to(ports: readonly number[]): Promise<NetworkPath> {
+    const path = new NetworkPath();
+    for (const port of ports) {
+      const server = createServer({ noDelay: true }, (near) => path.#join(near, port));
+      path.#servers.push(server.listen(0, '127.0.0.1'));
+      await once(server, 'listening');
+    }
+    return path;
+  }
+
+  /** Where the client connects, in the order of the ports that they lead to. */
+  get ports(): readonly number[] {
+    return this.#servers.map((server) => (server.address() as AddressInfo).port);
+  }
+
+  /** Connections end, and new ones at once. */
+  cut(): void {
+    this.#state = 'cut';
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  /** Nothing passes, and nobody is told. */
+  blackHole(): void {
+    this.#state = 'black hole';
+  }
+
+  /** Connections that may have lost bytes end; new ones work. */
+  mend(): void {
+    if (this.#state !== 'whole') this.cut();
+    this.#state = 'whole';
+  }
+
+  #join(near: Socket, port: number): void {
+    if (this.#state === 'cut') return void near.destroy();
+    const far = connect({ port, host: '127.0.0.1', noDelay: true });
+    for (const [from, to] of [
+      [near, far],
+      [far, near],
+    ] as const) {
+      this.#sockets.add(from);
+      from.on('data', (bytes) => this.#state === 'whole' && to.write(bytes));
+      from.on('error', () => from.destroy());
+      from.on('close', () => {
+        this.#sockets.delete(from);
+        if (this.#state === 'whole') to.end();
+      });
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.cut();
+    await Promise.all(this.#servers.map((server) => once(server.close(), 'close')));
+  }
+}

@@ -1,0 +1,203 @@
+/** The journal on real servers: its suite, and what only they can do to it. */
+
+import { execFileSync } from 'node:child_process';
+import { chownSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { PostgresJournal } from '../../../broker/state/postgres/postgres-journal.ts';
+import { MIGRATIONS } from '../../../broker/state/postgres/schema.ts';
+import type { DatabaseSettings } from '../../../broker/state/postgres/session.ts';
+import { JournalError } from '../../../broker/state/shared/journal.ts';
+import { append, describeJournal, found, signed } from '../../conformance/state/journal.ts';
+import { NetworkPath } from '../../fakes/network-path.ts';
+import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
+import { rejectionOf } from '../../fakes/rejection.ts';
+
+let postgres: Postgres;
+beforeAll(async () => {
+  postgres = await Postgres.start();
+});
+afterAll(() => postgres?.[Symbol.asyncDispose]());
+beforeEach(() => postgres.primary.query('DROP SCHEMA IF EXISTS lastmile CASCADE'));
+
+function journalOn(
+  on: Postgres,
+  more: Partial<DatabaseSettings> = {},
+  migrations = MIGRATIONS,
+): PostgresJournal {
+  const settings = { ...on.settings, ...more };
+  const journal = new PostgresJournal(() => settings, migrations);
+  onTestFinished(() => journal.close());
+  return journal;
+}
+const at = (ports: readonly number[]) => ports.map((port) => ({ host: '127.0.0.1', port }));
+const failureOf = async (step: Promise<unknown>) => {
+  const { kind, message } = await rejectionOf(step, JournalError);
+  return `${kind}: ${message}`;
+};
+const HANGING = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+
+describeJournal('PostgreSQL', async () => () => journalOn(postgres));
+
+describe('the schema', () => {
+  const adding = { sql: 'CREATE TABLE lastmile.more (one int);', serves: 1 };
+
+  test('is brought forward with its records, and a broker of the version before goes on while it serves that', async () => {
+    const older = journalOn(postgres);
+    await found(older);
+    const { epoch, head } = await append(older, [signed('one')]);
+    expect(await journalOn(postgres, {}, [...MIGRATIONS, adding]).look(0)).toMatchObject({ epoch, head });
+    expect(await postgres.primary.query('SELECT * FROM lastmile.more')).toEqual([]);
+    expect((await append(journalOn(postgres), [signed('two')])).head.version).toBe(2);
+
+    await journalOn(postgres, {}, [...MIGRATIONS, adding, { sql: 'SELECT;', serves: 3 }]).look(0);
+    for (const journal of [older, journalOn(postgres)])
+      expect(await failureOf(journal.look(0))).toMatch(/^unfit: .* a newer version .* upgrade this broker$/);
+  });
+
+  test('stays as it was when a migration fails', async () => {
+    await found(journalOn(postgres));
+    const failing = journalOn(postgres, {}, [...MIGRATIONS, adding, { sql: 'SELECT 1 / 0;', serves: 3 }]);
+    expect(await failureOf(failing.look(0))).toMatch(/^away: .*division by zero/);
+    expect(
+      await postgres.primary.query(
+        "SELECT version, to_regclass('lastmile.more') AS more FROM lastmile.schema",
+      ),
+    ).toEqual([{ version: MIGRATIONS.length, more: null }]);
+  });
+
+  test('is made anew when it was dropped, and a dump that is loaded is of another epoch', async () => {
+    const journal = journalOn(postgres);
+    await found(journal);
+    const { epoch, head } = await append(journal, [signed('one')]);
+    const dump = await postgres.backup();
+    await postgres.primary.query('DROP SCHEMA lastmile CASCADE');
+    expect(await failureOf(append(journal, [signed('two')]))).toMatch(/^away: /);
+    expect((await journal.look(0)).cluster).toBeUndefined();
+    await postgres.restore(dump);
+    const restored = await journalOn(postgres).look(0);
+    expect(restored.head).toEqual(head);
+    expect(restored.epoch).not.toBe(epoch);
+  });
+});
+
+describe('the connection', () => {
+  test('reads the password each time: one that is refused in the middle is said, and the next is taken up', async () => {
+    const passwordFile = join(postgres.directory, 'rotated.password');
+    writeFileSync(passwordFile, `${PASSWORD}\n`);
+    const journal = journalOn(postgres, { passwordFile });
+    await found(journal);
+    onTestFinished(
+      async () => void (await postgres.primary.query(`ALTER ROLE lastmile PASSWORD '${PASSWORD}'`)),
+    );
+    await postgres.primary.query("ALTER ROLE lastmile PASSWORD 'the next'");
+    const { epoch } = await append(journal, [signed('one')]);
+    await postgres.endConnections();
+    // The first may still find the connection that has ended.
+    await failureOf(journal.look(0));
+    const refused = await failureOf(journal.beat(signed('beat'), false));
+    expect(refused).toMatch(/^away: .*password authentication failed/);
+    expect(refused).not.toContain(PASSWORD);
+    writeFileSync(passwordFile, 'the next');
+    expect(await journal.look(0)).toMatchObject({ epoch, head: { version: 1 } });
+  });
+
+  test('rests on no default of the role', async () => {
+    await postgres.primary.query("ALTER ROLE lastmile SET default_transaction_isolation = 'serializable'");
+    onTestFinished(async () => void (await postgres.primary.query('ALTER ROLE lastmile RESET ALL')));
+    const both = [journalOn(postgres), journalOn(postgres)] as const;
+    await Promise.all(both.map((journal) => journal.look(0)));
+    await found(both[0]);
+    for (let i = 0; i < 10; i++)
+      await Promise.all(both.map((journal, who) => append(journal, [signed(`${who} ${i}`)])));
+    expect((await both[0].look(0)).head.version).toBe(20);
+  });
+
+  test('gives a black hole up: a commit is unknown then, and one that was never sent is not', async () => {
+    await using path = await NetworkPath.to([postgres.primary.port]);
+    const journal = journalOn(postgres, { hosts: at(path.ports), timeoutMs: 1500 });
+    await found(journalOn(postgres));
+    await expect.poll(() => journal.look(0), { timeout: 30_000 }).toBeDefined();
+    path.blackHole();
+    const beats = () => failureOf(journal.beat(signed('beat'), false));
+    expect(await beats()).toMatch(/^unknown: .*no answer within 1500 ms/);
+    expect(await beats()).toMatch(/^away: .*no answer within 1500 ms/);
+    path.mend();
+    await expect.poll(() => journal.look(0), { timeout: 30_000 }).toMatchObject({ heartbeats: [] });
+  });
+
+  test('with TLS takes a server that has it, of these roots and for this name, and no other', async () => {
+    const { primary } = postgres;
+    const caFile = join(primary.data, 'server.crt');
+    const key = join(primary.data, 'server.key');
+    const subject = ['-subj', '/CN=db', '-addext', 'subjectAltName=IP:127.0.0.1'];
+    execFileSync(
+      'openssl',
+      ['req', '-x509', '-newkey', 'ed25519', '-nodes', '-keyout', key, '-out', caFile, ...subject],
+      { stdio: 'pipe' },
+    );
+    const { uid, gid } = statSync(primary.data);
+    for (const file of [key, caFile]) chownSync(file, uid, gid);
+    const looks = (more: Partial<DatabaseSettings> = {}) =>
+      journalOn(postgres, { tls: { caFile }, ...more }).look(0);
+    expect(await failureOf(looks())).toMatch(/^away: .*does not support SSL/);
+    await primary.set('ssl', 'on');
+    expect((await looks()).base).toBe(0);
+    expect(await failureOf(looks({ tls: { caFile: undefined } }))).toMatch(/^away: .*self-signed/);
+    expect(await failureOf(looks({ hosts: [{ host: 'localhost', port: primary.port }] }))).toMatch(
+      /^away: .*does not match/,
+    );
+  });
+});
+
+describe('with a standby', () => {
+  test('a spend waits for the synchronous one whatever the defaults are, and a freeze gets past it', async () => {
+    await using pair = await Postgres.start('synchronous');
+    await pair.primary.query('ALTER ROLE lastmile SET synchronous_commit = off');
+    const [one, other] = [journalOn(pair), journalOn(pair)];
+    await found(one);
+    expect((await one.look(0)).durability).toBe('synchronous');
+    await pair.standby.stop();
+    await expect.poll(() => other.look(0), { timeout: 30_000 }).toMatchObject({ durability: 'standby-away' });
+
+    const spend = failureOf(append(one, [signed('spend')]));
+    await pair.primary.until(HANGING);
+    await other.beat(signed('beat'), false);
+    expect(await other.look(0)).toMatchObject({ records: [], heartbeats: [{ origin: 'a' }] });
+    await pair.primary.until(`${HANGING} AND query_start < now() - interval '2 s'`);
+    const { records } = await append(other, [signed('freeze')], { waitsForStandby: false, isUrgent: true });
+    expect(records.map(({ body }) => String(body))).toEqual(['spend', 'freeze']);
+    expect(await spend).toMatch(/^unknown: /);
+  });
+
+  test('a fail-over in the middle of a commit leaves it unknown, keeps what was answered, and begins an epoch', async () => {
+    await using pair = await Postgres.start('synchronous');
+    // The standby first: the primary is found wherever it stands.
+    const journal = journalOn(pair, { hosts: pair.settings.hosts.toReversed() });
+    await found(journal);
+    const { epoch, head } = await append(journal, [signed('answered')]);
+    await pair.standby.stop();
+    const lost = failureOf(append(journal, [signed('in the middle')]));
+    await pair.primary.until(HANGING);
+    await pair.promote();
+    expect(await lost).toMatch(/^unknown: /);
+    const after = await journal.look(0);
+    expect(after).toMatchObject({ head, durability: 'single' });
+    expect(after.epoch).not.toBe(epoch);
+
+    // The old primary comes back and takes writes, too.
+    await pair.servers[0]!.start();
+    expect((await journalOn(pair).look(0)).epoch).toBe(after.epoch);
+  });
+
+  test('an asynchronous one is noticed without any grant, and by its slot while it is away', async () => {
+    await using pair = await Postgres.start('asynchronous');
+    const journal = journalOn(pair);
+    expect((await journal.look(0)).durability).toBe('asynchronous');
+    await pair.standby.stop();
+    await pair.primary.until('SELECT FROM pg_replication_slots WHERE NOT active');
+    expect((await journal.look(0)).durability).toBe('asynchronous');
+    await pair.primary.query("SELECT pg_drop_replication_slot('standby')");
+    await expect.poll(() => journal.look(0), { timeout: 30_000 }).toMatchObject({ durability: 'single' });
+  });
+});
