@@ -4,11 +4,14 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ConfigDocument } from './schema.ts';
 import type { ListenAddress } from './values.ts';
 
+/** An item of a list that is told from the others by one of its values. */
+type Named = { name: string } | { origin: string };
+
 /** The keys of a document as the reference writes them. A group is a key of its own only where it can come and go. */
 type KeysOf<Group, Prefix extends string = ''> = {
   [Name in keyof Group & string]-?: KeysAt<Group[Name], `${Prefix}${Name}`>;
 }[keyof Group & string];
-type KeysAt<Value, Key extends string> = Value extends readonly (infer Item extends { name: string })[]
+type KeysAt<Value, Key extends string> = Value extends readonly (infer Item extends Named)[]
   ? `${Key}[]` | KeysOf<Item, `${Key}[].`>
   : Value extends string | number | boolean | undefined | readonly unknown[] | ListenAddress
     ? Key
@@ -21,6 +24,7 @@ const LISTENER = 'listeners are opened at the start';
 const PASSKEYS = 'passkeys are bound to the address of the pages';
 const ISSUERS = 'issuers are named by the address of what is published';
 const LOG = 'it says which log this is';
+const CLUSTER = 'a state joins and leaves a cluster while no broker has it open';
 const USERS = 'a process cannot change its user';
 
 /** Why a key needs a restart. A key that is added to the schema does not compile until it is here. */
@@ -155,6 +159,22 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'reconciliation.tokens[].log': LIVE,
   'reconciliation.tokens[].counter': LIVE,
   'reconciliation.tokens[].delay': LIVE,
+  cluster: CLUSTER,
+  'cluster.name': CLUSTER,
+  'cluster.key': 'records that are under way are signed with it',
+  'cluster.members[]': LIVE,
+  'cluster.members[].origin': LIVE,
+  'cluster.members[].public_key': LIVE,
+  'cluster.database.hosts': LIVE,
+  'cluster.database.name': LIVE,
+  'cluster.database.user': LIVE,
+  'cluster.database.password.file': LIVE,
+  'cluster.database.password.credential': LIVE,
+  'cluster.database.tls': LIVE,
+  'cluster.database.ca': LIVE,
+  'cluster.database.timeout': LIVE,
+  'cluster.grace': LIVE,
+  'cluster.accept': LIVE,
   'isolation.mode': USERS,
   'isolation.uid_base': USERS,
   'limits.max_deadline': LIVE,
@@ -227,7 +247,8 @@ export function changesBetween(before: Settings, after: Settings, key = ''): rea
 }
 
 function membersOf(value: unknown): ReadonlyMap<string, unknown> {
-  if (Array.isArray(value)) return new Map(value.map((item: { name: string }) => [item.name, item]));
+  if (Array.isArray(value))
+    return new Map(value.map((item: Named) => ['name' in item ? item.name : item.origin, item]));
   return new Map(Object.entries(value ?? {}));
 }
 

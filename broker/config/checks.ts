@@ -9,6 +9,7 @@ import { parseSpiffeId, SpiffeIdError } from '../../policy/names/spiffe-id.ts';
 import type { YamlPath } from '../../policy/source/source.ts';
 import { quoteSource } from '../../policy/source/source-issue.ts';
 import { checkAttestation } from './attestation.ts';
+import { checkCluster } from './cluster.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { checkCourier } from './pages-and-courier.ts';
 import { checkReconciliation } from './reconciliation.ts';
@@ -32,6 +33,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
     findings.add(['audit', 'public_tiles'], 'needs `listen.publication`, which serves them');
   checkTokens(document.tokens, findings);
   checkReconciliation(document, findings);
+  checkCluster(document, findings);
   checkAttestation(document, findings);
   checkCourier(document, findings);
   checkSinks(document.audit.sinks, findings);

@@ -15,9 +15,10 @@ import type { LogLevel } from '../telemetry/log.ts';
 import { type AttestationConfig, toAttestation } from './attestation.ts';
 import type { Settings } from './changes.ts';
 import { checkDocument } from './checks.ts';
+import { type ClusterConfig, toCluster } from './cluster.ts';
 import type { FileFinding, Findings } from './files.ts';
+import { lookAtPlaces } from './files.ts';
 import { type HttpsListenerConfig, toDestination, toHttpsListener } from './pages-and-courier.ts';
-import { lookAtPlaces } from './place-checks.ts';
 import { type Place, placesOf } from './places.ts';
 import { type ReconciliationConfig, toReconciliation } from './reconciliation.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
@@ -87,6 +88,8 @@ export interface LastmileConfig {
   };
   readonly tokens: readonly TokenConfig[];
   readonly reconciliation: ReconciliationConfig;
+  /** Undefined: this broker is alone. */
+  readonly cluster?: ClusterConfig | undefined;
   readonly isolation: {
     /** `users`: refuse to start where it cannot be. */
     readonly mode: 'users' | 'shared' | 'auto';
@@ -284,6 +287,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       hangLimitMs: token.hang_limit,
     })),
     reconciliation: toReconciliation(document, at),
+    cluster: toCluster(document, at),
     isolation: {
       mode: isolation.mode ?? (document.profile === 'production' ? 'users' : 'auto'),
       uidBase: isolation.uid_base,

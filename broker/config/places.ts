@@ -1,7 +1,7 @@
 /**
  * Every path that lastmile.yaml can hold, told by its schema: what it leads to, and so what is looked at when the broker
  * starts and while it serves. No list of them is kept anywhere else: a path of a new kind does not compile until
- * `place-checks.ts` and `in-force/files-in-force.ts` have decided about it, and a new text that may be one fails a test.
+ * `files.ts` and `in-force/files-in-force.ts` have decided about it, and a new text that may be one fails a test.
  */
 
 import { join, resolve } from 'node:path';
@@ -25,7 +25,10 @@ export type PlaceKind =
   | 'pin'
   /** Read by the courier alone. */
   | 'webhook-secret'
+  /** Of a cluster's database. */
+  | 'password'
   /** A systemd credential, by its name. */
+  | 'password-credential'
   | 'pin-credential'
   | 'webhook-credential'
   /** Run, and not read by us. */
@@ -73,6 +76,10 @@ export interface Place {
 /** Where systemd puts credentials when the environment does not say (systemd.exec(5)). */
 const CREDENTIALS = '/run/credentials';
 
+export function credentialFile(name: string): string {
+  return resolve(process.env['CREDENTIALS_DIRECTORY'] ?? CREDENTIALS, name);
+}
+
 /** All places of a document that `schema` has accepted, in its order. `directory`: where relative paths start. */
 export function placesOf(schema: z.ZodType, document: unknown, directory: string): readonly Place[] {
   return [...marked(schema, document, [])].flatMap(({ kind, value, yaml }): Place[] => {
@@ -84,8 +91,9 @@ export function placesOf(schema: z.ZodType, document: unknown, directory: string
         return program === undefined ? [] : [place(resolve(directory, program), [...yaml, 0])];
       }
       case 'pin-credential':
+      case 'password-credential':
       case 'webhook-credential':
-        return [place(resolve(process.env['CREDENTIALS_DIRECTORY'] ?? CREDENTIALS, value as string))];
+        return [place(credentialFile(value as string))];
       case 'module-variable': {
         // The module reads relative ones where its worker stands.
         const from = resolve(

@@ -10,12 +10,13 @@ import { isFirmwareCondition } from '../../hsm-adapters/firmware.ts';
 import { PROFILE_NAMES } from '../../hsm-adapters/profiles/profiles.ts';
 import { commandName } from '../advice/command.ts';
 import { attestationSchema } from './attestation.ts';
+import { clusterSchema } from './cluster.ts';
 import { destinationSchema, witnessesSchema } from './pages-and-courier.ts';
 import { credential, leadsTo, path, program } from './places.ts';
 import { reconciliationSchema } from './reconciliation.ts';
 import { otlpSchema, sinksSchema, tracesSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
-import { duration, listenAddress, size } from './values.ts';
+import { duration, listenAddress, logOrigin, size } from './values.ts';
 
 const pin = z
   .strictObject({
@@ -217,12 +218,9 @@ export const configSchema = z.strictObject({
   audit: z
     .strictObject({
       directory: path('log-directory').describe('Directory of the log.'),
-      origin: z
-        .string()
-        .regex(/^[^\s+]{1,255}$/u, 'must be 1 to 255 characters without spaces and plus signs')
-        .describe(
-          'The first line of checkpoints: a name for this log that no other log has, such as `example.org/lastmile/1`.',
-        ),
+      origin: logOrigin().describe(
+        'The first line of checkpoints: a name for this log that no other log has, such as `example.org/lastmile/1`.',
+      ),
       key: z
         .string()
         .regex(/^lastmile\/[A-Za-z0-9._-]{1,64}$/, 'must be a key under `lastmile/`, such as lastmile/log')
@@ -284,6 +282,7 @@ export const configSchema = z.strictObject({
     ),
   tokens: z.array(token).min(1).max(64).describe('The HSM tokens that hold keys. One worker process each.'),
   reconciliation: reconciliationSchema,
+  cluster: clusterSchema,
   isolation: z
     .strictObject({
       mode: z

@@ -46,6 +46,11 @@ function within(value: number, min: number, max: number): boolean {
   return Number.isNaN(value) || (value >= min && value <= max);
 }
 
+/** The name of a log, and so of its broker. */
+export function logOrigin() {
+  return z.string().regex(/^[^\s+]{1,255}$/u, 'must be 1 to 255 characters without spaces and plus signs');
+}
+
 export interface ListenAddress {
   /** An IP address; never a name, which could come to mean another interface. */
   readonly host: string;

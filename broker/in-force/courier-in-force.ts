@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ConfigPart, Prepared } from '../config/config-part.ts';
-import { objectionTo } from '../config/place-checks.ts';
+import { objectionTo } from '../config/files.ts';
 import type { Place } from '../config/places.ts';
 import {
   type Courier,

@@ -32,6 +32,9 @@ const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
   'pin-credential': undefined,
   'pin-command': undefined,
   hook: undefined,
+  // Read at each connection.
+  password: undefined,
+  'password-credential': undefined,
   module: 'worker',
   'module-variable': 'worker',
   'token-directory': undefined,

@@ -6,7 +6,7 @@ import { treeRoot } from '../../hsm-adapters/processes/isolation.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ConfigPart, Prepared } from '../config/config-part.ts';
-import { objectionTo } from '../config/place-checks.ts';
+import { objectionTo } from '../config/files.ts';
 import { configuredUsers } from '../config/process-users.ts';
 import { readContent } from '../files/file-content.ts';
 import { WatchedFiles } from '../files/watched-files.ts';

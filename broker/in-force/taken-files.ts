@@ -1,6 +1,6 @@
 /** Files that come into force together, once they are good, and stay in force while newer ones are not. */
 
-import { type Judging, objectionTo } from '../config/place-checks.ts';
+import { type Judging, objectionTo } from '../config/files.ts';
 import type { Place } from '../config/places.ts';
 import { type FileContent, readContent } from '../files/file-content.ts';
 

@@ -3,7 +3,7 @@
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
-import type { Judging } from '../config/place-checks.ts';
+import type { Judging } from '../config/files.ts';
 import type { TrustDomainConfig } from '../config/trust-domains.ts';
 import type { FileContent } from '../files/file-content.ts';
 import { BundleEndpoint } from '../identity/bundles/bundle-endpoint.ts';

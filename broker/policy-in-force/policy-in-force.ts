@@ -36,6 +36,8 @@ import { showPolicyChange } from './proposal.ts';
 import { compileInSlices, type PolicyReading, readPolicy } from './reader.ts';
 
 interface PolicyHolderOptions {
+  /** Among several brokers the state says what is in force: another's log may have the activation. */
+  readonly isShared?: boolean;
   readonly file: string;
   readonly history: PolicyHistoryStore;
   readonly administrators: readonly string[];
@@ -129,8 +131,9 @@ export class PolicyHolder {
   static async open(options: PolicyHolderOptions): Promise<PolicyHolder> {
     const { administrators, trustDomain, file, history, compiled } = options;
     const names = { file, administrators, trustDomain };
-    const last = await policyInForce(options.audit, await options.store.known());
-    await options.store.settle(last);
+    const known = await options.store.known();
+    const last = options.isShared === true ? known.inForce : await policyInForce(options.audit, known);
+    if (options.isShared !== true) await options.store.settle(last);
     const governed = await governedPolicy(last, history);
     // An upgrade leaves the file to `startWatching`: a mistake that was saved meanwhile must not end the service.
     const handedOver = compiled && last && (await history.read(last.hash));

@@ -65,6 +65,8 @@ interface ReplayOptions {
   readonly differences: Differences;
   /** Labels of the tokens of lastmile.yaml, by name. */
   readonly labels: ReadonlyMap<string, string>;
+  /** A cluster's shared tables are put right by its journal: this log has one broker's part of their history alone. */
+  readonly isShared?: boolean;
 }
 
 /**
@@ -73,7 +75,8 @@ interface ReplayOptions {
  * @throws what reading the log throws; AuditError when the log is not one to go by: a broker that does not know what was shut
  *   out must let nothing in
  */
-export async function replayState({ store, audit, differences, labels }: ReplayOptions): Promise<void> {
+export async function replayState(options: ReplayOptions): Promise<void> {
+  const { store, audit, differences, labels, isShared = false } = options;
   const { failure, reader } = audit;
   if (failure?.reason === 'AUDIT_INCONSISTENT') throw failure;
   const rows = new LogRows(store);
@@ -94,7 +97,7 @@ export async function replayState({ store, audit, differences, labels }: ReplayO
     requireSeen(progress, end);
     differences.unreadBefore = end;
   };
-  const replayers = replayersOf(store, labels);
+  const replayers = (isShared ? ownReplayersOf : replayersOf)(store, labels);
   for await (const { entry } of reader.read(isOther ? 0 : progress, onGap)) {
     if (entry.leaf >= target) break;
     for (const replayer of replayers) replayer.look(entry);
@@ -116,8 +119,7 @@ export function replayersOf(store: StateStore, labels: ReadonlyMap<string, strin
     new TokenReplay(tokens),
     new LoginReplay(tokens),
     new PinReplay(new PinRows(store)),
-    new KnownTokenReplay(new KnownTokenRows(store), labels),
-    new DeviceReplay(new KnownTokenRows(store)),
+    ...ownReplayersOf(store, labels),
     // First: the last replica of a version is not taken off.
     new RestoredReplicaReplay(keys),
     new ReplicaReplay(keys),
@@ -130,6 +132,11 @@ export function replayersOf(store: StateStore, labels: ReadonlyMap<string, strin
     new EncryptionReplay(keys, new EncryptionRows(store)),
     new CertificateReplay(new CertificateRows(store), new CrlRows(store)),
   ];
+}
+
+function ownReplayersOf(store: StateStore, labels: ReadonlyMap<string, string>): readonly Replayer[] {
+  const known = new KnownTokenRows(store);
+  return [new KnownTokenReplay(known, labels), new DeviceReplay(known)];
 }
 
 /** What the log says of what was found; undefined: nothing was. */

@@ -3,21 +3,26 @@
 import type { StateSnapshots } from '../api/control/broker-service.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import type { LastmileConfig } from '../config/config.ts';
+import type { ConfigPart } from '../config/config-part.ts';
 import type { EncryptionCounter } from '../keys/gcm-uses.ts';
 import { Differences } from '../replay/differences.ts';
 import { replayEntry, replayState, StateMark } from '../replay/state-replay.ts';
-import type { StateStore } from '../state/database.ts';
+import { StateError, type StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { Cluster, ClusterRepair } from '../state/shared/cluster.ts';
+import { isOfCluster } from '../state/shared/of-cluster.ts';
 import type { Log } from '../telemetry/log.ts';
 import { goOnFromRestore, restoreWarnings } from './backup/in-broker/restored.ts';
 import { stateSnapshots } from './backup/in-broker/snapshots.ts';
+import type { Membership } from './cluster/membership.ts';
 
 const MARK_MS = 1000;
+/** Those that a start or a command writes while no cluster is open say nothing of one. */
+const LAST_ENTRIES = 256;
 
 interface StateInStepOptions {
-  readonly config: Pick<LastmileConfig, 'tokens' | 'state'>;
+  readonly config: Pick<LastmileConfig, 'tokens' | 'state' | 'audit' | 'cluster'>;
   readonly store: StateStore;
   readonly audit: Sequencer;
   readonly log: Log;
@@ -30,13 +35,20 @@ export function labelsOf({ tokens }: Pick<LastmileConfig, 'tokens'>): ReadonlyMa
   return new Map(tokens.flatMap(({ name, label }) => (label === undefined ? [] : [[name, label] as const])));
 }
 
+/** Of what a cluster shares, by the last entry that says so. Undefined: the log is that of a broker that was alone. */
+async function versionSeenBy({ reader, size }: Sequencer): Promise<number | undefined> {
+  let version: number | undefined;
+  for await (const { entry } of reader.read(Math.max(0, size - LAST_ENTRIES), () => undefined))
+    version = (entry as { readonly view?: { readonly version: number } }).view?.version ?? version;
+  return version;
+}
+
 export class StateInStep {
   /** What differed; others that hold rows of theirs against the log add to it. */
   readonly differences = new Differences();
   readonly snapshots: StateSnapshots;
-  /** Undefined: this broker is alone. */
-  readonly cluster: (Cluster & ClusterRepair) | undefined = undefined;
   readonly #options: StateInStepOptions;
+  #membership: Membership | undefined;
   #mark: StateMark | undefined;
   #timer: NodeJS.Timeout | undefined;
   #isFailing = false;
@@ -49,14 +61,42 @@ export class StateInStep {
   /**
    * Puts right what is older than the log. To be called before anything of the state is believed.
    *
-   * @throws what reading the log throws
+   * @throws what reading the log throws; StateError
    */
   static async open(options: StateInStepOptions): Promise<StateInStep> {
-    const { config, store, audit } = options;
+    const { config, store, audit, log } = options;
+    const { cluster } = config;
     const state = new StateInStep(options);
     await goOnFromRestore(store, audit);
-    await replayState({ store, audit, differences: state.differences, labels: labelsOf(config) });
+    if (cluster === undefined && isOfCluster(store))
+      throw new StateError(
+        'this state is of a cluster, and alone it would spend again what the other brokers spend: put `cluster` back into lastmile.yaml',
+      );
+    const seenVersion = cluster && (await versionSeenBy(audit));
+    // The state that a cluster is founded with is held against the whole log once more.
+    const isShared = isOfCluster(store) || seenVersion !== undefined;
+    await replayState({ store, audit, differences: state.differences, labels: labelsOf(config), isShared });
+    if (cluster !== undefined) {
+      const { openMembership } = await import('./cluster/membership.ts');
+      state.#membership = await openMembership({
+        config,
+        cluster,
+        store,
+        seenVersion: seenVersion ?? 0,
+        log,
+      });
+    }
     return state;
+  }
+
+  /** Undefined: this broker is alone. */
+  get cluster(): (Cluster & ClusterRepair) | undefined {
+    return this.#membership?.member;
+  }
+
+  /** What goes by `cluster` of lastmile.yaml. */
+  get configParts(): readonly ConfigPart[] {
+    return this.#membership === undefined ? [] : [this.#membership];
   }
 
   /** Everything has been held against the log: says what was found, and keeps the mark from here on. */
@@ -68,7 +108,8 @@ export class StateInStep {
       writes,
       logSize: () => audit.settledSize,
       logRoot: (size) => audit.reader.unpublishedRoot(size),
-      alongside: () => encryptions.mark(counts),
+      // Shared counts are not this mark's to write.
+      alongside: () => (this.cluster === undefined ? encryptions.mark(counts) : () => undefined),
     });
     this.#timer = setInterval(() => this.#keepMark(), MARK_MS).unref();
     for (const warning of this.differences.warnings()) log('error', warning, this.#named());
@@ -89,6 +130,7 @@ export class StateInStep {
   async close(): Promise<void> {
     clearInterval(this.#timer);
     await this.#keepMark();
+    await this.#membership?.member.close();
   }
 
   #named(): Record<string, string> {

@@ -24,6 +24,7 @@ interface Parts extends TokenSources {
   readonly sinks: Sinks;
   readonly pagesAndCourier: { readonly inForce: CourierInForce };
   readonly witnessing: ConfigPart;
+  readonly state: { readonly configParts: readonly ConfigPart[] };
   readonly signedLog: { readonly audit: Sequencer };
   readonly refusedHandshakes: { windowMs: number };
   readonly generation: { readonly current: number };
@@ -38,6 +39,7 @@ export function followConfiguration(parts: Parts): void {
     pagesAndCourier.inForce,
     sinkChanges(parts.sinks),
     parts.witnessing,
+    ...parts.state.configParts,
     tokenChanges(parts),
     administratorChanges(parts),
   );

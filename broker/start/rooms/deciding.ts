@@ -33,6 +33,7 @@ export async function openPolicy(parts: PolicyParts): Promise<PolicyHolder> {
   return PolicyHolder.open({
     file: config.policy,
     compiled,
+    isShared: config.cluster !== undefined,
     history: await PolicyHistory.open(join(config.state, 'policies')),
     administrators: config.administrators,
     trustDomain: config.trustDomain,

@@ -8,7 +8,7 @@ import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
 import { lastmile } from '../../advice/command.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { type Judging, objectionTo } from '../../config/place-checks.ts';
+import { type Judging, objectionTo } from '../../config/files.ts';
 import type { PlaceKind } from '../../config/places.ts';
 import { Failure } from '../../failure/failure.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';

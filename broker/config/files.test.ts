@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { ConfigError, type LastmileConfig, loadConfig, parseConfig } from './config.ts';
-import { objectionTo } from './place-checks.ts';
+import { objectionTo } from './files.ts';
 import type { Place } from './places.ts';
 
 /** A production configuration with everything that it can refer to, each in a directory of its own. */

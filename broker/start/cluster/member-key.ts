@@ -1,0 +1,39 @@
+/** The key with which a broker signs what it tells the others, as lastmile.yaml names it. */
+
+import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { readFile, writeFile } from 'node:fs/promises';
+import { StateError } from '../../state/database.ts';
+
+/** Never in the place of a file that is there. @returns its `public_key` */
+export async function makeMemberKey(file: string): Promise<string> {
+  const { privateKey } = generateKeyPairSync('ed25519');
+  await writeFile(file, privateKey.export({ type: 'pkcs8', format: 'pem' }), {
+    mode: 0o600,
+    flag: 'wx',
+    flush: true,
+  });
+  return publicKeyText(privateKey);
+}
+
+/** @throws StateError */
+export async function readMemberKey(file: string): Promise<KeyObject> {
+  try {
+    const key = createPrivateKey(await readFile(file));
+    if (key.asymmetricKeyType !== 'ed25519')
+      throw new Error(`its key is of the type ${key.asymmetricKeyType}`);
+    return key;
+  } catch (cause) {
+    throw new StateError(`${file} holds no Ed25519 private key in PEM: ${(cause as Error).message}`, {
+      cause,
+    });
+  }
+}
+
+export function publicKeyText(privateKey: KeyObject): string {
+  return Buffer.from(privateKey.export({ format: 'jwk' }).x!, 'base64url').toString('base64');
+}
+
+export function publicKeyOf(text: string): KeyObject {
+  const x = Buffer.from(text, 'base64').toString('base64url');
+  return createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x } });
+}

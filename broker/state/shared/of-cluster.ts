@@ -1,0 +1,11 @@
+/** Whether a state is that of a cluster's broker, for those who need nothing else of a cluster and load none of it. */
+
+import type { StateStore } from '../database.ts';
+
+/** Also of a state that was opened as it is, with an earlier schema. */
+export function isOfCluster(store: StateStore): boolean {
+  return (
+    store.sql("SELECT 1 FROM sqlite_schema WHERE name = 'cluster_copy'").get() !== undefined &&
+    store.sql('SELECT 1 FROM cluster_copy').get() !== undefined
+  );
+}

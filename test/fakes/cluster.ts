@@ -1,0 +1,160 @@
+/**
+ * Several real brokers on a real PostgreSQL: one authority and the same two SoftHSM2 tokens, and for each a directory with its own
+ * state, log, PIN files and client profiles. The first has the keys of `lastmile init`, and founds the cluster.
+ *
+ * Their ways to the database run through the test's event loop: a test that blocks it (`execFileSync`) cuts them all off.
+ */
+
+import { execFile } from 'node:child_process';
+import { rm, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import type { Document } from 'yaml';
+import { makeMemberKey } from '../../broker/start/cluster/member-key.ts';
+import { words } from '../conformance/lastmile-program.ts';
+import { type RunningInstance, serveInstance, startInstance } from './instance.ts';
+import { operator, type ProfileName, workload } from './instance-clients.ts';
+import { editYaml } from './instance-config.ts';
+import { NetworkPath } from './network-path.ts';
+import { PASSWORD, Postgres } from './postgres.ts';
+import { type Ended, typeIn } from './terminal.ts';
+
+export interface ClusterSettings {
+  /** Default: 3. Each takes some seconds. */
+  readonly brokers?: number;
+  readonly standby?: 'synchronous' | 'asynchronous';
+  /** Edits the first broker's files before they are copied for the others: policy, identities, tokens. */
+  readonly prepare?: (directory: string) => Promise<unknown>;
+  /**
+   * Edits each broker's lastmile.yaml, which has its `cluster` by then. `cluster.database.timeout` is 10s, for slow machines: so
+   * long a black hole takes to be noticed.
+   */
+  readonly configure?: (yaml: Document, index: number, directory: string) => unknown;
+}
+
+/** It is an `At`, for the functions of instance-clients.ts and instance-config.ts. */
+export class ClusterBroker {
+  readonly directory: string;
+  readonly origin: string;
+  /** Its way to the database's servers. */
+  readonly path: NetworkPath;
+  /** Its last run: ports, process id, output. */
+  instance!: RunningInstance;
+
+  constructor(directory: string, origin: string, path: NetworkPath) {
+    this.directory = directory;
+    this.origin = origin;
+    this.path = path;
+  }
+
+  kill(): Promise<number | null> {
+    return this.instance.end('SIGKILL');
+  }
+
+  stop(): Promise<number | null> {
+    return this.instance.end();
+  }
+
+  /** After `kill` or `stop`, on the ports that it had: its clients find it again. @throws with what it said */
+  async start(): Promise<void> {
+    const { workloadsPort, controlPort } = this.instance;
+    await editYaml(this, (yaml) => {
+      yaml.setIn(['listen', 'workloads'], `127.0.0.1:${workloadsPort}`);
+      yaml.setIn(['listen', 'control'], `127.0.0.1:${controlPort}`);
+    });
+    this.instance = await this.instance.serveAgain();
+  }
+
+  /** The caller closes it. */
+  workload(
+    name: ProfileName = 'payments',
+    more?: Parameters<typeof workload>[2],
+  ): ReturnType<typeof workload> {
+    return workload(this, name, more);
+  }
+
+  /** The caller closes it. */
+  operator(name?: ProfileName): ReturnType<typeof operator> {
+    return operator(this, name);
+  }
+
+  /** `lastmile LINE --instance … --as …`, in the test's process. */
+  type(line: string, as = 'operator', stdin = ''): Promise<Ended> {
+    return typeIn(this.directory, [...words(line), '--instance', this.directory, '--as', as], stdin);
+  }
+}
+
+export interface RunningCluster extends AsyncDisposable {
+  readonly postgres: Postgres;
+  /** In the order of `cluster.members`. */
+  readonly brokers: readonly ClusterBroker[];
+}
+
+/** Resolves when all serve. */
+export async function startCluster(settings: ClusterSettings = {}): Promise<RunningCluster> {
+  await using opened = new AsyncDisposableStack();
+  const postgres = opened.use(await Postgres.start(settings.standby));
+  const paths: NetworkPath[] = [];
+  while (paths.length < (settings.brokers ?? 3))
+    paths.push(opened.use(await NetworkPath.to(postgres.servers.map(({ port }) => port))));
+  let brokers: readonly ClusterBroker[] = [];
+  const founder = await startInstance({
+    prepare: async (directory) => {
+      await settings.prepare?.(directory);
+      brokers = await layOut(directory, paths, settings);
+    },
+  });
+  // With the directories of all.
+  opened.defer(async () => void (await founder.stop()));
+  opened.defer(async () => void (await Promise.all(brokers.map(({ instance }) => instance?.end()))));
+  brokers[0]!.instance = founder;
+  const starts = await Promise.allSettled(
+    brokers.slice(1).map(async (broker) => {
+      broker.instance = await serveInstance({ parent: broker.directory, directory: broker.directory });
+    }),
+  );
+  for (const start of starts) if (start.status === 'rejected') throw start.reason;
+  const closing = opened.move();
+  return { postgres, brokers, [Symbol.asyncDispose]: () => closing.disposeAsync() };
+}
+
+async function layOut(
+  first: string,
+  paths: readonly NetworkPath[],
+  { configure }: ClusterSettings,
+): Promise<readonly ClusterBroker[]> {
+  await writeFile(join(first, 'secrets/database.password'), `${PASSWORD}\n`, { mode: 0o600 });
+  let origin = '';
+  await editYaml({ directory: first }, (yaml) => {
+    origin = String(yaml.getIn(['audit', 'origin']));
+    const { tokens } = yaml.toJS() as { readonly tokens: readonly { readonly directory: string }[] };
+    for (const [i, { directory }] of tokens.entries())
+      if (!directory.startsWith('/')) yaml.setIn(['tokens', i, 'directory'], join(first, directory));
+  });
+  const brokers = paths.map((path, i) =>
+    i === 0
+      ? new ClusterBroker(first, origin, path)
+      : new ClusterBroker(join(dirname(first), `broker-${i + 1}`), `example.org/lastmile/${i + 1}`, path),
+  );
+  for (const { directory } of brokers.slice(1)) {
+    await promisify(execFile)('cp', ['-a', first, directory]);
+    for (const own of ['state', 'audit', 'tokens']) await rm(join(directory, own), { recursive: true });
+  }
+  const members: object[] = [];
+  for (const { directory, origin } of brokers)
+    members.push({ origin, public_key: await makeMemberKey(join(directory, 'secrets/cluster.key')) });
+  for (const [i, broker] of brokers.entries())
+    await editYaml(broker, (yaml) => {
+      const hosts = broker.path.ports.map((port) => `127.0.0.1:${port}`);
+      const database = {
+        hosts,
+        password: { file: 'secrets/database.password' },
+        tls: 'none',
+        timeout: '10s',
+      };
+      yaml.setIn(['audit', 'origin'], broker.origin);
+      yaml.set('cluster', yaml.createNode({ name: 'test', key: 'secrets/cluster.key', members, database }));
+      configure?.(yaml, i, broker.directory);
+    });
+  return brokers;
+}
