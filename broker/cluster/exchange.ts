@@ -54,6 +54,9 @@ export class Exchange {
   readonly #due = { look: 0, beat: 0, remember: 0 };
   #isBeatUrgent = false;
   #owesConfirmation = false;
+  /** What the last heartbeat has said is in force. */
+  #saidInForce = 0;
+  #awaits = 0;
   /** To be run after the next look, or refused. */
   #errands: { readonly run: (look: Look) => Promise<void>; readonly reject: (error: unknown) => void }[] = [];
   #wake: (() => void) | undefined;
@@ -119,6 +122,13 @@ export class Exchange {
     this.#due.beat = 0;
     this.#isBeatUrgent = true;
     this.wake();
+  }
+
+  /** The others say at once when it is in force: of spends they would with their next heartbeat alone. */
+  askToConfirm(version: number): void {
+    if (version <= this.#awaits) return;
+    this.#awaits = version;
+    this.announce();
   }
 
   /** Runs `errand` after a look that begins later than now, with nothing else under way. @throws Failure STATE_UNAVAILABLE */
@@ -204,6 +214,9 @@ export class Exchange {
     this.durability = look.durability;
     this.#conclude();
     if (said !== [view.asks, ...view.answers].join()) this.announce();
+    this.#owesConfirmation ||= this.peers.heartbeats.some(
+      ({ awaits = 0 }) => awaits > this.#saidInForce && awaits <= view.version,
+    );
     this.#tell(this.#unsound === undefined ? began : undefined);
     if (this.#unsound === undefined) this.upkeep.after(look, view.cluster, this.peers.isFirst);
     return look;
@@ -295,12 +308,14 @@ export class Exchange {
     const isUrgent = this.#isBeatUrgent;
     this.#isBeatUrgent = false;
     this.#due.beat = now() + BEAT_MS;
+    this.#saidInForce = this.#inForce;
     // Nothing is written into the database of another cluster.
     if (view.isElsewhere) return;
     const pulse = {
       cluster: view.cluster,
       position: this.#options.replica.position,
       inForce: this.#inForce,
+      awaits: this.#awaits,
       isInTouch: this.obstacle === undefined,
       hasStopped,
       hasParted: view.fault !== undefined,

@@ -71,6 +71,16 @@ describe('while all is well', () => {
     expect(c.cluster.viewAgeMs()).toBeGreaterThan(b.cluster.viewAgeMs() + 1000);
   });
 
+  test('a spend, and a freeze that is still on its way, are confirmed without waiting for a look', async () => {
+    await using slow = new MemoryCluster();
+    const [first] = (await slow.startAll({ lookEveryMs: 600_000 })) as [MemoryMember];
+    const freezing = freezes(first).put(row('k'));
+    expect((await first.cluster.confirmed(4000)).confirmed).toHaveLength(2);
+    await freezing;
+    await spend(first);
+    expect((await first.cluster.confirmed(4000)).confirmed).toHaveLength(2);
+  });
+
   test('nothing but the journal changes a shared table', () => {
     expect(() => new FreezeRows(a.store).put(row('k'))).toThrow('only their journal changes it');
     expect(new RequestRows(b.store).secret()).toEqual(new RequestRows(a.store).secret());

@@ -140,23 +140,32 @@ export class Member implements Cluster, ClusterRepair, Sharing {
       .filter(({ port }) => port === name) as CallOf<T>[];
   }
 
+  get unsentCount(): number {
+    return this.#replica.unsent().length;
+  }
+
   async catchUp(): Promise<void> {
     await this.#read();
     if (!(await this.#exchange.followers.tell()))
       throw unavailable('a change made at another broker is not in force here');
   }
 
-  async confirmed(): ReturnType<Cluster['confirmed']> {
-    const { version } = this;
-    const isSent = this.#replica.unsent().length === 0;
+  async confirmed(withinMs = CONFIRM_MS): ReturnType<Cluster['confirmed']> {
+    const exchange = this.#exchange;
+    // They may be on their way. Those that are kept after this moment are other callers'.
+    const owed = new Set(this.#replica.unsent());
+    let version: number | undefined;
     const has = (peer: Peer): boolean =>
-      isSent && peer.version >= version && this.#exchange.view.isOfOurHistory(peer.origin);
+      version !== undefined && peer.version >= version && exchange.view.isOfOurHistory(peer.origin);
     const { promise, resolve } = Promise.withResolvers<void>();
     const look = (): void => {
-      if (!isSent || this.peers().every((peer) => has(peer) || !peer.isLive)) resolve();
+      if (version === undefined && !this.#replica.unsent().some((call) => owed.has(call)))
+        version = this.version;
+      if (exchange.cutOff !== undefined || this.peers().every((peer) => has(peer) || !peer.isLive)) resolve();
+      else if (version !== undefined) exchange.askToConfirm(version);
     };
     using waiting = new DisposableStack();
-    waiting.adopt(setTimeout(resolve, CONFIRM_MS), clearTimeout);
+    waiting.adopt(setTimeout(resolve, withinMs), clearTimeout);
     waiting.use(this.watch(look));
     look();
     await promise;

@@ -33,6 +33,8 @@ const FORMS = {
     position,
     /** The version that its rooms go by. */
     inForce: count,
+    /** It waits, or has waited, to hear that this version is in force at the others. */
+    awaits: count.optional(),
     /** It can spend. */
     isInTouch: z.boolean(),
     hasStopped: z.boolean(),

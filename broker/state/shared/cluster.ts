@@ -52,13 +52,17 @@ export interface Cluster {
   ): Disposable;
   /** Restrictions of this broker that the journal lacks, also from before a restart. They hold here all the same. */
   unsent<T extends object>(Rows: RowsClass<T>): readonly CallOf<T>[];
+  /** How many there are, of all ports. */
+  readonly unsentCount: number;
   /** Resolves when the rooms go by all that the journal has now. @throws Failure STATE_UNAVAILABLE */
   catchUp(): Promise<void>;
   /**
-   * Waits until all that this broker has done so far is in force at every other that is live, and for a second and a half at most.
-   * Never rejects.
+   * Waits until all that this broker has done so far is in force at every other that is live, and by default for a second and a
+   * half at most. Never rejects.
    */
-  confirmed(): Promise<{ readonly confirmed: readonly Peer[]; readonly unconfirmed: readonly Peer[] }>;
+  confirmed(
+    withinMs?: number,
+  ): Promise<{ readonly confirmed: readonly Peer[]; readonly unconfirmed: readonly Peer[] }>;
   /** Adds a small JSON value to each heartbeat. */
   report(name: string, value: () => unknown): Disposable;
   /** Sends a heartbeat now, and tells the others. */
