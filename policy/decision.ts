@@ -55,6 +55,8 @@ export interface KeyUseQuestion {
   readonly actor?: string | undefined;
   /** Ids of allow rules that hold for nobody at present. A deny rule among them denies all the same. */
   readonly frozenRules?: ReadonlySet<string> | undefined;
+  /** Of a broker in a cluster, in milliseconds: rules whose `freshness` is less allow nothing. */
+  readonly viewAgeMs?: number | undefined;
 }
 
 /** What a condition can compute with. Frozen by whoever makes it; plain prototypes only. */
@@ -261,10 +263,14 @@ export interface PolicySet extends ApprovalPolicy {
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];
   /** Ids of the rules, allow and deny, that `decide` considers for this question, whatever its circumstances. */
   concerning(question: KeyUseQuestion): string[];
-  /** Every allow rule by its id, with its `dormant-after` in milliseconds and its `not-before` in those of the Unix epoch. */
+  /** Every allow rule by its id, with its `dormant-after` and `freshness` in milliseconds and its `not-before` in those of the Unix epoch. */
   readonly allowRules: ReadonlyMap<
     string,
-    { readonly dormantAfterMs?: number | undefined; readonly notBefore?: number | undefined }
+    {
+      readonly dormantAfterMs?: number | undefined;
+      readonly notBefore?: number | undefined;
+      readonly freshnessMs?: number | undefined;
+    }
   >;
   /** The allow rules that name this workload, in the order of the file. */
   ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[];

@@ -17,6 +17,7 @@ import {
 } from '../decision.ts';
 import { type LoadedPolicy, type LoadedRole, loadPolicy, type PolicyOptions } from '../load/load.ts';
 import { termsByKey } from '../load/load-keys.ts';
+import { MIN_FRESHNESS_MS } from '../load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { RecentMemo } from '../names/recent-memo.ts';
 import { matchesPattern, type Pattern, parseSpiffeIdPattern, spiffeIdSegments } from '../rule/pattern.ts';
@@ -30,7 +31,7 @@ import {
   byRank,
   concerns,
   type DecidingRule,
-  isFrozen,
+  isSetAside,
   KNOWN_ALGORITHMS,
   verdictOf,
 } from './deciding-rule.ts';
@@ -170,12 +171,13 @@ class CompiledPolicy implements PolicySet {
   }
 
   #decideAlone(question: KeyUseQuestion): Decision {
-    const { operation, frozenRules = NOBODY } = question;
+    const { operation, frozenRules = NOBODY, viewAgeMs = 0 } = question;
     if (operation === 'random' && question.key !== '') return this.#defaultDeny;
     const pair = this.#pair(question.spiffeId, question.key);
     if (pair === undefined) return this.#defaultDeny;
     const plan =
-      frozenRules.size > 0 && pair.rules.some((rule) => isFrozen(rule, question))
+      (frozenRules.size > 0 || viewAgeMs > MIN_FRESHNESS_MS) &&
+      pair.rules.some((rule) => isSetAside(rule, question))
         ? makePlan(this.#concerning(question), this.#defaultDeny)
         : this.#plan(pair, operation, currentName(question.algorithm));
     if (plan.decision !== undefined) return plan.decision;
@@ -189,7 +191,9 @@ class CompiledPolicy implements PolicySet {
   #concerning(question: KeyUseQuestion): DecidingRule[] {
     const algorithm = currentName(question.algorithm);
     const rules = this.#pair(question.spiffeId, question.key)?.rules ?? [];
-    return rules.filter((rule) => concerns(rule, question.operation, algorithm) && !isFrozen(rule, question));
+    return rules.filter(
+      (rule) => concerns(rule, question.operation, algorithm) && !isSetAside(rule, question),
+    );
   }
 
   explain(question: KeyUseQuestion): ExplainedDecision {

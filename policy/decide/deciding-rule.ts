@@ -6,6 +6,7 @@
 import { ALGORITHMS, currentName } from '../../hsm-adapters/algorithms.ts';
 import type { Decision, KeyUseQuestion, Operation, RuleVerdict } from '../decision.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
+import { formatDuration } from '../names/duration.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { matchesPattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { quorumWords } from '../rule/quorum-words.ts';
@@ -41,8 +42,17 @@ export function concerns(rule: DecidingRule, operation: Operation, algorithm: st
 }
 
 /** A freeze only takes away: it never lifts a deny rule, which a later policy may have given the same id. */
-export function isFrozen({ id, effect }: DecidingRule, { frozenRules }: KeyUseQuestion): boolean {
+function isFrozen({ id, effect }: DecidingRule, { frozenRules }: KeyUseQuestion): boolean {
   return effect === 'allow' && frozenRules?.has(id) === true;
+}
+
+function isStale({ freshnessMs }: DecidingRule, { viewAgeMs = 0 }: KeyUseQuestion): boolean {
+  return freshnessMs !== undefined && viewAgeMs > freshnessMs;
+}
+
+/** It allows nothing at present, whoever asks; other rules hold as before. */
+export function isSetAside(rule: DecidingRule, question: KeyUseQuestion): boolean {
+  return isFrozen(rule, question) || isStale(rule, question);
 }
 
 /** Of a deny rule that concerns the request. */
@@ -82,6 +92,10 @@ export function verdictOf(rule: DecidingRule, view: RequestView): RuleVerdict {
     missing.push(`${asked} ${rule.algorithms?.join(', ')}`);
   }
   if (isFrozen(rule, question)) missing.push('the rule is frozen');
+  if (isStale(rule, question))
+    missing.push(
+      `the broker's view of its cluster is older than freshness: ${formatDuration(rule.freshnessMs!)}`,
+    );
   const { dynamic } = rule;
   if (missing.length > 0 || dynamic === undefined) {
     return { rule: rule.id, effect: rule.effect, matched: missing.length === 0, missing };

@@ -9,6 +9,7 @@ import { RuleAtMoment } from './rule-at-moment.ts';
 interface AllowTerms {
   readonly dormantAfterMs: number | undefined;
   readonly notBefore: number | undefined;
+  readonly freshnessMs?: number | undefined;
 }
 
 const NO_TERMS: AllowTerms = Object.freeze({ dormantAfterMs: undefined, notBefore: undefined });
@@ -33,7 +34,7 @@ export class RuleTable {
   }
 
   add(rule: LoadedRule): void {
-    const { id, index, effect, operations, dormantAfterMs, dynamic } = rule;
+    const { id, index, effect, operations, dormantAfterMs, freshnessMs, dynamic } = rule;
     this.#rules.push(rule);
     for (const pattern of rule.workloads) this.byWorkload.add(pattern, index);
     const isTyped = effect === 'allow' && TYPED_OPERATIONS.some((typed) => operations.includes(typed));
@@ -43,8 +44,8 @@ export class RuleTable {
     }
     if (effect === 'allow') {
       const notBefore = dynamic?.schedule.notBefore;
-      const hasTerms = dormantAfterMs !== undefined || notBefore !== undefined;
-      this.allowRules.set(id, hasTerms ? { dormantAfterMs, notBefore } : NO_TERMS);
+      const hasTerms = (dormantAfterMs ?? notBefore ?? freshnessMs) !== undefined;
+      this.allowRules.set(id, hasTerms ? { dormantAfterMs, notBefore, freshnessMs } : NO_TERMS);
     }
     if (dynamic?.observeUntil !== undefined) this.observing.push({ rule: id, until: dynamic.observeUntil });
   }

@@ -13,8 +13,8 @@ export class RuleCompactor {
   readonly #parts = new Map<string, unknown>();
 
   compact(rule: LoadedRule): LoadedRule {
-    const { index, id, effect, workloads, keys, operations, algorithms, dormantAfterMs, dynamic, ...rest } =
-      rule;
+    const { index, id, effect, workloads, keys, operations, algorithms, ...more } = rule;
+    const { dormantAfterMs, freshnessMs, dynamic, ...rest } = more;
     rest satisfies Record<string, never>;
     return {
       index,
@@ -25,6 +25,7 @@ export class RuleCompactor {
       operations: this.#part(operations),
       algorithms: algorithms && this.#part(algorithms),
       dormantAfterMs,
+      freshnessMs,
       dynamic: dynamic && this.#dynamic(dynamic),
     };
   }

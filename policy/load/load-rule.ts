@@ -18,7 +18,7 @@ import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { loadIdentityTerms } from './load-identity.ts';
 import type { People } from './load-quorum.ts';
-import { loadDormancy, loadInstant, loadSchedule } from './load-schedule.ts';
+import { loadDormancy, loadFreshness, loadInstant, loadSchedule } from './load-schedule.ts';
 
 /** Plain data: it crosses threads. Expressions are texts that compile. */
 export interface LoadedRule {
@@ -32,6 +32,8 @@ export interface LoadedRule {
   readonly algorithms: readonly string[] | undefined;
   /** No decision looks at it: the broker freezes the rule when it was not used for so long. */
   readonly dormantAfterMs?: number | undefined;
+  /** It allows nothing at a broker whose view of its cluster is older. */
+  readonly freshnessMs?: number | undefined;
   /** Undefined: nothing but the above. Most rules. */
   readonly dynamic: DynamicParts | undefined;
 }
@@ -106,6 +108,7 @@ export function loadRule(rule: RuleDocument, index: number, context: RuleContext
     operations: OPERATIONS.filter((operation) => rule.operations.includes(operation)),
     algorithms: rule.algorithms === undefined ? undefined : [...new Set(rule.algorithms.map(currentName))],
     dormantAfterMs: loadDormancy(rule, [...path, 'dormant-after'], report),
+    freshnessMs: loadFreshness(rule, [...path, 'freshness'], report),
   };
   return { ...loaded, dynamic: loadDynamicParts(rule, path, loaded, context) };
 }

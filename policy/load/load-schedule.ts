@@ -104,6 +104,18 @@ export function loadWindow(
   };
 }
 
+/** The least `freshness`: a view is up to half a second old while all is well. */
+export const MIN_FRESHNESS_MS = 1000;
+
+/** `freshness` in milliseconds. */
+export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
+  if (rule.freshness === undefined) return undefined;
+  const milliseconds = parseDuration(rule.freshness) ?? 0;
+  if (rule.effect === 'deny') report.refuseName(path, 'a deny rule has no `freshness`');
+  else if (milliseconds < MIN_FRESHNESS_MS) report.refuse(path, '`freshness` is too short', 'at least 1s');
+  return milliseconds;
+}
+
 /** `dormant-after` in milliseconds. */
 export function loadDormancy(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule['dormant-after'] === undefined) return undefined;

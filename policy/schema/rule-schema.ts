@@ -182,6 +182,11 @@ export const rule = z.strictObject({
     .describe(
       'The broker freezes the rule when it has allowed nothing for so long, at least `1h`. An operator unfreezes it.',
     ),
+  freshness: duration
+    .optional()
+    .describe(
+      'In a cluster, a broker allows nothing by this rule while its view of freezes, policy and keys is older than this, at least `1s`. Without it, and at most: `cluster.grace`.',
+    ),
   when: z
     .string()
     .min(1)
