@@ -3,6 +3,7 @@
 import type { LogIndex } from './ask/log-index.ts';
 import { LogReader } from './ask/log-reader.ts';
 import { type Appended, AuditError, type AuditLog, type EntryDraft } from './entry/entry.ts';
+import type { EntryView } from './entry/entry-format.ts';
 import { type FoundLog, findLog } from './found-log.ts';
 import { LogHeads } from './heads/log-heads.ts';
 import { type AuditLimits, type AuditLogOptions, type AuditStatus, DEFAULT_LIMITS } from './options.ts';
@@ -50,6 +51,8 @@ export class Sequencer implements AuditLog {
   readonly heads: LogHeads;
   /** Hears of each entry when it has got its place, before it is durable. */
   onPlaced: ((draft: EntryDraft) => void) | undefined;
+  /** In a cluster: asked for each entry. */
+  view: (() => EntryView) | undefined;
   readonly retention: Retention;
   readonly #clock: Clock;
   readonly #limits: AuditLimits;
@@ -299,7 +302,7 @@ export class Sequencer implements AuditLog {
         tell(done);
       };
       try {
-        bytes = this.#builder.add(draft, this.#clock.now(), resolve, reject);
+        bytes = this.#builder.add(draft, this.#clock.now(), resolve, reject, this.view?.());
         this.onPlaced?.(draft);
       } catch (cause) {
         reject(new AuditError('AUDIT_UNAVAILABLE', 'the entry cannot be written', cause));

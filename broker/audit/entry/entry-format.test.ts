@@ -186,6 +186,7 @@ describe('formatEntry', () => {
         detail: { a: 'x'.repeat(BOUNDS.detail - 8) },
       },
       {
+        view: { version: Number.MAX_SAFE_INTEGER, ageMs: Number.MAX_SAFE_INTEGER },
         leaf: Number.MAX_SAFE_INTEGER,
         seq: Number.MAX_SAFE_INTEGER,
         prev: 'x'.repeat(43),
@@ -233,4 +234,21 @@ describe('parseEntry', () => {
     written.replace('key-use', 'other'),
     written.replace('"seq":3,', ''),
   ])('refuses %s', (bad) => expect(() => parseEntry(Buffer.from(bad))).toThrow('entry'));
+});
+
+it.each([
+  [12.2, '"view":{"ageMs":13,"version":7}}'],
+  [Number.POSITIVE_INFINITY, '"view":{"version":7}}'],
+])('a view that is %d ms old comes last, as in canonical JSON', (ageMs, end) => {
+  const draft = { kind: 'log', subject: 's', operation: 'o', decision: 'allow', version: 1 } as const;
+  const text = formatEntry(draft, {
+    leaf: 0,
+    time: '',
+    salt: '',
+    seq: 0,
+    prev: '',
+    view: { version: 7, ageMs },
+  });
+  expect(text.slice(-end.length)).toBe(end);
+  expect(canonicalize(JSON.parse(text))).toBe(text);
 });

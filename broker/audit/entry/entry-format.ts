@@ -23,6 +23,15 @@ export interface EntryPlace {
   readonly seq: number;
   /** Leaf hash of the subject's previous entry, base64url; empty for its first. */
   readonly prev: string;
+  readonly view?: EntryView | undefined;
+}
+
+/** What a broker of a cluster knew of what is shared, when it wrote the entry. */
+export interface EntryView {
+  /** Of the last record of the journal that it had. */
+  readonly version: number;
+  /** Milliseconds since it was known to lack none; left out where that is not known. */
+  readonly ageMs?: number | undefined;
 }
 
 /** An entry as it is read back. Fields of a later minor form are kept under their names and ignored. */
@@ -34,6 +43,7 @@ export interface Entry extends EntryDraft {
   readonly salt: string;
   readonly seq: number;
   readonly prev: string;
+  readonly view?: EntryView | undefined;
 }
 
 /**
@@ -96,6 +106,13 @@ function content(out: JsonBytes, name: string, value: DigestedContent): void {
   count(out, ',"bytes":', value.bytes);
   text(out, ',"kind":', value.kind, BOUNDS.short);
   if (value.sha256 !== undefined) text(out, ',"sha256":', value.sha256, BOUNDS.short);
+  enclose(out, start);
+}
+
+function view(out: JsonBytes, name: string, { version, ageMs }: EntryView): void {
+  const start = out.ascii(name).length;
+  if (ageMs !== undefined && Number.isFinite(ageMs)) count(out, ',"ageMs":', Math.max(0, Math.ceil(ageMs)));
+  count(out, ',"version":', version);
   enclose(out, start);
 }
 
@@ -186,6 +203,7 @@ export function writeEntry(out: JsonBytes, draft: EntryDraft, place: EntryPlace)
   if (draft.traceId !== undefined) text(out, ',"traceId":', draft.traceId, BOUNDS.short);
   count(out, ',"v":', ENTRY_VERSION);
   if (draft.version !== undefined) count(out, ',"version":', draft.version);
+  if (place.view !== undefined) view(out, ',"view":', place.view);
   enclose(out, start);
 }
 

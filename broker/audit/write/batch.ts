@@ -105,14 +105,20 @@ export class BatchBuilder {
    * @returns bytes that the entry takes in the log
    * @throws TypeError for a draft that cannot be written; nothing has changed then
    */
-  add(draft: EntryDraft, timeMs: number, resolve: Waiter['resolve'], reject: Waiter['reject']): number {
+  add(
+    draft: EntryDraft,
+    timeMs: number,
+    resolve: Waiter['resolve'],
+    reject: Waiter['reject'],
+    view?: EntryPlace['view'],
+  ): number {
     const leaf = this.#nextLeaf;
     const subject = boundString(draft.subject, BOUNDS.subject).toWellFormed();
     const head = this.heads.get(subject);
     const seq = head === undefined ? 0 : head.seq + 1;
     const time = this.#timeText(timeMs);
     const at = this.#out.length;
-    const written = this.#write(draft, { leaf, time, salt: this.#salt(), seq, prev: head?.head ?? '' });
+    const written = this.#write(draft, { leaf, time, salt: this.#salt(), seq, prev: head?.head ?? '', view });
     const { buffer } = this.#out;
     // The leaf hash is over 0x00 and the entry: the length's second byte stands in for the 0x00 for a moment.
     buffer[at + 1] = 0;
