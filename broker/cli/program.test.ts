@@ -256,6 +256,7 @@ describe('help', async () => {
         3  no answer: the broker is away, or the answer came too late
         4  it does not verify: a signature, MAC, ciphertext, receipt or log
         5  a log, or a copy of one, lacks something; nothing that is there is wrong
+           or: something is taken away, and a broker of the cluster has not confirmed that
 
       "
     `);

@@ -2,6 +2,7 @@
 
 import { Command, CommanderError } from 'commander';
 import { VERSION } from '../telemetry/version.ts';
+import { Confirmations } from './shared/confirmations.ts';
 import { type CliContext, EXIT } from './shared/context.ts';
 import { formatReport, reportJson, reportOf } from './shared/failure.ts';
 import { json, write } from './shared/output.ts';
@@ -15,6 +16,7 @@ Exit codes:
   3  no answer: the broker is away, or the answer came too late
   4  it does not verify: a signature, MAC, ciphertext, receipt or log
   5  a log, or a copy of one, lacks something; nothing that is there is wrong
+     or: something is taken away, and a broker of the cluster has not confirmed that
 `;
 
 /**
@@ -66,10 +68,22 @@ function withoutHelpOfOthers(program: Command, argv: readonly string[]): readonl
  * @throws what is neither a refusal nor a usage error: a bug, with its stack
  */
 export async function runCli(context: CliContext, argv: readonly string[]): Promise<number> {
+  const confirmations = new Confirmations();
+  // On standard error, beside what the command itself prints: that has one form, in a cluster or not.
+  const end = async (report?: ReturnType<typeof reportOf>): Promise<number> => {
+    const ofCluster = confirmations.json();
+    if (report === undefined && ofCluster === undefined) return EXIT.ok;
+    const text = argv.includes('--json')
+      ? json({ ...(report && reportJson(report)), ...ofCluster })
+      : confirmations.text() + (report === undefined ? '' : formatReport(report));
+    await write(context.stderr, text);
+    return report?.exitCode ?? EXIT.ok;
+  };
   try {
-    const program = await buildProgram(context, argv[0]);
+    const program = await buildProgram({ ...context, onConfirmation: confirmations.hear }, argv[0]);
     await program.parseAsync([...withoutHelpOfOthers(program, argv)], { from: 'user' });
-    return EXIT.ok;
+    confirmations.requireAll();
+    return await end();
   } catch (error) {
     // commander has written the help or the message.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
@@ -77,7 +91,6 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     if ((error as NodeJS.ErrnoException).code === 'EPIPE') return EXIT.failed;
     const report = reportOf(error);
     if (report === undefined) throw error;
-    await write(context.stderr, argv.includes('--json') ? json(reportJson(report)) : formatReport(report));
-    return report.exitCode;
+    return await end(report);
   }
 }

@@ -1,8 +1,11 @@
 /** What operators, auditors and approvers call on the control gateway: every method of Admin, Audit and Approvals. */
 
+import { codec } from '../proto/codec.ts';
 import type { AdminDefinition } from '../proto/gen/lastmile/v1/Admin.ts';
 import type { ApprovalsDefinition } from '../proto/gen/lastmile/v1/Approvals.ts';
 import type { AuditDefinition } from '../proto/gen/lastmile/v1/Audit.ts';
+import type { Confirmation__Output } from '../proto/gen/lastmile/v1/Confirmation.ts';
+import type { Confirmed__Output } from '../proto/gen/lastmile/v1/Confirmed.ts';
 import {
   type AdminMethod,
   APPROVALS_MESSAGES,
@@ -16,6 +19,8 @@ import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts'
 /** A page of the longest query: 1000 entries of at most 65,535 bytes (C2SP tlog-tiles). */
 const MAX_RESPONSE_BYTES = 68 * 1024 * 1024;
 
+const confirmed = codec<never, Confirmed__Output>('lastmile.v1.Confirmed');
+
 /** @throws as `connect` of client.ts does */
 export async function connectControl(options: ConnectOptions): Promise<ControlClient> {
   return new ControlClient(await openTransport(options, MAX_RESPONSE_BYTES));
@@ -24,6 +29,8 @@ export async function connectControl(options: ConnectOptions): Promise<ControlCl
 /** Calls reject with LastmileError and nothing else. */
 export class ControlClient implements AsyncDisposable {
   readonly #transport: Transport;
+  /** In a cluster: hears with each change at which brokers it is in force, before its call resolves. Must not throw. */
+  onConfirmation: ((confirmation: Confirmation__Output) => void) | undefined;
 
   /** Use `connectControl`. */
   constructor(transport: Transport) {
@@ -62,7 +69,15 @@ export class ControlClient implements AsyncDisposable {
     options: CallOptions,
   ): Promise<Out> {
     const method = unaryMethod<In & object, Out & object>(service, name, messages);
-    return this.#transport.unary(method, request as In & object, options);
+    const decode = (bytes: Uint8Array): Out & object => {
+      const answer = method.response.decode(bytes);
+      if (this.onConfirmation === undefined) return answer;
+      const { confirmation } = confirmed.decode(bytes);
+      if (confirmation) this.onConfirmation(confirmation);
+      return answer;
+    };
+    const response = { ...method.response, decode };
+    return this.#transport.unary({ ...method, response }, request as In & object, options);
   }
 
   close(): void {

@@ -23,6 +23,7 @@
 import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import { type Circumstances, type Decision, type PolicySet, RAW_REFUSED } from '../../policy/decision.ts';
+import { MIN_FRESHNESS_MS } from '../../policy/load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
 import { deniedWords } from '../../policy/replay/explained.ts';
 import type { Attempt, AuditLog, DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
@@ -41,6 +42,7 @@ import { catalogEntryOf, type KeyCatalog } from '../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Binding, TokenKeys } from '../keys/token-keys.ts';
 import type { Freezes } from '../state/freezes.ts';
+import { type Freshness, staleView } from '../state/shared/freshness.ts';
 import type { Log } from '../telemetry/log.ts';
 import { Quarantine } from '../tokens/quarantine.ts';
 import type { TokenPool } from '../tokens/token-pool.ts';
@@ -74,6 +76,8 @@ export interface StepsOptions {
   readonly keys: TokenKeys;
   readonly pool: TokenPool;
   readonly freezes: Freezes;
+  /** Undefined: this broker is alone. */
+  readonly freshness?: Freshness | undefined;
   readonly audit: AuditLog;
   readonly sinks?: { readonly isStoppingKeyUse: boolean };
   readonly consumption: Consumption;
@@ -157,7 +161,7 @@ export class Steps {
     };
   }
 
-  /** The request's form, the caller's identity and the log. @throws Refused; Failure when the log cannot be written */
+  /** The request's form, the caller's identity, the view and the log. @throws Refused; Failure when the log cannot be written */
   wellFormed(use: Use, problem: () => string | undefined, object: Objecting = endWith): void {
     const text =
       use.key === '' && use.operation !== 'random' && !ABOUT_ALL.has(use.recordedAs)
@@ -168,14 +172,20 @@ export class Steps {
     if (text !== undefined) object(new Refused(use, new Failure('REQUEST_INVALID', text)));
     const identity = this.#options.standing.objection(use.caller);
     if (identity !== undefined) object(new Refused(use, identity));
+    if (this.#options.freshness?.isBeyondGrace() === true) object(new Refused(use, staleView()));
     const { failure } = this.#options.audit;
     if (failure !== undefined) throw auditFailure(failure, 'no');
   }
 
   /** Policy on identity, operation and name. @throws Refused */
   decide(use: Use, object: Objecting = endWith): Decision {
-    const decision = this.#ask(use, use.circumstances);
+    const decision = this.#ask(use, use.circumstances, this.viewAgeMs);
     if (decision.effect === 'deny') {
+      const ifFresh = this.#ifFresh(use, use.circumstances);
+      if (ifFresh !== undefined) {
+        object(new Refused(use, staleView(), ifFresh));
+        return decision;
+      }
       const missing = decision.missing?.map((words) => words.slice(0, MAX_MISSING_LENGTH));
       const unsaid = deniedWords(decision.rule, decision.missing);
       object(new Refused(use, denied({ ...decision, missing }), decision, missing && { missing }, unsaid));
@@ -260,7 +270,11 @@ export class Steps {
     return this.#options.policy().takesRawSigning(key) || version?.rawSigning === true;
   }
 
-  #ask({ caller, operation, key, algorithm }: Omit<Use, 'call'>, circumstances: Circumstances): Decision {
+  #ask(
+    { caller, operation, key, algorithm }: Omit<Use, 'call'>,
+    circumstances: Circumstances,
+    viewAgeMs?: number,
+  ): Decision {
     return this.#options.policy().decide({
       spiffeId: caller.identity.spiffeId.id,
       operation,
@@ -268,7 +282,30 @@ export class Steps {
       algorithm: currentName(algorithm),
       circumstances,
       frozenRules: this.frozenRules,
+      viewAgeMs,
     });
+  }
+
+  /** Of a request that is denied: what would allow it but for `freshness`. Another broker may, so it is no denial to its caller. */
+  #ifFresh(use: Use, circumstances: Circumstances): Decision | undefined {
+    if (this.#options.freshness === undefined) return undefined;
+    const decision = this.#ask(use, circumstances);
+    return decision.effect === 'allow' ? decision : undefined;
+  }
+
+  get viewAgeMs(): number | undefined {
+    return this.#options.freshness?.ageMs();
+  }
+
+  /** Whether the view has grown too old for the grace, or for a rule that the use rests on. */
+  #isStale(permitted: Permitted, consumed: Consumed): boolean {
+    const { freshness, policy } = this.#options;
+    if (freshness === undefined) return false;
+    if (freshness.isBeyondGrace()) return true;
+    const ageMs = freshness.ageMs();
+    if (ageMs <= MIN_FRESHNESS_MS) return false;
+    const { allowRules } = policy();
+    return rulesOf(permitted, consumed).some((rule) => ageMs > (allowRules.get(rule)?.freshnessMs ?? ageMs));
   }
 
   get frozenRules(): ReadonlySet<string> {
@@ -331,7 +368,7 @@ export class Steps {
   }
 
   /**
-   * Whether a permitted use still stands: deadline, log, identity, freezes, the key's state, windows and approval, and policy. Under a
+   * Whether a permitted use still stands: deadline, log, identity, freezes, the view, the key's state, windows and approval, and policy. Under a
    * policy that has changed meanwhile, its decision. To be called after every wait. `stage`: see `stateObjection`.
    */
   recheck(
@@ -349,6 +386,7 @@ export class Steps {
     if (key !== '' && freezes.isFrozen('key', key)) return keyFrozen();
     if (freezes.rules.size > 0 && rulesOf(permitted, consumed).some((rule) => freezes.rules.has(rule)))
       return denied();
+    if (this.#isStale(permitted, consumed)) return staleView();
     const state =
       stateObjection(permitted, catalog, stage) ??
       minDecrypt.objection(permitted.version) ??
@@ -360,10 +398,12 @@ export class Steps {
       const isOpen = consumed.allowance?.isOpenAt(now, clockDoubtMs) ?? true;
       return isOpen ? consumed.approval?.objection() : denied();
     }
-    const decision = this.#ask(permitted, { ...permitted.circumstances, now, clockDoubtMs });
+    const circumstances = { ...permitted.circumstances, now, clockDoubtMs };
+    const decision = this.#ask(permitted, circumstances, this.viewAgeMs);
     if (permitted.stands?.() === false) return denied();
     if (permitted.operation === 'sign' && !this.#takesRaw(permitted)) return denied();
-    return decision.effect === 'allow' ? decision : denied();
+    if (decision.effect === 'allow') return decision;
+    return this.#ifFresh(permitted, circumstances) === undefined ? denied() : staleView();
   }
 
   /**

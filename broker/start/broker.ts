@@ -24,14 +24,14 @@ import { PROVE_AGAIN_MS } from '../keys/token-keys.ts';
 import { DormantRules } from '../policy-in-force/dormant-rules.ts';
 import { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
-import { FreezeRows } from '../state/freeze-rows.ts';
-import { Freezes } from '../state/freezes.ts';
 import { KeyRows } from '../state/key-rows.ts';
 import { portOf } from '../state/port.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { ConsumerRows } from '../state/rotation/consumer-rows.ts';
 import { DestructionRows } from '../state/rotation/destruction-rows.ts';
 import { MinDecryptRows } from '../state/rotation/min-decrypt-rows.ts';
+import { freshnessOf } from '../state/shared/freshness.ts';
+import { beyondGrace } from '../status/cluster-status.ts';
 import { RefusalNotes } from '../status/refusal-notes.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import { obstaclesToServing } from '../status/serving.ts';
@@ -55,6 +55,7 @@ import type { Parts, Prepared } from './parts.ts';
 import { openPublishing } from './publication.ts';
 import { approvalService } from './rooms/approving.ts';
 import { openPolicy } from './rooms/deciding.ts';
+import { noteViewInEntries, openClusterStatus, openFreezes } from './rooms/view.ts';
 import { openSignedLog } from './signed-log.ts';
 import { describeProgram, followGenerations } from './software-generation.ts';
 import { StateInStep } from './state-in-step.ts';
@@ -101,6 +102,7 @@ export async function openCore(
     open.close(),
   );
   const { cluster } = state;
+  noteViewInEntries(audit, cluster);
   await catalog.reload();
   // Policy and key use ask for approvals, and those go by the clock of key use: nobody is asked before all are there.
   let approvals: ApprovalService | undefined;
@@ -117,7 +119,7 @@ export async function openCore(
     approvals: () => approvals,
   });
   const users = await processUsers(config);
-  const freezes = await Freezes.open(portOf(FreezeRows, store), writes);
+  const freezes = await openFreezes(opened, base, writes);
   let isClosing = false;
   const firstLeaf = audit.size;
   const adopted = await prepared?.adoptTokens(audit);
@@ -186,6 +188,7 @@ export async function openCore(
     (open) => open.close(),
   );
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog);
+  const freshness = cluster && freshnessOf(cluster, () => 3_600_000);
   const keyUse: KeyUse = new KeyUse({
     onIssued: (certificate) => certificates.issued(certificate),
     policy: () => policy.current,
@@ -195,6 +198,7 @@ export async function openCore(
     keys,
     pool,
     freezes,
+    freshness,
     audit,
     sinks,
     verifier,
@@ -281,6 +285,7 @@ export async function openCore(
     catalog,
     minDecrypt,
     freezes,
+    freshness,
     policy,
     consumption,
     approvals,
@@ -305,12 +310,13 @@ export async function openCore(
         isClosing: isClosing || control?.isDraining === true,
         auditFailure: audit.failure?.message,
         overdueSinks: sinks.obstacles(),
+        staleView: freshness?.isBeyondGrace() === true ? beyondGrace(freshness) : undefined,
         tokens: tokens.all,
         isTokenFrozen: (name) => freezes.isFrozen('token', name),
       }),
   };
   await sinks.settled(SINKS_LIMIT_MS.start);
-  const report = new StatusReport(parts);
+  const report = new StatusReport(parts, opened.use(openClusterStatus(parts)));
   // Their file is closed while it can still be told what was; that nothing is served stays in it.
   const metrics = await metricsOf(parts, report, opened);
   opened.defer(issuers.recordTo(audit));

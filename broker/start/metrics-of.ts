@@ -59,6 +59,7 @@ function sourcesOf(parts: Parts, report: StatusReport): MetricSources {
   // So that the shares of failures and of overload are 0 from the start, and not absent.
   for (const outcome of ['OK', 'BUSY', 'INTERNAL']) requests.count('KeyUse.Sign', outcome, 0);
   return {
+    cluster: report.cluster?.metrics.bind(report.cluster),
     requests: () => requests.all(),
     refusedHandshakes: () =>
       REFUSALS.map((reason) => [reason, refusedHandshakes.sinceStart.get(reason) ?? 0]),

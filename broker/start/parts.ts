@@ -24,6 +24,7 @@ import type { StateStore } from '../state/database.ts';
 import type { Freezes } from '../state/freezes.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { Cluster, ClusterRepair } from '../state/shared/cluster.ts';
+import type { Freshness } from '../state/shared/freshness.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { RequestCounter } from '../telemetry/request-counter.ts';
@@ -67,6 +68,8 @@ export interface Parts extends KeysOnTokens {
   readonly cluster: (Cluster & ClusterRepair) | undefined;
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;
+  /** Undefined: this broker is alone. */
+  readonly freshness: Freshness | undefined;
   readonly policy: PolicyHolder;
   readonly consumption: OpenConsumption;
   readonly approvals: ApprovalService;

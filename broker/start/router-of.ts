@@ -10,6 +10,7 @@ import type { Metrics } from '../telemetry/metrics.ts';
 import { reloadAll } from './config/reloading.ts';
 import type { ConnectionControl } from './listening.ts';
 import type { Parts } from './parts.ts';
+import { amongBrokersOf } from './rooms/view.ts';
 import type { StatusReport } from './status-report.ts';
 
 /** @param connections of the gateways whose requests it answers */
@@ -95,6 +96,7 @@ export function routerOf(
       }),
     ]),
     audit,
+    amongBrokers: amongBrokersOf(parts, report.cluster),
     prove: new Proofs(() => parts.tls.brokerId).prove,
     notServing: parts.notServing,
     onEnd: ({ service, name }, reason, milliseconds) => {

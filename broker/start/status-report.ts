@@ -10,6 +10,7 @@ import { severalKeysIn } from '../keys/public-keys.ts';
 import type { Rotations } from '../keys/rotation/rotations.ts';
 import { issuerKeyWarnings, issuerWarnings } from '../policy-in-force/issuer-terms.ts';
 import type { KeyUseMethod } from '../proto/methods.ts';
+import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { quorumWarnings } from '../status/quorums.ts';
@@ -26,10 +27,13 @@ const SHOWN_RULES = 8;
 
 /** What the broker says of itself to operators. It asks its parts anew each time, and decides nothing. */
 export class StatusReport {
+  /** Undefined: this broker is alone. */
+  readonly cluster: ClusterStatus | undefined;
   readonly #parts: Parts;
   #gateways: readonly Pick<Gateway, 'processes'>[] = [];
 
-  constructor(parts: Parts) {
+  constructor(parts: Parts, cluster?: ClusterStatus) {
+    this.cluster = cluster;
     this.#parts = parts;
   }
 
@@ -50,7 +54,7 @@ export class StatusReport {
     const tokens = this.#parts.tokens.all;
     const found: string[] = [];
     if (audit.failure !== undefined) found.push(`audit log: ${audit.failure.message}: key use is stopped`);
-    found.push(...this.#parts.sinks.warnings());
+    found.push(...(this.cluster?.warnings() ?? []), ...this.#parts.sinks.warnings());
     const { obstacle } = audit.retention;
     if (obstacle !== undefined) found.push(`audit log: old entries are not archived: ${obstacle}`);
     if (policy.refusal !== '')
@@ -138,6 +142,7 @@ export class StatusReport {
       state: notServing.length === 0 ? 'serving' : 'not-serving',
       notServing,
       warnings: [...ofDisks, ...this.warnings(), ...ofFiles, ...ofPolicy],
+      ...this.cluster?.status(),
       version: VERSION,
       origin: audit.origin,
       policyHash: policy.current.hash,

@@ -42,6 +42,13 @@ export class Freezes {
     if (row.kind === 'rule') this.#rules.add(row.subject);
   }
 
+  /** These, and no others, hold from now on. Of two about the same, the later. */
+  protected holdOnly(rows: readonly FreezeRow[]): void {
+    this.#rows.clear();
+    this.#rules.clear();
+    for (const row of rows) this.#hold(row);
+  }
+
   /** Ids of the frozen rules. */
   get rules(): ReadonlySet<string> {
     return this.#rules;
@@ -88,11 +95,7 @@ export class Freezes {
     try {
       await this.#writes.forbid(`freeze ${subject}`, () => this.#store.put(row));
     } catch (cause) {
-      throw new Failure(
-        'AUDIT_UNAVAILABLE',
-        'frozen, but the state cannot be written, which is tried again: until then only its entry in the log keeps the freeze over a restart of the broker',
-        { performed: 'yes', metadata: { durable: 'no' }, cause },
-      );
+      throw notDurable(cause);
     }
   }
 
@@ -126,6 +129,14 @@ export class Freezes {
   }
 }
 
-function subjectOf({ kind, subject }: FreezeRow): string {
+export function notDurable(cause: unknown): Failure {
+  return new Failure(
+    'AUDIT_UNAVAILABLE',
+    'frozen, but the state cannot be written, which is tried again: until then only its entry in the log keeps the freeze over a restart of the broker',
+    { performed: 'yes', metadata: { durable: 'no' }, cause },
+  );
+}
+
+export function subjectOf({ kind, subject }: FreezeRow): string {
   return `${kind} ${subject}`;
 }

@@ -13,6 +13,8 @@ interface ServingSources {
   readonly auditFailure: string | undefined;
   /** Mandatory sinks that are too far behind, in words. */
   readonly overdueSinks?: readonly string[];
+  /** In a cluster: that its view is older than the grace, in words. */
+  readonly staleView?: string | undefined;
   readonly tokens: readonly Pick<TokenAdapter, 'name' | 'state'>[];
   readonly isTokenFrozen: (name: string) => boolean;
 }
@@ -24,6 +26,7 @@ export function obstaclesToServing(sources: ServingSources): readonly string[] {
   if (isClosing) found.push(ENDING);
   if (auditFailure !== undefined) found.push(`the log cannot be written: ${auditFailure}`);
   found.push(...(sources.overdueSinks ?? []));
+  if (sources.staleView !== undefined) found.push(sources.staleView);
   const states = tokens.map(({ name, state }) => {
     const isServing = state === 'ready' || state === 'degraded';
     return { name, isServing: isServing && !isTokenFrozen(name), state: isServing ? 'frozen' : state };

@@ -16,6 +16,8 @@ interface Sample {
 
 /** Where each metric is read from, when it is asked for. All counts are since the start of the broker. */
 export interface MetricSources {
+  /** Absent: this broker is alone. */
+  readonly cluster?: (() => ClusterMetrics) | undefined;
   readonly requests: () => Iterable<{
     readonly method: string;
     readonly outcome: string;
@@ -97,6 +99,21 @@ interface TokenMetrics {
   /** By CKR name, or by reason. */
   readonly errors: Iterable<readonly [error: string, count: number]>;
   readonly restarts: number;
+}
+
+export interface ClusterMetrics {
+  /** May be infinite. */
+  readonly viewAgeSeconds: number;
+  readonly graceSeconds: number;
+  readonly version: number;
+  readonly isInTouch: boolean;
+  readonly mayLoseSpends: boolean;
+  readonly unsent: number;
+  readonly peers: readonly {
+    readonly origin: string;
+    readonly isLive: boolean;
+    readonly aheadSeconds: number;
+  }[];
 }
 
 interface SinkMetrics {
@@ -295,6 +312,57 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
   gauge('lastmile.freezes', 'Freezes in force', () => labelled('kind', sources.freezes()));
   gauge('lastmile.rotations', 'Rotations under way: stopped ones cannot take their next step', () =>
     labelled('state', sources.rotations()),
+  );
+  const clusterGauge = (
+    name: string,
+    description: string,
+    value: (of: ClusterMetrics) => number | boolean,
+  ): void =>
+    gauge(name, description, () => (sources.cluster ? [{ value: Number(value(sources.cluster())) }] : []));
+  const ofPeers = (value: (peer: ClusterMetrics['peers'][number]) => number) => () =>
+    (sources.cluster?.().peers ?? []).map((peer) => ({
+      value: value(peer),
+      attributes: { peer: peer.origin },
+    }));
+  clusterGauge(
+    'lastmile.cluster.view.age.seconds',
+    'Age of the view of what is shared',
+    (c) => c.viewAgeSeconds,
+  );
+  clusterGauge(
+    'lastmile.cluster.grace.seconds',
+    'Age of the view from which on no key is used',
+    (c) => c.graceSeconds,
+  );
+  clusterGauge(
+    'lastmile.cluster.view.version',
+    'Last record of the shared journal that is here',
+    (c) => c.version,
+  );
+  clusterGauge(
+    'lastmile.cluster.in.touch',
+    '1 while what is shared can be spent and changed',
+    (c) => c.isInTouch,
+  );
+  clusterGauge(
+    'lastmile.cluster.may.lose.spends',
+    '1 while the standby of the database is not synchronous',
+    (c) => c.mayLoseSpends,
+  );
+  clusterGauge(
+    'lastmile.cluster.unsent',
+    'Restrictions that no other broker has been told of',
+    (c) => c.unsent,
+  );
+  gauge(
+    'lastmile.cluster.peer.live',
+    '1 while another broker is heard',
+    ofPeers((peer) => Number(peer.isLive)),
+  );
+  gauge(
+    'lastmile.cluster.peer.clock.ahead.seconds',
+    'By how much its clock is ahead',
+    ofPeers((peer) => peer.aheadSeconds),
   );
   gauge('lastmile.build.info', 'Always 1: the versions that run', () => [
     { value: 1, attributes: { version: VERSION, node: process.versions.node } },

@@ -62,6 +62,15 @@ const sources: MetricSources = {
   filesNotInForce: async () => ({ policy: true, configuration: false }),
   problems: () => ({ clock: 1 }),
   freezes: () => ({ workload: 2 }),
+  cluster: () => ({
+    viewAgeSeconds: Number.POSITIVE_INFINITY,
+    graceSeconds: 3600,
+    version: 7,
+    isInTouch: false,
+    mayLoseSpends: false,
+    unsent: 1,
+    peers: [{ origin: 'b', isLive: true, aheadSeconds: -90 }],
+  }),
   rotations: () => ({ running: 4, paused: 0, stopped: 1 }),
 };
 
@@ -103,6 +112,8 @@ describe('the metrics', () => {
       lastmile_log_pruned: 0,
       lastmile_log_retention_stuck: 0,
       lastmile_serving: 1,
+      lastmile_cluster_in_touch: 0,
+      'lastmile_cluster_peer_clock_ahead_seconds{peer="b"}': -90,
       lastmile_queue_waiting: 7,
       'lastmile_gateway_restarts_total{gateway="gateway-1"}': 2,
       'lastmile_approvals_open{state="pending"}': 3,

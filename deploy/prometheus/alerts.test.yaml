@@ -501,6 +501,99 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileCertificateAboutToEnd",alertstate="firing"})'
         eval_time: 1m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileViewOld
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_view_age_seconds{job="lastmile",instance="bad"}'
+        values: "3x60"
+      - series: 'lastmile_cluster_view_age_seconds{job="lastmile",instance="near"}'
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileViewOld",alertstate="firing"})'
+        eval_time: 0m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileViewOld",alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileGraceEnding
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_view_age_seconds{job="lastmile",instance="bad"}'
+        values: "1900x60"
+      - series: 'lastmile_cluster_view_age_seconds{job="lastmile",instance="near"}'
+        values: "1700x60"
+      - series: 'lastmile_cluster_grace_seconds{job="lastmile",instance="bad"}'
+        values: "3600x60"
+      - series: 'lastmile_cluster_grace_seconds{job="lastmile",instance="near"}'
+        values: "3600x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileGraceEnding",alertstate="firing"})'
+        eval_time: 0m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileOutOfTouch
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_in_touch{job="lastmile",instance="bad"}'
+        values: "0x60"
+      - series: 'lastmile_cluster_in_touch{job="lastmile",instance="near"}'
+        values: "0 1x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileOutOfTouch",alertstate="firing"})'
+        eval_time: 0m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileOutOfTouch",alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileFreezeNotSent
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_unsent{job="lastmile",instance="bad"}'
+        values: "1x60"
+      - series: 'lastmile_cluster_unsent{job="lastmile",instance="near"}'
+        values: "1 0x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileFreezeNotSent",alertstate="firing"})'
+        eval_time: 0m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileFreezeNotSent",alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmilePeerSilent
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_peer_live{job="lastmile",instance="bad"}'
+        values: "0x60"
+      - series: 'lastmile_cluster_peer_live{job="lastmile",instance="near"}'
+        values: "0x4 1x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmilePeerSilent",alertstate="firing"})'
+        eval_time: 4m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmilePeerSilent",alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileClocksDiffer
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_peer_clock_ahead_seconds{job="lastmile",instance="bad"}'
+        values: "-90x60"
+      - series: 'lastmile_cluster_peer_clock_ahead_seconds{job="lastmile",instance="near"}'
+        values: "9x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileClocksDiffer",alertstate="firing"})'
+        eval_time: 4m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileClocksDiffer",alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileMayLoseSpends
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_may_lose_spends{job="lastmile",instance="bad"}'
+        values: "1x60"
+      - series: 'lastmile_cluster_may_lose_spends{job="lastmile",instance="near"}'
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileMayLoseSpends",alertstate="firing"})'
+        eval_time: 4m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileMayLoseSpends",alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: a broker that is not even a target is down
     interval: 1m
     alert_rule_test:

@@ -262,3 +262,55 @@ groups:
         annotations:
           summary: "{{ $labels.source }} has {{ $value | humanizePercentage }} of its lifetime left"
           runbook: deploy/runbooks/alerts.md#lastmilecertificateexpiring
+
+  # A broker that is alone has none of these series.
+  - name: lastmile-cluster
+    rules:
+      - alert: LastmileViewOld
+        expr: lastmile_cluster_view_age_seconds > 2
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The view of what the brokers share is {{ $value | humanizeDuration }} old"
+          runbook: deploy/runbooks/alerts.md#lastmileviewold
+      - alert: LastmileGraceEnding
+        expr: lastmile_cluster_view_age_seconds / lastmile_cluster_grace_seconds > 0.5
+        labels: { severity: critical }
+        annotations:
+          summary: "Half of the grace is used up: after it, the broker uses no key"
+          runbook: deploy/runbooks/alerts.md#lastmileviewold
+      - alert: LastmileOutOfTouch
+        expr: lastmile_cluster_in_touch == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The broker refuses whatever spends or changes something shared"
+          runbook: deploy/runbooks/alerts.md#lastmileviewold
+      - alert: LastmileFreezeNotSent
+        expr: lastmile_cluster_unsent > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A freeze or another restriction holds at this broker alone"
+          runbook: deploy/runbooks/alerts.md#lastmileviewold
+      - alert: LastmilePeerSilent
+        expr: lastmile_cluster_peer_live == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.peer }} is not heard"
+          runbook: deploy/runbooks/alerts.md#lastmilepeersilent
+      - alert: LastmileClocksDiffer
+        expr: abs(lastmile_cluster_peer_clock_ahead_seconds) > 10
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.peer }} differs by {{ $value | humanizeDuration }}"
+          runbook: deploy/runbooks/alerts.md#lastmileclocksdiffer
+      - alert: LastmileMayLoseSpends
+        expr: lastmile_cluster_may_lose_spends == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A fail-over of the shared database may lose spends"
+          runbook: deploy/runbooks/alerts.md#lastmilemaylosespends

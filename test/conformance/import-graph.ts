@@ -385,6 +385,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/tokens/',
       'broker/verify/',
       'broker/state/freezes.ts',
+      'broker/state/shared/freshness.ts',
       'broker/state/certificates/',
       ACT,
       FAILURE,
@@ -468,6 +469,20 @@ export const RULES: Readonly<Record<string, Rule>> = {
     ],
     packages: [],
     builtins: any,
+  },
+
+  // What holds for every method of the control listener in a cluster, whatever it does.
+  'broker/api/control/in-cluster/': {
+    local: [
+      'broker/api/wire/',
+      'broker/consumption/repeat/',
+      'broker/state/shared/',
+      FAILURE,
+      ...CALLER,
+      ...CONTRACT,
+    ],
+    packages: [],
+    builtins: [],
   },
 
   // What a gateway and the broker say to each other, and no more: either side of the process boundary.
@@ -647,10 +662,13 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/audit/',
       'policy/decision.ts',
       'policy/quorum.ts',
+      'policy/names/',
+      'broker/state/shared/',
       ...ADAPTER,
       ...CONTRACT,
     ],
-    packages: [],
+    // What other brokers say of themselves may be of another version.
+    packages: ['zod'],
     builtins: any,
   },
   'broker/doctor/': {

@@ -18,6 +18,7 @@ import { StateStore } from '../../broker/state/database.ts';
 import type { Freezes } from '../../broker/state/freezes.ts';
 import { asPort } from '../../broker/state/port.ts';
 import { RequestRows } from '../../broker/state/request-rows.ts';
+import { freshnessOf } from '../../broker/state/shared/freshness.ts';
 import { SqliteWriter } from '../../broker/state/writes.ts';
 import type { Log, LogLevel } from '../../broker/telemetry/log.ts';
 import { TokenPool } from '../../broker/tokens/token-pool.ts';
@@ -97,6 +98,8 @@ export class KeyUseFixture {
   people: Approvals = NOBODY;
   /** Whether keys with `verify: sampled` have their next signature looked at. */
   isSampled = false;
+  /** Of its cluster; the grace is an hour. */
+  viewAgeMs = 0;
   /** What is planned for keys. */
   rotations: ReturnType<KeyUseOptions['rotations']> = [];
   readonly tokens: readonly FakeToken[];
@@ -149,6 +152,7 @@ export class KeyUseFixture {
       keys: this.keys,
       pool,
       freezes: this.freezes,
+      freshness: freshnessOf({ viewAgeMs: () => this.viewAgeMs }, () => 3_600_000),
       audit: this.log,
       verifier: this.verifier,
       encryptions: this.encryptions,

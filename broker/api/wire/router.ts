@@ -37,6 +37,8 @@ interface RouterOptions extends Authenticating {
   readonly onAuthenticated?: (connection: number, spiffeId: string) => void;
   /** Admin and Audit, by gRPC path. */
   readonly operators: ReadonlyMap<string, Handler>;
+  /** In a cluster: what is done around each of them. */
+  readonly amongBrokers?: ((method: Method, handler: Handler) => Handler) | undefined;
   readonly audit: AuditLog;
   readonly log?: Log;
   readonly tracer?: Tracer;
@@ -350,7 +352,8 @@ export class Router {
         ? this.#options.keyUse[method.name as Exclude<keyof RouterOptions['keyUse'], 'signStream'>]
         : this.#options.operators.get(method.path);
     if (handler === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
-    return handler(caller, newCall(request.deadline), request.payload);
+    const around = method.service === 'KeyUse' ? undefined : this.#options.amongBrokers?.(method, handler);
+    return (around ?? handler)(caller, newCall(request.deadline), request.payload);
   }
 
   #health(payload: Uint8Array, reply: Reply): void {

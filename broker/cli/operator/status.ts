@@ -8,6 +8,7 @@ import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { doubtText } from './clock.ts';
 import { freezeTable } from './freeze.ts';
+import { clusterText, showAll } from './status-of-cluster/brokers.ts';
 import { tokenTable } from './tokens.ts';
 
 export function addStatus(program: Command, context: CliContext): void {
@@ -17,9 +18,15 @@ export function addStatus(program: Command, context: CliContext): void {
     .description(
       'State, warnings, policy, log, processes, trust domains, tokens and freezes. Exit code 1 when it is not serving. For operators.',
     )
+    .option(
+      '--all',
+      'every broker of the cluster, by its last heartbeat; exit code 1 when one is not serving',
+    )
     .addHelpText('after', '\nExample:\n  lastmile status\n')
-    .action(async (flags: ConnectionFlags) => {
+    .action(async (flags: ConnectionFlags & { readonly all?: boolean }) => {
       const status = await atControl(context, flags, (client) => client.admin('GetStatus', {}));
+      if (flags.all === true && status.brokers.length > 0)
+        return await showAll(context, status, flags.json === true);
       await write(context.stdout, flags.json === true ? json(status) : statusText(status));
       if (status.state !== 'serving') {
         const why = status.notServing.length === 0 ? '' : `: ${status.notServing.join('; ')}`;
@@ -44,6 +51,7 @@ function statusText(status: GetStatusResponse__Output): string {
       ['policy loaded', status.policyLoadedAt],
       // An issue a line.
       ['policy refused', status.policyRefusal.split('\n')],
+      ['cluster', clusterText(status)],
       ['log', status.origin],
       ['log entries', `${status.logSize}, of them ${status.checkpointSize} under a signed checkpoint`],
       ['log heads', status.headsSize === 0 ? '' : `last committed at entry ${status.headsSize}`],

@@ -122,6 +122,7 @@ export async function atControl<T>(
   const { connectControl } = await import('../../client/control-client.ts');
   return await asOperator(async () => {
     await using client = await connectControl(connectOptions(context, flags, 'control'));
+    client.onConfirmation = context.onConfirmation;
     return await use(client);
   });
 }

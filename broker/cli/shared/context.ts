@@ -2,6 +2,7 @@
 
 import type { Readable, Writable } from 'node:stream';
 import type { PolicyCheck } from '../../../policy/load/check.ts';
+import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { Backups } from './backups.ts';
 import type { DoctorOptions, DoctorReport } from './doctor-report.ts';
 
@@ -12,6 +13,8 @@ export interface CliContext {
   readonly stdin: Readable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly cwd: string;
+  /** Of `runCli`: hears at which brokers of a cluster a change is in force. */
+  readonly onConfirmation?: (confirmation: Confirmation__Output) => void;
   /** Runs the broker until it is told to stop. */
   serve(configPath: string): Promise<void>;
   /** What makes certificate profiles of this policy file unusable, and what soon will, where it stands. */
@@ -107,7 +110,7 @@ export const EXIT = {
   unreachable: 3,
   /** The answer is there, and it is: no. A signature, MAC, ciphertext, receipt or log does not verify. */
   unverified: 4,
-  /** Nothing that is there is wrong, and something is not there: a log, or a copy of one, lacks files. */
+  /** Nothing that is there is wrong, and something is not there: files of a log, or a broker's confirmation. */
   incomplete: 5,
 } as const;
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];

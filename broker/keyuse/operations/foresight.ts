@@ -47,6 +47,7 @@ export class Foresight {
     const { considered, policyHash } = this.#policy().explain({
       ...question,
       frozenRules: this.#steps.frozenRules,
+      viewAgeMs: this.#steps.viewAgeMs,
       algorithm: this.#steps.withOnlyAlgorithm(use, version).algorithm,
     });
     let rule = '';

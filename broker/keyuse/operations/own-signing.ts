@@ -16,6 +16,7 @@ import { Failure } from '../../failure/failure.ts';
 import { FACTS } from '../../keys/algorithms.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { KeyState } from '../../keys/key-state.ts';
+import { staleView } from '../../state/shared/freshness.ts';
 import { Quarantine } from '../../tokens/quarantine.ts';
 import { sameBytes } from '../../verify/same-bytes.ts';
 import { type Content, describeContent } from '../request-form.ts';
@@ -43,7 +44,10 @@ interface OwnRequest {
   readonly detail: EntryDraft['detail'];
 }
 
-type Options = Pick<StepsOptions, 'catalog' | 'pool' | 'freezes' | 'audit' | 'policy' | 'generation' | 'log'>;
+type Options = Pick<
+  StepsOptions,
+  'catalog' | 'pool' | 'freezes' | 'freshness' | 'audit' | 'policy' | 'generation' | 'log'
+>;
 
 export class OwnSigning {
   readonly #options: Options;
@@ -62,6 +66,7 @@ export class OwnSigning {
     const { name, id } = version;
     const conflict = (text: string): Failure => new Failure('CONFLICT', text);
     if (audit.failure !== undefined) return auditFailure(audit.failure, 'no');
+    if (this.#options.freshness?.isBeyondGrace() === true) return staleView();
     if (isReservedKeyName(name) || version.purpose !== 'sign')
       return conflict(`${name} is no key for an issuer`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';

@@ -14,6 +14,7 @@ import type { ActivatePolicyResponse as _lastmile_v1_ActivatePolicyResponse, Act
 import type { AdminClient as _lastmile_v1_AdminClient, AdminDefinition as _lastmile_v1_AdminDefinition } from './lastmile/v1/Admin.ts';
 import type { BindKeyVersionRequest as _lastmile_v1_BindKeyVersionRequest, BindKeyVersionRequest__Output as _lastmile_v1_BindKeyVersionRequest__Output } from './lastmile/v1/BindKeyVersionRequest.ts';
 import type { BindKeyVersionResponse as _lastmile_v1_BindKeyVersionResponse, BindKeyVersionResponse__Output as _lastmile_v1_BindKeyVersionResponse__Output } from './lastmile/v1/BindKeyVersionResponse.ts';
+import type { BrokerStatus as _lastmile_v1_BrokerStatus, BrokerStatus__Output as _lastmile_v1_BrokerStatus__Output } from './lastmile/v1/BrokerStatus.ts';
 import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from './lastmile/v1/CancelRotationPlanRequest.ts';
 import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from './lastmile/v1/CancelRotationPlanResponse.ts';
 import type { CertificateSelection as _lastmile_v1_CertificateSelection, CertificateSelection__Output as _lastmile_v1_CertificateSelection__Output } from './lastmile/v1/CertificateSelection.ts';
@@ -25,6 +26,8 @@ import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _l
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from './lastmile/v1/CompromiseKeyVersionRequest.ts';
 import type { CompromiseKeyVersionResponse as _lastmile_v1_CompromiseKeyVersionResponse, CompromiseKeyVersionResponse__Output as _lastmile_v1_CompromiseKeyVersionResponse__Output } from './lastmile/v1/CompromiseKeyVersionResponse.ts';
 import type { ConfigurationChange as _lastmile_v1_ConfigurationChange, ConfigurationChange__Output as _lastmile_v1_ConfigurationChange__Output } from './lastmile/v1/ConfigurationChange.ts';
+import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
+import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
 import type { CreateCsrRequest as _lastmile_v1_CreateCsrRequest, CreateCsrRequest__Output as _lastmile_v1_CreateCsrRequest__Output } from './lastmile/v1/CreateCsrRequest.ts';
 import type { CreateCsrResponse as _lastmile_v1_CreateCsrResponse, CreateCsrResponse__Output as _lastmile_v1_CreateCsrResponse__Output } from './lastmile/v1/CreateCsrResponse.ts';
 import type { CreateKeyRequest as _lastmile_v1_CreateKeyRequest, CreateKeyRequest__Output as _lastmile_v1_CreateKeyRequest__Output } from './lastmile/v1/CreateKeyRequest.ts';
@@ -159,6 +162,7 @@ import type { TokenStatus as _lastmile_v1_TokenStatus, TokenStatus__Output as _l
 import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainStatus__Output as _lastmile_v1_TrustDomainStatus__Output } from './lastmile/v1/TrustDomainStatus.ts';
 import type { UnblockTokenRequest as _lastmile_v1_UnblockTokenRequest, UnblockTokenRequest__Output as _lastmile_v1_UnblockTokenRequest__Output } from './lastmile/v1/UnblockTokenRequest.ts';
 import type { UnblockTokenResponse as _lastmile_v1_UnblockTokenResponse, UnblockTokenResponse__Output as _lastmile_v1_UnblockTokenResponse__Output } from './lastmile/v1/UnblockTokenResponse.ts';
+import type { UnconfirmedBroker as _lastmile_v1_UnconfirmedBroker, UnconfirmedBroker__Output as _lastmile_v1_UnconfirmedBroker__Output } from './lastmile/v1/UnconfirmedBroker.ts';
 import type { UndrainTokenRequest as _lastmile_v1_UndrainTokenRequest, UndrainTokenRequest__Output as _lastmile_v1_UndrainTokenRequest__Output } from './lastmile/v1/UndrainTokenRequest.ts';
 import type { UndrainTokenResponse as _lastmile_v1_UndrainTokenResponse, UndrainTokenResponse__Output as _lastmile_v1_UndrainTokenResponse__Output } from './lastmile/v1/UndrainTokenResponse.ts';
 import type { UnfreezeRequest as _lastmile_v1_UnfreezeRequest, UnfreezeRequest__Output as _lastmile_v1_UnfreezeRequest__Output } from './lastmile/v1/UnfreezeRequest.ts';
@@ -188,6 +192,7 @@ export interface ProtoGrpcType {
       Admin: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AdminClient> & { service: _lastmile_v1_AdminDefinition }
       BindKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_BindKeyVersionRequest, _lastmile_v1_BindKeyVersionRequest__Output>
       BindKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionResponse__Output>
+      BrokerStatus: MessageTypeDefinition<_lastmile_v1_BrokerStatus, _lastmile_v1_BrokerStatus__Output>
       CancelRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanRequest__Output>
       CancelRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanResponse__Output>
       CertificateSelection: MessageTypeDefinition<_lastmile_v1_CertificateSelection, _lastmile_v1_CertificateSelection__Output>
@@ -199,6 +204,8 @@ export interface ProtoGrpcType {
       CompromiseKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionRequest__Output>
       CompromiseKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionResponse__Output>
       ConfigurationChange: MessageTypeDefinition<_lastmile_v1_ConfigurationChange, _lastmile_v1_ConfigurationChange__Output>
+      Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
+      Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
       CreateCsrRequest: MessageTypeDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrRequest__Output>
       CreateCsrResponse: MessageTypeDefinition<_lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrResponse__Output>
       CreateKeyRequest: MessageTypeDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyRequest__Output>
@@ -333,6 +340,7 @@ export interface ProtoGrpcType {
       TrustDomainStatus: MessageTypeDefinition<_lastmile_v1_TrustDomainStatus, _lastmile_v1_TrustDomainStatus__Output>
       UnblockTokenRequest: MessageTypeDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenRequest__Output>
       UnblockTokenResponse: MessageTypeDefinition<_lastmile_v1_UnblockTokenResponse, _lastmile_v1_UnblockTokenResponse__Output>
+      UnconfirmedBroker: MessageTypeDefinition<_lastmile_v1_UnconfirmedBroker, _lastmile_v1_UnconfirmedBroker__Output>
       UndrainTokenRequest: MessageTypeDefinition<_lastmile_v1_UndrainTokenRequest, _lastmile_v1_UndrainTokenRequest__Output>
       UndrainTokenResponse: MessageTypeDefinition<_lastmile_v1_UndrainTokenResponse, _lastmile_v1_UndrainTokenResponse__Output>
       UnfreezeRequest: MessageTypeDefinition<_lastmile_v1_UnfreezeRequest, _lastmile_v1_UnfreezeRequest__Output>

@@ -8,6 +8,8 @@ import type { ApprovalVote as _lastmile_v1_ApprovalVote, ApprovalVote__Output as
 import type { ApprovalsClient as _lastmile_v1_ApprovalsClient, ApprovalsDefinition as _lastmile_v1_ApprovalsDefinition } from './lastmile/v1/Approvals.ts';
 import type { ApproveRequest as _lastmile_v1_ApproveRequest, ApproveRequest__Output as _lastmile_v1_ApproveRequest__Output } from './lastmile/v1/ApproveRequest.ts';
 import type { ApproveResponse as _lastmile_v1_ApproveResponse, ApproveResponse__Output as _lastmile_v1_ApproveResponse__Output } from './lastmile/v1/ApproveResponse.ts';
+import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
+import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
 import type { GetApprovalRequest as _lastmile_v1_GetApprovalRequest, GetApprovalRequest__Output as _lastmile_v1_GetApprovalRequest__Output } from './lastmile/v1/GetApprovalRequest.ts';
 import type { GetApprovalResponse as _lastmile_v1_GetApprovalResponse, GetApprovalResponse__Output as _lastmile_v1_GetApprovalResponse__Output } from './lastmile/v1/GetApprovalResponse.ts';
 import type { GetAttachmentRequest as _lastmile_v1_GetAttachmentRequest, GetAttachmentRequest__Output as _lastmile_v1_GetAttachmentRequest__Output } from './lastmile/v1/GetAttachmentRequest.ts';
@@ -18,6 +20,7 @@ import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _l
 import type { ReconciliationFinding as _lastmile_v1_ReconciliationFinding, ReconciliationFinding__Output as _lastmile_v1_ReconciliationFinding__Output } from './lastmile/v1/ReconciliationFinding.ts';
 import type { RejectRequest as _lastmile_v1_RejectRequest, RejectRequest__Output as _lastmile_v1_RejectRequest__Output } from './lastmile/v1/RejectRequest.ts';
 import type { RejectResponse as _lastmile_v1_RejectResponse, RejectResponse__Output as _lastmile_v1_RejectResponse__Output } from './lastmile/v1/RejectResponse.ts';
+import type { UnconfirmedBroker as _lastmile_v1_UnconfirmedBroker, UnconfirmedBroker__Output as _lastmile_v1_UnconfirmedBroker__Output } from './lastmile/v1/UnconfirmedBroker.ts';
 import type { WatchRequest as _lastmile_v1_WatchRequest, WatchRequest__Output as _lastmile_v1_WatchRequest__Output } from './lastmile/v1/WatchRequest.ts';
 import type { WatchResponse as _lastmile_v1_WatchResponse, WatchResponse__Output as _lastmile_v1_WatchResponse__Output } from './lastmile/v1/WatchResponse.ts';
 import type { WebauthnAssertion as _lastmile_v1_WebauthnAssertion, WebauthnAssertion__Output as _lastmile_v1_WebauthnAssertion__Output } from './lastmile/v1/WebauthnAssertion.ts';
@@ -38,6 +41,8 @@ export interface ProtoGrpcType {
       Approvals: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_ApprovalsClient> & { service: _lastmile_v1_ApprovalsDefinition }
       ApproveRequest: MessageTypeDefinition<_lastmile_v1_ApproveRequest, _lastmile_v1_ApproveRequest__Output>
       ApproveResponse: MessageTypeDefinition<_lastmile_v1_ApproveResponse, _lastmile_v1_ApproveResponse__Output>
+      Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
+      Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
       GetApprovalRequest: MessageTypeDefinition<_lastmile_v1_GetApprovalRequest, _lastmile_v1_GetApprovalRequest__Output>
       GetApprovalResponse: MessageTypeDefinition<_lastmile_v1_GetApprovalResponse, _lastmile_v1_GetApprovalResponse__Output>
       GetAttachmentRequest: MessageTypeDefinition<_lastmile_v1_GetAttachmentRequest, _lastmile_v1_GetAttachmentRequest__Output>
@@ -48,6 +53,7 @@ export interface ProtoGrpcType {
       ReconciliationFinding: MessageTypeDefinition<_lastmile_v1_ReconciliationFinding, _lastmile_v1_ReconciliationFinding__Output>
       RejectRequest: MessageTypeDefinition<_lastmile_v1_RejectRequest, _lastmile_v1_RejectRequest__Output>
       RejectResponse: MessageTypeDefinition<_lastmile_v1_RejectResponse, _lastmile_v1_RejectResponse__Output>
+      UnconfirmedBroker: MessageTypeDefinition<_lastmile_v1_UnconfirmedBroker, _lastmile_v1_UnconfirmedBroker__Output>
       WatchRequest: MessageTypeDefinition<_lastmile_v1_WatchRequest, _lastmile_v1_WatchRequest__Output>
       WatchResponse: MessageTypeDefinition<_lastmile_v1_WatchResponse, _lastmile_v1_WatchResponse__Output>
       WebauthnAssertion: MessageTypeDefinition<_lastmile_v1_WebauthnAssertion, _lastmile_v1_WebauthnAssertion__Output>

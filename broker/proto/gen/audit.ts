@@ -2,6 +2,8 @@ import type * as grpc from '@grpc/grpc-js';
 import type { MessageTypeDefinition } from '@grpc/proto-loader';
 
 import type { AuditClient as _lastmile_v1_AuditClient, AuditDefinition as _lastmile_v1_AuditDefinition } from './lastmile/v1/Audit.ts';
+import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
+import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
 import type { CountRequest as _lastmile_v1_CountRequest, CountRequest__Output as _lastmile_v1_CountRequest__Output } from './lastmile/v1/CountRequest.ts';
 import type { CountResponse as _lastmile_v1_CountResponse, CountResponse__Output as _lastmile_v1_CountResponse__Output } from './lastmile/v1/CountResponse.ts';
 import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from './lastmile/v1/CountUsesRequest.ts';
@@ -36,6 +38,7 @@ import type { RecordRelintRequest as _lastmile_v1_RecordRelintRequest, RecordRel
 import type { RecordRelintResponse as _lastmile_v1_RecordRelintResponse, RecordRelintResponse__Output as _lastmile_v1_RecordRelintResponse__Output } from './lastmile/v1/RecordRelintResponse.ts';
 import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from './lastmile/v1/TailRequest.ts';
 import type { TailResponse as _lastmile_v1_TailResponse, TailResponse__Output as _lastmile_v1_TailResponse__Output } from './lastmile/v1/TailResponse.ts';
+import type { UnconfirmedBroker as _lastmile_v1_UnconfirmedBroker, UnconfirmedBroker__Output as _lastmile_v1_UnconfirmedBroker__Output } from './lastmile/v1/UnconfirmedBroker.ts';
 import type { UseTotal as _lastmile_v1_UseTotal, UseTotal__Output as _lastmile_v1_UseTotal__Output } from './lastmile/v1/UseTotal.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
@@ -46,6 +49,8 @@ export interface ProtoGrpcType {
   lastmile: {
     v1: {
       Audit: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AuditClient> & { service: _lastmile_v1_AuditDefinition }
+      Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
+      Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
       CountRequest: MessageTypeDefinition<_lastmile_v1_CountRequest, _lastmile_v1_CountRequest__Output>
       CountResponse: MessageTypeDefinition<_lastmile_v1_CountResponse, _lastmile_v1_CountResponse__Output>
       CountUsesRequest: MessageTypeDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesRequest__Output>
@@ -80,6 +85,7 @@ export interface ProtoGrpcType {
       RecordRelintResponse: MessageTypeDefinition<_lastmile_v1_RecordRelintResponse, _lastmile_v1_RecordRelintResponse__Output>
       TailRequest: MessageTypeDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailRequest__Output>
       TailResponse: MessageTypeDefinition<_lastmile_v1_TailResponse, _lastmile_v1_TailResponse__Output>
+      UnconfirmedBroker: MessageTypeDefinition<_lastmile_v1_UnconfirmedBroker, _lastmile_v1_UnconfirmedBroker__Output>
       UseTotal: MessageTypeDefinition<_lastmile_v1_UseTotal, _lastmile_v1_UseTotal__Output>
     }
   }

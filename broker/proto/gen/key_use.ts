@@ -3,6 +3,8 @@ import type { EnumTypeDefinition, MessageTypeDefinition } from '@grpc/proto-load
 
 import type { Any as _google_protobuf_Any, Any__Output as _google_protobuf_Any__Output } from './google/protobuf/Any.ts';
 import type { Status as _google_rpc_Status, Status__Output as _google_rpc_Status__Output } from './google/rpc/Status.ts';
+import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
+import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
 import type { DecryptRequest as _lastmile_v1_DecryptRequest, DecryptRequest__Output as _lastmile_v1_DecryptRequest__Output } from './lastmile/v1/DecryptRequest.ts';
 import type { DecryptResponse as _lastmile_v1_DecryptResponse, DecryptResponse__Output as _lastmile_v1_DecryptResponse__Output } from './lastmile/v1/DecryptResponse.ts';
 import type { EncryptRequest as _lastmile_v1_EncryptRequest, EncryptRequest__Output as _lastmile_v1_EncryptRequest__Output } from './lastmile/v1/EncryptRequest.ts';
@@ -38,6 +40,7 @@ import type { SignResponse as _lastmile_v1_SignResponse, SignResponse__Output as
 import type { SignStreamRequest as _lastmile_v1_SignStreamRequest, SignStreamRequest__Output as _lastmile_v1_SignStreamRequest__Output } from './lastmile/v1/SignStreamRequest.ts';
 import type { SignStreamResponse as _lastmile_v1_SignStreamResponse, SignStreamResponse__Output as _lastmile_v1_SignStreamResponse__Output } from './lastmile/v1/SignStreamResponse.ts';
 import type { SubjectAttribute as _lastmile_v1_SubjectAttribute, SubjectAttribute__Output as _lastmile_v1_SubjectAttribute__Output } from './lastmile/v1/SubjectAttribute.ts';
+import type { UnconfirmedBroker as _lastmile_v1_UnconfirmedBroker, UnconfirmedBroker__Output as _lastmile_v1_UnconfirmedBroker__Output } from './lastmile/v1/UnconfirmedBroker.ts';
 import type { UsableKey as _lastmile_v1_UsableKey, UsableKey__Output as _lastmile_v1_UsableKey__Output } from './lastmile/v1/UsableKey.ts';
 import type { VerifyMacRequest as _lastmile_v1_VerifyMacRequest, VerifyMacRequest__Output as _lastmile_v1_VerifyMacRequest__Output } from './lastmile/v1/VerifyMacRequest.ts';
 import type { VerifyMacResponse as _lastmile_v1_VerifyMacResponse, VerifyMacResponse__Output as _lastmile_v1_VerifyMacResponse__Output } from './lastmile/v1/VerifyMacResponse.ts';
@@ -63,6 +66,8 @@ export interface ProtoGrpcType {
   }
   lastmile: {
     v1: {
+      Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
+      Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
       DecryptRequest: MessageTypeDefinition<_lastmile_v1_DecryptRequest, _lastmile_v1_DecryptRequest__Output>
       DecryptResponse: MessageTypeDefinition<_lastmile_v1_DecryptResponse, _lastmile_v1_DecryptResponse__Output>
       EncryptRequest: MessageTypeDefinition<_lastmile_v1_EncryptRequest, _lastmile_v1_EncryptRequest__Output>
@@ -99,6 +104,7 @@ export interface ProtoGrpcType {
       SignStreamResponse: MessageTypeDefinition<_lastmile_v1_SignStreamResponse, _lastmile_v1_SignStreamResponse__Output>
       SignatureFormat: EnumTypeDefinition
       SubjectAttribute: MessageTypeDefinition<_lastmile_v1_SubjectAttribute, _lastmile_v1_SubjectAttribute__Output>
+      UnconfirmedBroker: MessageTypeDefinition<_lastmile_v1_UnconfirmedBroker, _lastmile_v1_UnconfirmedBroker__Output>
       UsableKey: MessageTypeDefinition<_lastmile_v1_UsableKey, _lastmile_v1_UsableKey__Output>
       VerifyMacRequest: MessageTypeDefinition<_lastmile_v1_VerifyMacRequest, _lastmile_v1_VerifyMacRequest__Output>
       VerifyMacResponse: MessageTypeDefinition<_lastmile_v1_VerifyMacResponse, _lastmile_v1_VerifyMacResponse__Output>

@@ -161,7 +161,9 @@ test('a bad day raises the alerts that tell of it', async () => {
 
 test('each alert compares series that there are, and Prometheus evaluates it without an error', async () => {
   // With `bool`, a comparison that does not hold gives 0 in place of nothing.
-  const compared = ALERTS.map(({ expr }) => expr.replaceAll(/ (==|<|>) /g, ' $1 bool '));
+  // Those of a cluster are held against a broker's metrics in test/with-tools/cluster.
+  const ofOne = ALERTS.filter(({ expr }) => !expr.includes('lastmile_cluster_'));
+  const compared = ofOne.map(({ expr }) => expr.replaceAll(/ (==|<|>) /g, ' $1 bool '));
   await soon(() => withoutSeries(compared)).toEqual([]);
   const { data } = (await (await fetch(`${api}/rules`)).json()) as {
     data: { groups: { rules: { health: string }[] }[] };

@@ -8,6 +8,7 @@ import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _l
 import type { PublicationStatus as _lastmile_v1_PublicationStatus, PublicationStatus__Output as _lastmile_v1_PublicationStatus__Output } from '../../lastmile/v1/PublicationStatus.ts';
 import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainStatus__Output as _lastmile_v1_TrustDomainStatus__Output } from '../../lastmile/v1/TrustDomainStatus.ts';
 import type { SinkStatus as _lastmile_v1_SinkStatus, SinkStatus__Output as _lastmile_v1_SinkStatus__Output } from '../../lastmile/v1/SinkStatus.ts';
+import type { BrokerStatus as _lastmile_v1_BrokerStatus, BrokerStatus__Output as _lastmile_v1_BrokerStatus__Output } from '../../lastmile/v1/BrokerStatus.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface GetStatusResponse {
@@ -35,6 +36,8 @@ export interface GetStatusResponse {
   'trustDomains'?: (_lastmile_v1_TrustDomainStatus)[];
   'headsSize'?: (number | string | Long);
   'sinks'?: (_lastmile_v1_SinkStatus)[];
+  'brokers'?: (_lastmile_v1_BrokerStatus)[];
+  'durability'?: (string);
 }
 
 export interface GetStatusResponse__Output {
@@ -62,4 +65,6 @@ export interface GetStatusResponse__Output {
   'trustDomains': (_lastmile_v1_TrustDomainStatus__Output)[];
   'headsSize': (number);
   'sinks': (_lastmile_v1_SinkStatus__Output)[];
+  'brokers': (_lastmile_v1_BrokerStatus__Output)[];
+  'durability': (string);
 }

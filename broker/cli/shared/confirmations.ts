@@ -1,0 +1,88 @@
+/** How a command that has changed something in a cluster ends: with the brokers that have confirmed it, and those that have not. */
+
+import { lastmile } from '../../advice/command.ts';
+import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
+import type { UnconfirmedBroker__Output } from '../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
+import { CliError, EXIT } from './context.ts';
+import { printable } from './output.ts';
+
+const STATES: Readonly<Record<string, string>> = {
+  behind: 'it runs, and has not answered in time',
+  silent: 'it is silent',
+  stopped: 'it has stopped, and takes this up when it starts with the database',
+  'never-heard': 'it has never been heard',
+  'not-told': 'it has not been told',
+};
+
+export class Confirmations {
+  #last: Confirmation__Output | undefined;
+
+  /** The journal has one order: who has confirmed a later change has the earlier ones. */
+  readonly hear = (confirmation: Confirmation__Output): void => {
+    this.#last = { ...confirmation, takesAway: confirmation.takesAway || this.#last?.takesAway === true };
+  };
+
+  /** Empty: nothing was changed in a cluster. */
+  text(): string {
+    if (this.#last === undefined) return '';
+    const { confirmed, unconfirmed, takesAway } = this.#last;
+    const lines = unconfirmed.map((broker) => {
+      const why = `not confirmed by ${broker.origin}: ${STATES[broker.state] ?? broker.state}`;
+      return takesAway ? `${why}; ${goesOn(broker)}` : why;
+    });
+    return [`in force at ${confirmed.join(', ')}`, ...lines].map((line) => `${printable(line)}\n`).join('');
+  }
+
+  /** Undefined: nothing was changed in a cluster. */
+  json(): object | undefined {
+    if (this.#last === undefined) return undefined;
+    const { confirmed, unconfirmed, unsent } = this.#last;
+    return {
+      cluster: {
+        confirmed,
+        unconfirmed: unconfirmed.map((broker) => ({
+          origin: broker.origin,
+          state: broker.state,
+          mayGoOnSeconds: secondsOf(broker),
+        })),
+        unsent,
+      },
+    };
+  }
+
+  /** @throws CliError when a broker may still allow what was taken away */
+  requireAll(): void {
+    if (this.#last?.takesAway !== true || this.#last.unconfirmed.length === 0) return;
+    const { confirmed, unconfirmed, unsent } = this.#last;
+    const all = confirmed.length + unconfirmed.length;
+    if (unsent !== '')
+      throw new CliError(
+        EXIT.incomplete,
+        `it holds at this broker, over a restart too, and is not sent yet: ${unsent}`,
+        {
+          advice:
+            "it spreads when the database is back; until then give the same command at each other broker's own listener, with --control",
+        },
+      );
+    throw new CliError(
+      EXIT.incomplete,
+      `it is done, and ${unconfirmed.length} of ${all} brokers did not confirm it`,
+      {
+        advice: `${lastmile`status --all`} shows when they have it; until then stop them, or freeze at their own listeners, with --control`,
+      },
+    );
+  }
+}
+
+/** Null: it has no end. */
+function secondsOf(broker: UnconfirmedBroker__Output): number | null {
+  return Object.hasOwn(broker, 'mayGoOnSeconds') ? Number(broker.mayGoOnSeconds) : null;
+}
+
+function goesOn(broker: UnconfirmedBroker__Output): string {
+  const seconds = secondsOf(broker);
+  if (seconds === null) return 'it goes on as before';
+  if (seconds === 0) return 'its grace is over, so it uses no key';
+  const time = seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
+  return `without the database it may go on as before for about ${time}`;
+}

@@ -1,0 +1,63 @@
+/** Joins freezes, entries, status and the control listener to a broker's view of its cluster; alone, it has none. */
+
+import type { PolicySet } from '../../../policy/decision.ts';
+import { amongBrokers } from '../../api/control/in-cluster/among-brokers.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Standing } from '../../identity/standing.ts';
+import type { StateStore } from '../../state/database.ts';
+import { FreezeRows } from '../../state/freeze-rows.ts';
+import { Freezes } from '../../state/freezes.ts';
+import { portOf } from '../../state/port.ts';
+import type { RestrictionWrites } from '../../state/restriction-writes.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
+import type { Freshness } from '../../state/shared/freshness.ts';
+import { SharedFreezes } from '../../state/shared/shared-freezes.ts';
+import { ClusterStatus } from '../../status/cluster-status.ts';
+
+interface Parts {
+  readonly cluster: Cluster | undefined;
+  readonly freshness: Freshness | undefined;
+  readonly policy: { readonly current: PolicySet };
+  readonly keyUse: { readonly standing: Standing };
+  readonly notServing: () => readonly string[];
+}
+
+export function noteViewInEntries(audit: Sequencer, cluster: Cluster | undefined): void {
+  if (cluster !== undefined) audit.view = () => ({ version: cluster.version, ageMs: cluster.viewAgeMs() });
+}
+
+export async function openFreezes(
+  opened: AsyncDisposableStack,
+  { store, cluster }: { readonly store: StateStore; readonly cluster: Cluster | undefined },
+  writes: RestrictionWrites,
+): Promise<Freezes> {
+  if (cluster === undefined) return await Freezes.open(portOf(FreezeRows, store), writes);
+  return opened.use(new SharedFreezes(store, cluster, writes));
+}
+
+export function openClusterStatus({
+  cluster,
+  freshness,
+  policy,
+  notServing,
+}: Parts): ClusterStatus | undefined {
+  if (cluster === undefined || freshness === undefined) return undefined;
+  return new ClusterStatus({ cluster, freshness, policyHash: () => policy.current.hash, notServing });
+}
+
+export function amongBrokersOf(
+  { cluster, freshness, policy, keyUse }: Parts,
+  status: ClusterStatus | undefined,
+): ReturnType<typeof amongBrokers> | undefined {
+  if (cluster === undefined || freshness === undefined || status === undefined) return undefined;
+  return amongBrokers({
+    cluster,
+    freshness,
+    graceOf: (peer) => status.graceOf(peer),
+    standing: keyUse.standing,
+    hasRole: (spiffeId, method) => {
+      const { effect, isMember } = policy.current.decideMethod({ spiffeId, method });
+      return effect === 'allow' || isMember === true;
+    },
+  });
+}

@@ -1,0 +1,75 @@
+/** The freezes in force at one broker of a cluster: those of the journal, and its own that the journal lacks. */
+
+import { Failure } from '../../failure/failure.ts';
+import type { StateStore } from '../database.ts';
+import { type FreezeRow, FreezeRows, type FreezeStore } from '../freeze-rows.ts';
+import { Freezes, notDurable, subjectOf } from '../freezes.ts';
+import { portOf } from '../port.ts';
+import type { RestrictionWrites } from '../restriction-writes.ts';
+import type { Cluster } from './cluster.ts';
+
+/**
+ * The journal's order decides between a freeze and its lifting. A freeze that cannot be sent is the cluster's to keep and to send
+ * once: written again from here, it would undo what another broker has lifted since.
+ */
+export class SharedFreezes extends Freezes implements Disposable {
+  readonly #copy: FreezeRows;
+  readonly #port: FreezeStore;
+  readonly #cluster: Pick<Cluster, 'unsent'>;
+  readonly #writes: RestrictionWrites;
+  /** Not known to be on this broker's disk, by subject. */
+  readonly #unkept = new Map<string, FreezeRow>();
+  readonly #following: Disposable;
+
+  constructor(store: StateStore, cluster: Pick<Cluster, 'follow' | 'unsent'>, writes: RestrictionWrites) {
+    const port = portOf(FreezeRows, store);
+    super(port, writes, []);
+    this.#copy = new FreezeRows(store);
+    this.#port = port;
+    this.#cluster = cluster;
+    this.#writes = writes;
+    this.#read();
+    this.#following = cluster.follow(FreezeRows, () => this.#read());
+  }
+
+  /** In one turn of the event loop: between two, a freeze may move from the unsent into the copy. */
+  #read(): void {
+    const unsent = this.#cluster
+      .unsent(FreezeRows)
+      .flatMap((call) => (call.method === 'put' ? call.parameters : []));
+    this.holdOnly([...this.#copy.all(), ...unsent, ...this.#unkept.values()]);
+  }
+
+  /** Resolves also when the database is away: it holds here then, over a restart too, and `Cluster.confirmed` names nobody. */
+  override async put(row: FreezeRow): Promise<void> {
+    const subject = subjectOf(row);
+    this.#unkept.set(subject, row);
+    this.holdOnly([...this.list(), row]);
+    try {
+      await this.#writes.forbid(`freeze ${subject}`, async () => {
+        try {
+          await this.#port.put(row);
+        } catch (error) {
+          if (!(error instanceof Failure && error.reason === 'STATE_UNAVAILABLE')) throw error;
+        }
+        if (this.#unkept.get(subject) === row) this.#unkept.delete(subject);
+        this.#read();
+      });
+    } catch (cause) {
+      throw notDurable(cause);
+    }
+  }
+
+  /** @throws Failure STATE_UNAVAILABLE: it holds until the journal is seen to have its lifting */
+  override async lift(row: FreezeRow): Promise<boolean> {
+    const subject = subjectOf(row);
+    const newer = await this.#writes.allow(`freeze ${subject}`, () => this.#port.remove(row));
+    if (this.#unkept.get(subject) === row) this.#unkept.delete(subject);
+    this.#read();
+    return newer === undefined && !this.list().some((held) => subjectOf(held) === subject);
+  }
+
+  [Symbol.dispose](): void {
+    this.#following[Symbol.dispose]();
+  }
+}
