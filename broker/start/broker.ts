@@ -188,7 +188,7 @@ export async function openCore(
     (open) => open.close(),
   );
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog);
-  const freshness = cluster && freshnessOf(cluster, () => 3_600_000);
+  const freshness = cluster && freshnessOf(cluster, () => configuration.current.cluster!.graceMs);
   const keyUse: KeyUse = new KeyUse({
     onIssued: (certificate) => certificates.issued(certificate),
     policy: () => policy.current,
