@@ -317,8 +317,12 @@ export interface TokenAdapter {
   watch(listener: (token: TokenAdapter) => void): () => void;
   /** The broker found that the token returned wrong bytes or broke a rule: it leaves service until `unblock`. */
   quarantine(finding: string): void;
-  /** The operator says that the PIN is right now, or that a finding is dealt with. A stranger stays one. */
-  unblock(): Promise<void>;
+  /**
+   * The operator says that the PIN is right now, or that a finding is dealt with. A stranger stays one.
+   *
+   * @param options `isCleared`: it was said at another broker, and what has come into the ledger since stays there
+   */
+  unblock(options?: { readonly isCleared: boolean }): Promise<void>;
   /**
    * The operator says that this stranger is the token meant from now on: durable, then it is logged into.
    *

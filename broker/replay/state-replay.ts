@@ -112,13 +112,10 @@ export async function replayState(options: ReplayOptions): Promise<void> {
 /** @param labels as in `ReplayOptions` */
 export function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): readonly Replayer[] {
   const keys = new KeyRows(store);
-  const tokens = new TokenRows(store);
   return [
     new FreezeReplay(new FreezeRows(store)),
     new BearerReplay(new BearerRows(store)),
-    new TokenReplay(tokens),
-    new LoginReplay(tokens),
-    new PinReplay(new PinRows(store)),
+    new TokenReplay(new TokenRows(store)),
     ...ownReplayersOf(store, labels),
     // First: the last replica of a version is not taken off.
     new RestoredReplicaReplay(keys),
@@ -136,7 +133,12 @@ export function replayersOf(store: StateStore, labels: ReadonlyMap<string, strin
 
 function ownReplayersOf(store: StateStore, labels: ReadonlyMap<string, string>): readonly Replayer[] {
   const known = new KnownTokenRows(store);
-  return [new KnownTokenReplay(known, labels), new DeviceReplay(known)];
+  return [
+    new LoginReplay(new TokenRows(store)),
+    new PinReplay(new PinRows(store)),
+    new KnownTokenReplay(known, labels),
+    new DeviceReplay(known),
+  ];
 }
 
 /** What the log says of what was found; undefined: nothing was. */

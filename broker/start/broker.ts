@@ -122,9 +122,9 @@ export async function openCore(
   const freezes = await openFreezes(opened, base, writes);
   let isClosing = false;
   const firstLeaf = audit.size;
-  const adopted = await prepared?.adoptTokens(audit);
+  const adopted = await prepared?.adoptTokens(audit, cluster);
   const tokens =
-    adopted?.tokens ?? (await ConfiguredTokens.open({ config, users, store, writes, audit, log }));
+    adopted?.tokens ?? (await ConfiguredTokens.open({ config, users, store, cluster, writes, audit, log }));
   workers.defer(() => tokens.close());
   // While the log is open: every login has to come into it.
   opened.defer(() => tokens.closeJournal());

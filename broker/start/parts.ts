@@ -49,7 +49,7 @@ export interface Prepared extends Pick<Parts, 'tls' | 'issuers' | 'catalog'> {
   /** Entries that the old broker has left; undefined: it died. */
   readonly handedOverSize: number | undefined;
   /** Once the state is in step with the log. Undefined: the workers went by a state that has changed since, and were ended. */
-  adoptTokens(audit: Sequencer): Promise<ProvenKeys | undefined>;
+  adoptTokens(audit: Sequencer, cluster: Cluster | undefined): Promise<ProvenKeys | undefined>;
 }
 
 export interface Parts extends KeysOnTokens {

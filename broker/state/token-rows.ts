@@ -67,9 +67,11 @@ export class TokenRows {
       .run(tokenSerial, pinReference, outcome, new Date().toISOString(), number);
   }
 
-  /** None of them stands against another. Their numbers stay: what the log has of them is known by these. */
+  /** None of them stands against another. Their numbers stay, by which the log's are known; and so does that a PIN was right. */
   clearLogins(tokenSerial: string): void {
-    this.#store.sql("UPDATE login_attempt SET outcome = 'cleared' WHERE token_serial = ?").run(tokenSerial);
+    this.#store
+      .sql("UPDATE login_attempt SET outcome = 'cleared' WHERE token_serial = ? AND outcome <> 'accepted'")
+      .run(tokenSerial);
   }
 
   /** Keeps the first: what came later may be a consequence of it. */

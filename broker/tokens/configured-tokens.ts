@@ -16,9 +16,11 @@ import type { StateStore } from '../state/database.ts';
 import { portOf } from '../state/port.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import { PinRows } from '../state/rotation/pin-rows.ts';
+import type { Cluster } from '../state/shared/cluster.ts';
 import { KnownTokenRows, TokenRows, type TokenStore } from '../state/token-rows.ts';
 import type { Log } from '../telemetry/log.ts';
 import { acceptToken } from './accept-token.ts';
+import { shareTokens } from './cluster/share.ts';
 import { StoredLedger } from './login-ledger.ts';
 import { TokenJournal } from './token-journal.ts';
 import { PIPELINING } from './token-pool.ts';
@@ -37,6 +39,7 @@ interface ConfiguredTokensOptions {
   readonly config: Pick<LastmileConfig, 'tokens' | 'profile' | 'isolation' | 'state'>;
   readonly users: ProcessUsers;
   readonly store: StateStore;
+  readonly cluster?: Cluster | undefined;
   readonly writes: RestrictionWrites;
   readonly audit: Pick<Sequencer, 'append'> & { readonly reader: Pick<Sequencer['reader'], 'query'> };
   readonly log: Log;
@@ -62,6 +65,7 @@ export class ConfiguredTokens {
   #onState: ((token: TokenAdapter) => void) | undefined;
   readonly #options: ConfiguredTokensOptions;
   readonly #ledger: StoredLedger;
+  readonly #pins: PinsInForce;
   #keys: TokenKeys | undefined;
   readonly #store: TokenStore;
   readonly #writes: RestrictionWrites;
@@ -93,6 +97,7 @@ export class ConfiguredTokens {
     this.#writes = writes;
     this.#log = log;
     this.#options = options;
+    this.#pins = pins;
     this.#ledger = new StoredLedger({ store, labels: new KnownTokenRows(options.store), writes, untold });
     this.workers = new TokenWorkers({
       config,
@@ -110,6 +115,23 @@ export class ConfiguredTokens {
     });
     for (const [i, token] of config.tokens.entries())
       this.#all.push(this.#start(token, users.workers[i], drained.has(token.name)));
+    this.share(options.cluster);
+  }
+
+  /** The new broker of an upgrade has its tokens before it has its cluster. Until then the old one has kept their ledger. */
+  share(cluster: Cluster | undefined): void {
+    if (cluster === undefined) return;
+    const { store, log } = this.#options;
+    const ledgerOf = (name: string): LoginLedger => this.ledgerOf(name);
+    shareTokens({
+      store,
+      cluster,
+      ledger: this.#ledger,
+      ledgerOf,
+      workers: this.workers,
+      pins: this.#pins,
+      log,
+    });
   }
 
   #start(first: TokenConfig, user: ProcessUsers['workers'][number], isDrained: boolean): SwappingToken {
@@ -195,6 +217,7 @@ export class ConfiguredTokens {
       tokens.map((config, i) => {
         const token = this.#start(config, users[i], drained.has(config.name));
         this.#all.push(token);
+        this.workers.shared?.tokens.add(token);
         this.#watch(token);
         // It may have been removed in the middle of a PIN change.
         void this.workers.pins.goOn(token);
@@ -281,6 +304,7 @@ export class ConfiguredTokens {
       check();
       await this.#store.putDrain(name);
       token.drain();
+      await this.workers.shared?.tokens.drain(token);
       return token.inFlight;
     });
   }
@@ -292,6 +316,7 @@ export class ConfiguredTokens {
       // Only the drain has firmware and mode compared: without it the next broker would log in.
       if (token.stranger !== undefined && token.stranger === token.knownSerial)
         throw new Failure('CONFLICT', `token ${name} stays drained: ${token.advice}`);
+      await this.workers.shared?.tokens.undrain(token);
       await this.#store.removeDrain(name);
       token.undrain();
     });
@@ -301,6 +326,7 @@ export class ConfiguredTokens {
   async closeJournal(): Promise<void> {
     this.#isClosing = true;
     await this.#ledger.close();
+    await this.workers.shared?.tokens.close();
     this.#journal.close();
   }
 

@@ -1,9 +1,11 @@
 /** Logins and findings of tokens in the broker's state, durable before anybody goes by them. */
 
 import type { Device } from '../../hsm-adapters/adapter.ts';
-import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
+import type { Hindrance, LoginLedger, PinFlags } from '../../hsm-adapters/supervisor/ledger.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { KnownTokenRows, TokenStore } from '../state/token-rows.ts';
+import { unlessAway } from './cluster/serial-view.ts';
+import type { SharedLogins } from './cluster/share.ts';
 
 interface StoredLedgerOptions {
   readonly store: TokenStore;
@@ -28,6 +30,8 @@ export class StoredLedger implements LoginLedger {
   /** Logins under way, by serial. */
   readonly #open = new Map<string, PromiseWithResolvers<void>>();
   #isClosed = false;
+  /** Set where other brokers have the tokens too. What is restricted then is kept by the cluster until its journal has it. */
+  shared: SharedLogins | undefined;
 
   constructor(options: StoredLedgerOptions) {
     this.#options = options;
@@ -40,6 +44,26 @@ export class StoredLedger implements LoginLedger {
   }
 
   async recordAttempt(
+    tokenSerial: string,
+    pinReference: string,
+    isUncounted: boolean,
+    flags: Omit<PinFlags, 'isUncounted'> = { isCounted: !isUncounted, isFresh: true },
+  ): Promise<number | 'rejected' | 'unfinished' | Hindrance> {
+    if (this.shared === undefined || this.#isClosed)
+      return this.#begin(tokenSerial, pinReference, isUncounted);
+    const { turns } = this.shared;
+    const hindrance = await turns.take(tokenSerial, pinReference, { ...flags, isUncounted });
+    if (hindrance !== undefined) return hindrance;
+    let attempt: number | 'rejected' | 'unfinished' | undefined;
+    try {
+      attempt = await this.#begin(tokenSerial, pinReference, isUncounted);
+      return attempt;
+    } finally {
+      if (typeof attempt !== 'number') await turns.end(tokenSerial, false);
+    }
+  }
+
+  async #begin(
     tokenSerial: string,
     pinReference: string,
     isUncounted: boolean,
@@ -64,32 +88,58 @@ export class StoredLedger implements LoginLedger {
   ): Promise<void> {
     const { store, writes } = this.#options;
     const write = (): Promise<void> => store.putLoginOutcome(tokenSerial, pinReference, outcome);
-    if (outcome === 'rejected') await writes.forbid(`login ${tokenSerial}`, write);
-    else await writes.inTurn(`login ${tokenSerial}`, write);
-    this.#open.get(tokenSerial)?.resolve();
+    const login = this.#open.get(tokenSerial);
+    const turns = this.shared?.turns;
+    try {
+      if (outcome === 'accepted') await writes.inTurn(`login ${tokenSerial}`, write);
+      else
+        await Promise.all([
+          turns?.refuse(tokenSerial, pinReference),
+          writes.forbid(`login ${tokenSerial}`, write),
+        ]);
+    } finally {
+      if (turns !== undefined) await turns.end(tokenSerial, outcome === 'accepted');
+    }
+    login?.resolve();
+  }
+
+  async recordNoOutcome(tokenSerial: string): Promise<void> {
+    if (this.shared === undefined) return;
+    const login = this.#open.get(tokenSerial);
+    await this.shared.turns.end(tokenSerial, false);
+    login?.resolve();
   }
 
   async lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'> {
     const { store, writes } = this.#options;
-    const last = await writes.inTurn(`login ${tokenSerial}`, () =>
-      store.lastLogin(tokenSerial, pinReference),
-    );
+    const last = await writes.inTurn(`login ${tokenSerial}`, () => {
+      this.shared?.turns.followUnblocks(tokenSerial);
+      return store.lastLogin(tokenSerial, pinReference);
+    });
     if (last === undefined || last.outcome === 'accepted' || last.outcome === 'cleared') return 'clear';
     return last.outcome === 'rejected' ? 'rejected' : 'unfinished';
   }
 
-  clear(tokenSerial: string): Promise<void> {
+  async clear(tokenSerial: string): Promise<void> {
     const { store, writes } = this.#options;
-    return writes.allow(`login ${tokenSerial}`, () => store.clearLogins(tokenSerial));
+    const turns = this.shared?.turns;
+    if (turns !== undefined) await turns.unblock(tokenSerial);
+    await writes.allow(`login ${tokenSerial}`, async () =>
+      turns === undefined ? store.clearLogins(tokenSerial) : turns.followUnblocks(tokenSerial),
+    );
   }
 
-  recordFinding(tokenSerial: string, finding: string): Promise<void> {
+  async recordFinding(tokenSerial: string, finding: string): Promise<void> {
     const { store, writes } = this.#options;
-    return writes.forbid(`finding ${tokenSerial}`, () => store.putFinding(tokenSerial, finding));
+    const write = (): Promise<void> => store.putFinding(tokenSerial, finding);
+    if (this.shared === undefined) await writes.forbid(`finding ${tokenSerial}`, write);
+    // Said again, another broker's finding could arrive after the operator's `unblock`.
+    else if (this.shared.view.finding(tokenSerial) === undefined) await unlessAway(write());
   }
 
-  finding(tokenSerial: string): Promise<string | undefined> {
+  async finding(tokenSerial: string): Promise<string | undefined> {
     const { store, writes } = this.#options;
+    if (this.shared !== undefined) return this.shared.view.finding(tokenSerial);
     return writes.inTurn(`finding ${tokenSerial}`, () => store.finding(tokenSerial));
   }
 

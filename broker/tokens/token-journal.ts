@@ -65,8 +65,8 @@ export class TokenJournal {
   /** The ledger, with an entry for each attempt. Its record comes first: that is what keeps a PIN from being tried twice. */
   ledger(inner: LoginLedger, name: string): LoginLedger {
     return {
-      recordAttempt: async (tokenSerial, pinReference, isUncounted) => {
-        const attempt = await inner.recordAttempt(tokenSerial, pinReference, isUncounted);
+      recordAttempt: async (tokenSerial, pinReference, isUncounted, flags) => {
+        const attempt = await inner.recordAttempt(tokenSerial, pinReference, isUncounted, flags);
         if (typeof attempt === 'number') this.#loginsOf(name, tokenSerial, pinReference)?.attempted(attempt);
         return attempt;
       },
@@ -76,6 +76,7 @@ export class TokenJournal {
         this.#loginsOf(name, tokenSerial, pinReference)?.ended(outcome);
         return recording;
       },
+      recordNoOutcome: async (tokenSerial) => inner.recordNoOutcome?.(tokenSerial),
       lookup: (tokenSerial, pinReference) => inner.lookup(tokenSerial, pinReference),
       clear: async (tokenSerial) => {
         await inner.clear(tokenSerial);

@@ -2,6 +2,22 @@
 
 import type { Device } from '../adapter.ts';
 
+/** What the token's own flags tell of wrong PINs, beyond `isUncounted`. */
+export interface PinFlags {
+  readonly isUncounted: boolean;
+  /** They show one, whether or not they are known to show all. */
+  readonly isCounted: boolean;
+  /** They were read just now, not before a wait. */
+  readonly isFresh: boolean;
+}
+
+/** What other brokers have done, or may be doing, keeps this one from logging in. */
+export interface Hindrance {
+  /** The ledger has waited a while, and is to be asked again. Otherwise it is for an operator. */
+  readonly isPassing: boolean;
+  readonly why: string;
+}
+
 /**
  * Login attempts, durable before C_Login, findings about tokens, and which token a label stands for. Owned by the
  * broker's state; a worker never writes.
@@ -20,7 +36,10 @@ export interface LoginLedger {
     tokenSerial: string,
     pinReference: string,
     isUncounted: boolean,
-  ): Promise<number | 'rejected' | 'unfinished'>;
+    flags?: Omit<PinFlags, 'isUncounted'>,
+  ): Promise<number | 'rejected' | 'unfinished' | Hindrance>;
+  /** The worker of an attempt has ended without an outcome: other brokers need not wait for one. */
+  recordNoOutcome?(tokenSerial: string): Promise<void>;
   recordOutcome(tokenSerial: string, pinReference: string, outcome: 'accepted' | 'rejected'): Promise<void>;
   lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'>;
   /** `tokens unblock`. */

@@ -9,9 +9,9 @@ import type { PinSource } from './pin-source.ts';
 /** What keeps a token out until `unblock`: a login, a finding, or that it is not what lastmile.yaml requires. */
 export type BlockedBy = 'login' | 'finding' | 'requirement';
 
-/** Why Login must not be sent, as advice to operators. */
+/** Why Login must not be sent, as advice to operators. By `others`: not yet, and the gate is to be asked again. */
 interface Refusal {
-  readonly by: BlockedBy;
+  readonly by: BlockedBy | 'others';
   readonly advice: string;
 }
 
@@ -41,6 +41,8 @@ export class LoginGate {
   #devices: readonly Device[];
   /** An operator has accepted a device, and no login has followed yet. */
   #isJustAccepted = false;
+  /** The serial of an attempt that has no outcome yet. */
+  #attempted: string | undefined;
 
   constructor(
     config: Pick<TokenConfig, 'name' | 'serial' | 'label' | 'require'>,
@@ -117,9 +119,10 @@ export class LoginGate {
    * Undefined: Login may be sent, for an attempt is on record, durable. Otherwise why not. Proven by
    * token-supervisor.test.ts, "one wrong PIN is one Login".
    *
+   * @param isFresh `info` was read just now
    * @throws when the record cannot be made durable: then nobody logs in
    */
-  async admit(info: TokenInfo): Promise<Refusal | undefined> {
+  async admit(info: TokenInfo, isFresh: boolean): Promise<Refusal | undefined> {
     const unmet = unmetBy(info, this.#configured.require ?? {});
     if (unmet.length > 0)
       return {
@@ -133,14 +136,36 @@ export class LoginGate {
         by: 'login',
         advice: `the token says that its PIN is locked: have it reset, ${this.#thenUnblock}`,
       };
-    const isUncounted = this.#arePinFlagsReliable && !info.pinCountLow && !info.pinFinalTry;
+    const isCounted = info.pinCountLow || info.pinFinalTry;
+    const isUncounted = this.#arePinFlagsReliable && !isCounted;
     const last = await this.#ledger.lookup(info.serial, this.#pin.reference);
     if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);
     if (this.#known === undefined) this.#remember(info.serial);
     this.#rememberDevice(info);
     // Somebody else may have begun one since: the record itself says whether this is an attempt.
-    const attempt = await this.#ledger.recordAttempt(info.serial, this.#pin.reference, isUncounted);
-    return typeof attempt === 'number' ? undefined : this.#refusalAfter(attempt);
+    const attempt = await this.#ledger.recordAttempt(info.serial, this.#pin.reference, isUncounted, {
+      isCounted,
+      isFresh,
+    });
+    if (typeof attempt === 'string') return this.#refusalAfter(attempt);
+    if (typeof attempt === 'object')
+      return attempt.isPassing
+        ? { by: 'others', advice: attempt.why }
+        : { by: 'login', advice: `${attempt.why}, ${this.#thenUnblock}` };
+    this.#attempted = info.serial;
+    return undefined;
+  }
+
+  /** The worker that was admitted last has ended, or is sent no Login. */
+  giveUp(): void {
+    const serial = this.#attempted;
+    this.#attempted = undefined;
+    if (serial === undefined) return;
+    this.#ledger
+      .recordNoOutcome?.(serial)
+      .catch((error: unknown) =>
+        this.#log(`the end of the login could not be recorded: ${messageOf(error)}`),
+      );
   }
 
   #refusalAfter(last: 'rejected' | 'unfinished'): Refusal {
@@ -156,6 +181,7 @@ export class LoginGate {
 
   /** Nobody waits for it: until it is on record the attempt counts as spent, which is safe, and so it does if it never is. */
   recordOutcome(serial: string, outcome: 'accepted' | 'rejected'): void {
+    this.#attempted = undefined;
     if (outcome === 'accepted') this.#isJustAccepted = false;
     this.#ledger
       .recordOutcome(serial, this.#pin.reference, outcome)

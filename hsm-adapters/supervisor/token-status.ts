@@ -16,7 +16,7 @@ import type { Obstacle } from './token-files.ts';
  */
 export type Phase =
   | { readonly kind: 'idle' }
-  | { readonly kind: 'starting' }
+  | { readonly kind: 'starting'; readonly waitsFor?: string }
   | { readonly kind: 'logging-in' }
   | { readonly kind: 'reconnecting' }
   | { readonly kind: 'serving'; readonly isDegraded: boolean; readonly isDrained: boolean }
@@ -62,6 +62,7 @@ export class TokenStatus {
   advice(failures: number, running: number): string | undefined {
     const phase = this.#phase;
     if (phase.kind === 'blocked') return phase.advice;
+    if (phase.kind === 'starting' && phase.waitsFor !== undefined) return phase.waitsFor;
     if (phase.kind === 'down' || phase.kind === 'starting') {
       const cause = phase.kind === 'down' ? phase.cause : this.#lastCause;
       const obstacles = [
@@ -97,6 +98,11 @@ export class TokenStatus {
   /** Says the same phase in other words. Nobody hears of it: for the token nothing has changed. */
   advise(phase: Phase & { readonly kind: 'blocked' }, advice: string): void {
     if (this.#phase === phase) this.#phase = { ...phase, advice };
+  }
+
+  /** Says why a worker that has found its token is not sent Login yet. Nobody hears of it. */
+  waitsFor(why: string): void {
+    if (this.#phase.kind === 'starting') this.#phase = { kind: 'starting', waitsFor: why };
   }
 
   /** Returns the end of watching. */

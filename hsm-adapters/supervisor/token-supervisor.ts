@@ -95,7 +95,7 @@ const PROBATION = 16;
  *
  * Owns the worker, the table of what it was asked, and what moves the token from one phase to the next: the worker's
  * frames, its death, and an operator's word. How an operation is framed is in `remote-operations.ts`, whether C_Login
- * may be called in `login-gate.ts`; that the gate is asked, and an attempt on record, before Login leaves is `#found`.
+ * may be called in `login-gate.ts`; that the gate is asked, and an attempt on record, before Login leaves is `#seekLogin`.
  *
  * A crash of the broker takes the worker with it; what was in flight may have happened.
  */
@@ -280,12 +280,12 @@ class TokenSupervisor implements PinChanger {
     this.#enterBlocked(phase);
   }
 
-  async unblock(): Promise<void> {
+  async unblock({ isCleared } = { isCleared: false }): Promise<void> {
     if (this.#phase.kind !== 'blocked' || this.#phase.by === 'stranger') return;
     // Of a token that was never reached nothing is in the ledger, but for a finding against an earlier worker.
     const serial = this.#info?.serial ?? this.#inheritedSerial;
     this.#inheritedSerial = undefined;
-    if (serial !== undefined) await this.#gate.clear(serial, this.#phase.by);
+    if (serial !== undefined && !isCleared) await this.#gate.clear(serial, this.#phase.by);
     await this.#leaveBlocked();
   }
 
@@ -477,6 +477,11 @@ class TokenSupervisor implements PinChanger {
       this.#enterBlocked({ kind: 'blocked', by: 'stranger', serial: info.serial, advice });
       return;
     }
+    this.#seekLogin(channel, info, true);
+  }
+
+  /** Again and again while other brokers have the token's login, or the ledger of a cluster is away. */
+  #seekLogin(channel: FrameChannel, info: TokenInfo, isFresh: boolean): void {
     const objection = this.#objection?.(info);
     if (objection !== undefined) {
       this.#block('requirement', objection);
@@ -486,20 +491,22 @@ class TokenSupervisor implements PinChanger {
     // Others are heard while the ledger answers. When this worker is gone by then, or the token is blocked or closed, no Login
     // is sent; an attempt that is on record counts as spent, which asks an operator once too often, and never the token.
     const isAwaited = (): boolean => this.#channel === channel && this.#phase.kind === 'starting';
-    this.#gate.admit(info).then(
-      (refusal) => {
-        if (!isAwaited()) return;
-        if (refusal !== undefined) {
-          this.#block(refusal.by, refusal.advice);
-          return;
-        }
-        channel.send(WorkerFrame.Login, 0);
-        this.#status.enter({ kind: 'logging-in' });
-      },
-      (error: unknown) => {
+    this.#gate
+      .admit(info, isFresh)
+      .then((refusal) => {
+        if (!isAwaited()) {
+          if (refusal === undefined) this.#gate.giveUp();
+        } else if (refusal === undefined) {
+          channel.send(WorkerFrame.Login, 0);
+          this.#status.enter({ kind: 'logging-in' });
+        } else if (refusal.by === 'others') {
+          this.#status.waitsFor(refusal.advice);
+          this.#seekLogin(channel, info, false);
+        } else this.#block(refusal.by, refusal.advice);
+      })
+      .catch((error: unknown) => {
         if (isAwaited()) this.#replaceWorker(`the login attempt could not be recorded: ${messageOf(error)}`);
-      },
-    );
+      });
   }
 
   #loggedIn(payload: Buffer): void {
@@ -563,6 +570,7 @@ class TokenSupervisor implements PinChanger {
     // Of a directory that the process cannot start in, the system says that the program is not there.
     if (error !== undefined && 'syscall' in error) this.#lookForObstacles();
     const hasRun = this.#channel !== undefined;
+    this.#gate.giveUp();
     this.#operations.meter?.ended();
     this.#operations.meter = undefined;
     this.#channel = undefined;

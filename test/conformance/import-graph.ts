@@ -239,6 +239,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/cluster/': { local: ['broker/state/', FAILURE, ...CONTRACT], packages: ['zod'], builtins: any },
   'broker/state/rotation/': { local: ['broker/state/', ...CONTRACT], packages: [], builtins: [] },
   'broker/state/backup/': { local: ['broker/state/'], packages: [], builtins: [] },
+  'broker/state/tokens/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/identity/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/certificates/': { local: ['broker/state/'], packages: [], builtins: [] },
   // Holds what the state says against what the log has: it knows both, and nobody who goes by either.
@@ -314,6 +315,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/tokens/': {
     local: [
       'broker/tokens/workers/',
+      'broker/tokens/cluster/',
       // The receipt of a PIN change is durable before the change begins.
       FILES,
       'broker/keys/',

@@ -161,6 +161,8 @@ export class FakeWorker implements WorkerProcess {
   readonly kills: string[] = [];
   /** Takes its time to stop: the test says when it exits. */
   lingers = false;
+  /** Hears each frame that reaches it. */
+  onFrame: ((frame: Sent) => void) | undefined;
   #logins = 0;
 
   constructor(spec: ChildSpec, handlers: ChildHandlers) {
@@ -211,6 +213,7 @@ export class FakeWorker implements WorkerProcess {
           this.#logins += 1;
         }
         this.sent.push({ type, id, payload: Buffer.from(payload) });
+        this.onFrame?.(this.sent.at(-1)!);
       },
       closed: () => undefined,
     });

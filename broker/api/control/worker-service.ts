@@ -20,6 +20,8 @@ export function serveWorkers(
   { serve, change, position }: OperatorMethods,
   { workers }: WorkerServices,
 ): void {
+  const pins = () => workers().shared?.plans ?? workers().pins;
+
   async function ofToken(
     request: HoldLoginsRequest__Output,
     permission: Permission,
@@ -40,16 +42,16 @@ export function serveWorkers(
 
   serve<ChangePinRequest__Output>('Admin', 'ChangePin', (request, permission) => {
     const { othersHold } = request;
-    return ofToken(request, permission, { othersHold }, (token) => workers().pins.change(token, othersHold));
+    return ofToken(request, permission, { othersHold }, (token) => pins().change(token, othersHold));
   });
   serve<HoldLoginsRequest__Output>('Admin', 'HoldLogins', (request, permission) =>
-    ofToken(request, permission, {}, (token) => workers().pins.hold(token)),
+    ofToken(request, permission, {}, (token) => pins().hold(token)),
   );
   serve<ReleaseLoginsRequest__Output>('Admin', 'ReleaseLogins', (request, permission) => {
     const { use } = request;
     if (use !== 'pin' && use !== 'next_pin')
       throw new Failure('REQUEST_INVALID', '`use` is `pin` or `next_pin`');
-    return ofToken(request, permission, { use }, (token) => workers().pins.release(token, use));
+    return ofToken(request, permission, { use }, (token) => pins().release(token, use));
   });
   serve<SwapModuleRequest__Output>(
     'Admin',
@@ -71,6 +73,7 @@ export function serveWorkers(
   serve('Admin', 'ListTokenChanges', () => ({
     tokens: workers().tokens.map((token) => {
       const { serial, step, isHeld, isRunning, problem, advice } = workers().pins.describe(token);
+      const others = workers().shared?.plans.behind(serial);
       return {
         token: token.name,
         serial,
@@ -79,6 +82,9 @@ export function serveWorkers(
         pinRunning: isRunning,
         pinProblem: problem,
         pinAdvice: advice,
+        inCluster: others !== undefined,
+        othersBehind: others?.lines ?? [],
+        othersRunning: others?.isAwaited ?? false,
         moduleSha256: token.info?.moduleSha256 ?? '',
         swapPending: workers().modules.isPending(token),
         swapProblem: isLoggedIn(token)

@@ -52,11 +52,13 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
         words,
         (word) => changePin(context, client, word, flags),
         (change) =>
-          `${pinLine('the PIN is changed', change)}\n  at every other broker: ${printable(lastmileLine`tokens release ${change.serial} --use next_pin --reason '…'`)}`,
+          change.inCluster
+            ? pinLine('the PIN is changed', change)
+            : `${pinLine('the PIN is changed', change)}\n  at every other broker: ${printable(lastmileLine`tokens release ${change.serial} --use next_pin --reason '…'`)}`,
       ),
     new Option(
       '--others-hold',
-      'every other broker that has this PIN holds its logins, or there is none; default is to ask',
+      'every other broker that has this PIN holds its logins, or there is none; default is to ask. In a cluster: go on without brokers that are silent',
     ),
   );
   verb(
@@ -145,10 +147,14 @@ async function pinEnded(
       EXIT.failed,
       `token ${token}: the change has not come to its end; see ${lastmile`status`}`,
     );
-  return change;
+  return change.othersRunning && !change.held ? await follow(client, token, 'othersRunning') : change;
 }
 
-async function follow(client: ControlClient, name: string, busy: 'pinRunning' | 'swapPending') {
+async function follow(
+  client: ControlClient,
+  name: string,
+  busy: 'pinRunning' | 'othersRunning' | 'swapPending',
+) {
   for (; ; await pause(LOOK_AGAIN_MS)) {
     const change = (await client.admin('ListTokenChanges', {})).tokens.find(({ token }) => token === name);
     if (change === undefined) throw new CliError(EXIT.failed, `token ${name} was removed meanwhile`);
@@ -156,6 +162,12 @@ async function follow(client: ControlClient, name: string, busy: 'pinRunning' | 
   }
 }
 
-function pinLine(what: string, { token, pinAdvice }: TokenChange__Output): string {
-  return `${printable(token)}: ${what}, and a fresh worker has logged in with it${pinAdvice === '' ? '' : `\n  ${printable(pinAdvice)}`}`;
+function pinLine(what: string, { token, pinAdvice, inCluster, othersBehind }: TokenChange__Output): string {
+  const others = othersBehind.map((line) => `not yet at ${line}`);
+  const where = inCluster && others.length === 0 ? '; no other broker is behind' : '';
+  const lines = [`${token}: ${what}, and a fresh worker has logged in with it${where}`, pinAdvice, ...others];
+  return lines
+    .filter((line) => line !== '')
+    .map((line) => printable(line))
+    .join('\n  ');
 }

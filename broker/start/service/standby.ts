@@ -25,6 +25,7 @@ import { KeyRows } from '../../state/key-rows.ts';
 import { SignedTreeMemory } from '../../state/log-rows.ts';
 import { portOf } from '../../state/port.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
 import { loadMetricsSdk } from '../../telemetry/metrics.ts';
 import { ConfiguredTokens } from '../../tokens/configured-tokens.ts';
 import { SignatureVerifier } from '../../verify/signature-verifier.ts';
@@ -107,8 +108,9 @@ export async function openStandby(
   const proven = provenKeys({ config, tokens, catalog, audit: relay.audit, counts: relay.encryptions, log });
   const before = { tokens: tokenRows(store), versions: catalog.all() };
 
-  const adoptTokens = async (audit: Sequencer) => {
+  const adoptTokens = async (audit: Sequencer, cluster: Cluster | undefined) => {
     const isCurrent = tokenRows(store) === before.tokens;
+    tokens.share(cluster);
     relay.writeWith({
       audit,
       encryptions: portOf(EncryptionRows, store),

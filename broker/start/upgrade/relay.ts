@@ -89,6 +89,7 @@ export class Relay {
         return relayed<number>('recordAttempt')(...parameters);
       },
       recordOutcome: relayed('recordOutcome'),
+      recordNoOutcome: relayed('recordNoOutcome'),
       lookup: async (serial, pin) => {
         const last = await relayed<Awaited<ReturnType<LoginLedger['lookup']>>>('lookup')(serial, pin);
         // An earlier version knows a PIN command by another name (`withoutArguments`); the copy has its rows renamed.

@@ -254,4 +254,20 @@ export const MIGRATIONS: readonly string[] = [
   CREATE TABLE cluster_origin (origin TEXT PRIMARY KEY, number INTEGER NOT NULL) STRICT, WITHOUT ROWID;
   CREATE TABLE cluster_unsent (place INTEGER PRIMARY KEY AUTOINCREMENT, call TEXT NOT NULL UNIQUE) STRICT;
   `,
+  // What a cluster shares of a token goes by its serial; and how far this broker has followed that.
+  `
+  CREATE TABLE login_turn (
+    serial TEXT PRIMARY KEY, number INTEGER NOT NULL, origin TEXT NOT NULL, pin TEXT NOT NULL, open INTEGER NOT NULL,
+    unknown INTEGER NOT NULL, refused_at TEXT NOT NULL, refused_pin TEXT NOT NULL, unblocks INTEGER NOT NULL
+  ) STRICT, WITHOUT ROWID;
+  CREATE TABLE token_out (serial TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+  CREATE TABLE pin_plan (
+    serial TEXT PRIMARY KEY, number INTEGER NOT NULL, step TEXT NOT NULL, changer TEXT NOT NULL,
+    row_number INTEGER NOT NULL, held INTEGER NOT NULL, changes INTEGER NOT NULL
+  ) STRICT, WITHOUT ROWID;
+  CREATE TABLE token_followed (
+    serial TEXT PRIMARY KEY, unblocks INTEGER NOT NULL, changes INTEGER NOT NULL, drained INTEGER NOT NULL,
+    after_hold TEXT NOT NULL
+  ) STRICT, WITHOUT ROWID;
+  `,
 ];

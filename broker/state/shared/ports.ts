@@ -25,6 +25,7 @@ import { PinRows } from '../rotation/pin-rows.ts';
 import { PlanRows } from '../rotation/plan-rows.ts';
 import { RotationRows } from '../rotation/rotation-rows.ts';
 import { TokenRows } from '../token-rows.ts';
+import { SerialRows } from '../tokens/serial-rows.ts';
 import { WriteRows } from '../writes.ts';
 
 /**
@@ -136,7 +137,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   }),
   keySetAges: port(KeySetAgeRows, { handOut: 'spend' }),
   minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: 'change' }),
-  pins: port(PinRows, { all: 'local', put: 'change' }),
+  pins: port(PinRows, { all: 'local', put: 'local' }),
   plans: port(PlanRows, { all: 'local', add: 'change', pause: 'change', cancel: 'change' }),
   // The secret is made before a cluster is founded, and only read from then on.
   requests: port(RequestRows, {
@@ -150,18 +151,34 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     prune: 'spend',
   }),
   rotations: port(RotationRows, { all: 'local', begin: 'change', change: 'change', end: 'change' }),
+  serials: port(SerialRows, {
+    turn: 'local',
+    isDrained: 'local',
+    plan: 'local',
+    takeTurn: 'change',
+    endTurn: 'change',
+    putRefusal: 'restrict',
+    unblock: 'change',
+    putDrain: 'restrict',
+    removeDrain: 'change',
+    putHold: 'restrict',
+    beginPlan: 'change',
+    beginChange: 'change',
+    endPlan: 'change',
+    release: 'change',
+  }),
   tokens: port(TokenRows, {
     lastLogin: 'local',
     finding: 'local',
     drains: 'local',
-    beginLogin: 'change',
-    putLoginOutcome: 'change',
-    putLogin: 'change',
-    clearLogins: 'change',
+    beginLogin: 'local',
+    putLoginOutcome: 'local',
+    putLogin: 'local',
+    clearLogins: 'local',
+    putDrain: 'local',
+    removeDrain: 'local',
     putFinding: 'restrict',
     clearFinding: 'change',
-    putDrain: 'restrict',
-    removeDrain: 'change',
   }),
   writes: port(WriteRows, { refusal: 'local', within: 'spend', write: 'spend', reserve: 'spend' }),
 };
@@ -169,6 +186,11 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
 /** Tables of one broker alone, and why no other has a use for them. Every other table is shared. */
 export const OWN_TABLES: Readonly<Record<string, string>> = {
   token_device: 'which devices a name in lastmile.yaml has stood for is a matter of that machine too',
+  login_attempt:
+    'it goes by where a PIN comes from, which means nothing on another machine: `login_turn` is shared',
+  token_pin: 'it names the sources of PINs on this machine: `pin_plan` is shared',
+  token_drain: 'it goes by the name in lastmile.yaml: `token_out` is shared',
+  token_followed: 'how far this broker has carried those three into its own',
   written_by: 'which version last changed the schema of this file',
   token_known: 'what a module shows under a label is a matter of the machine that it runs on',
   signed_tree: 'each broker has a log of its own',

@@ -3,7 +3,7 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
-import { BLANK_RECEIPT } from '../../../hsm-adapters/supervisor/pin-receipt.ts';
+import { BLANK_RECEIPT, readReceipt } from '../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../advice/command.ts';
 import { Failure } from '../../failure/failure.ts';
@@ -42,6 +42,8 @@ export class PinChanges {
   readonly #problems = new Map<string, string>();
   readonly #retries = new Map<string, NodeJS.Timeout>();
   #isClosed = false;
+  /** Set in a cluster, and asked before C_SetPIN: whether the other brokers still hold their logins for it. */
+  mayChange: ((serial: string) => Promise<boolean>) | undefined;
 
   constructor(options: PinChangesOptions) {
     this.#options = options;
@@ -62,9 +64,10 @@ export class PinChanges {
    * Begins a plan, or has it go on; durable when it resolves.
    *
    * @param othersHold the operator's word that no other broker will log in; without it the plan waits
+   * @param gather has the other brokers of a cluster hold their logins, once nothing here speaks against the change
    * @throws Failure CONFLICT, also where `next_pin` is the PIN in use: it may lead to another by now, and the broker cannot look
    */
-  change(token: SwappingToken, othersHold: boolean): Promise<void> {
+  change(token: SwappingToken, othersHold: boolean, gather?: (row: PinRow) => Promise<void>): Promise<void> {
     return this.#command(token, async (row) => {
       const { name } = token;
       const [old, next] = [pinName(token.current.config.pin), pinName(token.current.config.nextPin)];
@@ -92,6 +95,7 @@ export class PinChanges {
       if (!isLoggedIn(token))
         throw conflict(token, `it is ${token.state}; see ${lastmile`tokens status ${name}`}`);
       this.#options.check(token.current.config);
+      await gather?.(row);
       if (othersHold) await replaceFile(this.#receipt(row), BLANK_RECEIPT);
       const written = writtenAt(token.current.config.nextPin);
       await this.#put(token, { step: othersHold ? 'changing' : 'waiting', old, next, written });
@@ -111,14 +115,31 @@ export class PinChanges {
     });
   }
 
-  /** The operator says which PIN the token has. Ends a hold or a plan; a fresh worker then tries that PIN once. @throws Failure */
-  release(token: SwappingToken, use: 'pin' | 'next_pin'): Promise<void> {
+  /**
+   * The operator says which PIN the token has. Ends a hold or a plan; a fresh worker then tries that PIN once.
+   *
+   * @param tellOthers in a cluster, first; it also clears the ledger, which is that of all
+   * @throws Failure
+   */
+  release(token: SwappingToken, use: 'pin' | 'next_pin', tellOthers?: () => Promise<void>): Promise<void> {
     return this.#command(token, async ({ serial }) => {
       const { pin, nextPin } = token.current.config;
       const [old, next] = use === 'pin' ? ['', pinName(pin)] : [pinName(pin), pinName(nextPin)];
       if (next === '') throw conflict(token, NO_NEXT_PIN);
+      await tellOthers?.();
       await this.#put(token, { isHeld: false, step: 'changed', old, next, written: '' });
-      await this.#options.ledger(token.name).clear(serial);
+      if (tellOthers === undefined) await this.#options.ledger(token.name).clear(serial);
+    });
+  }
+
+  /** Ends a hold because the cluster has. The ledger is not cleared: another broker's new PIN may just have been refused. @throws Failure */
+  endHold(token: SwappingToken, isChanged: boolean): Promise<void> {
+    return this.#command(token, async () => {
+      const { pin, nextPin } = token.current.config;
+      if (!isChanged) return await this.#put(token, { isHeld: false });
+      if (nextPin === undefined) throw conflict(token, NO_NEXT_PIN);
+      const [old, next] = [pinName(pin), pinName(nextPin)];
+      await this.#put(token, { isHeld: false, step: 'changed', old, next, written: '' });
     });
   }
 
@@ -200,14 +221,23 @@ export class PinChanges {
     await this.#record(token);
     this.#problems.delete(row.serial);
     if (row.step === 'changing') {
-      const why = await token.betweenSwaps(() => setPin(token, row, this.#receipt(row), this.#options));
+      const isEnded =
+        (await this.mayChange?.(row.serial)) === false &&
+        (await readReceipt(this.#receipt(row))) === 'unsent';
+      const why = isEnded
+        ? 'its plan was ended or held at another broker'
+        : await token.betweenSwaps(() => setPin(token, row, this.#receipt(row), this.#options));
       if (this.#isClosed) return;
       await this.#put(token, { step: why === undefined ? 'changed' : 'none' });
       if (why !== undefined) this.#note(token, `its PIN was not changed: ${why}`);
     }
     const { step, isHeld } = this.#rowOf(token);
     // A worker that started during the hold.
-    if (step === 'none' && !isHeld && token.state === 'blocked') {
+    if (
+      (step === 'none' || (step === 'done' && this.mayChange !== undefined)) &&
+      !isHeld &&
+      token.state === 'blocked'
+    ) {
       await token.reconnect();
       await started(token);
     }
@@ -276,8 +306,8 @@ export class PinChanges {
   }
 }
 
-const NO_NEXT_PIN = `the configuration in force has no \`next_pin\` for it: say in lastmile.yaml where the new PIN comes from, then ${lastmile`config reload`}`;
+export const NO_NEXT_PIN = `the configuration in force has no \`next_pin\` for it: say in lastmile.yaml where the new PIN comes from, then ${lastmile`config reload`}`;
 
-function conflict({ name }: SwappingToken, why: string): Failure {
+export function conflict({ name }: SwappingToken, why: string): Failure {
   return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`);
 }

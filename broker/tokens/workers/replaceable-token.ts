@@ -216,8 +216,8 @@ export class ReplaceableToken implements TokenAdapter {
     if (this.swaps === swaps) this.#current.adapter.quarantine(finding);
   }
 
-  async unblock(): Promise<void> {
-    await this.#current.adapter.unblock();
+  async unblock(options?: { readonly isCleared: boolean }): Promise<void> {
+    await this.#current.adapter.unblock(options);
     if (this.state !== 'blocked') this.#finding = undefined;
   }
 

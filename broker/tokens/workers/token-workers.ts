@@ -39,10 +39,26 @@ interface TokenWorkersOptions {
   readonly log: Log;
 }
 
+/** What is done together with the other brokers of a cluster. */
+interface WithOthers {
+  readonly plans: Pick<PinChanges, 'change' | 'hold' | 'release'> & {
+    behind(serial: string): { readonly lines: readonly string[]; readonly isAwaited: boolean };
+  };
+  readonly tokens: {
+    add(token: SwappingToken): void;
+    drain(token: SwappingToken): Promise<void>;
+    undrain(token: SwappingToken): Promise<void>;
+    warnings(token: SwappingToken): readonly string[];
+    close(): Promise<void>;
+  };
+}
+
 /** Owns the PIN changes and the module swaps. The tokens are the caller's. */
 export class TokenWorkers {
   readonly pins: PinChanges;
   readonly modules: ModuleSwaps;
+  /** Set in a cluster: operators' commands about PINs go to its plans then. */
+  shared: WithOthers | undefined;
   readonly #options: TokenWorkersOptions;
   readonly #supervisors = new Map<string, Supervise>();
   #looking: NodeJS.Timeout | undefined;
@@ -147,9 +163,11 @@ export class TokenWorkers {
   /** The failed login or the finding may be that of a second worker or of an upgrade, of which the token's own state shows nothing. */
   async unblock(token: SwappingToken): Promise<void> {
     const { serial, problem, isRunning } = this.pins.describe(token);
+    // In a cluster it may be that of another broker, whatever this one's worker is doing.
+    const isOfOthers = this.shared !== undefined && token.state !== 'blocked';
     if (
       serial !== '' &&
-      (token.failure !== undefined || problem !== '' || (isLoggedIn(token) && !isRunning))
+      (isOfOthers || token.failure !== undefined || problem !== '' || (isLoggedIn(token) && !isRunning))
     ) {
       const ledger = this.#options.ledger(token.name);
       await ledger.clear(serial);
@@ -165,11 +183,11 @@ export class TokenWorkers {
     const ledger = this.#options.ledger(name);
     return {
       ...ledger,
-      recordAttempt: async (serial, pin, isUncounted) => {
+      recordAttempt: async (serial, pin, isUncounted, flags) => {
         const token = this.tokens.find(({ knownSerial }) => knownSerial === serial);
         const objection = token && this.#options.pins.objection(token.current.config, pin);
         if (objection !== undefined) throw new Error(objection);
-        return await ledger.recordAttempt(serial, pin, isUncounted);
+        return await ledger.recordAttempt(serial, pin, isUncounted, flags);
       },
     };
   }
@@ -195,8 +213,9 @@ export class TokenWorkers {
   warnings(): readonly string[] {
     return this.tokens.flatMap((token) => {
       const { problem, advice } = this.pins.describe(token);
-      return [problem, advice, this.modules.problem(token), this.modules.waiting(token)].flatMap((text) =>
-        text === '' ? [] : `token ${token.name}: ${text}`,
+      const shared = this.shared?.tokens.warnings(token) ?? [];
+      return [...shared, problem, advice, this.modules.problem(token), this.modules.waiting(token)].flatMap(
+        (text) => (text === '' ? [] : `token ${token.name}: ${text}`),
       );
     });
   }

@@ -2,6 +2,7 @@
 
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { TokenStore } from '../../../broker/state/token-rows.ts';
+import type { SerialStore } from '../../../broker/state/tokens/serial-rows.ts';
 
 const PIN = 'file:/etc/pin';
 
@@ -59,6 +60,85 @@ export function describeTokenStore(name: string, make: () => TokenStore): void {
       expect(await store.drains()).toEqual(new Set(['one', 'two']));
       for (let i = 0; i < 2; i++) await store.removeDrain('one');
       expect(await store.drains()).toEqual(new Set(['two']));
+    });
+  });
+}
+
+/** @param make an empty store */
+export function describeSerialStore(name: string, make: () => SerialStore): void {
+  describe(`what brokers share of a serial, in ${name}`, () => {
+    let store: SerialStore;
+    beforeEach(() => {
+      store = make();
+    });
+    const take = async (origin: string, changes = 0) =>
+      store.takeTurn('cafe', origin, PIN, { number: (await store.turn('cafe')).number }, changes);
+
+    it('gives a turn to one of those who ask at once, and counts one that is passed over', async () => {
+      const asked = ['a', 'b', 'c'].map((origin) => store.takeTurn('cafe', origin, PIN, { number: 0 }, 0));
+      expect((await Promise.all(asked)).filter(Boolean)).toHaveLength(1);
+      expect(await take('d')).toBe(true);
+      await store.endTurn('cafe', 1, 'accepted');
+      expect(await store.turn('cafe')).toMatchObject({ number: 2, origin: 'd', isOpen: true, unknown: 1 });
+      await store.endTurn('cafe', 2, 'accepted');
+      expect(await store.turn('cafe')).toMatchObject({ isOpen: false, unknown: 0 });
+    });
+
+    it('gives none after a refusal until it is unblocked, which leaves a login under way alone', async () => {
+      await take('a');
+      await store.putRefusal('cafe', 'b', PIN);
+      expect(await take('c')).toBe(false);
+      await store.unblock('cafe', 0);
+      expect(await store.turn('cafe')).toMatchObject({ isOpen: true, refusedAt: '', unblocks: 1 });
+      await store.unblock('cafe', 1);
+      expect(await store.turn('cafe')).toMatchObject({ isOpen: false, unknown: 0 });
+    });
+
+    it('has one plan at a time, and then turns for the changer alone, and for nobody with the PIN of before', async () => {
+      expect([await store.beginPlan('cafe', 'a', 0, 0), await store.beginPlan('cafe', 'b', 0, 0)]).toEqual([
+        1,
+        undefined,
+      ]);
+      expect([await take('b'), await take('a'), await store.beginChange('cafe', 1)]).toEqual([
+        false,
+        true,
+        true,
+      ]);
+      await store.endPlan('cafe', { number: 1, step: 'joining' }, false, '');
+      expect((await store.plan('cafe')).step).toBe('changing');
+      for (let i = 0; i < 2; i++) await store.endPlan('cafe', { number: 1, step: 'changing' }, true, '');
+      expect([await take('b'), await take('b', 1), await store.beginChange('cafe', 1)]).toEqual([
+        false,
+        true,
+        false,
+      ]);
+    });
+
+    it('forgets that the changer has guessed wrong, and no other refusal', async () => {
+      for (const [number, pin, refusedAt] of [
+        [1, 'next', ''],
+        [2, PIN, 'a'],
+      ] as const) {
+        await store.beginPlan('cafe', 'a', 0, 0);
+        await store.putRefusal('cafe', 'a', pin);
+        await store.endPlan('cafe', { number, step: 'joining' }, false, 'next');
+        expect((await store.turn('cafe')).refusedAt).toBe(refusedAt);
+      }
+    });
+
+    it('lets a hold stop turns and plans, until one operator releases it', async () => {
+      await store.putHold('cafe');
+      expect([await take('a'), await store.beginPlan('cafe', 'a', 0, 0)]).toEqual([false, undefined]);
+      const release = () => store.release('cafe', { number: 0, step: 'none', changes: 0 }, true);
+      expect((await Promise.all([release(), release()])).toSorted()).toEqual([false, true]);
+      expect(await take('a', 1)).toBe(true);
+    });
+
+    it('drains and undrains as often as somebody asks', async () => {
+      for (let i = 0; i < 2; i++) await store.putDrain('cafe');
+      expect([await store.isDrained('cafe'), await store.isDrained('f00d')]).toEqual([true, false]);
+      for (let i = 0; i < 2; i++) await store.removeDrain('cafe');
+      expect(await store.isDrained('cafe')).toBe(false);
     });
   });
 }

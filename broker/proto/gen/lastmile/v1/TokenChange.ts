@@ -12,6 +12,9 @@ export interface TokenChange {
   'moduleSha256'?: (string);
   'swapPending'?: (boolean);
   'swapProblem'?: (string);
+  'inCluster'?: (boolean);
+  'othersBehind'?: (string)[];
+  'othersRunning'?: (boolean);
 }
 
 export interface TokenChange__Output {
@@ -25,4 +28,7 @@ export interface TokenChange__Output {
   'moduleSha256': (string);
   'swapPending': (boolean);
   'swapProblem': (string);
+  'inCluster': (boolean);
+  'othersBehind': (string)[];
+  'othersRunning': (boolean);
 }
