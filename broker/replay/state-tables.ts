@@ -241,6 +241,8 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     key: held('approvals'),
     signature: held('approvals'),
     leaf: held('approvals'),
+    origin: held('approvals'),
+    lost: harmless('somebody is not told, or told again'),
   },
   approval_notice: {
     approval: key,

@@ -51,6 +51,8 @@ export interface ApprovalClosing {
   readonly ending: ApprovalEnding;
   /** Written where this closes it. */
   readonly notice: ApprovalNoticeRow | undefined;
+  /** Where it is used up instead, this becomes its reason: a use that comes back opens it no more. */
+  readonly orIfUsed?: string | undefined;
 }
 
 export interface ApprovalVoteRow {
@@ -63,6 +65,8 @@ export interface ApprovalVoteRow {
   readonly signature: string;
   /** Of its entry; null while that is not durable, and then it does not count. */
   readonly leaf: number | null;
+  /** Of the log that has the entry. Empty or absent: the one that the act names. */
+  readonly origin?: string | undefined;
 }
 
 /** Something that approvers or others have not been told yet. */
@@ -162,7 +166,7 @@ export class ApprovalRows {
   votes(ids: readonly string[]): readonly ApprovalVoteRow[] {
     return this.#store
       .sql(
-        `SELECT approval, number, approver, key, signature, leaf FROM approval_vote
+        `SELECT approval, number, approver, key, signature, leaf, origin FROM approval_vote
          WHERE approval IN (SELECT value FROM json_each(?)) ORDER BY number`,
       )
       .all(JSON.stringify(ids)) as unknown as ApprovalVoteRow[];
@@ -208,7 +212,7 @@ export class ApprovalRows {
     return this.#store.transaction(() => closings.map((closing) => this.#close(closing)));
   }
 
-  #close({ id, from, ending, notice }: ApprovalClosing): boolean {
+  #close({ id, from, ending, notice, orIfUsed }: ApprovalClosing): boolean {
     const { state, reason, by, at } = ending;
     const { changes } = this.#store
       .sql(
@@ -216,6 +220,7 @@ export class ApprovalRows {
          WHERE id = ? AND state IN (SELECT value FROM json_each(?))`,
       )
       .run(state, reason, by, at, id, JSON.stringify(from));
+    if (orIfUsed !== undefined) this.#uses.seal(id, orIfUsed, by);
     if (changes === 0)
       return (
         this.#rows('id = ? AND state = ? AND reason = ? AND closed_by = ?', id, state, reason, by).length > 0
@@ -232,7 +237,7 @@ export class ApprovalRows {
    * @returns its number
    */
   addVote(
-    { approval, approver, key, signature }: Omit<ApprovalVoteRow, 'number' | 'leaf'>,
+    { approval, approver, key, signature, origin = '' }: Omit<ApprovalVoteRow, 'number' | 'leaf'>,
     beside: readonly number[],
   ): number | 'closed' | 'voted' {
     return this.#store.transaction(() => {
@@ -246,10 +251,10 @@ export class ApprovalRows {
       if (others !== undefined) return 'voted';
       const added = this.#store
         .sql(
-          `INSERT INTO approval_vote (approval, number, approver, key, signature, leaf)
-           SELECT ?1, coalesce(max(number), 0) + 1, ?2, ?3, ?4, NULL FROM approval_vote WHERE approval = ?1 RETURNING number`,
+          `INSERT INTO approval_vote (approval, number, approver, key, signature, origin)
+           SELECT ?1, coalesce(max(number), 0) + 1, ?2, ?3, ?4, ?5 FROM approval_vote WHERE approval = ?1 RETURNING number`,
         )
-        .get(approval, approver, key, signature);
+        .get(approval, approver, key, signature, origin);
       return (added as { number: number }).number;
     });
   }

@@ -88,11 +88,29 @@ export class UseRows {
       .run(used, taken, returned, id);
   }
 
-  /** By their numbers. What was used up is approved again, or ends like this; what was closed otherwise stays that. */
+  /** Somebody would have ended it, had it not been used up. The first reason stays. */
+  seal(id: string, reason: string, by: string): void {
+    this.#store
+      .sql(
+        `UPDATE approval SET reason = ?, closed_by = ?, change = ${NEXT_CHANGE}
+         WHERE id = ? AND state = 'used' AND reason = ''`,
+      )
+      .run(reason, by, id);
+  }
+
+  /**
+   * By their numbers. What was used up is approved again, or ends like this; what was closed otherwise stays that, and what was
+   * sealed expires.
+   */
   give(id: string, numbers: readonly number[], ending: ApprovalEnding = OPEN_AGAIN): void {
     const count = this.#store.sql('SELECT used, taken, returned FROM approval WHERE id = ?').get(id);
     if (count === undefined) return;
     this.put(id, withReturned(count as unknown as UseCount, numbers));
+    this.#store
+      .sql(
+        `UPDATE approval SET state = 'expired', change = ${NEXT_CHANGE} WHERE id = ? AND state = 'used' AND reason <> ''`,
+      )
+      .run(id);
     this.#store
       .sql(
         `UPDATE approval SET state = ?, reason = ?, closed_by = ?, closed_at = ?, change = ${NEXT_CHANGE}

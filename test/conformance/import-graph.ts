@@ -114,6 +114,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     local: [
       'broker/identity/',
       'broker/state/identity/',
+      'broker/state/shared/cluster.ts',
       'policy/names/',
       ENTRY,
       FILES,
@@ -240,6 +241,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/state/rotation/': { local: ['broker/state/', ...CONTRACT], packages: [], builtins: [] },
   'broker/state/backup/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/tokens/': { local: ['broker/state/'], packages: [], builtins: [] },
+  'broker/state/approvals/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/identity/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/certificates/': { local: ['broker/state/'], packages: [], builtins: [] },
   // Holds what the state says against what the log has: it knows both, and nobody who goes by either.

@@ -270,4 +270,11 @@ export const MIGRATIONS: readonly string[] = [
     after_hold TEXT NOT NULL
   ) STRICT, WITHOUT ROWID;
   `,
+  // Votes at other brokers: whose log has the entry, and whether one of them has told that the key is gone.
+  `
+  ALTER TABLE approval_vote ADD COLUMN origin TEXT NOT NULL DEFAULT '';
+  ALTER TABLE approval_vote ADD COLUMN lost INTEGER NOT NULL DEFAULT 0;
+  CREATE INDEX approval_vote_lost ON approval_vote (approval) WHERE lost;
+  CREATE INDEX approval_request ON approval (request_key);
+  `,
 ];

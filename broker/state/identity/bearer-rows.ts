@@ -29,7 +29,7 @@ export type Bound =
   | { readonly rows: readonly BearerRow[]; readonly moved: readonly string[] }
   | { readonly refused: BearerClaim };
 
-export type BearerStore = Port<Pick<BearerRows, 'bind'>>;
+export type BearerStore = Port<Pick<BearerRows, 'bind' | 'last' | 'moved'>>;
 
 export class BearerRows {
   readonly #store: StateStore;
@@ -54,6 +54,21 @@ export class BearerRows {
     });
   }
 
+  /** The binding that counts; undefined: the token is not bound. */
+  last(digest: string): BearerRow | undefined {
+    const row = this.#store
+      .sql('SELECT * FROM bearer WHERE digest = ? ORDER BY number DESC LIMIT 1')
+      .get(digest);
+    return row && ({ ...row } as unknown as BearerRow);
+  }
+
+  /** Every binding but the first of each token, the oldest first. */
+  moved(): readonly BearerRow[] {
+    return this.#store
+      .sql('SELECT * FROM bearer WHERE number > 0 ORDER BY at')
+      .all() as unknown as BearerRow[];
+  }
+
   /** Whether the row was missing. */
   put({ digest, number, holder, pod, at, expires }: BearerRow): boolean {
     const insert = this.#store.sql('INSERT OR IGNORE INTO bearer VALUES (?, ?, ?, ?, ?, ?)');
@@ -65,11 +80,9 @@ export class BearerRows {
     const moved: string[] = [];
     for (const claim of claims) {
       const { rebindsPerHour, ...wanted } = claim;
-      const last = this.#store
-        .sql('SELECT * FROM bearer WHERE digest = ? ORDER BY number DESC LIMIT 1')
-        .get(claim.digest) as BearerRow | undefined;
+      const last = this.last(claim.digest);
       if (last === undefined) rows.push({ ...wanted, number: 0 });
-      else if (last.holder === claim.holder) rows.push({ ...last });
+      else if (last.holder === claim.holder) rows.push(last);
       else if (this.#rebinds(claim) + moved.length >= rebindsPerHour) return { refused: claim };
       else {
         rows.push({ ...wanted, number: last.number + 1 });

@@ -7,6 +7,7 @@
  */
 
 import { ApprovalRows } from '../approval-rows.ts';
+import { SharedApprovalRows } from '../approvals/shared-approval-rows.ts';
 import { BudgetRows } from '../budget-rows.ts';
 import { CertificateRows } from '../certificates/certificate-rows.ts';
 import { CrlRows } from '../certificates/crl-rows.ts';
@@ -74,7 +75,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     putNotices: 'spend',
     removeNotice: 'spend',
   }),
-  bearers: port(BearerRows, { bind: 'spend', put: 'spend' }),
+  bearers: port(BearerRows, { last: 'local', moved: 'local', bind: 'spend', put: 'spend' }),
   budgets: port(BudgetRows, {
     used: 'local',
     all: 'local',
@@ -166,6 +167,14 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     beginChange: 'change',
     endPlan: 'change',
     release: 'change',
+  }),
+  sharedApprovals: port(SharedApprovalRows, {
+    lostVotes: 'local',
+    forgettable: 'local',
+    publish: 'change',
+    tally: 'change',
+    takeUse: 'spend',
+    forget: 'spend',
   }),
   tokens: port(TokenRows, {
     lastLogin: 'local',

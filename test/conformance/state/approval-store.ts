@@ -7,6 +7,8 @@ import type {
   NewApproval,
   UseTaking,
 } from '../../../broker/state/approval-rows.ts';
+import type { SharedApprovalRows } from '../../../broker/state/approvals/shared-approval-rows.ts';
+import type { Port } from '../../../broker/state/port.ts';
 
 const approval = (id: string): NewApproval => ({
   id,
@@ -146,6 +148,42 @@ export function describeApprovalStore(name: string, make: () => ApprovalStore): 
       expect([await store.prune(1600), await store.prune(1601), await store.prune(1601)]).toEqual([0, 1, 0]);
       await store.remove(['b']);
       expect([await store.find('a'), await store.find('b')]).toEqual([undefined, undefined]);
+    });
+  });
+}
+
+/** @param make an empty store */
+export function describeSharedApprovalStore(name: string, make: () => Port<SharedApprovalRows>): void {
+  describe(`approvals of a cluster in ${name}`, () => {
+    let store: Port<SharedApprovalRows>;
+    beforeEach(() => {
+      store = make();
+    });
+    const publish = (id: string, requestKey = id) =>
+      store.publish({ ...approval(id), requestKey }, undefined, 0, undefined);
+    const take = (id: string, number: number, uses: number) =>
+      store.takeUse({ approval: id, number, uses, at: 1500, writes: [], notice: undefined });
+
+    it('opens one for a request that several ask for at once, and another when that is used up', async () => {
+      const ids = await Promise.all(['a', 'b', 'c'].map((id) => publish(id, 'same')));
+      expect(new Set(ids).size).toBe(1);
+      expect(await take(ids[0]!, 1, 1)).toBe(1);
+      expect(await publish('d', 'same')).toBe('d');
+    });
+
+    it('gives each who names the same number another, and none above the budget', async () => {
+      await publish('a');
+      expect(await take('a', 9, 3)).toBe(1);
+      const numbers = await Promise.all([1, 2, 3, 4].map(() => take('a', 2, 3)));
+      expect(numbers.toSorted()).toEqual([2, 3, undefined, undefined]);
+    });
+
+    it('forgets what was closed before, but for what changed last', async () => {
+      for (const id of ['open', 'a', 'b']) await publish(id);
+      for (const id of ['a', 'b']) await take(id, 1, 1);
+      expect([await store.forgettable(1500), await store.forgettable(9000)]).toEqual([[], ['a']]);
+      await store.forget(9000);
+      expect(await store.forgettable(9000)).toEqual([]);
     });
   });
 }

@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { ApprovalRows } from '../../../broker/state/approval-rows.ts';
+import { SharedApprovalRows } from '../../../broker/state/approvals/shared-approval-rows.ts';
 import { BudgetRows } from '../../../broker/state/budget-rows.ts';
 import { CertificateRows } from '../../../broker/state/certificates/certificate-rows.ts';
 import { CrlRows } from '../../../broker/state/certificates/crl-rows.ts';
@@ -26,7 +27,7 @@ import { TokenRows } from '../../../broker/state/token-rows.ts';
 import { SerialRows } from '../../../broker/state/tokens/serial-rows.ts';
 import { SqliteWriter } from '../../../broker/state/writes.ts';
 import { awkward } from '../../fakes/awkward-store.ts';
-import { describeApprovalStore } from './approval-store.ts';
+import { describeApprovalStore, describeSharedApprovalStore } from './approval-store.ts';
 import { describeBearerStore } from './bearer-store.ts';
 import { describeBudgetStore, type TakenStore } from './budget-store.ts';
 import { describeCertificateStore, describeCrlStore } from './certificate-store.ts';
@@ -75,6 +76,7 @@ function holdTaken<T extends object>(
 }
 
 hold(ApprovalRows, describeApprovalStore);
+hold(SharedApprovalRows, describeSharedApprovalStore);
 hold(RotationRows, describeRotationStore);
 hold(PlanRows, describePlanStore);
 hold(KeySetAgeRows, describeKeySetAgeStore);
