@@ -3,17 +3,18 @@
 import { hash } from 'node:crypto';
 import { Failure } from '../../failure/failure.ts';
 import { groupCommit } from '../../files/group-commit.ts';
-import type { BearerClaim, BearerStore, Bound } from '../../state/identity/bearer-rows.ts';
+import type { BearerClaim, BearerRow, BearerStore, Bound } from '../../state/identity/bearer-rows.ts';
 import type { Appraisal } from '../attest/appraiser.ts';
 
-/** All bearer tokens among `appraisals`, or none; durable when it resolves. @throws Failure EVIDENCE_REPLAYED, AUDIT_UNAVAILABLE */
+/** All bearer tokens among `appraisals`, or none; durable when it resolves. @throws Failure EVIDENCE_REPLAYED, AUDIT_UNAVAILABLE, STATE_UNAVAILABLE */
 export type Bind = (
   appraisals: readonly Appraisal[],
   workload: string,
   jkt: string,
 ) => Promise<Exclude<Bound, { refused: object }>>;
 
-export function bindingsIn(store: BearerStore, now: () => number): Bind {
+/** @param isShared with other brokers: then what is bound for good is shown again without their database */
+export function bindingsIn(store: BearerStore, now: () => number, isShared = false): Bind {
   const bind = groupCommit((all: readonly (readonly BearerClaim[])[]) => store.bind(all, now()));
   return async (appraisals, workload, jkt) => {
     const claims = appraisals
@@ -28,7 +29,10 @@ export function bindingsIn(store: BearerStore, now: () => number): Bind {
         rebindsPerHour: rebind?.maxPerHour ?? 0,
       }));
     if (claims.length === 0) return { rows: [], moved: [] };
+    const known = isShared ? await boundForGood(store, claims) : undefined;
+    if (known !== undefined) return { rows: known, moved: [] };
     const bound = await bind(claims).catch((cause: unknown) => {
+      if (cause instanceof Failure) throw cause;
       throw new Failure('AUDIT_UNAVAILABLE', 'the state cannot be written, so no bearer token is bound', {
         cause,
       });
@@ -41,4 +45,18 @@ export function bindingsIn(store: BearerStore, now: () => number): Bind {
       metadata: { workload, evidence: digest },
     });
   };
+}
+
+/** Their rows, where each is bound to this holder and can move to no other: no copy of such a row is ever out of date. */
+async function boundForGood(
+  store: BearerStore,
+  claims: readonly BearerClaim[],
+): Promise<readonly BearerRow[] | undefined> {
+  const rows: BearerRow[] = [];
+  for (const { digest, holder, rebindsPerHour } of claims) {
+    const row = rebindsPerHour === 0 ? await store.last(digest) : undefined;
+    if (row?.holder !== holder) return undefined;
+    rows.push(row);
+  }
+  return rows;
 }

@@ -51,7 +51,7 @@ export class Challenges {
     }
     throw new Failure(
       'EVIDENCE_CHALLENGE_INVALID',
-      'the challenge is unknown, used, older than 60 s or of another connection: call GetChallenge again',
+      'the challenge is unknown, used, older than 60 s or of another connection or broker: call GetChallenge again',
     );
   }
 

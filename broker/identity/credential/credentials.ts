@@ -163,7 +163,10 @@ export class Credentials {
   takeOver({ secret, latestEnd, rebound }: HandedCredentials): void {
     this.#secret = Buffer.from(secret, 'base64');
     this.#latestEnd = latestEnd;
+    // Of a cluster: what other brokers have moved while neither of the two followed them.
+    const since = this.#rebound;
     this.#rebound = new Map(rebound);
+    for (const [digest, { number, until }] of since) this.supersede({ digest, number, expires: until });
   }
 
   #revocation({ key, authority, signers, bindings }: Content, trustDomain: string): string | undefined {

@@ -13,12 +13,14 @@ import { identityFacts } from '../../identity/caller-facts.ts';
 import { bindingsIn } from '../../identity/credential/bindings.ts';
 import { Credentials } from '../../identity/credential/credentials.ts';
 import { Exchange } from '../../identity/credential/exchange.ts';
+import { followRebinds } from '../../identity/credential/rebinds.ts';
 import type { Standing } from '../../identity/standing.ts';
 import { hasAuthority, type TrustBundles } from '../../identity/x509/trust-bundle.ts';
 import type { StateStore } from '../../state/database.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import { BearerRows } from '../../state/identity/bearer-rows.ts';
 import { portOf } from '../../state/port.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
 
 interface AttestingOptions {
   readonly settings: () => Pick<AttestationConfig, 'credentialLifetimeMs' | 'selfSigned'>;
@@ -28,6 +30,7 @@ interface AttestingOptions {
   readonly standing: Standing;
   readonly freezes: Pick<Freezes, 'rules'>;
   readonly store: StateStore;
+  readonly cluster?: Cluster | undefined;
   readonly audit: AuditLog;
   /** The log's directory. */
   readonly storage: Storage;
@@ -42,7 +45,8 @@ export interface Attesting extends AsyncDisposable {
 }
 
 export function openAttesting(options: AttestingOptions): Attesting {
-  const { settings, appraiser, tls, policy, standing, freezes, store, audit, storage, clock } = options;
+  const { settings, appraiser, tls, policy, standing, freezes, store, cluster, audit, storage, clock } =
+    options;
   const now = () => clock.now();
   const rulesOf = (caller: Caller) =>
     policy.current
@@ -61,11 +65,13 @@ export function openAttesting(options: AttestingOptions): Attesting {
     isSignerTrusted: (signer) => appraiser.isTrusted(signer),
     isAuthorityTrusted: (trustDomain, sha256) => hasAuthority(tls.bundles, trustDomain, sha256),
   });
+  const bearers = portOf(BearerRows, store);
+  const following = cluster && followRebinds(cluster, bearers, credentials);
   const exchange = new Exchange({
     ...options,
     credentials,
     evidence,
-    bind: bindingsIn(portOf(BearerRows, store), now),
+    bind: bindingsIn(bearers, now, cluster !== undefined),
     hasRole: (spiffeId) => hasRole(policy.current, spiffeId),
     hasRule: (caller) => rulesOf(caller).length > 0,
     now,
@@ -74,7 +80,10 @@ export function openAttesting(options: AttestingOptions): Attesting {
     handlers: attestationHandlers({ exchange, standing, rulesOf, now }),
     credentials,
     evidence,
-    [Symbol.asyncDispose]: () => evidence.close(),
+    [Symbol.asyncDispose]: () => {
+      following?.[Symbol.dispose]();
+      return evidence.close();
+    },
   };
 }
 

@@ -1,0 +1,31 @@
+/** A bearer token that another broker of the cluster binds to a new key ends the credentials that this one gave for it. */
+
+import { BearerRows, type BearerStore } from '../../state/identity/bearer-rows.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
+import type { Credentials } from './credentials.ts';
+
+export function followRebinds(
+  cluster: Pick<Cluster, 'follow'>,
+  store: BearerStore,
+  credentials: Pick<Credentials, 'supersede'>,
+): Disposable {
+  let isFirst = true;
+  return cluster.follow(BearerRows, async (calls) => {
+    if (isFirst) for (const row of await store.moved()) credentials.supersede(row);
+    isFirst = false;
+    for (const call of calls) {
+      const digests =
+        call.method === 'bind'
+          ? call.parameters[0]
+              .flat()
+              .flatMap(({ digest, rebindsPerHour }) => (rebindsPerHour > 0 ? digest : []))
+          : call.method === 'put'
+            ? [call.parameters[0].digest]
+            : [];
+      for (const digest of digests) {
+        const row = await store.last(digest);
+        if (row !== undefined) credentials.supersede(row);
+      }
+    }
+  });
+}
