@@ -84,6 +84,7 @@ export function coreOf(parts: Parts, { report, counts, writing, closing, ...besi
         policy: () => policy.current,
         isFrozen: (approver) => parts.freezes.isApproverFrozen(approver),
         now: () => parts.consumption.clock.now(),
+        isOneOfSeveral: parts.cluster !== undefined,
       }),
     refused: (reason, count) => parts.refusedHandshakes.count(reason, count),
     router: (connections) => routerOf(parts, { report, metrics: beside.metrics, connections }),

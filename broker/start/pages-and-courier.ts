@@ -27,6 +27,7 @@ interface PagesNeeds {
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
   readonly now: () => number;
+  readonly isOneOfSeveral?: boolean;
 }
 
 export interface PagesAndCourier {
@@ -100,7 +101,7 @@ export function openPagesAndCourier(
 }
 
 function approverPages(
-  { service, policy, isFrozen, now }: PagesNeeds,
+  { service, policy, isFrozen, now, isOneOfSeveral }: PagesNeeds,
   party: RelyingParty,
   log: Log,
 ): ApproverPages {
@@ -108,6 +109,7 @@ function approverPages(
     signIns: new SignIns({
       policy,
       isFrozen,
+      isOneOfSeveral,
       party: () => party,
     }),
     desk: approvalDesk({ service, policy, isFrozen }),

@@ -215,6 +215,7 @@ function refusalOf({ reason, message }: Failure): PageAnswer {
       return { ok: false, reason: 'too-many-requests', message };
     case 'AUDIT_UNAVAILABLE':
     case 'AUDIT_INCONSISTENT':
+    case 'STATE_UNAVAILABLE':
     case 'DEADLINE_EXCEEDED':
       return { ok: false, reason: 'unavailable', message };
     case 'REQUEST_INVALID':

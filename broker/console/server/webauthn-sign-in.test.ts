@@ -22,8 +22,9 @@ function person(id: string, ...passkeys: readonly Passkey[]): Approver {
   };
 }
 
-function make(): SignIns {
+function make(isOneOfSeveral = false): SignIns {
   return new SignIns({
+    isOneOfSeveral,
     policy: () => ({ approvers }) as unknown as ApprovalPolicy,
     isFrozen: ({ id }) => frozen.has(id),
     party: () => ({ id: 'localhost', origins: [ORIGIN] }),
@@ -102,6 +103,16 @@ describe('signing in', () => {
     // The window of the counters has passed; the challenge is remembered for as long as it would serve.
     signIns.challenge();
     await expect(signIns.signIn(answer, PEER)).rejects.toThrow();
+  });
+
+  test('in a cluster says of another broker’s challenge that it is that, to whoever answers it', async () => {
+    const [a, b] = [make(true), make(true)];
+    for (const passkey of [ann, makePasskey()]) {
+      const answer = assertion(passkey, { challenge: a.challenge(), origin: ORIGIN });
+      await expect(b.signIn(answer, PEER)).rejects.toThrow('the challenge is of another broker');
+    }
+    const { secret } = await a.signIn(assertion(ann, { challenge: a.challenge(), origin: ORIGIN }), PEER);
+    expect([a, b].map((one) => one.find(secret, PEER)?.approver.id)).toEqual(['ann', undefined]);
   });
 
   const wrongAnswer = (peer: string, credentialId?: string) => {

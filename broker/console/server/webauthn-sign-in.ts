@@ -24,6 +24,8 @@ interface SignInOptions {
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
   readonly party: () => RelyingParty;
+  /** Of a cluster: a balancer may have sent the browser to another broker since it got its challenge. */
+  readonly isOneOfSeveral?: boolean | undefined;
   /** Monotonic, milliseconds. */
   readonly now?: (() => number) | undefined;
 }
@@ -62,6 +64,9 @@ const MAX_ADDRESSES = 100_000;
 const MAX_FAILED_PER_PASSKEY = 60;
 /** What one sign-in may ask in a minute. */
 const MAX_CALLS = 120;
+
+const OF_ANOTHER_BROKER =
+  'the challenge is of another broker, or from before a restart: try again, and have the balancer keep a browser at one broker';
 
 const NONCE_BYTES = 16;
 const TIME_BYTES = 8;
@@ -125,6 +130,9 @@ export class SignIns {
   ): Promise<{ readonly secret: string; readonly signIn: SignIn }> {
     this.#turnWindow();
     const challenge = challengeIn(assertion.clientDataJson);
+    // Before the passkey is looked for, so that it says nothing of who is enrolled.
+    if (this.#options.isOneOfSeveral === true && challenge !== undefined && !this.#isMadeHere(challenge))
+      throw this.#refuse(peer, OF_ANOTHER_BROKER);
     const passkey = this.#find(assertion.credentialId);
     if (challenge === undefined || passkey === undefined || !this.#isOurs(challenge))
       throw this.#refuse(peer);
@@ -225,10 +233,13 @@ export class SignIns {
   }
 
   #isOurs(challenge: Buffer): boolean {
+    return this.#isMadeHere(challenge) && this.#now() < challenge.readDoubleBE(NONCE_BYTES);
+  }
+
+  #isMadeHere(challenge: Buffer): boolean {
     if (challenge.length !== NONCE_BYTES + TIME_BYTES + MAC_BYTES) return false;
     const body = challenge.subarray(0, NONCE_BYTES + TIME_BYTES);
-    if (!timingSafeEqual(challenge.subarray(body.length), this.#mac(body))) return false;
-    return this.#now() < body.readDoubleBE(NONCE_BYTES);
+    return timingSafeEqual(challenge.subarray(body.length), this.#mac(body));
   }
 
   #mac(body: Uint8Array): Buffer {
@@ -244,15 +255,18 @@ export class SignIns {
     for (const [name, endsAt] of this.#answered) if (now >= endsAt) this.#answered.delete(name);
   }
 
-  /** In the same words whatever was wrong. */
-  #refuse(peer: string): SignInRefused {
+  /** In the same words whatever was wrong with passkey or answer. */
+  #refuse(
+    peer: string,
+    why = 'this passkey is not enrolled here, or its answer came too late',
+  ): SignInRefused {
     const network = peerNetwork(peer);
     const own = this.#refused.get(network) ?? 0;
     if (own >= MAX_REFUSED_PER_ADDRESS)
       return new SignInRefused('too-many-requests', 'too many attempts to sign in: wait a minute');
     if (this.#refused.size >= MAX_ADDRESSES) this.#refused.clear();
     this.#refused.set(network, own + 1);
-    return new SignInRefused('refused', 'this passkey is not enrolled here, or its answer came too late');
+    return new SignInRefused('refused', why);
   }
 }
 
