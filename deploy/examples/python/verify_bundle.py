@@ -424,11 +424,15 @@ def check_approval(use, approval, origin, recent):
     act = opened["detail"]["act"]
     # RFC 8785 comes to this, as an act has ASCII names and whole numbers only.
     document = json.dumps(act, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
-    need(opened["operation"] == "Approvals.Open", f"entry {opened['leaf']} asks for no approval")
+    # A broker of a cluster cites its own copies of what other brokers took.
+    if opened["operation"] == "Approvals.CopyRequest":
+        origin = opened["detail"]["from"]["origin"]
+    else:
+        need(opened["operation"] == "Approvals.Open", f"entry {opened['leaf']} asks for no approval")
     need(act_digest(document)[:16].hex() == approval["id"], "the approval is of another act")
     for vote in votes:
         key, signature = vote["detail"]["key"], vote["detail"]["signature"]
-        is_vote = (vote["operation"], vote["decision"]) == ("Approvals.Approve", "allow")
+        is_vote = vote["operation"] in ("Approvals.Approve", "Approvals.CopyVote") and vote["decision"] == "allow"
         need(is_vote and opened["leaf"] < vote["leaf"] < use["leaf"], f"entry {vote['leaf']} is no vote before the use")
         verifies = VOTE_METHODS[key["method"]]
         need(verifies(key["publicKey"], signature, document), f"the vote in entry {vote['leaf']} does not verify")
@@ -647,6 +651,8 @@ class Section:
                 is_whole = check_approval(entry, approval, self.origin, self.recent)
             if is_whole:
                 self.report["approved"] += 1
+                if self.recent["cited"][str(approval["opened"])]["operation"] == "Approvals.CopyRequest":
+                    self.report["askedElsewhere"] = self.report.get("askedElsewhere", 0) + 1
             else:
                 lacking.add("approval")
         for what in lacking:
@@ -757,6 +763,8 @@ def does_not_prove(report):
         yield f"that no broker was added after {report['origins']['issued']}"
     if any(log["approved"] for log in report["logs"]):
         yield "whose keys those are by the policy, or that it asks for no more votes: this program reads no YAML"
+    if any("askedElsewhere" in log for log in report["logs"]):
+        yield "that the other brokers at which approvals were asked for are of the same cluster"
     yield "that `log.heads` agrees with the rest of the log, in its map and its time: a monitor checks that"
     yield "that the broker's clock was right, or that it judged evidence and rules correctly"
     yield "that no key was used without an entry; uses around the broker: not observable in a bundle"

@@ -35,6 +35,8 @@ interface SectionCounts {
   withheld: number;
   /** Used an approval, which was checked. */
   approved: number;
+  /** Of those, how many were asked for at another broker; absent: none. */
+  askedElsewhere?: number;
   /** Refer to something of this kind that the bundle does not have. */
   readonly lacking: { policy: number; evidence: number; approval: number; software: number };
 }
@@ -146,7 +148,7 @@ export class Section {
     const lacking = this.#attachments.claim(entry);
     for (const what of lacking) counts.lacking[what]++;
     if (approvalOf(entry) !== undefined && !lacking.includes('approval')) {
-      if (await this.#checks.checkApproval(bundled, this.#attachments)) counts.approved++;
+      if (await this.#checks.checkApproval(bundled, this.#attachments)) this.#countApproved(entry);
       else counts.lacking.approval++;
     }
     const time = String(entry['time']);
@@ -155,6 +157,14 @@ export class Section {
       counts.inPeriod++;
       this.#checks.onEntry?.(bundled);
     }
+  }
+
+  #countApproved(entry: EntryJson): void {
+    const counts = this.#counts;
+    counts.approved++;
+    const opened = this.#attachments.cited(Number(approvalOf(entry)?.['opened']));
+    if (opened?.['operation'] === 'Approvals.CopyRequest')
+      counts.askedElsewhere = (counts.askedElsewhere ?? 0) + 1;
   }
 
   #addWithheld([leaf = '', proof = '', encoded = '']: readonly string[]): void {

@@ -50,6 +50,11 @@ export function statementsOf({ logs, origins, to }: ProvenBundle, isKeyFromBroke
     proves.push(
       `the approvals of ${entriesInWords(approved)} cover what was done, and are signed by people who were enrolled`,
     );
+  const askedElsewhere = sum((log) => log.askedElsewhere ?? 0);
+  if (askedElsewhere > 0)
+    doesNotProve.push(
+      `that the other brokers at which the approvals of ${entriesInWords(askedElsewhere)} were asked for are of the same cluster`,
+    );
 
   doesNotProve.push(
     NEEDS_MONITOR,
