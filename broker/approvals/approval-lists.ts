@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Quorum } from '../../policy/quorum.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/approval-rows.ts';
 import { type ApprovalState, parseAct } from './act/act.ts';
-import { OPEN_STATES, type OpenApprovals } from './open-approvals.ts';
+import { OPEN_STATES, type OpenApprovals, type Others } from './open-approvals.ts';
 import { answered } from './refusals.ts';
 import { isQuorate } from './signatures/tally.ts';
 import type { Validity } from './validity.ts';
@@ -20,6 +20,7 @@ interface ListOptions {
   readonly approvals: OpenApprovals;
   readonly votes: VoteCheck;
   readonly validity: Validity;
+  readonly others?: Others | undefined;
 }
 
 /** Rows read at once, and at most for one list. */
@@ -41,11 +42,12 @@ export class ApprovalLists {
   async #views(rows: readonly ApprovalRow[]): Promise<readonly ApprovalView[]> {
     // Whoever waits for changes sees most of them for others.
     if (rows.length === 0) return [];
-    const { store, approvals, votes, validity } = this.#options;
+    const { store, approvals, votes, validity, others } = this.#options;
     const cast = Map.groupBy(
       await answered(store.votes(rows.map(({ id }) => id))),
       ({ approval }) => approval,
     );
+    if (others !== undefined) await others.refresh();
     return rows.map((row) => {
       const open = approvals.get(row.id);
       const quorum = JSON.parse(row.quorum) as Quorum;
@@ -69,6 +71,7 @@ export class ApprovalLists {
 
   /** For an approver; with `all`, also what was closed, as far back as is looked at. Newest first. */
   async list(approver: string, all: boolean, limit: number): Promise<readonly ApprovalView[]> {
+    await this.#options.others?.catchUp();
     const rows: ApprovalRow[] = [];
     for await (const row of all ? this.#newestRows() : await this.#openRows()) {
       if (rows.length >= limit) break;
@@ -82,6 +85,7 @@ export class ApprovalLists {
     id: string,
     who: { readonly approver?: string | undefined; readonly spiffeId?: string | undefined },
   ): Promise<ApprovalView | undefined> {
+    await this.#options.others?.catchUp();
     const row = await answered(this.#options.store.find(id));
     if (row === undefined || row.openedLeaf === null) return undefined;
     const isTheirs = who.spiffeId !== undefined && parseAct(row.act).requester === who.spiffeId;
@@ -100,7 +104,9 @@ export class ApprovalLists {
     signal: AbortSignal,
     notices: Notices,
   ): Promise<{ readonly views: readonly ApprovalView[]; readonly cursor: number }> {
+    const { others } = this.#options;
     for (let from = cursor; ; ) {
+      if (others !== undefined && !signal.aborted) await others.catchUp();
       const seen = notices.changes;
       const rows = await answered(this.#options.store.changedSince(from, PAGE));
       const views = await this.#views(rows.filter((row) => this.#mayVoteOn(approver, row)));

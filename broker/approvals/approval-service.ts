@@ -12,14 +12,14 @@ import type { ApprovalBefore, Approvals, ApprovalUse, AskedApprovals, Petition }
 import { ApprovalLists } from './approval-lists.ts';
 import { Asking } from './asking.ts';
 import { type AskingLimits, AskingQuota } from './asking-quota.ts';
-import { Endings } from './ending.ts';
+import { type EndingOptions, Endings } from './ending.ts';
 import { type Actor, acceptDraft } from './logged/approval-entries.ts';
 import { LostVotes } from './lost-votes.ts';
-import { OPEN_STATES, OpenApprovals } from './open-approvals.ts';
+import { OPEN_STATES, OpenApprovals, type Others } from './open-approvals.ts';
 import { answered, appended, PUT_BACK, requireReason } from './refusals.ts';
 import { snapshotDrafts } from './snapshots.ts';
 import { type ApprovalLog, checkState, type StateCheck } from './state-against-log.ts';
-import { Using } from './using.ts';
+import { type Uses, Using, type UsingOptions } from './using.ts';
 import { Validity, type ValidityOptions } from './validity.ts';
 import type { ApprovalView } from './views/approval-view.ts';
 import { type NoticeOptions, Notices } from './views/notices.ts';
@@ -46,6 +46,30 @@ export interface ApprovalServiceOptions extends ValidityOptions, VoteCheckOption
   readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin' | 'size' | 'failure'>;
   readonly policy: ValidityOptions['policy'];
   readonly limits?: Partial<ApprovalLimits> | undefined;
+  readonly others?: Sharing | undefined;
+}
+
+export type SharedParts = EndingOptions &
+  Pick<UsingOptions, 'votes' | 'log'> &
+  Pick<ApprovalServiceOptions, 'audit'>;
+
+/** What a broker of a cluster has in place of the check of its state, of its snapshots and of `Using` (cluster/). */
+export interface Sharing extends Others {
+  /** Once, before anything else. */
+  join(parts: SharedParts & UsingOptions): Uses;
+  /** Asks no database. */
+  start(log: ApprovalLog): Promise<void>;
+  close(): void;
+  /** Nothing shared can be changed. */
+  readonly isAway: boolean;
+  /** @throws Failure STATE_UNAVAILABLE while it is away */
+  requireReach(): void;
+  /** The rows have been held against what this broker's log had at the start. */
+  readonly agreesWithLog: boolean;
+  /** Once a second. @throws Failure the next run does what this one did not */
+  run(): Promise<void>;
+  /** The first entry of this broker's log that a use may yet cite; may be infinite. */
+  neededFrom(): number;
 }
 
 const TICK_MS = 1000;
@@ -62,7 +86,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
   readonly #endings: Endings;
   readonly #lostVotes: LostVotes;
   readonly #asking: Asking;
-  readonly #using: Using;
+  readonly #using: Uses;
   readonly #voting: Voting;
   #stopped: string | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -85,17 +109,21 @@ export class ApprovalService implements Approvals, AskedApprovals {
     this.#lostVotes = new LostVotes(ending);
     const asking = { ...ending, endings: this.#endings, requireState: () => this.#requireState() };
     this.#asking = new Asking(asking);
-    this.#using = new Using({ ...asking, asking: this.#asking });
+    const using = { ...asking, asking: this.#asking };
+    this.#using = options.others?.join(using) ?? new Using(using);
     this.#voting = new Voting({ ...asking, lists: this.#lists });
   }
 
   /** Compares the state with the log and begins to serve. Before it, nothing can be approved. */
   async start(log: ApprovalLog): Promise<StateCheck> {
-    const { store, clock } = this.#options;
-    const check = await checkState(store, log, clock.now(), this.#lostVotes.told);
+    const { store, clock, others } = this.#options;
+    const check =
+      others === undefined
+        ? await checkState(store, log, clock.now(), this.#lostVotes.told)
+        : { problem: undefined, unfounded: 0 };
     this.#stopped = check.problem;
     this.#progress = await store.progress();
-    await this.#load();
+    await (others === undefined ? this.#load() : others.start(log));
     this.#timer = setInterval(() => void this.tick(), TICK_MS).unref();
     return check;
   }
@@ -115,8 +143,14 @@ export class ApprovalService implements Approvals, AskedApprovals {
     return this.#using.emergencyUses;
   }
 
+  /** In a cluster: the first entry of this broker's log that a use may yet cite; may be infinite. */
+  neededFrom(): number | undefined {
+    return this.#options.others?.neededFrom();
+  }
+
   async close(): Promise<void> {
     clearInterval(this.#timer);
+    this.#options.others?.close();
     await this.#ticking;
     try {
       await this.#snapshot(READ_AFTER_CLOSE);
@@ -239,9 +273,15 @@ export class ApprovalService implements Approvals, AskedApprovals {
   }
 
   async #run(): Promise<void> {
+    const { others } = this.#options;
     try {
+      if (others !== undefined) {
+        await this.#endings.followPolicy();
+        if (others.isAway) return;
+        await others.run();
+      }
       await this.#endings.run();
-      if (this.#stopped === undefined) await this.#lostVotes.run();
+      if (this.#stopped === undefined && others === undefined) await this.#lostVotes.run();
       await this.#putProgress();
       if (this.#options.audit.size - this.#snapshotAt >= READ_AFTER_CRASH)
         await this.#snapshot(READ_AFTER_CRASH);
@@ -253,7 +293,8 @@ export class ApprovalService implements Approvals, AskedApprovals {
 
   /** Writes one if an approval has been open for `entries` entries. Never of rows that the log speaks against. */
   async #snapshot(entries: number): Promise<void> {
-    const { audit } = this.#options;
+    const { audit, others } = this.#options;
+    if (others !== undefined) return;
     if (this.#stopped !== undefined || this.#timer === undefined || audit.failure !== undefined) return;
     const all = () => [...this.#open.values(), ...this.#open.spent()];
     if (!all().some(({ row }) => audit.size - row.openedLeaf! >= entries)) return;
@@ -270,6 +311,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
   async #putProgress(): Promise<void> {
     await this.#endings.repeat();
     const { size } = this.#options.audit;
+    if (this.#options.others?.agreesWithLog === false) return;
     if (this.#stopped !== undefined || this.#timer === undefined || size <= this.#progress) return;
     await this.#options.store.putProgress(size);
     this.#progress = size;
@@ -305,5 +347,6 @@ export class ApprovalService implements Approvals, AskedApprovals {
     if (this.#timer === undefined) throw new Failure('BUSY', 'approvals are not yet served');
     if (this.#stopped !== undefined)
       throw new Failure('BUSY', 'approvals are stopped until an operator has looked at their state');
+    this.#options.others?.requireReach();
   }
 }

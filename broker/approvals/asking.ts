@@ -37,8 +37,9 @@ export class Asking {
 
   /** The id of the approval for exactly this, which is opened where there is none. @throws Failure */
   async find(petition: Petition): Promise<string> {
-    const { approvals, endings, validity, requireState } = this.#options;
+    const { approvals, endings, validity, others, requireState } = this.#options;
     requireState();
+    if (others !== undefined) await others.catchUp();
     await endings.followPolicy();
     const terms = validity.terms(petition);
     validity.now();
@@ -53,7 +54,6 @@ export class Asking {
     return this.#opening.get(requestKey) ?? this.#open(requestKey, terms, petition);
   }
 
-  /** Asked for at two brokers at once, one request has two approvals: each is agreed to and used by itself. */
   #open(requestKey: string, terms: ActTerms, petition: Petition): Promise<string> {
     const { quota, validity } = this.#options;
     const now = validity.now();
@@ -70,7 +70,7 @@ export class Asking {
   }
 
   async #record(requestKey: string, terms: ActTerms, petition: Petition, now: number): Promise<string> {
-    const { audit, store, quota, notices, approvals, endings } = this.#options;
+    const { audit, store, quota, notices, approvals, endings, others } = this.#options;
     const quorum = petition.allowance.quorum!;
     const act = actOf(audit.origin, terms, {
       notBefore: actTime(now),
@@ -89,9 +89,17 @@ export class Asking {
       openedAt: now,
       notAfter: Date.parse(act.notAfter),
     };
+    const attachment = terms.content.kind === 'attached' ? petition.attachment : undefined;
+    if (others !== undefined) {
+      // The entry first: no other broker could tell a row that is half done from one whose broker has died.
+      const leaf = await appended(audit, openDraft(id, act, quorum));
+      const first = await others.publish(row, attachment, leaf, notices.row(id, 'opened', now));
+      if (first !== id) quota.uncountAsking(terms, now);
+      return first;
+    }
     // A crash from here on, or an answer that gets lost, leaves a row without an entry: nobody ever sees it.
     try {
-      await answered(store.insert(row, terms.content.kind === 'attached' ? petition.attachment : undefined));
+      await answered(store.insert(row, attachment));
     } catch (failure) {
       quota.uncountAsking(terms, now);
       throw failure;

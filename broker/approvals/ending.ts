@@ -69,20 +69,23 @@ export class Endings {
     actor: Actor,
     approver: string | undefined,
   ): Promise<boolean> {
-    const { store, notices, clock, approvals, quota, audit } = this.#options;
+    const { store, notices, clock, approvals, quota, audit, others } = this.#options;
     const { row, act } = open;
     const by = approver ?? actor.spiffeId;
     const at = clock.now();
     const name = JSON.stringify([row.id, ending, by]);
-    let isCounted = false;
+    // In a cluster the pause is counted from the row, at every broker; and nobody knows whether a last use is still out.
+    let isCounted = others !== undefined;
+    const orIfUsed =
+      others && `it was ${ending.state} after its last use was taken: nothing more is done under it`;
     return this.insist(name, async () => {
       open.closings.add(name);
       // Once its uses have run it is too late. Whether an earlier call has closed it, the store says all the same.
       const states = open.out.size > 0 ? UNSETTLED_STATES : OPEN_STATES;
-      const from = approvals.unsettled(row.id) === open ? states : [];
+      const from = approvals.unsettled(row.id) === open || others !== undefined ? states : [];
       const notice = notices.row(row.id, ending.state, at);
       const [isClosed] = await answered(
-        store.close([{ id: row.id, from, ending: { ...ending, by, at }, notice }]),
+        store.close([{ id: row.id, from, ending: { ...ending, by, at }, notice, orIfUsed }]),
       );
       const found = isClosed === true ? undefined : await answered(store.find(row.id));
       open.closings.delete(name);
@@ -158,12 +161,16 @@ export class Endings {
    * @throws Failure BUSY when their rows cannot say so yet
    */
   async followPolicy(): Promise<void> {
-    const { approvals, validity, notices } = this.#options;
+    const { approvals, validity, notices, others } = this.#options;
     const policy = this.#options.policy();
     if (policy === this.#seenPolicy) return;
-    for (const open of [...approvals.values(), ...approvals.spent()])
+    for (const open of [...approvals.values(), ...approvals.spent()]) {
       if (validity.isVoid(open)) open.ending ??= VOID;
-    await this.#closeRows([...approvals.values()].filter(({ ending }) => ending !== undefined));
+      open.isOfOtherPolicy &&= !validity.fits(open);
+    }
+    // In a cluster the next run closes them: a request that needs no approval comes here too, and waits for no database.
+    if (others === undefined)
+      await this.#closeRows([...approvals.values()].filter(({ ending }) => ending !== undefined));
     this.#seenPolicy = policy;
     // Other people may be asked now.
     notices.changed();
@@ -171,19 +178,20 @@ export class Endings {
 
   /** Once a second. @throws Failure BUSY: the next run does what this one did not */
   async run(): Promise<void> {
-    const { store, approvals, validity, notices, quota, clock } = this.#options;
+    const { store, approvals, validity, notices, quota, clock, others } = this.#options;
+    const isSteward = others?.isSteward ?? true;
     const now = clock.now();
     const all = [...approvals.values()];
     await this.followPolicy();
-    for (const open of all) if (validity.isCertainlyOver(open)) open.ending ??= OVER;
+    for (const open of all) if (isSteward && validity.isCertainlyOver(open)) open.ending ??= OVER;
     await this.#closeRows([...approvals.values()].filter(({ ending }) => ending !== undefined));
-    const due = all.filter((open) => approvals.stands(open) && isReminderDue(open, now));
+    const due = all.filter((open) => isSteward && approvals.stands(open) && isReminderDue(open, now));
     const reminders = due.flatMap(({ row }) => notices.row(row.id, 'reminder', row.notAfter) ?? []);
     if (reminders.length > 0) await answered(store.putNotices(reminders));
     for (const open of due) open.isReminded = true;
     // Beyond their time it no longer matters whether their last use comes back.
     for (const open of approvals.spent()) if (validity.isCertainlyOver(open)) approvals.settled(open);
-    if (this.#runs++ % PRUNE_RUNS === 0) {
+    if (others === undefined && this.#runs++ % PRUNE_RUNS === 0) {
       await answered(store.prune(now - this.#options.retentionMs));
       quota.sweep(now);
     }

@@ -51,11 +51,14 @@ export class Entitlement {
 
   /** The same, whenever it is. */
   ever(open: OpenApproval, petition: Petition): Entitled {
-    const { audit, validity, votes, clock } = this.#options;
+    const { audit, validity, votes, clock, others } = this.#options;
     const { id } = open.row;
     const quorum = petition.allowance.quorum!;
     const terms = validity.terms(petition);
-    const act = actOf(audit.origin, terms, open.act);
+    // In a cluster a row is there only by the signed record of a listed broker.
+    const origin = others === undefined ? audit.origin : open.act.origin;
+    const act = actOf(origin, terms, open.act);
+    const doubtMs = validity.doubtMs(act);
     const withinMs = Date.parse(act.notAfter) - Date.parse(act.notBefore);
     if (actDocument(act) !== open.row.act || withinMs > quorum.withinMs + 1000)
       throw required(id, 'what is asked for is not what was approved');
@@ -64,7 +67,7 @@ export class Entitlement {
     const { requester, operation, key, version, algorithm, content, allowance } = petition;
     const use = {
       approval: id,
-      origin: audit.origin,
+      origin,
       requester,
       onBehalfOf: petition.onBehalfOf,
       operation,
@@ -74,7 +77,7 @@ export class Entitlement {
       rule: allowance.rule,
       authority: terms.authority,
       at: clock.now(),
-      doubtMs: clock.doubtMs(),
+      doubtMs,
       content: { shownSha256: 'sha256' in content ? content.sha256 : undefined },
     };
     // As many as it takes: an entry has no room for everybody who may have agreed.
@@ -82,7 +85,11 @@ export class Entitlement {
   }
 
   /** What the entry of the use will say. Compared as whoever reads that entry compares it. @throws Failure */
-  record({ row }: OpenApproval, { act, quorum, counting, use }: Entitled, number: number): EntryValue {
+  record(
+    { row }: Pick<OpenApproval, 'row'>,
+    { act, quorum, counting, use }: Entitled,
+    number: number,
+  ): EntryValue {
     const difference = uncovered(act, { ...use, number });
     if (difference !== undefined)
       throw required(row.id, `what is asked for is not what was approved: ${difference.part}`);

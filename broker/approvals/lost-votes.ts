@@ -3,6 +3,7 @@
  * watch, and an entry. It decides nothing: whether a vote counts is looked at in every use (signatures/tally.ts).
  */
 
+import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { EndingOptions } from './ending.ts';
 import { lostVoteDraft } from './logged/approval-entries.ts';
@@ -27,7 +28,7 @@ export class LostVotes {
     const { approvals, validity, votes, store, notices, audit, clock } = this.#options;
     const lost = new Set<number>();
     const changed = [...approvals.values()].flatMap((open) => {
-      for (const { leafIndex } of this.#lostBy(open)) lost.add(leafIndex);
+      for (const { leafIndex } of lostBy(open, this.#options.policy())) lost.add(leafIndex);
       // Lost since the last run, or made up for: by a vote with another key, or because the key is back.
       const news = open.votes.filter(({ leafIndex }) => lost.has(leafIndex) !== this.told.has(leafIndex));
       if (news.length === 0 || !approvals.stands(open) || validity.due(open) !== undefined) return [];
@@ -54,13 +55,12 @@ export class LostVotes {
     }
     this.told = lost;
   }
+}
 
-  /** The last vote of each person none of whose votes has an enrolled key. */
-  #lostBy({ votes }: OpenApproval): readonly CastVote[] {
-    const policy = this.#options.policy();
-    const holds = ({ approver, key }: CastVote): boolean => isEnrolled(approver, key, policy);
-    if (votes.every(holds)) return [];
-    const byPerson = Map.groupBy(votes, ({ approver }) => approver);
-    return [...byPerson.values()].flatMap((own) => (own.some(holds) ? [] : own.slice(-1)));
-  }
+/** The last vote of each person none of whose votes has an enrolled key. */
+export function lostBy({ votes }: OpenApproval, policy: ApprovalPolicy): readonly CastVote[] {
+  const holds = ({ approver, key }: CastVote): boolean => isEnrolled(approver, key, policy);
+  if (votes.every(holds)) return [];
+  const byPerson = Map.groupBy(votes, ({ approver }) => approver);
+  return [...byPerson.values()].flatMap((own) => (own.some(holds) ? [] : own.slice(-1)));
 }

@@ -10,7 +10,13 @@
  */
 
 import type { ApproverKey, Quorum } from '../../policy/quorum.ts';
-import type { ApprovalRow, ApprovalStore, ApprovalVoteRow, NewApproval } from '../state/approval-rows.ts';
+import type {
+  ApprovalNoticeRow,
+  ApprovalRow,
+  ApprovalStore,
+  ApprovalVoteRow,
+  NewApproval,
+} from '../state/approval-rows.ts';
 import { numbersIn, type UseCount } from '../state/approval-uses.ts';
 import { type Act, parseAct, type VoteSignature } from './act/act.ts';
 import { type AskingQuota, howEnded } from './asking-quota.ts';
@@ -38,6 +44,30 @@ export interface OpenApproval {
   ending: Ending | undefined;
   /** Calls of people who end it that have no answer yet: perhaps it is closed. */
   readonly closings: Set<string>;
+  /** Asked for at another broker, under a policy that has not been in force here since. That voids nothing: this one may be behind. */
+  isOfOtherPolicy: boolean;
+}
+
+/** The other brokers of a cluster, as those who ask, vote, end and show approvals know them. */
+export interface Others {
+  readonly isSteward: boolean;
+  /** The open approvals are as this broker's copy of the rows says. */
+  refresh(): Promise<void>;
+  /** The same, once the copy has all that the others have done so far. @throws Failure STATE_UNAVAILABLE */
+  catchUp(): Promise<void>;
+  /** By how much this clock is behind that of the broker which made the act, milliseconds. */
+  lagMs(act: Pick<Act, 'origin' | 'notBefore'>): number;
+  /** Opens it, unless the same request has an approval by now; the id of the one that it has. @throws Failure */
+  publish(
+    row: NewApproval,
+    attachment: Uint8Array | undefined,
+    leaf: number,
+    notice: ApprovalNoticeRow | undefined,
+  ): Promise<string>;
+  /** A vote is in its rows: says that it is approved where that is so, with those of the others. @throws Failure */
+  counted(open: OpenApproval): Promise<void>;
+  /** One that is used up and not over: its last use may be out at some broker. */
+  lastUsed(id: string): OpenApproval | undefined;
 }
 
 /** What the row of an approval that has ended says, or will say. */
@@ -181,7 +211,7 @@ export function approvalOf(
     act: parseAct(row.act),
     quorum: JSON.parse(row.quorum) as Quorum,
     isApproved: state === 'approved',
-    votes: votes.flatMap(({ approver, key, signature, leaf }) =>
+    votes: votes.flatMap(({ approver, key, signature, leaf, origin }) =>
       leaf === null
         ? []
         : [
@@ -190,6 +220,7 @@ export function approvalOf(
               key: JSON.parse(key) as ApproverKey,
               signature: JSON.parse(signature) as VoteSignature,
               leafIndex: leaf,
+              ...(origin ? { origin } : {}),
             },
           ],
     ),
@@ -201,5 +232,6 @@ export function approvalOf(
     out: new Set(),
     ending: state === 'rejected' || state === 'withdrawn' ? { state, reason } : undefined,
     closings: new Set(),
+    isOfOtherPolicy: false,
   };
 }

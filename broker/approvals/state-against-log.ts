@@ -169,7 +169,8 @@ class Findings {
       return 'the log has more uses than the state';
     const leaves = this.#votes.get(row.id);
     const isKnown = (await this.#store.votes([row.id])).every(
-      ({ leaf }) => leaf === null || (before !== undefined && leaf < since) || leaves?.has(leaf) === true,
+      ({ leaf, origin }) =>
+        leaf === null || (!origin && ((before !== undefined && leaf < since) || leaves?.has(leaf) === true)),
     );
     return isKnown ? undefined : 'the log does not know one of its approvals';
   }

@@ -12,7 +12,8 @@ import type { UseAnswer, UseTaking } from '../state/approval-rows.ts';
 import { withReturned } from '../state/approval-uses.ts';
 import type { StateWriter, Write } from '../state/writes.ts';
 import type { Log } from '../telemetry/log.ts';
-import type { ApprovalBefore, ApprovalUse, Petition } from './act/petition.ts';
+import type { Act } from './act/act.ts';
+import type { ApprovalBefore, Approvals, ApprovalUse, Petition } from './act/petition.ts';
 import type { Asking, AskingOptions } from './asking.ts';
 import { type Entitled, Entitlement } from './entitlement.ts';
 import { citedApproval } from './logged/used-approval.ts';
@@ -30,10 +31,16 @@ import {
 } from './refusals.ts';
 import { Draw, Gathering, isSetBack } from './use-batches.ts';
 
-interface UsingOptions extends AskingOptions {
+export interface UsingOptions extends AskingOptions {
   readonly asking: Asking;
   readonly writer: StateWriter;
   readonly log: Log;
+}
+
+export interface Uses extends Pick<Approvals, 'take' | 'takenBefore'> {
+  /** Uses of emergency access since the broker started, whatever came of them. */
+  readonly emergencyUses: number;
+  returnDrawn(): Promise<void>;
 }
 
 /** Who waits for a use. */
@@ -64,20 +71,15 @@ interface Step {
 const MAX_TRIES = 20;
 const USED_UP = 'the approval is used up';
 
-export class Using {
+export class Using implements Uses {
   readonly #options: UsingOptions;
   readonly #entitlement: Entitlement;
   readonly #waiting = new Gathering<Taking>((all) => this.#serve(all));
-  #emergencyUses = 0;
+  emergencyUses = 0;
 
   constructor(options: UsingOptions) {
     this.#options = options;
     this.#entitlement = new Entitlement(options);
-  }
-
-  /** Uses of emergency access since the broker started, whatever came of them. */
-  get emergencyUses(): number {
-    return this.#emergencyUses;
   }
 
   async take(petition: Petition): Promise<ApprovalUse> {
@@ -290,12 +292,8 @@ export class Using {
     const { id } = open.row;
     open.out.add(number);
     if (quorum.emergency) {
-      this.#emergencyUses++;
-      this.#options.log('warn', 'emergency access was used', {
-        approval: id,
-        rule: act.rule,
-        requester: act.requester,
-      });
+      this.emergencyUses++;
+      warnOfEmergency(this.#options.log, id, act);
     }
     return {
       id,
@@ -369,6 +367,10 @@ export class Using {
   }
 }
 
+export function warnOfEmergency(log: Log, approval: string, { rule, requester }: Act): void {
+  log('warn', 'emergency access was used', { approval, rule, requester });
+}
+
 function refuse({ handed, late }: Step, failure: Failure): void {
   for (const { taking } of handed) taking.reject(failure);
   for (const taking of late) taking.reject(failure);
@@ -379,7 +381,7 @@ function notOut({ open, handed }: Step, isGone: (one: Step['handed'][number]) =>
 }
 
 /** Why nothing more may be done under it; the end of its time is no reason, as the use was taken before. */
-function objectionTo({ row, ending, closings }: OpenApproval): Failure | undefined {
+export function objectionTo({ row, ending, closings }: OpenApproval): Failure | undefined {
   if (ending === undefined) return closings.size > 0 ? required(row.id, JUST_CLOSED) : undefined;
   if (ending.reason === IS_OVER) return undefined;
   return ending.reason === CHANGED ? required(row.id, HAS_CHANGED) : requiredOfEnded(row.id, ending);

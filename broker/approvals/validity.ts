@@ -10,13 +10,15 @@ import type { Act, Requesting } from './act/act.ts';
 import { isWithin } from './act/coverage.ts';
 import type { Petition } from './act/petition.ts';
 import { type ActTerms, authorityDigest, termsOf } from './act/terms.ts';
-import type { Ending, OpenApproval } from './open-approvals.ts';
+import type { Ending, OpenApproval, Others } from './open-approvals.ts';
 import { CHANGED, IS_OVER } from './refusals.ts';
 
 export interface ValidityOptions {
   readonly policy: () => ApprovalPolicy & { readonly maxClockDoubtMs: number };
   /** Milliseconds of the Unix epoch, and how far that may be wrong. */
   readonly clock: { now(): number; doubtMs(): number };
+  /** Undefined: this broker is alone. */
+  readonly others?: Others | undefined;
 }
 
 export const OVER: Ending = { state: 'expired', reason: IS_OVER };
@@ -41,8 +43,14 @@ export class Validity {
   }
 
   /** Perhaps expired, or certainly not yet begun. */
-  isOver({ act }: { readonly act: Pick<Act, 'notBefore' | 'notAfter'> }): boolean {
-    return !isWithin(act, this.#options.clock.now(), this.#options.clock.doubtMs());
+  isOver({ act }: { readonly act: Pick<Act, 'origin' | 'notBefore' | 'notAfter'> }): boolean {
+    const doubtMs = this.doubtMs(act);
+    return !isWithin(act, this.#options.clock.now(), doubtMs);
+  }
+
+  /** How far the clock may be wrong for this act: one that is behind the broker that made it neither ends nor lengthens it. */
+  doubtMs(act: Pick<Act, 'origin' | 'notBefore'>): number {
+    return this.#options.clock.doubtMs() + (this.#options.others?.lagMs(act) ?? 0);
   }
 
   /** Over by any clock that this one can be: then it is closed, and not only refused. */
@@ -51,11 +59,16 @@ export class Validity {
   }
 
   /** What gives its rule a meaning is no longer what it was when it was asked for. */
-  isVoid({ act, row }: { readonly act: Act; readonly row: Pick<ApprovalRow, 'catalogEntry'> }): boolean {
+  isVoid(open: Pick<OpenApproval, 'act' | 'row' | 'isOfOtherPolicy'>): boolean {
+    return !open.isOfOtherPolicy && !this.fits(open);
+  }
+
+  /** Its rule means here and now what it meant when it was asked for. */
+  fits({ act, row }: Pick<OpenApproval, 'act' | 'row'>): boolean {
     try {
-      return this.authority(act.rule, act, act.key, row.catalogEntry) !== act.authority;
+      return this.authority(act.rule, act, act.key, row.catalogEntry) === act.authority;
     } catch (error) {
-      if (error instanceof Failure) return true;
+      if (error instanceof Failure) return false;
       throw error;
     }
   }

@@ -16,6 +16,7 @@ import {
   countingVotes,
   type IsFrozen,
   keyObjection,
+  placeOf,
   type TallyContext,
 } from './signatures/tally.ts';
 import { voteFault } from './signatures/vote-fault.ts';
@@ -67,12 +68,12 @@ export class VoteCheck {
     return countingVotes(votes, quorum, act, this.context(), (vote) => this.#verified.get(vote));
   }
 
-  /** Why votes cannot count now, by their leaf index; each text has the approver as its subject. */
-  objections({ votes, act, quorum }: OpenApproval): ReadonlyMap<number, string | undefined> {
+  /** Why votes cannot count now, by their place; each text has the approver as its subject. */
+  objections({ votes, act, quorum }: OpenApproval): ReadonlyMap<string, string | undefined> {
     const context = this.context();
     return new Map(
-      votes.map(({ leafIndex, approver, key }) => [
-        leafIndex,
+      votes.map(({ approver, key, ...vote }) => [
+        placeOf(vote),
         approverObjection(approver, quorum, act, context) ?? keyObjection(approver, key, quorum, context),
       ]),
     );

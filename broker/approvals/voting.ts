@@ -3,13 +3,13 @@
  * rejection, and who takes back what he asked for, end an approval.
  */
 
-import type { ApproverKey, Quorum } from '../../policy/quorum.ts';
+import type { Quorum } from '../../policy/quorum.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { Failure } from '../failure/failure.ts';
 import type { VoteSignature } from './act/act.ts';
 import type { ApprovalLists } from './approval-lists.ts';
 import type { AskingOptions } from './asking.ts';
-import { type Actor, OPERATIONS, refusalDraft, voteDraft } from './logged/approval-entries.ts';
+import { type Actor, OPERATIONS, refusalDraft, voteCopyDraft, voteDraft } from './logged/approval-entries.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import {
   answered,
@@ -68,8 +68,9 @@ export class Voting {
     proof: string,
   ): Promise<ApprovalView> {
     return this.#onRecord(by, OPERATIONS.approve, id, async () => {
-      const { store, votes, requireState } = this.#options;
+      const { store, votes, audit, others, requireState } = this.#options;
       requireState();
+      if (others !== undefined) await others.catchUp();
       const open = await this.#votable(this.#options.approvals.get(id), id, by);
       if (open.act.content.kind === 'attached')
         requireContent(id, await answered(store.attachment(id)), proof);
@@ -87,12 +88,16 @@ export class Voting {
       const draft = (number: number) =>
         voteDraft(id, open.act, by, { number, approver: person, key, signature: kept });
       requireRoom(draft(WIDEST_NUMBER));
+      const origin = open.act.origin === audit.origin ? {} : { origin: audit.origin };
+      const cast = { approver: person, key, signature: kept, ...origin };
+      if (others !== undefined)
+        requireRoom(voteCopyDraft(id, open.act, { ...cast, leafIndex: Number.MAX_SAFE_INTEGER }));
       const underway = { id, person };
       this.#underway.add(underway);
       try {
-        const number = await this.#add(open, underway, key, canonicalize(kept));
-        const leafIndex = await appended(this.#options.audit, draft(number));
-        const vote: CastVote = { approver: person, key, signature: kept, leafIndex };
+        const number = await this.#add(open, underway, cast);
+        const leafIndex = await appended(audit, draft(number));
+        const vote: CastVote = { ...cast, leafIndex };
         votes.verified(vote, verification);
         await this.#count(open, number, vote);
       } finally {
@@ -109,12 +114,12 @@ export class Voting {
   async #add(
     open: OpenApproval,
     underway: { readonly id: string; readonly person: string },
-    key: ApproverKey,
-    signature: string,
+    { key, signature, origin }: Omit<CastVote, 'leafIndex'>,
   ): Promise<number> {
-    const { store, votes } = this.#options;
+    const { store, votes, others } = this.#options;
     const { id, person } = underway;
     const before = (await answered(store.votes([id]))).filter(({ approver }) => approver === person);
+    if (others !== undefined) await others.refresh();
     // Not before that answer: another vote of this approver may have come, or begun to count, while it was on its way.
     const counting = votes.counting(open, open.quorum);
     // What is approved can be signed with a person's next key too, so that it stays approved when the old key is removed.
@@ -128,7 +133,16 @@ export class Voting {
     // Those that count no more, and those whose entry was never written: after a failure, a vote can be given again.
     const beside = before.filter(({ leaf }) => isAlone || leaf !== null).map(({ number }) => number);
     const added = await answered(
-      store.addVote({ approval: id, approver: person, key: JSON.stringify(key), signature }, beside),
+      store.addVote(
+        {
+          approval: id,
+          approver: person,
+          key: JSON.stringify(key),
+          signature: canonicalize(signature),
+          origin,
+        },
+        beside,
+      ),
     );
     if (added === 'voted') throw votedAlready(person);
     if (added === 'closed') throw await this.#closed(id);
@@ -140,10 +154,12 @@ export class Voting {
    * those before them in one turn of the event loop: one of them finds that there are as many as it takes.
    */
   async #count(open: OpenApproval, number: number, vote: CastVote): Promise<void> {
-    const { store, votes, notices, endings, clock } = this.#options;
+    const { store, votes, notices, endings, clock, others } = this.#options;
     const { id } = open.row;
     open.votes = [...open.votes, vote];
+    // In a cluster another broker may count a vote at this moment: only the rows have both.
     const isApproved =
+      others === undefined &&
       !open.isApproved &&
       this.#options.approvals.stands(open) &&
       isQuorate(votes.counting(open, open.quorum), open.quorum);
@@ -153,6 +169,7 @@ export class Voting {
       const counted = { approval: id, number, leaf: vote.leafIndex };
       const step = () => answered(store.countVote(counted, isApproved, notice));
       await endings.insist(`vote ${id} ${number}`, step);
+      if (others !== undefined) await others.counted(open);
     } finally {
       notices.changed();
     }
@@ -161,11 +178,12 @@ export class Voting {
   /** Final. Needs no signature: it makes nothing possible, and one over the act would read as an approval. */
   reject(id: string, reason: string, by: Voter): Promise<ApprovalView> {
     return this.#onRecord(by, OPERATIONS.reject, id, async () => {
-      const { approvals, votes, requireState } = this.#options;
+      const { votes, others, requireState } = this.#options;
       requireState();
       requireReason(reason);
+      if (others !== undefined) await others.catchUp();
       // Also what has its last use out: that use may come back, and must not find it open.
-      const open = await this.#votable(approvals.unsettled(id), id, by);
+      const open = await this.#votable(this.#unsettled(id), id, by);
       const objection = approverObjection(by.approver, open.quorum, open.act, votes.context());
       if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${by.approver}\` ${objection}`);
       return this.#end(open, 'rejected', reason, by, by.approver);
@@ -174,11 +192,17 @@ export class Voting {
 
   /** By who asked. */
   async withdraw(id: string, by: Actor): Promise<ApprovalView> {
-    this.#options.requireState();
-    const open = this.#options.approvals.unsettled(id);
+    const { others, requireState } = this.#options;
+    requireState();
+    if (others !== undefined) await others.catchUp();
+    const open = this.#unsettled(id);
     if (open === undefined || open.act.requester !== by.spiffeId) throw noSuch();
     // As after a rejection: whoever asks and takes back in turn would still have told approvers each time.
     return this.#end(open, 'withdrawn', 'by who asked', by, undefined);
+  }
+
+  #unsettled(id: string): OpenApproval | undefined {
+    return this.#options.approvals.unsettled(id) ?? this.#options.others?.lastUsed(id);
   }
 
   async #end(

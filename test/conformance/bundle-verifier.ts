@@ -187,6 +187,19 @@ function describeApprovals(verify: VerifyBundle): void {
     expect(await approved(voters)).toMatchObject({ verdict: 'sound', logs: [{ approved: 1 }] });
   });
 
+  it('verifies copies of what another broker took, counts them, and refuses those that are made up', async () => {
+    const [voters, askedAt] = [[jwsVoter(), jwsVoter()], 'log.example.org/another'];
+    expect(await approved(voters, {}, voters, { askedAt })).toMatchObject({
+      verdict: 'sound',
+      logs: [{ approved: 1, askedElsewhere: 1 }],
+    });
+    const madeUp = [voters[0]!, { ...voters[1]!, sign: jwsVoter().sign }];
+    expect(await approved(madeUp, {}, voters, { askedAt })).toMatchObject({ part: 'approval' });
+    expect(await approved(voters, {}, voters, { askedAt, copiedFrom: 'x' })).toMatchObject({
+      part: 'approval',
+    });
+  });
+
   it.each([jwsVoter, sshVoter, passkeyVoter])('refuses a vote that the broker made up: %o', async (make) => {
     const [first, voter] = [jwsVoter(), make()];
     expect(await approved([first, voter])).toMatchObject({ verdict: 'sound' });

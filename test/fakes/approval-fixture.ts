@@ -128,7 +128,7 @@ export class ApprovalFixture {
     this.#policy = this.#makePolicy();
   }
 
-  get policy(): ApprovalPolicy {
+  get policy(): ApprovalPolicy & { readonly maxClockDoubtMs: number } {
     return this.#policy;
   }
 
@@ -164,7 +164,7 @@ export class ApprovalFixture {
   }
 
   /** One more service over the same state and log. */
-  async another(): Promise<ApprovalService> {
+  async another(more: Partial<ApprovalServiceOptions> = {}): Promise<ApprovalService> {
     const service = new ApprovalService({
       store: this.reach(asPort(new ApprovalRows(this.#store))),
       writer: new SqliteWriter(this.#store),
@@ -176,6 +176,7 @@ export class ApprovalFixture {
       notify: (notice) => this.notify!(notice),
       log: () => undefined,
       ...this.#options,
+      ...more,
     });
     await service.start(this.logReader);
     return service;

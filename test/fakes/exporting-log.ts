@@ -3,7 +3,12 @@
 import { hash } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 import { type Act, actDocument, actTime, approvalId } from '../../broker/approvals/act/act.ts';
-import { openDraft, voteDraft } from '../../broker/approvals/logged/approval-entries.ts';
+import {
+  openDraft,
+  requestCopyDraft,
+  voteCopyDraft,
+  voteDraft,
+} from '../../broker/approvals/logged/approval-entries.ts';
 import { useRecord } from '../../broker/approvals/logged/used-approval.ts';
 import type { CastVote } from '../../broker/approvals/signatures/tally.ts';
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
@@ -67,11 +72,12 @@ export class ExportingLog implements AsyncDisposable {
     return (await this.log.append({ ...draft, ...more })).leafIndex;
   }
 
-  /** A request, a vote of each under a policy that asks for all of them, and the use. */
+  /** A request, a vote of each under a policy that asks for all of them, and the use. `elsewhere`: all but the use are copies. */
   async approvedUse(
     voters: readonly Voter[],
     more: Partial<EntryDraft> = {},
     enrolled = voters,
+    elsewhere?: { readonly askedAt: string; readonly copiedFrom?: string },
   ): Promise<void> {
     const approvers = enrolled.map(({ key }, n) => ({ id: `approver-${n}`, keys: [key] }));
     const asked = { approvals: voters.length, methods: ['sshsig', 'jws', 'webauthn'] };
@@ -96,7 +102,7 @@ export class ExportingLog implements AsyncDisposable {
       ...USE,
       ...times,
       v: 1,
-      origin: this.log.origin,
+      origin: elsewhere?.askedAt ?? this.log.origin,
       requester: SETTLE,
       version: 0,
       content: { ...input, text },
@@ -105,13 +111,20 @@ export class ExportingLog implements AsyncDisposable {
       nonce: 'A'.repeat(22),
     };
     const id = approvalId(actDocument(act));
+    const quorum = { ...asked, groups: ['treasury'], emergency: false };
+    const copy = requestCopyDraft(id, act, quorum, 7);
+    const from = { origin: elsewhere?.copiedFrom ?? act.origin, leaf: 7 };
     const { leafIndex: opened } = await this.log.append(
-      openDraft(id, act, { ...asked, groups: ['treasury'], emergency: false }),
+      elsewhere === undefined ? openDraft(id, act, quorum) : { ...copy, detail: { ...copy.detail, from } },
     );
     const votes: CastVote[] = [];
     for (const [n, { key, sign }] of voters.entries()) {
       const vote = { number: n + 1, approver: `approver-${n}`, key, signature: await sign(actDocument(act)) };
-      votes.push({ ...vote, ...(await this.log.append(voteDraft(id, act, { spiffeId: '' }, vote))) });
+      const draft =
+        elsewhere === undefined
+          ? voteDraft(id, act, { spiffeId: '' }, vote)
+          : voteCopyDraft(id, act, { ...vote, leafIndex: 8 + n });
+      votes.push({ ...vote, ...(await this.log.append(draft)) });
     }
     const approval = useRecord(
       {

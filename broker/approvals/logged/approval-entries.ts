@@ -4,6 +4,7 @@ import type { ApproverKey } from '../../../policy/quorum.ts';
 import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import type { Failure } from '../../failure/failure.ts';
 import type { Act, VoteSignature } from '../act/act.ts';
+import type { CastVote } from '../signatures/tally.ts';
 
 /** Who did something, as the connection says. */
 export interface Actor {
@@ -18,6 +19,8 @@ export interface Actor {
 export const OPERATIONS = {
   open: 'Approvals.Open',
   approve: 'Approvals.Approve',
+  copyRequest: 'Approvals.CopyRequest',
+  copyVote: 'Approvals.CopyVote',
   loseVote: 'Approvals.LoseVote',
   reject: 'Approvals.Reject',
   withdraw: 'Approvals.Withdraw',
@@ -84,18 +87,69 @@ export function voteDraft(
   };
 }
 
+/** The request that the broker which the act names has in entry `leaf`, for uses in this log to cite. */
+export function requestCopyDraft(
+  id: string,
+  act: Act,
+  quorum: Parameters<typeof openDraft>[2],
+  leaf: number,
+): EntryDraft {
+  const first = openDraft(id, act, quorum);
+  const detail = { ...first.detail, from: { origin: act.origin, leaf } };
+  return { ...first, operation: OPERATIONS.copyRequest, detail };
+}
+
+/** Likewise a vote. Who brought it, and from where, is in the first entry alone. */
+export function voteCopyDraft(id: string, act: Act, vote: CastVote): EntryDraft {
+  const { approver, key, signature, origin = act.origin, leafIndex: leaf } = vote;
+  return {
+    ...common(act, `approver/${approver}`, OPERATIONS.copyVote),
+    detail: {
+      approval: id,
+      act: entryAct(act),
+      approver,
+      key: { ...key },
+      signature: { ...signature },
+      from: { origin, leaf },
+    },
+  };
+}
+
+/** Where a copy says that the first entry is. */
+export interface CopiedFrom {
+  readonly origin: string;
+  readonly leafIndex: number;
+}
+
+/** Undefined: the entry, as anybody may have written it, is no copy of this kind. */
+export function copiedFrom(
+  entry: Readonly<Record<string, unknown>> | undefined,
+  operation: typeof OPERATIONS.copyRequest | typeof OPERATIONS.copyVote,
+): CopiedFrom | undefined {
+  if (entry?.['operation'] !== operation) return undefined;
+  const { origin, leaf } = Object(Object(entry['detail']).from) as Readonly<Record<string, unknown>>;
+  return typeof origin === 'string' && typeof leaf === 'number' ? { origin, leafIndex: leaf } : undefined;
+}
+
 /** The key of a vote is not in `policy` (its hash). `left`: how many votes count without it, and how many it takes. */
 export function lostVoteDraft(
   id: string,
   act: Act,
-  { approver, leafIndex }: { readonly approver: string; readonly leafIndex: number },
+  { approver, leafIndex, origin }: Pick<CastVote, 'approver' | 'leafIndex' | 'origin'>,
   policy: string,
   left: { readonly approvals: number; readonly needed: number },
 ): EntryDraft {
   return {
     ...common(act, `approver/${approver}`, OPERATIONS.loseVote),
     policy,
-    detail: { approval: id, approver, vote: leafIndex, why: 'its key is not enrolled any more', ...left },
+    detail: {
+      approval: id,
+      approver,
+      vote: leafIndex,
+      ...(origin === undefined ? {} : { origin }),
+      why: 'its key is not enrolled any more',
+      ...left,
+    },
   };
 }
 

@@ -3,7 +3,7 @@
  * the broker compared before the use is compared again by the same functions (`coverage.ts`, `tally.ts`). Pure.
  *
  * Not to be seen in an entry, and said nowhere here: whether an approver was frozen, whether a key was in a token of the
- * broker's, and what a standing grant's rule allowed.
+ * broker's, and what a standing grant's rule allowed. Of what is copied from another broker's log: when it was written there.
  */
 
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../../policy/quorum.ts';
@@ -27,6 +27,7 @@ import {
   VoteFormatError,
   verifyVote,
 } from '../signatures/vote-signature.ts';
+import { type CopiedFrom, copiedFrom, OPERATIONS } from './approval-entries.ts';
 import { type CitedApproval, citedApproval, signaturesDigest } from './used-approval.ts';
 
 export type LoggedValue = Readonly<Record<string, unknown>>;
@@ -60,6 +61,8 @@ export interface CheckedVote {
   readonly method: string;
   /** Of a passkey: the page it was used on, by its own words. */
   readonly page?: string | undefined;
+  /** Of a copy: where the vote was taken, by its own words. */
+  readonly copiedFrom?: CopiedFrom | undefined;
   /** What is wrong, in words that follow `the approval`; undefined: it is one of what was done. */
   readonly problem: string | undefined;
 }
@@ -70,6 +73,8 @@ export interface CheckedUse {
   readonly problems: readonly string[];
   /** What could not be compared, as nobody says it: what is not compared does not hold. */
   readonly untold: readonly string[];
+  /** The broker that the act names, where that is another one: nothing here shows that it is of the same cluster. */
+  readonly askedAt?: string | undefined;
 }
 
 /** Longest time from taking a use to its entry: the longest deadline there is (10 minutes), and a token that hangs. */
@@ -112,7 +117,8 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
     problems.push(...openProblems(act, evidence));
     tally(act, cast, evidence, cited, problems, untold);
   }
-  return { votes, problems, untold };
+  const askedAt = copiedFrom(evidence.opened?.entry, OPERATIONS.copyRequest)?.origin;
+  return { votes, problems, untold, askedAt };
 }
 
 /** Whether an entry is an approval of the act of that id: by its signature, before the use. */
@@ -132,17 +138,13 @@ async function checkVote(
   const page = pageOf(signature);
   const about = {
     leafIndex,
+    copiedFrom: copiedFrom(entry, OPERATIONS.copyVote),
     approver: String(detail['approver'] ?? ''),
     method: String(partsOf(detail['signature'])['method'] ?? ''),
     ...(page === undefined ? {} : { page: page.origin }),
   };
   const bad = (problem: string) => ({ checked: { ...about, problem } });
-  if (
-    entry['kind'] !== 'approval' ||
-    entry['operation'] !== 'Approvals.Approve' ||
-    entry['decision'] !== 'allow'
-  )
-    return bad('is no approval');
+  if (!isDone(entry, OPERATIONS.approve, about.copiedFrom)) return bad('is no approval');
   let act: Act;
   try {
     act = actOf(detail['act']);
@@ -154,7 +156,7 @@ async function checkVote(
   if (approvalId(document) !== cited.id) return bad('is of another act');
   const given = Date.parse(String(entry['time']));
   if (leafIndex >= use.leafIndex) return bad('was given after the use');
-  if (Number.isNaN(given) || !isWithin(act, given, 0))
+  if (about.copiedFrom === undefined && (Number.isNaN(given) || !isWithin(act, given, 0)))
     return bad('was given before or after the time of the act');
   const digest = cited.signatureDigests?.[at];
   if (digest !== undefined && digest !== signatureDigest(signature))
@@ -184,12 +186,12 @@ function repeated(votes: readonly CheckedVote[]): string[] {
 }
 
 /** The entry of the use, as what it tells of the use. */
-function reportOf({ use, origin }: UseEvidence, cited: CitedApproval, act: Act): UseReport {
+function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, act: Act): UseReport {
   const { entry } = use;
   const detail = partsOf(entry['detail']);
   const common = {
     approval: cited.id,
-    origin,
+    origin: copiedFrom(opened?.entry, OPERATIONS.copyRequest)?.origin ?? origin,
     requester: textOf(entry['subject']),
     onBehalfOf: partsOf(partsOf(entry['attested'])['onBehalfOf']),
     operation: textOf(entry['operation']),
@@ -277,15 +279,15 @@ function openProblems(act: Act, { opened, votes, use }: UseEvidence): string[] {
   if (opened === undefined) return [];
   const { leafIndex, entry } = opened;
   const detail = partsOf(entry['detail']);
-  if (
-    entry['kind'] !== 'approval' ||
-    entry['operation'] !== 'Approvals.Open' ||
-    entry['decision'] !== 'allow'
-  )
+  if (!isDone(entry, OPERATIONS.open, copiedFrom(entry, OPERATIONS.copyRequest)))
     return ['what it says was its request is none'];
   const isOfAct = isSameAct(detail['act'], act) && entry['subject'] === act.requester;
   if (!isOfAct) return ['what it says was its request asked for another act'];
   return [...votes, use].every((later) => later.leafIndex > leafIndex) ? [] : ['it was asked for afterwards'];
+}
+
+function isDone({ kind, operation, decision }: LoggedValue, what: string, copy?: CopiedFrom): boolean {
+  return kind === 'approval' && decision === 'allow' && (operation === what || copy !== undefined);
 }
 
 function isSameAct(value: unknown, act: Act): boolean {

@@ -13,6 +13,13 @@ export interface CastVote {
   readonly key: ApproverKey;
   /** Of its entry. */
   readonly leafIndex: number;
+  /** Of the log that has the entry; absent: the one that the act names. */
+  readonly origin?: string | undefined;
+}
+
+/** Tells the votes on one approval apart: those of two logs may have the same leaf index. */
+export function placeOf({ origin = '', leafIndex }: Pick<CastVote, 'origin' | 'leafIndex'>): string {
+  return `${origin} ${leafIndex}`;
 }
 
 export type IsFrozen = (approver: Pick<Approver, 'id' | 'spiffeId'>) => boolean;

@@ -4,7 +4,7 @@ import { visible } from '../../../policy/names/visible.ts';
 import type { Quorum } from '../../../policy/quorum.ts';
 import type { ApprovalNoticeRow, ApprovalRow, ApprovalVoteRow } from '../../state/approval-rows.ts';
 import { type Act, type ApprovalState, parseAct, type VoteSignature } from '../act/act.ts';
-import type { CastVote } from '../signatures/tally.ts';
+import { type CastVote, placeOf } from '../signatures/tally.ts';
 
 export interface ApprovalView {
   readonly id: string;
@@ -18,6 +18,8 @@ export interface ApprovalView {
     readonly approver: string;
     readonly method: VoteSignature['method'];
     readonly leafIndex: number;
+    /** Of the log that has that entry; absent: the one that the act names. */
+    readonly origin?: string;
     readonly counts: boolean;
     /** Why it counts no more, such as `is frozen`; empty where nothing speaks against it, or the approval is closed. */
     readonly lost: string;
@@ -42,16 +44,16 @@ export function viewOf(
   quorum: Quorum,
   votes: readonly ApprovalVoteRow[],
   counting: readonly CastVote[],
-  objections?: ReadonlyMap<number, string | undefined>,
+  objections?: ReadonlyMap<string, string | undefined>,
 ): ApprovalView {
-  const leaves = new Set(counting.map(({ leafIndex }) => leafIndex));
+  const places = new Set(counting.map(placeOf));
   return {
     id: row.id,
     state,
     act: parseAct(row.act),
     document: row.act,
     quorum,
-    votes: votes.flatMap(({ approver, signature, leaf }) =>
+    votes: votes.flatMap(({ approver, signature, leaf, origin }) =>
       leaf === null
         ? []
         : [
@@ -59,8 +61,9 @@ export function viewOf(
               approver,
               method: (JSON.parse(signature) as VoteSignature).method,
               leafIndex: leaf,
-              counts: leaves.has(leaf),
-              lost: objections?.get(leaf) ?? '',
+              ...(origin ? { origin } : {}),
+              counts: places.has(placeOf({ origin, leafIndex: leaf })),
+              lost: objections?.get(placeOf({ origin, leafIndex: leaf })) ?? '',
             },
           ],
     ),

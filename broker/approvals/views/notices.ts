@@ -13,6 +13,8 @@ export interface NoticeOptions {
   /** Resolves once it is somebody else's to deliver; what it rejects for is told again. */
   readonly notify?: ((notice: Notice) => Promise<void>) | undefined;
   readonly log: Log;
+  /** In a cluster the steward delivers for all. */
+  readonly others?: { readonly isSteward: boolean } | undefined;
 }
 
 /** Notices read at once. */
@@ -52,8 +54,8 @@ export class Notices {
 
   /** Hands out what nobody has been told yet. Never rejects: what fails is tried again by the next call. */
   async deliver(): Promise<void> {
-    const { notify, store } = this.#options;
-    if (notify === undefined || this.#isDelivering) return;
+    const { notify, store, others } = this.#options;
+    if (notify === undefined || this.#isDelivering || others?.isSteward === false) return;
     this.#isDelivering = true;
     try {
       // Until there are none: what comes meanwhile does not wait for the next second.

@@ -135,8 +135,10 @@ Example:
 const WHY_COLUMNS = 15;
 
 function approvalText(approval: Approval__Output): string {
-  const votes = approval.votes.map(({ approver, method, leafIndex, lost }) =>
-    printable(`${approver} (${method}, entry ${leafIndex}${lost === '' ? '' : `, counts no more: ${lost}`})`),
+  const votes = approval.votes.map(({ approver, method, leafIndex, origin, lost }) =>
+    printable(
+      `${approver} (${method}, entry ${leafIndex}${origin === '' ? '' : ` of ${origin}`}${lost === '' ? '' : `, counts no more: ${lost}`})`,
+    ),
   );
   const rest = fields([
     ['asked because', folded(approval.why, WHY_COLUMNS)],

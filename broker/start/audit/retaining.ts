@@ -14,6 +14,7 @@ interface Parts {
   readonly signedLog: { readonly audit: Sequencer };
   readonly configuration: ConfigInForce;
   readonly sinks: { neededFrom(): number };
+  readonly approvals: { neededFrom(): number | undefined };
 }
 
 /** Before the state is replayed, which may need the archive. */
@@ -25,7 +26,7 @@ export function configureRetention(audit: Sequencer, settings: LastmileConfig['a
 
 /** Nothing is pruned that the next start or a sink would read. */
 export function startRetention(
-  { signedLog: { audit }, configuration, sinks }: Parts,
+  { signedLog: { audit }, configuration, sinks, approvals }: Parts,
   store: StateStore,
 ): void {
   configuration.follow(
@@ -35,9 +36,13 @@ export function startRetention(
   audit.retention.start(async () => ({
     reconciliation: await recordNeededFrom(audit.reader),
     'the state': new LogRows(store).leastProgress(),
-    'an open approval': new ApprovalRows(store)
-      .inStates(OPEN_STATES)
-      .reduce((least, row) => Math.min(least, row.openedLeaf ?? least), audit.size),
+    'an open approval': Math.min(
+      audit.size,
+      approvals.neededFrom() ??
+        new ApprovalRows(store)
+          .inStates(OPEN_STATES)
+          .reduce((least, row) => Math.min(least, row.openedLeaf ?? least), audit.size),
+    ),
     'a sink': sinks.neededFrom(),
   }));
 }

@@ -1,6 +1,7 @@
 /** Puts approvals together with what they have to know of the other rooms. */
 
 import { ApprovalService } from '../../approvals/approval-service.ts';
+import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { BrokerClock } from '../../consumption/clock.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -10,6 +11,7 @@ import { ApprovalRows } from '../../state/approval-rows.ts';
 import type { StateStore } from '../../state/database.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import { portOf } from '../../state/port.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
 import { SqliteWriter } from '../../state/writes.ts';
 import type { Log } from '../../telemetry/log.ts';
 
@@ -17,6 +19,7 @@ type Options = ConstructorParameters<typeof ApprovalService>[0];
 
 interface ApprovalParts {
   readonly store: StateStore;
+  readonly cluster: Cluster | undefined;
   readonly audit: Sequencer;
   readonly catalog: KeyCatalog;
   readonly policy: PolicyHolder;
@@ -28,10 +31,11 @@ interface ApprovalParts {
 
 /** Not started yet. */
 export function approvalService(parts: ApprovalParts): ApprovalService {
-  const { store, audit, catalog, policy, freezes, clock, pagesAndCourier, log } = parts;
+  const { store, cluster, audit, catalog, policy, freezes, clock, pagesAndCourier, log } = parts;
   return new ApprovalService({
     store: portOf(ApprovalRows, store),
     writer: new SqliteWriter(store),
+    others: cluster && new SharedApprovals(cluster, store),
     audit,
     policy: () => policy.current,
     clock,

@@ -80,16 +80,21 @@ export async function keptPolicy(client: ControlClient, policyHash: string): Pro
   }
 }
 
-export function useLines({ votes, problems, untold }: CheckedUse): string {
+export function useLines({ votes, problems, untold, askedAt }: CheckedUse): string {
   return [
     ...votes.map(voteLine),
+    ...(askedAt === undefined
+      ? []
+      : [`asked for at ${printable(askedAt)}: that it is of the same cluster is this log's word\n`]),
     ...problems.map((problem) => `the approval does not cover this: ${printable(problem)}\n`),
     ...(untold.length === 0 ? [] : [`not to be checked here: ${printable(untold.join('; '))}\n`]),
   ].join('');
 }
 
-function voteLine({ leafIndex, approver, method, page, problem }: CheckedVote): string {
-  const by = `${printable(approver)} (${printable(method)}${page === undefined ? '' : ` at ${printable(page)}`}, entry ${leafIndex})`;
+function voteLine({ leafIndex, approver, method, page, copiedFrom, problem }: CheckedVote): string {
+  const copied =
+    copiedFrom && `, said to be a copy of entry ${copiedFrom.leafIndex} of ${printable(copiedFrom.origin)}`;
+  const by = `${printable(approver)} (${printable(method)}${page === undefined ? '' : ` at ${printable(page)}`}, entry ${leafIndex}${copied ?? ''})`;
   return problem === undefined
     ? `approved by ${by}: the signature verifies\n`
     : `approval of ${by} ${printable(problem)}\n`;

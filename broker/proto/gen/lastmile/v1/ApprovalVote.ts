@@ -8,6 +8,7 @@ export interface ApprovalVote {
   'leafIndex'?: (number | string | Long);
   'counts'?: (boolean);
   'lost'?: (string);
+  'origin'?: (string);
 }
 
 export interface ApprovalVote__Output {
@@ -16,4 +17,5 @@ export interface ApprovalVote__Output {
   'leafIndex': (number);
   'counts': (boolean);
   'lost': (string);
+  'origin': (string);
 }

@@ -1,0 +1,87 @@
+/**
+ * Copies into this broker's log what a use cites of other logs: the request, and votes with their keys and signatures. A vote counts
+ * by its signature, so the copy proves what the first entry does, and one log is enough to check a use.
+ */
+
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import type { AskingOptions } from '../asking.ts';
+import { requestCopyDraft, voteCopyDraft } from '../logged/approval-entries.ts';
+import type { OpenApproval } from '../open-approvals.ts';
+import { appended } from '../refusals.ts';
+import { type CastVote, placeOf } from '../signatures/tally.ts';
+
+type Options = Pick<AskingOptions, 'audit' | 'approvals'>;
+
+/** Leaf indexes of this broker's log. */
+export interface Cited {
+  readonly opened: number;
+  readonly votes: readonly CastVote[];
+}
+
+interface Copy {
+  readonly written: Promise<number>;
+  leaf: number | undefined;
+}
+
+export class Copies {
+  readonly #options: Options;
+  /** By approval and the place of the first entry. After a restart they are written once more. */
+  readonly #copies = new Map<string, Map<string, Copy>>();
+
+  constructor(options: Options) {
+    this.#options = options;
+  }
+
+  /** Durable when it resolves. @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT */
+  async cite({ row, act, quorum }: OpenApproval, counting: readonly CastVote[]): Promise<Cited> {
+    const { origin } = this.#options.audit;
+    const { id } = row;
+    const isOurs = act.origin === origin;
+    const copies = this.#copies.getOrInsertComputed(id, () => new Map());
+    // The request before its votes, as verifiers have it: so of another broker's act, a vote that was taken here is copied too.
+    const opened = isOurs
+      ? row.openedLeaf!
+      : await this.#copy(copies, 'request', () => requestCopyDraft(id, act, quorum, row.openedLeaf!));
+    const leaves = await Promise.all(
+      counting.map((vote) =>
+        isOurs && vote.origin === undefined
+          ? vote.leafIndex
+          : this.#copy(copies, placeOf(vote), () => voteCopyDraft(id, act, vote)),
+      ),
+    );
+    return { opened, votes: counting.map((vote, i) => ({ ...vote, leafIndex: leaves[i]! })) };
+  }
+
+  #copy(copies: Map<string, Copy>, place: string, draft: () => EntryDraft): Promise<number> {
+    return copies.getOrInsertComputed(place, () => {
+      const written = appended(this.#options.audit, draft()).then(
+        (leaf) => {
+          copy.leaf = leaf;
+          return leaf;
+        },
+        (error: unknown) => {
+          copies.delete(place);
+          throw error;
+        },
+      );
+      const copy: Copy = { written, leaf: undefined };
+      return copy;
+    }).written;
+  }
+
+  /** The first entry of this log that a use of an open approval may yet cite. */
+  neededFrom(): number {
+    const { approvals, audit } = this.#options;
+    let least = Number.POSITIVE_INFINITY;
+    for (const { act, row } of approvals.values())
+      if (act.origin === audit.origin) least = Math.min(least, row.openedLeaf!);
+    for (const copies of this.#copies.values())
+      for (const { leaf = least } of copies.values()) least = Math.min(least, leaf);
+    return least;
+  }
+
+  sweep(): void {
+    for (const id of this.#copies.keys())
+      if (this.#options.approvals.get(id) === undefined) this.#copies.delete(id);
+  }
+}

@@ -1,0 +1,111 @@
+/**
+ * Keeps the open approvals in this broker's memory as the rows say them, whichever broker has changed those. Reads the broker's own
+ * copy, in one turn of the event loop. Owns how far it has read.
+ */
+
+import type { ApprovalRow, ApprovalRows } from '../../state/approval-rows.ts';
+import { type Act, parseAct } from '../act/act.ts';
+import type { AskingOptions } from '../asking.ts';
+import { howEnded } from '../asking-quota.ts';
+import { approvalOf, type Ending, OPEN_STATES, type OpenApproval } from '../open-approvals.ts';
+import { placeOf } from '../signatures/tally.ts';
+
+type Options = Pick<AskingOptions, 'approvals' | 'quota' | 'votes' | 'validity' | 'notices' | 'clock'> & {
+  readonly copy: ApprovalRows;
+  readonly origin: string;
+};
+
+const PAGE = 500;
+/** For so long the quota minds what was asked for, and how it ended. */
+const HOUR_MS = 3_600_000;
+
+export class Mirror {
+  readonly #options: Options;
+  #change = 0;
+  readonly #unverified = new Set<OpenApproval>();
+  /** What the quota has been told, and when that was: a row changes more than once. */
+  readonly #counted = new Map<string, number>();
+
+  constructor(options: Options) {
+    this.#options = options;
+  }
+
+  /** At the start. Writes nothing: the database may be away. */
+  async load(): Promise<void> {
+    const { copy, clock, quota } = this.#options;
+    const since = clock.now() - HOUR_MS;
+    this.#change = copy.lastChange();
+    for (const row of copy.openedSince(since))
+      if (this.#isNews(`asked ${row.id}`, row.openedAt)) quota.countAsking(parseAct(row.act), row.openedAt);
+    const ended = ['rejected', 'withdrawn'].flatMap((state) => copy.closedSince(state, since));
+    for (const row of ended.sort((a, b) => a.closedAt - b.closedAt)) this.#take(row);
+    for (const row of copy.inStates(OPEN_STATES)) this.#take(row);
+    await this.refresh();
+  }
+
+  /**
+   * Memory is as the copy when this returns, and new votes are verified when it resolves.
+   *
+   * @param id read again although it has not changed
+   */
+  async refresh(id?: string): Promise<void> {
+    const { copy, votes, notices } = this.#options;
+    const before = this.#change;
+    for (let rows = copy.changedSince(before, PAGE); rows.length > 0; ) {
+      for (const row of rows) this.#take(row);
+      this.#change = rows.at(-1)!.change;
+      rows = rows.length < PAGE ? [] : copy.changedSince(this.#change, PAGE);
+    }
+    const named = id === undefined ? undefined : copy.find(id);
+    if (named !== undefined) this.#take(named);
+    if (this.#change !== before) notices.changed();
+    for (const open of [...this.#unverified]) {
+      const cast = open.votes;
+      await votes.verify(open);
+      if (open.votes === cast) this.#unverified.delete(open);
+    }
+  }
+
+  sweep(now: number): void {
+    for (const [name, at] of this.#counted) if (now - at >= HOUR_MS) this.#counted.delete(name);
+  }
+
+  #take(row: ApprovalRow): void {
+    if (row.openedLeaf === null) return;
+    const { approvals, copy, validity, origin } = this.#options;
+    const known = approvals.get(row.id);
+    this.#count(row, known?.act ?? parseAct(row.act));
+    if (!OPEN_STATES.includes(row.state as 'open')) {
+      if (known === undefined) return;
+      if (row.state !== 'used') known.ending ??= row as Ending;
+      approvals.forget(known);
+      return;
+    }
+    const read = approvalOf(row, copy.votes([row.id]));
+    if (known === undefined) {
+      read.isOfOtherPolicy = read.act.origin !== origin && !validity.fits(read);
+      approvals.add(read);
+    } else {
+      // Those that are here stay the same objects: that they verify is remembered by them.
+      const here = new Set(known.votes.map(placeOf));
+      known.votes = [...known.votes, ...read.votes.filter((vote) => !here.has(placeOf(vote)))];
+      known.isApproved = read.isApproved;
+      approvals.addAgain(known);
+    }
+    this.#unverified.add(known ?? read);
+  }
+
+  /** Who is paused at one broker is paused at all. What is asked for here is counted before it has a row. */
+  #count({ id, state, reason, openedAt, closedAt }: ApprovalRow, act: Act): void {
+    const { quota, origin } = this.#options;
+    if (act.origin !== origin && this.#isNews(`asked ${id}`, openedAt)) quota.countAsking(act, openedAt);
+    if ((state === 'rejected' || state === 'withdrawn') && this.#isNews(`ended ${id}`, closedAt))
+      quota.countEnding(act, closedAt, howEnded(state, reason));
+  }
+
+  #isNews(name: string, at: number): boolean {
+    if (this.#counted.has(name) || this.#options.clock.now() - at >= HOUR_MS) return false;
+    this.#counted.set(name, at);
+    return true;
+  }
+}

@@ -1,0 +1,204 @@
+/** Approvals at several brokers: asking and voting anywhere, what is done once for all, restarts, and policies that differ. */
+
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import {
+  type ApprovalCluster,
+  type ApprovingBroker,
+  startApprovalCluster,
+} from '../../../test/fakes/approval-cluster.ts';
+import { failureOf, Person, petition, QUORUM, SETTLE } from '../../../test/fakes/approval-fixture.ts';
+import { ApprovalRows } from '../../state/approval-rows.ts';
+import { portOf } from '../../state/port.ts';
+
+let all: ApprovalCluster;
+let a: ApprovingBroker;
+let b: ApprovingBroker;
+let c: ApprovingBroker;
+
+beforeEach(async () => {
+  all = await startApprovalCluster();
+  [a, b, c] = all.brokers;
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+const ASKED = petition();
+const NEVER = new AbortController().signal;
+
+/** The kinds of all notices so far, by broker, once each has run and none is left to tell. */
+async function told(): Promise<readonly (readonly string[])[]> {
+  for (const broker of [c, b, a]) await broker.tick();
+  await expect.poll(() => new ApprovalRows(a.member.store).notices(1), { timeout: 20_000 }).toEqual([]);
+  return [a, b, c].map((broker) => broker.told.map(({ kind }) => kind).sort());
+}
+
+describe('asking and voting', () => {
+  test('votes at B and C wake who waits and who watches at every broker', async () => {
+    const id = await a.ask(ASKED);
+    await b.approve(id, 0);
+    for (const broker of [a, b, c]) await broker.seen(id);
+    const cursor = await b.service.cursor();
+    const waiting = [a, b, c].map(({ service }) => service.approved(id, NEVER));
+    // With a cursor of another broker, as behind a balancer. The row of a vote changes nothing before it counts.
+    const watching = [a, b].map(({ service }) => service.changes('carol', cursor, NEVER));
+    await c.approve(id, 1);
+    await Promise.all(waiting);
+    for (const { views } of await Promise.all(watching))
+      expect(views).toMatchObject([{ id, state: 'approved', approvals: 2 }]);
+    // Both are entry 0, each of its log.
+    expect((await a.seen(id)).votes).toMatchObject([
+      { approver: 'alice', origin: 'b', leafIndex: 0, counts: true },
+      { approver: 'bob', origin: 'c', leafIndex: 0, counts: true },
+    ]);
+  });
+
+  test('a rejection wakes who waits at another broker, with its reason', async () => {
+    const id = await a.ask(ASKED);
+    const waiting = failureOf(a.service.approved(id, NEVER));
+    await b.reject(id);
+    expect((await waiting).message).toBe('the approval is rejected: not ours');
+  });
+
+  test('the same request at three brokers at once has one approval, and votes at once complete it: each told once', async () => {
+    const ids = await Promise.all([a, b, c].map((broker) => broker.ask(ASKED)));
+    expect(new Set(ids).size).toBe(1);
+    expect(await c.service.list('alice', { all: true })).toHaveLength(1);
+    await Promise.all([a, b, c].map((broker, who) => broker.approve(ids[0]!, who)));
+    expect(await told()).toEqual([['approved', 'opened'], [], []]);
+    for (const broker of [a, b, c]) {
+      await broker.tick();
+      expect(broker.service.backlog()).toMatchObject({ pending: 0, approved: 1 });
+    }
+  });
+
+  test('one person who votes at two brokers at once is one, and a row whose signature is none counts nowhere', async () => {
+    const id = await a.ask(ASKED);
+    await Promise.allSettled([b, c].map((broker) => broker.approve(id, 0)));
+    const [alice, bob] = all.fixture.people;
+    const signature = JSON.stringify(await alice.sign((await a.seen(id)).document));
+    const rows = portOf(ApprovalRows, c.member.store);
+    const number = await rows.addVote(
+      { approval: id, approver: 'bob', key: JSON.stringify(bob.key), signature },
+      [],
+    );
+    await rows.countVote({ approval: id, number: Number(number), leaf: 5 }, true);
+    for (const { service } of [a, b, c])
+      expect((await failureOf(service.take(ASKED))).message).toContain('1 of 2 approvals are there');
+  });
+
+  test('what a requester has open is bounded over all brokers', async () => {
+    for (let i = 0; i < 20; i++) await all.brokers[i % 3]!.ask(petition(`pay ${i}`));
+    expect((await failureOf(c.service.take(petition('one more')))).reason).toBe('RATE_LIMITED');
+  });
+});
+
+describe('the steward', () => {
+  test('reminds and expires once, and nobody writes while nothing is due', async () => {
+    const id = await b.ask(ASKED);
+    await told();
+    const { head } = all.memory.database;
+    await told();
+    expect(all.memory.database.head).toEqual(head);
+    all.fixture.now += 0.9 * QUORUM.withinMs;
+    expect(await told()).toEqual([['opened', 'reminder'], [], []]);
+    all.fixture.now += 0.1 * QUORUM.withinMs;
+    expect(await told()).toEqual([['expired', 'opened', 'reminder'], [], []]);
+    expect(await c.seen(id)).toMatchObject({ state: 'expired', reason: 'its time is over' });
+  });
+
+  test('is followed by the next broker, which repeats nothing', async () => {
+    await c.ask(ASKED);
+    all.fixture.now += 0.9 * QUORUM.withinMs;
+    await told();
+    await a.service.close();
+    await all.memory.stop(a.member);
+    await b.tick();
+    all.fixture.now += 0.1 * QUORUM.withinMs;
+    await b.tick();
+    await expect.poll(() => b.told.map(({ kind }) => kind), { timeout: 20_000 }).toEqual(['expired']);
+  });
+
+  test('tells once of a vote whose key is gone, also after a restart, and says which log has it', async () => {
+    const { fixture } = all;
+    const id = await a.ask(ASKED);
+    await b.approve(id, 0);
+    await c.approve(id, 1);
+    fixture.approvers = new Map([...fixture.approvers, ['bob', new Person('bob').approver]]);
+    fixture.reload();
+    await told();
+    await a.start();
+    expect(await told()).toEqual([['approved', 'opened', 'vote-lost'], [], []]);
+    const losses = [a, b, c].flatMap(({ log }) =>
+      log.entries.filter(({ operation }) => operation === 'Approvals.LoseVote'),
+    );
+    expect(losses).toMatchObject([{ detail: { approver: 'bob', origin: 'c', vote: 0, approvals: 1 } }]);
+    expect((await b.seen(id)).state).toBe('open');
+  });
+
+  test('forgets what was closed long ago, and the others still see what comes then', async () => {
+    const ids = [await b.ask(petition('pay 1')), await b.ask(petition('pay 2'))];
+    for (const id of ids) await c.service.withdraw(id, { spiffeId: SETTLE });
+    all.fixture.now += 31 * 86_400_000;
+    await a.start();
+    await a.tick();
+    expect((await c.service.list('alice', { all: true })).map(({ id }) => id)).toEqual([ids[1]]);
+    expect((await c.approve(await b.ask(ASKED), 0)).approvals).toBe(1);
+  });
+});
+
+describe('a start', () => {
+  test('keeps what the own log lacks, and a vote that is under way elsewhere', async () => {
+    const id = await a.ask(ASKED);
+    await b.approve(id, 0);
+    const { reached, release } = b.log.hold();
+    const voting = b.approve(id, 1);
+    await reached;
+    for (const broker of [a, c]) {
+      await broker.member.cluster.catchUp();
+      await broker.start();
+      await broker.tick();
+    }
+    release();
+    await voting;
+    expect(await c.service.take(ASKED)).toMatchObject({ id, use: 1 });
+  });
+
+  test('voids at all brokers what the own log has a use of and the rows have not', async () => {
+    const ids = [await a.ask(ASKED), await a.ask(petition('pay 2'))];
+    for (const id of ids) for (const who of [0, 1]) await b.approve(id, who);
+    await c.service.close();
+    all.fixture.log = c.log;
+    await all.fixture.record({ id: ids[0], use: 1 });
+    await c.start();
+    expect(await c.ask(ASKED)).not.toBe(ids[0]);
+    expect(await b.seen(ids[0]!)).toMatchObject({ state: 'expired', reason: 'the state was put back' });
+    expect((await b.seen(ids[1]!)).state).toBe('approved');
+  });
+});
+
+describe('while brokers have different policies', () => {
+  const next = () => ({ ...all.fixture.policy, authorityOf: () => 'as it will be' });
+
+  test('one that is behind neither voids nor uses what is asked for under the next', async () => {
+    b.policy = next();
+    const id = await b.ask(ASKED);
+    await a.approve(id, 0);
+    await c.approve(id, 1);
+    await told();
+    expect(await a.ask(ASKED)).not.toBe(id);
+    c.policy = next();
+    expect((await c.service.take(ASKED)).id).toBe(id);
+  });
+
+  test('what a policy has voided at one broker stays void at all, also with its last use out', async () => {
+    const ids = [await a.ask(ASKED), await a.ask(petition('pay 2'))];
+    for (const id of ids) for (const who of [0, 1]) await b.approve(id, who);
+    const out = await b.service.take(ASKED);
+    b.policy = next();
+    await b.tick();
+    expect(out.objection()?.message).toContain('has changed');
+    await out.giveBack();
+    b.policy = undefined;
+    for (const id of ids)
+      expect(await c.seen(id)).toMatchObject({ state: 'expired', reason: 'the rule or the key has changed' });
+  });
+});

@@ -1,0 +1,229 @@
+/** Approvals among the brokers of a cluster: follows what the others do, and as steward does what falls due for all. */
+
+import { Failure } from '../../failure/failure.ts';
+import { type ApprovalNoticeRow, ApprovalRows, type NewApproval } from '../../state/approval-rows.ts';
+import { SharedApprovalRows } from '../../state/approvals/shared-approval-rows.ts';
+import type { StateStore } from '../../state/database.ts';
+import { type Port, portOf } from '../../state/port.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
+import { WriteRows } from '../../state/writes.ts';
+import type { Act } from '../act/act.ts';
+import type { SharedParts, Sharing } from '../approval-service.ts';
+import { lostVoteDraft } from '../logged/approval-entries.ts';
+import { lostBy } from '../lost-votes.ts';
+import { approvalOf, OPEN_STATES, type OpenApproval } from '../open-approvals.ts';
+import { answered, appended, PUT_BACK } from '../refusals.ts';
+import { isQuorate, placeOf } from '../signatures/tally.ts';
+import type { ApprovalLog } from '../state-against-log.ts';
+import type { Uses, UsingOptions } from '../using.ts';
+import { Copies } from './copies.ts';
+import { Mirror } from './mirror.ts';
+import { type Deeds, deedsIn, isBehind } from './own-log.ts';
+import { SharedUses } from './shared-uses.ts';
+
+/** Runs from one look at what was closed long ago to the next. */
+const FORGET_RUNS = 600;
+/** Less is how heartbeats are measured, not a clock that differs. */
+const LEAST_SKEW_MS = 1000;
+
+export class SharedApprovals implements Sharing {
+  readonly #cluster: Cluster;
+  readonly #copy: ApprovalRows;
+  readonly #shared: Port<SharedApprovalRows>;
+  readonly #following = new DisposableStack();
+  #parts!: SharedParts;
+  #mirror!: Mirror;
+  #copies!: Copies;
+  /** Of this broker's log, until the rows have been held against them. */
+  #deeds: ReadonlyMap<string, Deeds> | undefined = new Map();
+  #runs = 0;
+
+  constructor(cluster: Cluster, store: StateStore) {
+    this.#cluster = cluster;
+    this.#copy = new ApprovalRows(store);
+    this.#shared = portOf(SharedApprovalRows, store);
+  }
+
+  join(parts: SharedParts & UsingOptions): Uses {
+    const all = { ...parts, copy: this.#copy, shared: this.#shared, origin: parts.audit.origin };
+    this.#parts = parts;
+    this.#mirror = new Mirror(all);
+    this.#copies = new Copies(all);
+    return new SharedUses({ ...all, mirror: this.#mirror, copies: this.#copies });
+  }
+
+  async start(log: ApprovalLog): Promise<void> {
+    const { store, approvals, notices } = this.#parts;
+    const cluster = this.#cluster;
+    this.#deeds = await deedsIn(log, await store.progress());
+    await this.#mirror.load();
+    const refresh = () => this.refresh();
+    this.#following.use(cluster.follow(SharedApprovalRows, refresh));
+    // A use that is given back opens its approval again.
+    this.#following.use(cluster.follow(WriteRows, refresh));
+    this.#following.use(
+      cluster.follow(ApprovalRows, async (calls) => {
+        await refresh();
+        // The next steward reminds of none again.
+        for (const call of calls)
+          for (const { approval, kind } of call.method === 'putNotices' ? call.parameters[0] : []) {
+            const open = approvals.get(approval);
+            if (open !== undefined && kind === 'reminder') open.isReminded = true;
+          }
+      }),
+    );
+    let wasAway = this.isAway;
+    this.#following.use(
+      cluster.watch(() => {
+        // Who waits here would hear of no vote: refused, it can ask another broker.
+        if (this.isAway && !wasAway) notices.changed();
+        wasAway = this.isAway;
+      }),
+    );
+  }
+
+  close(): void {
+    this.#following.dispose();
+  }
+
+  get isAway(): boolean {
+    return this.#cluster.obstacle !== undefined;
+  }
+
+  get isSteward(): boolean {
+    return this.#cluster.isSteward;
+  }
+
+  get agreesWithLog(): boolean {
+    return this.#deeds === undefined;
+  }
+
+  requireReach(): void {
+    const { obstacle } = this.#cluster;
+    if (obstacle !== undefined)
+      throw new Failure(
+        'STATE_UNAVAILABLE',
+        'approvals are shared with other brokers, and this one cannot change what they share at the moment',
+        { performed: 'no', cause: new Error(obstacle) },
+      );
+  }
+
+  refresh(): Promise<void> {
+    return this.#mirror.refresh();
+  }
+
+  async catchUp(): Promise<void> {
+    await this.#cluster.catchUp();
+    if (this.#deeds !== undefined) await this.#holdAgainstLog(this.#deeds);
+    await this.refresh();
+  }
+
+  /** Not at the start: a copy that is behind the journal is behind the log too, and nothing was lost. */
+  async #holdAgainstLog(deeds: ReadonlyMap<string, Deeds>): Promise<void> {
+    const { store, notices, clock, log } = this.#parts;
+    const at = clock.now();
+    const closings = this.#copy
+      .inStates(OPEN_STATES)
+      .filter((row) => deeds.has(row.id) && isBehind(row, deeds.get(row.id)!))
+      .map(({ id }) => ({
+        id,
+        from: OPEN_STATES,
+        ending: { state: 'expired', reason: PUT_BACK, by: 'lastmile', at },
+        notice: notices.row(id, 'expired', at),
+      }));
+    if (closings.length > 0) {
+      await answered(store.close(closings));
+      log('error', 'approvals are void: the log has a use or a rejection that the shared state has not', {
+        approvals: closings.map(({ id }) => id).join(' '),
+      });
+    }
+    this.#deeds = undefined;
+  }
+
+  lagMs({ origin, notBefore }: Pick<Act, 'origin' | 'notBefore'>): number {
+    const { audit, clock } = this.#parts;
+    if (origin === audit.origin) return 0;
+    const skewMs = this.#cluster.peers().find((peer) => peer.origin === origin)?.skewMs ?? 0;
+    return Math.max(0, skewMs < LEAST_SKEW_MS ? 0 : skewMs, Date.parse(notBefore) - clock.now());
+  }
+
+  async publish(
+    row: NewApproval,
+    attachment: Uint8Array | undefined,
+    leaf: number,
+    notice: ApprovalNoticeRow | undefined,
+  ): Promise<string> {
+    const id = await answered(this.#shared.publish(row, attachment, leaf, notice));
+    await this.#mirror.refresh(id);
+    return id;
+  }
+
+  lastUsed(id: string): OpenApproval | undefined {
+    const row = this.#copy.find(id);
+    if (row?.state !== 'used' || row.reason !== '') return undefined;
+    // Whatever the policy here says of it: its use may be out under another.
+    const open = { ...approvalOf(row, []), isOfOtherPolicy: true };
+    return this.#parts.validity.isOver(open) ? undefined : open;
+  }
+
+  async counted(open: OpenApproval): Promise<void> {
+    await this.refresh();
+    if (!open.isApproved && this.#isQuorate(open)) await this.#tally(open, undefined);
+  }
+
+  neededFrom(): number {
+    return this.#copies.neededFrom();
+  }
+
+  async run(): Promise<void> {
+    const { clock, retentionMs, quota } = this.#parts;
+    await (this.agreesWithLog ? this.refresh() : this.catchUp());
+    this.#copies.sweep();
+    const now = clock.now();
+    const isDue = this.#runs++ % FORGET_RUNS === 0;
+    if (isDue) for (const remembering of [quota, this.#mirror]) remembering.sweep(now);
+    if (!this.isSteward) return;
+    await this.#recount();
+    const before = now - retentionMs;
+    if (isDue && (await this.#shared.forgettable(before)).length > 0) await this.#shared.forget(before);
+  }
+
+  /** Tells of votes whose keys are gone; and of an approval that is complete, where the broker of its last vote did not. */
+  async #recount(): Promise<void> {
+    const { approvals, validity, audit, policy } = this.#parts;
+    // A loss that is in the rows is not told again, so its entry has to be possible.
+    if (audit.failure !== undefined) return;
+    const told = Map.groupBy(await this.#shared.lostVotes(), ({ approval }) => approval);
+    const tallies = [...approvals.values()].flatMap((open) => {
+      if (open.votes.length === 0 || open.isOfOtherPolicy) return [];
+      if (!approvals.stands(open) || validity.due(open) !== undefined) return [];
+      const lost = lostBy(open, policy()).map(placeOf);
+      const before = (told.get(open.row.id) ?? []).map(({ place }) => place);
+      const isSame = lost.length === before.length && lost.every((place) => before.includes(place));
+      return isSame && (open.isApproved || !this.#isQuorate(open)) ? [] : this.#tally(open, lost);
+    });
+    await Promise.all(tallies);
+  }
+
+  async #tally(open: OpenApproval, lost: readonly string[] | undefined): Promise<void> {
+    const { votes, notices, audit, policy, clock } = this.#parts;
+    const { row, act, quorum } = open;
+    const counting = votes.counting(open, quorum);
+    const { hash } = policy();
+    const toldAt = notices.row(row.id, 'approved', clock.now())?.at;
+    const isApproved = isQuorate(counting, quorum);
+    const gone = await answered(this.#shared.tally({ id: row.id, isApproved, lost, toldAt }));
+    await this.refresh();
+    const left = { approvals: counting.length, needed: quorum.approvals };
+    for (const vote of open.votes.filter((one) => gone.includes(placeOf(one))))
+      await appended(
+        audit,
+        lostVoteDraft(row.id, act, { ...vote, origin: vote.origin ?? act.origin }, hash, left),
+      );
+  }
+
+  #isQuorate(open: OpenApproval): boolean {
+    const { approvals, votes } = this.#parts;
+    return approvals.stands(open) && isQuorate(votes.counting(open, open.quorum), open.quorum);
+  }
+}

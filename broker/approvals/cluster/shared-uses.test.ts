@@ -1,0 +1,280 @@
+/** Uses of one approval at several brokers: how many there are, what stops them, and what their entries prove. */
+
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import {
+  type ApprovalCluster,
+  type ApprovingBroker,
+  startApprovalCluster,
+} from '../../../test/fakes/approval-cluster.ts';
+import { failureOf, petition, QUORUM, SETTLE } from '../../../test/fakes/approval-fixture.ts';
+import { once } from '../../../test/fakes/memory-cluster.ts';
+import { canonicalize } from '../../audit/entry/canonical.ts';
+import { AuditError, type EntryValue } from '../../audit/entry/entry.ts';
+import type { Failure } from '../../failure/failure.ts';
+import { ApprovalRows } from '../../state/approval-rows.ts';
+import { RequestRows } from '../../state/request-rows.ts';
+import type { Petition } from '../act/petition.ts';
+import { checkUse, type LoggedValue } from '../logged/logged-use.ts';
+import { citedApproval } from '../logged/used-approval.ts';
+
+let all: ApprovalCluster;
+let a: ApprovingBroker;
+let b: ApprovingBroker;
+let c: ApprovingBroker;
+
+beforeEach(async () => {
+  all = await startApprovalCluster();
+  [a, b, c] = all.brokers;
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+const ONCE = petition();
+const times = (uses: number, more: Partial<Petition> = {}) => petition(undefined, more, { uses });
+
+/** Asked for at A, and voted on at B and C. */
+async function approved(asked = ONCE): Promise<string> {
+  const id = await a.ask(asked);
+  await b.approve(id, 0);
+  await c.approve(id, 1);
+  return id;
+}
+
+/** As `audit show` checks a use with this record, by the log of that broker alone. */
+function check(broker: ApprovingBroker, record: EntryValue, edit = (entry: LoggedValue) => entry) {
+  const { fixture } = all;
+  const time = new Date(fixture.now + broker.aheadMs).toISOString();
+  const proven = (leafIndex: number) => ({
+    leafIndex,
+    entry: edit({ ...JSON.parse(canonicalize(broker.log.entries[leafIndex])), time }),
+  });
+  const inputs = { at: fixture.now, bytes: 15, content: 'message', evidence: [], peer: '', approval: record };
+  const { operation, key, algorithm, allowance } = ONCE;
+  const use = {
+    kind: 'key-use',
+    time,
+    subject: SETTLE,
+    operation,
+    key,
+    algorithm,
+    rule: allowance.rule,
+    inputs,
+  };
+  const { votes, opened } = citedApproval({ inputs })!;
+  return checkUse({
+    use: { leafIndex: 99, entry: { ...use, policy: fixture.policy.hash } },
+    origin: broker.log.origin,
+    votes: votes.map(proven),
+    opened: proven(opened!),
+    policy: { policy: fixture.policy, quorumOf: () => QUORUM },
+  });
+}
+
+const HOLDS = { problems: [], untold: [], votes: [{ problem: undefined }, { problem: undefined }] };
+
+describe('the budget', () => {
+  test.each([1, 7, 400])('of %i is used to the last and no further, by all brokers at once', async (uses) => {
+    const asked = times(uses);
+    const id = await approved(asked);
+    const each = Math.ceil(uses / 3) + 2;
+    const results = await Promise.allSettled(
+      [a, b, c].flatMap(({ service }) => Array.from({ length: each }, () => service.take(asked))),
+    );
+    const numbers = results.flatMap((one) => (one.status === 'fulfilled' ? one.value.use : []));
+    expect(numbers.sort((x, y) => x - y)).toEqual(Array.from({ length: uses }, (_, i) => i + 1));
+    const reasons = results.flatMap((one) =>
+      one.status === 'rejected' ? (one.reason as Failure).reason : [],
+    );
+    expect(new Set(reasons)).toEqual(new Set(['APPROVAL_REQUIRED']));
+    for (const broker of [a, b, c])
+      expect(await broker.seen(id)).toMatchObject({ state: 'used', used: uses });
+  });
+
+  test('loses nothing to a broker that dies: no use is taken in advance', async () => {
+    const asked = times(1000);
+    const id = await approved(asked);
+    await b.service.take(asked);
+    b.member.line.isCut = true;
+    expect((await c.service.take(asked)).use).toBe(2);
+    expect((await a.seen(id)).used).toBe(2);
+  });
+
+  test('what is written beside a use has the number that it got, whoever was faster', async () => {
+    const named = (name: string): Petition =>
+      times(3, {
+        alongside: (_, use) => {
+          const row = {
+            subject: name,
+            id: Buffer.alloc(16),
+            digest: Buffer.alloc(32),
+            at: 1,
+            body: `${use}`,
+          };
+          return [{ kind: 'put-request', row: { ...row, result: null } }];
+        },
+      });
+    await approved(times(3));
+    const uses = await Promise.all([a, b, c].map(({ service, log }) => service.take(named(log.origin))));
+    await a.member.cluster.catchUp();
+    const written = ['a', 'b', 'c'].map(
+      (name) => new RequestRows(a.member.store).find(name, Buffer.alloc(16))?.body,
+    );
+    expect(written).toEqual(uses.map(({ use }) => `${use}`));
+  });
+
+  test.each([1, 2])(
+    'of %i: a use that one broker gives back is there for another, and ends nothing',
+    async (uses) => {
+      const asked = times(uses);
+      const id = await approved(asked);
+      if (uses === 2) await c.service.take(asked);
+      const out = await b.service.take(asked);
+      expect((await c.seen(id)).state).toBe('used');
+      await out.giveBack();
+      expect(await c.service.take(asked)).toMatchObject({ id, use: out.use });
+      expect(await a.ask(asked)).not.toBe(id);
+    },
+  );
+
+  test('a use whose answer is lost is read back, and taken once', async () => {
+    const id = await approved(times(2));
+    await b.tick();
+    b.member.line.mishap = 'answer lost';
+    expect((await b.service.take(times(2))).use).toBe(1);
+    expect((await a.seen(id)).used).toBe(1);
+  });
+});
+
+describe('a rejection or withdrawal at one broker', () => {
+  test('stops a use that is out at another, and all further ones', async () => {
+    const id = await approved(times(5));
+    const out = await b.service.take(times(5));
+    expect(out.objection()).toBeUndefined();
+    await c.reject(id);
+    // They do not even ask again: the pause holds everywhere.
+    for (const { service } of [a, b, c])
+      expect(await failureOf(service.take(times(5)))).toMatchObject({
+        reason: 'RATE_LIMITED',
+        message: expect.stringContaining('rejected: not ours'),
+        metadata: { retry_after: '30s' },
+      });
+    expect(out.objection()?.message).toBe('the approval is rejected: not ours');
+    expect((await failureOf(a.service.takenBefore(times(5), out))).message).toContain('rejected');
+  });
+
+  test.each([
+    ['rejected', (id: string) => c.reject(id)],
+    ['withdrawn', (id: string) => c.service.withdraw(id, { spiffeId: SETTLE })],
+  ])(
+    'A15: %s while the last use is out at another, it is not opened by that use coming back',
+    async (how, end) => {
+      const id = await approved();
+      const out = await b.service.take(ONCE);
+      expect((await failureOf(end(id))).message).toContain(`used already: it was ${how} after its last use`);
+      await b.member.cluster.catchUp();
+      expect(out.objection()?.reason).toBe('APPROVAL_REQUIRED');
+      await out.giveBack();
+      expect(await a.seen(id)).toMatchObject({ state: 'expired', used: 0 });
+      expect(await b.ask(ONCE)).not.toBe(id);
+    },
+  );
+
+  test('holds against a use that was decided on before it', async () => {
+    const id = await approved();
+    const { reached, release } = b.log.hold();
+    const taking = failureOf(b.service.take(ONCE));
+    await reached;
+    await c.reject(id);
+    release();
+    expect((await taking).message).toBe('the approval is rejected: not ours');
+    expect((await a.seen(id)).used).toBe(0);
+  });
+});
+
+describe('the entry of a use', () => {
+  test('is checked by the log of its broker alone, which says where request and votes are from', async () => {
+    await approved();
+    const { record } = await b.service.take(ONCE);
+    expect(await check(b, record)).toMatchObject({
+      ...HOLDS,
+      askedAt: 'a',
+      votes: [
+        { approver: 'alice', problem: undefined, copiedFrom: { origin: 'b', leafIndex: 0 } },
+        { approver: 'bob', problem: undefined, copiedFrom: { origin: 'c', leafIndex: 0 } },
+      ],
+    });
+  });
+
+  test('cites first entries where its log has them, and copies once for many uses', async () => {
+    const id = await a.ask(times(3));
+    await a.approve(id, 0);
+    await b.approve(id, 1);
+    const uses = await Promise.all([1, 2].map(() => a.service.take(times(3))));
+    expect(uses.map(({ votes }) => votes)).toEqual([
+      [1, 2],
+      [1, 2],
+    ]);
+    const operations = a.log.entries.map(({ operation }) => operation);
+    expect(operations).toEqual(['Approvals.Open', 'Approvals.Approve', 'Approvals.CopyVote']);
+    await c.service.isApproved(times(3));
+    expect([a, c].map(({ service }) => service.neededFrom())).toEqual([0, Number.POSITIVE_INFINITY]);
+  });
+
+  test('does not hold with a copy that names another broker than the act, or has another signature', async () => {
+    await approved();
+    const { record } = await b.service.take(ONCE);
+    const edited = (more: object) => (entry: LoggedValue) => ({
+      ...entry,
+      detail: { ...(entry['detail'] as object), ...more },
+    });
+    const moved = await check(b, record, edited({ from: { origin: 'x', leaf: 0 } }));
+    expect(moved.problems).toEqual(['the act says otherwise: origin']);
+    const forged = await check(b, record, edited({ signature: await all.fixture.people[0].sign('{}') }));
+    expect(forged.votes.map(({ problem }) => problem)).toEqual(['does not verify', 'does not verify']);
+  });
+
+  test('of a request that is made again at another broker holds there, also after the time of the act', async () => {
+    await approved();
+    const first = await b.service.take(ONCE);
+    all.fixture.now += QUORUM.withinMs;
+    expect(await check(c, (await c.service.takenBefore(ONCE, first)).record)).toMatchObject(HOLDS);
+  });
+
+  test('is not preceded by a use while its copies cannot be written', async () => {
+    const id = await approved();
+    b.log.rejection = () => new AuditError('AUDIT_UNAVAILABLE', 'the disk is full');
+    expect((await failureOf(b.service.take(ONCE))).reason).toBe('AUDIT_UNAVAILABLE');
+    expect((await a.seen(id)).used).toBe(0);
+    b.log.rejection = () => undefined;
+    expect(await check(b, (await b.service.take(ONCE)).record)).toMatchObject(HOLDS);
+  });
+
+  test('holds at a broker whose clock is 90 s behind, which votes and uses, and tells of its doubt', async () => {
+    b.aheadMs = -90_000;
+    await approved();
+    const { record } = await b.service.take(ONCE);
+    expect(record).toMatchObject({ doubt: 90_000 });
+    expect(await check(b, record)).toMatchObject(HOLDS);
+  });
+});
+
+test('without the database all of it is refused at once, waiters too, and goes on when that is back', async () => {
+  const id = await approved();
+  const other = await b.ask(petition('pay 2'));
+  const waiting = failureOf(b.service.approved(other, new AbortController().signal));
+  const entries = b.log.size;
+  b.member.line.isCut = true;
+  await once(b.member, () => b.member.cluster.obstacle !== undefined);
+  const { service } = b;
+  const refused = [service.take(ONCE), service.take(petition('pay 3')), b.reject(id), service.list('alice')];
+  for (const failure of await Promise.all([waiting, ...refused.map(failureOf)]))
+    expect(failure).toMatchObject({ reason: 'STATE_UNAVAILABLE', performed: 'no' });
+  expect([b.log.size, new ApprovalRows(b.member.store).find(id)?.used]).toEqual([entries, 0]);
+  // What a request asks that a plain rule may allow, with a policy that voids something.
+  b.policy = { ...all.fixture.policy, authorityOf: () => 'another' };
+  expect(await service.isApproved(ONCE)).toBe(false);
+  b.policy = undefined;
+  await b.start();
+  b.member.line.isCut = false;
+  await once(b.member, () => b.member.cluster.obstacle === undefined);
+  expect((await b.service.take(ONCE)).id).toBe(id);
+});

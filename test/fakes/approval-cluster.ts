@@ -1,0 +1,98 @@
+/** The approvals of three brokers over a database in memory: the people and the policy of one fixture, and a log and a clock each. */
+
+import type { Petition } from '../../broker/approvals/act/petition.ts';
+import type { ApprovalService } from '../../broker/approvals/approval-service.ts';
+import { SharedApprovals } from '../../broker/approvals/cluster/shared-approvals.ts';
+import type { ApprovalView, Notice } from '../../broker/approvals/views/approval-view.ts';
+import { ApprovalRows } from '../../broker/state/approval-rows.ts';
+import { portOf } from '../../broker/state/port.ts';
+import { SqliteWriter } from '../../broker/state/writes.ts';
+import { ApprovalFixture, failureOf, SETTLE } from './approval-fixture.ts';
+import { FakeLog } from './fake-log.ts';
+import { MemoryCluster, type MemoryMember } from './memory-cluster.ts';
+
+export class ApprovingBroker {
+  readonly member: MemoryMember;
+  readonly log: FakeLog;
+  readonly told: Notice[] = [];
+  readonly #fixture: ApprovalFixture;
+  service!: ApprovalService;
+  /** By how much its clock is ahead of the fixture's. */
+  aheadMs = 0;
+  /** Undefined: the fixture's. */
+  policy: ApprovalFixture['policy'] | undefined;
+
+  constructor(fixture: ApprovalFixture, member: MemoryMember) {
+    this.#fixture = fixture;
+    this.member = member;
+    this.log = Object.assign(new FakeLog(), { origin: member.cluster.origin });
+  }
+
+  /** Also again. */
+  async start(): Promise<void> {
+    const fixture = this.#fixture;
+    const { store, cluster } = this.member;
+    await this.service?.close();
+    fixture.log = this.log;
+    this.service = await fixture.another({
+      store: portOf(ApprovalRows, store),
+      writer: new SqliteWriter(store),
+      others: new SharedApprovals(cluster, store),
+      policy: () => this.policy ?? fixture.policy,
+      clock: { now: () => fixture.now + this.aheadMs, doubtMs: () => 0 },
+      notify: async (notice) => void this.told.push(notice),
+    });
+  }
+
+  /** The id of the approval that is needed. */
+  async ask(asked: Petition): Promise<string> {
+    const failure = await failureOf(this.service.take(asked));
+    if (failure.reason !== 'APPROVAL_REQUIRED') throw failure;
+    return failure.metadata['approval']!;
+  }
+
+  async seen(id: string): Promise<ApprovalView> {
+    return (await this.service.get(id, { spiffeId: SETTLE }))!;
+  }
+
+  async approve(id: string, who: number): Promise<ApprovalView> {
+    const person = this.#fixture.people[who]!;
+    const signature = await person.sign((await this.seen(id)).document);
+    return this.service.approve(id, person.id, signature, person.voter);
+  }
+
+  reject(id: string, who = 2): Promise<ApprovalView> {
+    return this.service.reject(id, 'not ours', this.#fixture.people[who]!.voter);
+  }
+
+  /** A whole run that begins after all that the others have done. */
+  async tick(): Promise<void> {
+    await this.member.cluster.catchUp();
+    await this.service.tick();
+    await this.service.tick();
+  }
+}
+
+export interface ApprovalCluster extends AsyncDisposable {
+  readonly fixture: ApprovalFixture;
+  readonly memory: MemoryCluster;
+  /** `a`, the steward, `b` and `c`. */
+  readonly brokers: readonly [ApprovingBroker, ApprovingBroker, ApprovingBroker];
+}
+
+export async function startApprovalCluster(): Promise<ApprovalCluster> {
+  const opened = new AsyncDisposableStack();
+  const fixture = opened.adopt(await ApprovalFixture.start(), (open) => open.close());
+  const memory = opened.use(new MemoryCluster());
+  const brokers = (await memory.startAll()).map((member) => new ApprovingBroker(fixture, member));
+  for (const broker of brokers) {
+    await broker.start();
+    opened.defer(() => broker.service.close());
+  }
+  return {
+    fixture,
+    memory,
+    brokers: brokers as [ApprovingBroker, ApprovingBroker, ApprovingBroker],
+    [Symbol.asyncDispose]: () => opened.disposeAsync(),
+  };
+}
