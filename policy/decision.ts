@@ -2,6 +2,7 @@
 
 import type { IdentityFacts } from './names/identity-facts.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
+import type { Ownership, Tenant } from './tenant.ts';
 
 /** `now`: `nbf` is there, and is the moment of signing. */
 export const JWT_NOT_BEFORE = ['now', 'none'] as const;
@@ -199,6 +200,8 @@ export interface ExplainedDecision extends Decision {
 export interface MethodDecision extends Decision {
   /** Of a denial: the caller has a role, which does not allow this method. Otherwise it has none, as a workload. */
   readonly isMember?: true | undefined;
+  /** The caller is an owner of this tenant, and is to see and change nothing else. */
+  readonly tenant?: Tenant | undefined;
   /** What an auditor's role may see; undefined: everything. */
   readonly scope?:
     | {
@@ -231,6 +234,7 @@ export interface KeyTerms {
   readonly rotation: RotationTerms;
   /** Milliseconds between the wish to destroy a version and the deed. Undefined: the policy does not say. */
   readonly destroyAfterMs?: number | undefined;
+  readonly owner?: string | undefined;
 }
 
 /** How versions of a key are replaced: milliseconds. Undefined: the policy does not say. */
@@ -253,6 +257,7 @@ export interface RotationTerms {
 export interface PolicySet extends ApprovalPolicy {
   readonly hash: string;
   readonly ruleCount: number;
+  readonly ownership: Ownership;
   decide(question: KeyUseQuestion): Decision;
   explain(question: KeyUseQuestion): ExplainedDecision;
   decideMethod(question: MethodQuestion): MethodDecision;
@@ -305,6 +310,8 @@ export interface PolicySet extends ApprovalPolicy {
 /** What a certificate may be, as the builder of certificates takes it: durations are seconds. */
 export interface CertificateProfile {
   readonly id: string;
+  /** Of the tenant whose profile it is: it is for no key outside. */
+  readonly keyPrefix?: string;
   readonly issuer: string;
   readonly subject: {
     readonly [attribute in 'C' | 'ST' | 'L' | 'O' | 'OU' | 'CN' | 'serialNumber']?: string;

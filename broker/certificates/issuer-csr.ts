@@ -3,6 +3,7 @@
 import { AsnConvert } from '@peculiar/asn1-schema';
 import { Certificate } from '@peculiar/asn1-x509';
 import type { CertificateProfile } from '../../policy/decision.ts';
+import { isProfileFor } from '../../policy/tenant.ts';
 import { lastmile } from '../advice/command.ts';
 import { Failure } from '../failure/failure.ts';
 import { type KeyVersion, publishKey } from '../keys/key-catalog.ts';
@@ -40,7 +41,10 @@ export async function issuerCsrs(
 ): Promise<{ readonly version: number; readonly requests: readonly IssuerCsr[] }> {
   const key = versions[0]?.name;
   if (key === undefined) throw new Failure('REQUEST_INVALID', 'there is no key of that name');
-  const templates = templatesOf(profiles, versions);
+  const templates = templatesOf(
+    profiles.filter((profile) => isProfileFor(profile, key)),
+    versions,
+  );
   if (templates.length === 0)
     throw new Failure(
       'CONFLICT',

@@ -1,6 +1,7 @@
 /** Which versions of the catalog stand behind the issuers of certificate profiles, which name them by their public keys alone. */
 
 import type { CertificateProfile } from '../../policy/decision.ts';
+import { isProfileFor } from '../../policy/tenant.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../keys/key-catalog.ts';
 import type { Issuer } from '../typed/issuer.ts';
 
@@ -32,7 +33,7 @@ export class IssuerKeys {
     const { issuersOf } = await import('../typed/issuer.ts');
     return below.flatMap((profile) =>
       issuersOf(profile).flatMap((issuer) => {
-        const versions = this.#having(issuer.spki);
+        const versions = this.#having(issuer.spki).filter(({ name }) => isProfileFor(profile, name));
         const version = versions.find(({ state }) => state === 'active') ?? versions[0];
         return version === undefined ? [] : [{ profile, issuer, version }];
       }),

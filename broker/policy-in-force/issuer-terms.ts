@@ -6,6 +6,7 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import type { CertificateProfile } from '../../policy/decision.ts';
 import { formatDuration } from '../../policy/names/duration.ts';
+import { isProfileFor } from '../../policy/tenant.ts';
 import { lastmile } from '../advice/command.ts';
 import type { SeveralKeys } from '../keys/public-keys.ts';
 
@@ -77,9 +78,10 @@ export function issuerKeyWarnings(
   const certified = new Set(issuerKeys(profile).map(({ sha256 }) => sha256));
   return keys.flatMap(({ id, publicKeys }) => {
     const there = publicKeys.filter((spki) => certified.has(digest(spki))).length;
-    if (there === 0 || there === publicKeys.length) return [];
+    const key = id.slice(0, id.lastIndexOf('#'));
+    if (there === 0 || there === publicKeys.length || !isProfileFor(profile, key)) return [];
     return [
-      `the certificate profile \`${profile.id}\`: ${id} is another key on each of its tokens, and the issuer has certificates of ${there} of the ${publicKeys.length}: the other tokens issue nothing; have one made of each, ${lastmile`public-key ${id.slice(0, id.lastIndexOf('#'))} --all`} has them`,
+      `the certificate profile \`${profile.id}\`: ${id} is another key on each of its tokens, and the issuer has certificates of ${there} of the ${publicKeys.length}: the other tokens issue nothing; have one made of each, ${lastmile`public-key ${key} --all`} has them`,
     ];
   });
 }
@@ -93,11 +95,11 @@ export function issuerObjection(
   next: SeveralKeys,
   earlier: readonly Uint8Array[],
 ): string | undefined {
-  for (const profile of profiles) {
+  const key = next.id.slice(0, next.id.lastIndexOf('#'));
+  for (const profile of profiles.filter((one) => isProfileFor(one, key))) {
     const certified = new Set(issuerKeys(profile).map(({ sha256 }) => sha256));
     if (!earlier.some((spki) => certified.has(digest(spki)))) continue;
     if (next.publicKeys.some((spki) => certified.has(digest(spki)))) continue;
-    const key = next.id.slice(0, next.id.lastIndexOf('#'));
     return `the certificate profile \`${profile.id}\` has no certificate of ${next.id}: ${lastmile`keys csr ${key}`} writes the request for the parent CA; put its answer beside the issuer's others`;
   }
   return undefined;

@@ -2,8 +2,9 @@
 
 import { type LoadedPolicy, MAX_POLICY_BYTES } from '../../policy/load/load.ts';
 import { readPolicyText } from '../../policy/load/policy-text.ts';
-import { parseYamlSource, type YamlPath } from '../../policy/source/source.ts';
+import type { YamlPath } from '../../policy/source/source.ts';
 import type { SourceIssue } from '../../policy/source/source-issue.ts';
+import { composePolicy } from '../../policy/tenants/compose.ts';
 import { Failure } from '../failure/failure.ts';
 import type { SeveralKeys } from '../keys/public-keys.ts';
 import { issuerKeyWarnings, issuerWarnings } from './issuer-terms.ts';
@@ -57,6 +58,13 @@ export async function profileFindings(
     // It reads the issuer as well: what is wrong there is told once.
     if (issues.length === before) attempt(path, () => checkProfile(profile));
     if (issues.length > before) continue;
+    // Revocations are kept by that identifier: with another's, a tenant would write into that one's CRL.
+    const isTenants = profile.keyPrefix !== undefined && profile.issuer !== 'self';
+    if (isTenants && !issuersOf(profile).every(({ isIdentifierOwn }) => isIdentifierOwn))
+      issues.push({
+        path: [...path, 'issuer'],
+        message: "the subject key identifier of a tenant's issuer must be the SHA-1 or SHA-256 of its key",
+      });
     const notes = [
       ...(now === undefined ? [] : issuerWarnings(profile, now)),
       ...issuerKeyWarnings(profile, several),
@@ -64,9 +72,9 @@ export async function profileFindings(
     for (const message of notes) warnings.push({ path: [...path, 'issuer'], message });
   }
   if (issues.length === 0 && warnings.length === 0) return NOTHING;
-  const parsed = parseYamlSource(bytes, { file, maxBytes: MAX_POLICY_BYTES });
+  const parsed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
   if (!parsed.ok) return { issues: parsed.issues, warnings: [] };
-  const placed = ({ path, message }: Finding): SourceIssue => parsed.source.issue(path, message);
+  const placed = ({ path, message }: Finding): SourceIssue => parsed.places.issue(path, message);
   return { issues: issues.map(placed), warnings: warnings.map(placed) };
 }
 

@@ -7,6 +7,8 @@
  */
 export interface CertificateProfile {
   readonly id: string;
+  /** Of the tenant whose profile it is: it is for no key outside. */
+  readonly keyPrefix?: string;
   /**
    * `self`, or certificates of the issuer, PEM, one after the other: the one that carries the public key which
    * signs is taken (a key that cannot be replicated is another one on every token).

@@ -23,6 +23,8 @@ export interface Issuer {
   /** SubjectPublicKeyInfo, DER. */
   readonly spki: Buffer;
   readonly keyIdentifier: Uint8Array;
+  /** That is a hash of its key (RFC 5280, section 4.2.1.2, method 1; RFC 7093, method 1), and so no other key's. */
+  readonly isIdentifierOwn: boolean;
   /** See `nameDigestOf`. */
   readonly nameDigest: string;
   /** Where its CRL is served: the same for a renewed certificate, another for another name, key or key identifier. */
@@ -169,10 +171,8 @@ function parseIssuer(pem: string): Issuer {
   }
   if (subject.length === 0) throw unusable('a certificate of the issuer has an empty subject');
   const identifier = extension('2.5.29.14', SubjectKeyIdentifier);
-  const keyId =
-    identifier === undefined
-      ? keyIdentifier(new Uint8Array(subjectPublicKeyInfo.subjectPublicKey))
-      : new Uint8Array(identifier.buffer);
+  const bits = new Uint8Array(subjectPublicKeyInfo.subjectPublicKey);
+  const keyId = identifier === undefined ? keyIdentifier(bits) : new Uint8Array(identifier.buffer);
   const spki = x509.publicKey.export({ format: 'der', type: 'spki' });
   return {
     x509,
@@ -180,6 +180,9 @@ function parseIssuer(pem: string): Issuer {
     publicKey: x509.publicKey,
     spki,
     keyIdentifier: keyId,
+    isIdentifierOwn: [keyIdentifier(bits), hash('sha1', bits, 'buffer')].some(
+      (own) => Buffer.compare(own, keyId) === 0,
+    ),
     nameDigest: nameDigestOf(subject),
     crlPath: `/crl/${shortDigest(encoded(subject), spki, keyId)}.crl`,
     signsCrls: usage?.toJSON().includes('crlSign') === true,

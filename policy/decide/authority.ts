@@ -15,6 +15,7 @@ import { GOVERNANCE_RULE, type Quorum } from '../quorum.ts';
 import { matchesPattern, type Pattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { isAlwaysOpen } from '../rule/windows.ts';
+import { isProfileFor } from '../tenant.ts';
 
 type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
 
@@ -32,7 +33,8 @@ function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: st
   // Keys and SPIFFE IDs of people are looked at whenever a vote counts; roles and weights say nothing of a key's use, nor
   // does who learns its public half.
   const { lifecycle: makingKeys, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
-  const { keys: _published, ...about } = more;
+  // What a tenant's file says is among the rules; who owns them changes nothing of what they allow.
+  const { keys: _published, tenants: _teams, ruleOwners: _owners, ...about } = more;
   const { issues: _none, warnings: _words, tolerated: _told, ...forgotten } = about;
   forgotten satisfies Record<string, never>;
   const groups = (names: readonly string[]): Json =>
@@ -65,7 +67,10 @@ function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: st
     rule: ruleJson(deciding),
     groups: groups(deciding.dynamic?.quorum?.groups ?? []),
     denies: denies.map(ruleJson),
-    profiles: profilesOf(certificateProfiles, deciding),
+    profiles: profilesOf(
+      certificateProfiles.filter((profile) => isProfileFor(profile, key)),
+      deciding,
+    ),
     ...(readsClock ? { maxClockDoubtMs } : {}),
     ...(deciding.operations.includes('sign') && isTypedKey(rules, key) ? { isTypedKey: true } : {}),
   };

@@ -15,8 +15,9 @@ import {
   type OwnRule,
   type PolicySet,
 } from '../decision.ts';
-import { type LoadedPolicy, type LoadedRole, loadPolicy, type PolicyOptions } from '../load/load.ts';
+import { type LoadedPolicy, loadPolicy, type PolicyOptions } from '../load/load.ts';
 import { termsByKey } from '../load/load-keys.ts';
+import type { LoadedRole } from '../load/load-roles.ts';
 import { MIN_FRESHNESS_MS } from '../load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { RecentMemo } from '../names/recent-memo.ts';
@@ -36,9 +37,10 @@ import {
   verdictOf,
 } from './deciding-rule.ts';
 import { intersection, subjectsQuestion } from './delegation.ts';
+import { ownershipOf } from './ownership.ts';
 import { decideNow, makePlan, type Plan } from './plan.ts';
 import { RequestView } from './rule-at-moment.ts';
-import { quorumsOf } from './rule-quorum.ts';
+import { lifecycleQuorumOf, quorumsOf } from './rule-quorum.ts';
 import { RuleTable } from './rule-table.ts';
 
 interface CompileOptions extends PolicyOptions {
@@ -106,6 +108,7 @@ class CompiledPolicy implements PolicySet {
   readonly approvers: PolicySet['approvers'];
   readonly governance: PolicySet['governance'];
   readonly keyTerms: PolicySet['keyTerms'];
+  readonly ownership: PolicySet['ownership'];
   readonly #loaded: LoadedPolicy;
   readonly #groups: ReadonlyMap<string, ReadonlySet<string>>;
   readonly #requestsAs: ReadonlyMap<string, readonly Pattern[]>;
@@ -156,6 +159,7 @@ class CompiledPolicy implements PolicySet {
       for (const pattern of workloads) this.#byWeighted.add(pattern, i);
     }
     this.keyTerms = termsByKey(loaded.keys);
+    this.ownership = ownershipOf(loaded, this.keyTerms);
     this.publications = loaded.keys.flatMap(({ publication }) => publication ?? []);
     this.certificateProfiles = loaded.certificateProfiles;
     this.#profiles = new Map(loaded.certificateProfiles.map((profile) => [profile.id, profile]));
@@ -231,7 +235,8 @@ class CompiledPolicy implements PolicySet {
     );
     if (role === undefined)
       return found.size === 0 ? this.#defaultDeny : { ...this.#defaultDeny, isMember: true };
-    return { effect: 'allow', rule: role.id, policyHash: this.hash, scope: role.scope };
+    const { scope, tenant } = role;
+    return { effect: 'allow', rule: role.id, policyHash: this.hash, scope, ...(tenant && { tenant }) };
   }
 
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[] {
@@ -303,12 +308,7 @@ class CompiledPolicy implements PolicySet {
   }
 
   lifecycleQuorum(method: string, key: string): ReturnType<PolicySet['lifecycleQuorum']> {
-    const found = this.#loaded.lifecycle.find(({ methods, keys }) => {
-      if (!methods.some((one) => one === method)) return false;
-      // A name that cannot be one is refused later: here it must not get around anything.
-      return keys === undefined || !isKeyName(key) || keys.some((one) => matchesPattern(one, key.split('/')));
-    });
-    return found === undefined ? undefined : { rule: found.id, quorum: found.quorum };
+    return lifecycleQuorumOf(this.#loaded, method, key);
   }
 
   certificateProfile(id: string): CertificateProfile | undefined {

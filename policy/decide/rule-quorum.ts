@@ -1,8 +1,12 @@
 /** Finds the quorum that a policy asks for under the name of a rule. */
 
+import type { PolicySet } from '../decision.ts';
 import type { LoadedPolicy } from '../load/load.ts';
+import { isKeyName } from '../names/key-name.ts';
 import type { Governance, Quorum } from '../quorum.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
+import { matchesPattern } from '../rule/pattern.ts';
+import { isIdOf } from '../tenant.ts';
 
 /** What governance asks for, as a quorum like others: one use, of exactly this change. */
 export function governanceQuorum(governance: Governance): Quorum {
@@ -40,4 +44,18 @@ export function quorumsOf({
       dynamic?.quorum === undefined ? [] : { rule: id, quorum: dynamic.quorum },
     ),
   ];
+}
+
+export function lifecycleQuorumOf(
+  { lifecycle, tenants }: Pick<LoadedPolicy, 'lifecycle' | 'tenants'>,
+  method: string,
+  key: string,
+): ReturnType<PolicySet['lifecycleQuorum']> {
+  const found = lifecycle.find(({ id, methods, keys }) => {
+    if (!methods.some((one) => one === method)) return false;
+    // A name that cannot be one is refused later: here it must not get around anything, nor is it any tenant's business.
+    if (!isKeyName(key)) return !tenants.some((tenant) => isIdOf(tenant, id));
+    return keys === undefined || keys.some((one) => matchesPattern(one, key.split('/')));
+  });
+  return found === undefined ? undefined : { rule: found.id, quorum: found.quorum };
 }

@@ -42,6 +42,7 @@ const STATIC_FIELDS: ReadonlySet<string> = new Set([
   'keys',
   'operations',
   'algorithms',
+  'owner',
   'description',
 ]);
 const MAX_PAIRS = 20_000;

@@ -30,6 +30,8 @@ export function describeCheck(
 ): PolicyCheck {
   if (issues.length > 0) return { issues, warnings, summary: undefined };
   const denyRules = rules.filter((rule) => rule.effect === 'deny').length;
-  const ownRoles = roles.length - Number((options.administrators?.length ?? 0) > 0);
+  const ownRoles =
+    roles.filter(({ tenant }) => tenant === undefined).length -
+    Number((options.administrators?.length ?? 0) > 0);
   return { issues, warnings, summary: { allowRules: rules.length - denyRules, denyRules, roles: ownRoles } };
 }

@@ -4,12 +4,13 @@ import { currentName } from '../../hsm-adapters/algorithms.ts';
 import type { KeyTerms, PolicySet, Publication, RotationTerms } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
+import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import { isSurelyOpen, MAX_CLOCK_DOUBT_MS, type Window } from '../rule/windows.ts';
 import type { KeyTermsDocument } from '../schema/key-schema.ts';
 import type { Report } from '../source/report.ts';
-import { loadPatterns, type RuleContext } from './load-rule.ts';
+import type { RuleContext } from './load-rule.ts';
 import { loadWindow } from './load-schedule.ts';
 
 export interface LoadedKeyTerms extends KeyTerms {
@@ -27,11 +28,11 @@ const MAX_LOOKBACK_MS = 90 * DAY_MS;
 
 export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: RuleContext): LoadedKeyTerms[] {
   const { report } = context;
-  const all = documents.map(({ id, keys, publish, rotation, destroyAfter }, i): LoadedKeyTerms => {
-    if (publish === undefined && rotation === undefined && destroyAfter === undefined)
+  const all = documents.map(({ id, keys, publish, rotation, destroyAfter, owner }, i): LoadedKeyTerms => {
+    if ((publish ?? rotation ?? destroyAfter ?? owner) === undefined)
       report.refuse(
         ['keys', i],
-        `\`${id}\` says nothing of its keys: it needs \`publish\`, \`rotation\` or \`destroyAfter\``,
+        `\`${id}\` says nothing of its keys: it needs \`publish\`, \`rotation\`, \`destroyAfter\` or \`owner\``,
       );
     const destroyAfterMs = milliseconds(destroyAfter);
     if (destroyAfterMs !== undefined && destroyAfterMs > LONGEST_WAIT_MS)
@@ -46,6 +47,7 @@ export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: Ru
         loadWindow(one, ['keys', i, 'rotation', 'windows', j], context),
       ),
       destroyAfterMs,
+      ...(owner === undefined ? {} : { owner }),
     };
   });
   for (const [i, terms] of all.entries()) {

@@ -11,6 +11,7 @@ import {
   type ApproverKey,
   type Quorum,
 } from '../quorum.ts';
+import { loadPatterns } from '../rule/load-patterns.ts';
 import {
   type Pattern,
   parseKeyPattern,
@@ -30,7 +31,6 @@ import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { nearestName, quoteSource } from '../source/source-issue.ts';
 import { ApproverKeyError, readApproverKey } from './approver-key.ts';
-import { loadPatterns } from './load-rule.ts';
 
 /** A rule for making keys: plain data. */
 export interface LoadedLifecycleRule {
@@ -311,7 +311,7 @@ function loadGroups(
 export function loadLifecycle(
   documents: readonly LifecycleDocument[],
   people: People,
-  requesters: (method: string) => readonly Pattern[],
+  requesters: (method: string, rule: string) => readonly Pattern[],
   report: Report,
 ): LoadedLifecycleRule[] {
   const rules = documents.map(({ id, methods, keys, quorum }, i): LoadedLifecycleRule => {
@@ -320,7 +320,12 @@ export function loadLifecycle(
       id,
       methods: [...new Set(methods)],
       keys: keys === undefined ? undefined : loadPatterns(keys, parseKeyPattern, [...path, 'keys'], report),
-      quorum: people.quorum(quorum, [...path, 'quorum'], methods.flatMap(requesters), report),
+      quorum: people.quorum(
+        quorum,
+        [...path, 'quorum'],
+        methods.flatMap((method) => requesters(method, id)),
+        report,
+      ),
     };
   });
   for (const [i, rule] of rules.entries()) {

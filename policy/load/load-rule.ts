@@ -9,7 +9,8 @@ import type { RecentMemo } from '../names/recent-memo.ts';
 import type { Quorum } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
 import type { IdentityTerms } from '../rule/identity-terms.ts';
-import { type Pattern, PatternError, parseKeyPattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
+import { loadPatterns } from '../rule/load-patterns.ts';
+import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
 import type { TypedConstraints } from '../rule/typed-rule.ts';
 import type { Schedule } from '../rule/windows.ts';
 import type { RuleDocument } from '../schema/schema.ts';
@@ -67,6 +68,8 @@ export interface RuleContext {
   readonly people: People;
   readonly sources: readonly EvidenceSource[] | undefined;
   readonly now: number | undefined;
+  /** A tenant's trial that has ended is enforced, and keeps no other part of the policy from changing. */
+  readonly isTenant: boolean;
   readonly report: Report;
   /** What was found of the expressions of this policy, by all that it depends on: many rules have the same. */
   readonly expressions: RecentMemo<CompiledExpression>;
@@ -76,24 +79,6 @@ export interface RuleContext {
 export const MAX_OBSERVATION_MS: number = 14 * 86_400_000;
 const MAX_LIMIT_MS = 366 * 86_400_000;
 const NO_TYPED: TypedConstraints = Object.freeze({});
-
-export function loadPatterns(
-  texts: readonly string[],
-  parse: (text: string) => Pattern,
-  path: YamlPath,
-  report: Report,
-): Pattern[] {
-  const patterns: Pattern[] = [];
-  for (const [i, text] of texts.entries()) {
-    try {
-      patterns.push(parse(text));
-    } catch (error) {
-      if (!(error instanceof PatternError)) throw error;
-      report.refuse([...path, i], `${quoteSource(text)} ${error.message}`, error.expected);
-    }
-  }
-  return patterns;
-}
 
 export function loadRule(rule: RuleDocument, index: number, context: RuleContext): LoadedRule {
   const { report } = context;
@@ -359,7 +344,7 @@ function loadObservation(
   rule: RuleDocument,
   path: YamlPath,
   loaded: Pick<LoadedRule, 'workloads' | 'keys'>,
-  { now, report }: RuleContext,
+  { now, isTenant, report }: RuleContext,
 ): number | undefined {
   const until = loadInstant(rule.until, [...path, 'until'], report);
   if (rule.mode === 'enforce') {
@@ -390,7 +375,7 @@ function loadObservation(
     if (rule[name] !== undefined) report.refuseName([...path, name], `\`${name}\` is never only observed`);
   }
   if (until !== undefined && now !== undefined) {
-    if (until <= now) report.refuse([...path, 'until'], 'the end of `mode: observe` has passed');
+    if (until <= now && !isTenant) report.refuse([...path, 'until'], 'the end of `mode: observe` has passed');
     else if (until - now > MAX_OBSERVATION_MS) {
       report.refuse([...path, 'until'], 'the end of `mode: observe` is more than 14 days away');
     }

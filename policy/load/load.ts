@@ -3,33 +3,42 @@
  * load is found here, all at once and each where it stands.
  */
 
-import type { CertificateProfile, MethodDecision } from '../decision.ts';
+import type { CertificateProfile } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
 import { RecentMemo } from '../names/recent-memo.ts';
 import type { Approver, Governance } from '../quorum.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
-import { type Pattern, parseKeyPattern, parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
+import { loadPatterns } from '../rule/load-patterns.ts';
+import { type Pattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
-import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { MAX_CLOCK_DOUBT_MS } from '../rule/windows.ts';
-import { NOT_YET_IN_POLICY, type PolicyDocument, policySchema, type RoleDocument } from '../schema/schema.ts';
-import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
+import type { PolicyDocument } from '../schema/schema.ts';
+import { roleMethodMatches } from '../schema/vocabulary.ts';
 import { Report } from '../source/report.ts';
-import { type ParsedYaml, parseYamlSource, type YamlPath } from '../source/source.ts';
+import type { YamlPath } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
-import { readSource } from '../source/source-schema.ts';
+import { isIdOf, type Tenant } from '../tenant.ts';
+import { type ComposedPolicy, composePolicy, type PolicyFileNames } from '../tenants/compose.ts';
+import { checkIdentities } from '../tenants/declared.ts';
 import { RuleCompactor } from './compact-rules.ts';
 import { type KnownNames, rulesOverlap, warnOfIdleRules } from './idle-rules.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
 import { type LoadedLifecycleRule, loadLifecycle, People } from './load-quorum.ts';
-import { type LoadedRule, loadPatterns, loadRule, type RuleContext } from './load-rule.ts';
+import {
+  ADMINISTRATORS_ROLE,
+  administratorRole,
+  checkScopes,
+  checkSeparation,
+  type LoadedRole,
+  loadRole,
+  tenantRole,
+} from './load-roles.ts';
+import { type LoadedRule, loadRule, type RuleContext } from './load-rule.ts';
 import { loadDates } from './load-schedule.ts';
 
-export interface PolicyOptions extends KnownNames {
-  /** As the person named it; stands in every issue. */
-  readonly file?: string | undefined;
+export interface PolicyOptions extends KnownNames, PolicyFileNames {
   /** SPIFFE IDs from lastmile.yaml: each may call all of Admin and Audit. */
   readonly administrators?: readonly string[] | undefined;
   /**
@@ -42,13 +51,6 @@ export interface PolicyOptions extends KnownNames {
    * nobody stands still for an upgrade.
    */
   readonly isInForce?: boolean | undefined;
-}
-
-export interface LoadedRole {
-  readonly id: string;
-  readonly members: readonly Pattern[];
-  readonly methods: readonly string[];
-  readonly scope: MethodDecision['scope'];
 }
 
 interface LoadedWeight {
@@ -72,6 +74,9 @@ export interface LoadedPolicy {
   readonly governance: Governance | undefined;
   readonly lifecycle: readonly LoadedLifecycleRule[];
   readonly keys: readonly LoadedKeyTerms[];
+  readonly tenants: readonly Tenant[];
+  /** `owner` of the rules that have one, by their ids. */
+  readonly ruleOwners: ReadonlyMap<string, string>;
   /** Milliseconds. */
   readonly maxClockDoubtMs: number;
 }
@@ -79,19 +84,14 @@ export interface LoadedPolicy {
 /** Ten thousand rules with a window, limits and a condition each. */
 export const MAX_POLICY_BYTES = 8 * 1024 * 1024;
 const MEMO_EXPRESSIONS = 64;
-/** The role of the administrators of lastmile.yaml. No role or rule can have this id. */
-const ADMINISTRATORS_ROLE = 'administrators';
 
 /** Never throws for anything the bytes hold. Rules and roles are empty when there are issues. */
 export function loadPolicy(bytes: Uint8Array, options: PolicyOptions = {}): LoadedPolicy {
-  return loadPolicySource(
-    parseYamlSource(bytes, { file: options.file, maxBytes: MAX_POLICY_BYTES }),
-    options,
-  );
+  return loadComposed(composePolicy(bytes, options, MAX_POLICY_BYTES), options);
 }
 
-/** The same of what `parseYamlSource` made of the file, for who needs its text's own values as well. */
-export function loadPolicySource(parsed: ParsedYaml, options: PolicyOptions = {}): LoadedPolicy {
+/** The same of what `composePolicy` made of the file, for who needs its text's own values as well. */
+export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = {}): LoadedPolicy {
   const refused = (issues: readonly SourceIssue[]): LoadedPolicy => ({
     issues,
     warnings: [],
@@ -105,36 +105,50 @@ export function loadPolicySource(parsed: ParsedYaml, options: PolicyOptions = {}
     governance: undefined,
     lifecycle: [],
     keys: [],
+    tenants: [],
+    ruleOwners: new Map(),
     maxClockDoubtMs: 0,
   });
-  if (!parsed.ok) return refused(parsed.issues);
-  const read = readSource(parsed.source, policySchema, { notYet: NOT_YET_IN_POLICY });
-  if (!read.ok) return refused(read.issues);
+  if (!composed.ok) return refused(composed.issues);
 
-  const report = new Report(parsed.source, options.isInForce === true);
-  const document = read.value;
-  const roles = [
+  const report = new Report(composed.places, options.isInForce === true);
+  const { document, tenants } = composed;
+  const tenantOf = (id: string): Tenant | undefined => tenants.find((tenant) => isIdOf(tenant, id));
+  const operators = [
     ...administratorRole(options.administrators ?? [], report),
     ...document.roles.map((role, i) => loadRole(role, ['roles', i], report)),
   ];
-  const certificateProfiles = document.certificateProfiles.map((profile, i) =>
-    loadProfile(profile, ['certificateProfiles', i], report),
-  );
+  const roles = [...operators, ...tenants.map(tenantRole)];
+  const certificateProfiles = document.certificateProfiles.map((written, i) => {
+    const profile = loadProfile(written, ['certificateProfiles', i], report);
+    const keyPrefix = tenantOf(profile.id)?.prefix;
+    return keyPrefix === undefined ? profile : { ...profile, keyPrefix };
+  });
   const people = new People(document, report);
-  const context: RuleContext = {
+  const calendars = loadCalendars(document.calendars, report);
+  // Conditions are checked against the names of profiles, and mistakes list them: each part has its own alone.
+  const contextOf = (tenant: Tenant | undefined): RuleContext => ({
     people,
     sources: options.evidenceSources,
-    calendars: loadCalendars(document.calendars, report),
-    profiles: new Set(certificateProfiles.map(({ id }) => id)),
+    calendars,
+    profiles: new Set(certificateProfiles.map(({ id }) => id).filter((id) => tenantOf(id) === tenant)),
     now: options.now,
+    isTenant: tenant !== undefined,
     report,
     expressions: new RecentMemo(MEMO_EXPRESSIONS),
-  };
+  });
+  const context = contextOf(undefined);
+  const contexts = new Map<Tenant | undefined, RuleContext>(tenants.map((one) => [one, contextOf(one)]));
   const compactor = new RuleCompactor();
-  const rules = document.rules.map((rule, i) => compactor.compact(loadRule(rule, i, context)));
-  const callers = (method: string): readonly Pattern[] =>
-    roles.flatMap(({ members, methods }) =>
-      methods.some((pattern) => roleMethodMatches(pattern, method)) ? members : [],
+  const rules = document.rules.map((rule, i) =>
+    compactor.compact(loadRule(rule, i, contexts.get(tenantOf(rule.id)) ?? context)),
+  );
+  // Of tenants' owners, those whom a rule of this id can be about.
+  const callers = (method: string, rule = ''): readonly Pattern[] =>
+    roles.flatMap(({ members, methods, tenant }) =>
+      (tenant === undefined || isIdOf(tenant, rule)) && methods.some((one) => roleMethodMatches(one, method))
+        ? members
+        : [],
     );
   const lifecycle = loadLifecycle(document.lifecycle, people, callers, report);
   const keys = loadKeyTerms(document.keys, context);
@@ -146,8 +160,13 @@ export function loadPolicySource(parsed: ParsedYaml, options: PolicyOptions = {}
     weight,
   }));
   const maxClockDoubtMs = loadClock(document, report);
+  if (report.issues.length === 0 && tenants.length > 0) {
+    const allowing = rules.filter(({ id, effect }) => effect === 'allow' && tenantOf(id) === undefined);
+    const workloads = [...new Set(allowing.flatMap((rule) => rule.workloads))];
+    checkIdentities(tenants, { operators: operators.flatMap(({ members }) => members), workloads }, report);
+  }
   if (report.issues.length === 0) {
-    checkScopes(roles, report);
+    checkScopes(operators, report);
     checkSeparation(roles, rules, report);
     checkTrials(rules, report);
   }
@@ -166,6 +185,10 @@ export function loadPolicySource(parsed: ParsedYaml, options: PolicyOptions = {}
     governance,
     lifecycle,
     keys,
+    tenants,
+    ruleOwners: new Map(
+      document.rules.flatMap(({ id, owner }) => (owner === undefined ? [] : [[id, owner]])),
+    ),
     maxClockDoubtMs,
   };
 }
@@ -197,68 +220,6 @@ function loadClock(document: PolicyDocument, report: Report): number {
     );
   }
   return maxDoubtMs;
-}
-
-function administratorRole(administrators: readonly string[], report: Report): LoadedRole[] {
-  const members: Pattern[] = [];
-  for (const administrator of administrators) {
-    const id = spiffeIdOrUndefined(administrator);
-    if (id === undefined || id.segments.length === 0) {
-      report.refuse([], `the administrator ${quoteSource(administrator)} is not a SPIFFE ID with a path`);
-    } else {
-      members.push({ text: id.id, segments: [id.trustDomain, ...id.segments], exact: true });
-    }
-  }
-  if (members.length === 0) return [];
-  return [
-    {
-      id: ADMINISTRATORS_ROLE,
-      members,
-      methods: ['Admin.*', 'Audit.*', 'Approvals.AcceptState'],
-      scope: undefined,
-    },
-  ];
-}
-
-function loadRole(role: RoleDocument, path: YamlPath, report: Report): LoadedRole {
-  const { methods, scope } = role.allow;
-  if (scope !== undefined) {
-    const at = [...path, 'allow', 'scope'];
-    if (Object.keys(scope).length === 0)
-      report.refuse(at, 'an empty scope says nothing; leave it out to show everything');
-    if (scope.workloads !== undefined)
-      loadPatterns(scope.workloads, parseSpiffeIdPattern, [...at, 'workloads'], report);
-    if (scope.keys !== undefined) loadPatterns(scope.keys, parseKeyPattern, [...at, 'keys'], report);
-    for (const [i, trustDomain] of (scope.trustDomains ?? []).entries()) {
-      if (spiffeIdOrUndefined(`spiffe://${trustDomain}`)?.segments.length !== 0) {
-        report.refuse(
-          [...at, 'trustDomains', i],
-          `${quoteSource(trustDomain)} is not the name of a trust domain`,
-        );
-      }
-    }
-    // It would not be obeyed there.
-    const unscoped = methods.findIndex((method) => !method.startsWith('Audit.'));
-    if (unscoped >= 0) {
-      report.refuse(
-        [...path, 'allow', 'methods', unscoped],
-        `a scope limits what of the log is seen and means nothing for ${quoteSource(methods[unscoped] ?? '')}; give that in a role of its own`,
-      );
-    }
-  }
-  return {
-    id: role.id,
-    members: loadPatterns(role.members, parseSpiffeIdPattern, [...path, 'members'], report),
-    methods,
-    scope:
-      scope === undefined
-        ? undefined
-        : {
-            ...(scope.trustDomains === undefined ? {} : { trustDomains: scope.trustDomains }),
-            ...(scope.workloads === undefined ? {} : { workloads: scope.workloads }),
-            ...(scope.keys === undefined ? {} : { keys: scope.keys }),
-          },
-  };
 }
 
 function loadGovernance(
@@ -311,61 +272,6 @@ function checkIds({ roles, rules, lifecycle, keys }: PolicyDocument, report: Rep
   for (const [i, terms] of keys.entries()) note(terms.id, ['keys', i, 'id'], `keys[${i}]`);
 }
 
-/** One identity, one method, two different scopes: which of them holds must not depend on the order of a file. */
-function checkScopes(roles: readonly LoadedRole[], report: Report): void {
-  const scoped = roles.filter((role) => role.scope !== undefined);
-  const first = roles.findIndex((role) => role.id !== ADMINISTRATORS_ROLE);
-  for (const [i, a] of scoped.entries()) {
-    for (const b of scoped.slice(i + 1)) {
-      const shared = ROLE_METHODS.find((method) =>
-        [a, b].every((role) => role.methods.some((m) => roleMethodMatches(m, method))),
-      );
-      if (shared === undefined || sameScope(a, b)) continue;
-      if (a.members.some((member) => b.members.some((other) => patternsOverlap(member, other)))) {
-        report.refuse(
-          ['roles', roles.indexOf(b) - first, 'members'],
-          `an identity can be in both \`${a.id}\` and \`${b.id}\`, which give ${shared} different scopes`,
-        );
-      }
-    }
-  }
-}
-
-function sameScope(a: LoadedRole, b: LoadedRole): boolean {
-  const text = ({ scope }: LoadedRole): string =>
-    JSON.stringify(
-      [scope?.trustDomains, scope?.workloads, scope?.keys].map((names) => names?.toSorted() ?? null),
-    );
-  return text(a) === text(b);
-}
-
-/**
- * Nobody both uses keys and operates the broker. Deny rules allow nothing, so that `spiffe://example.org/**` may be
- * denied a key without a word about operators.
- */
-function checkSeparation(roles: readonly LoadedRole[], rules: readonly LoadedRule[], report: Report): void {
-  const members = roles.flatMap((role) => role.members.map((pattern) => ({ role, pattern })));
-  if (members.length === 0) return;
-  const checked = new Map<string, string | undefined>();
-  for (const rule of rules) {
-    if (rule.effect === 'deny') continue;
-    for (const [i, workload] of rule.workloads.entries()) {
-      let finding = checked.get(workload.text);
-      if (finding === undefined && !checked.has(workload.text)) {
-        const hit = members.find(({ pattern }) => patternsOverlap(pattern, workload));
-        if (hit !== undefined) finding = describeOverlap(hit.role, hit.pattern);
-        checked.set(workload.text, finding);
-      }
-      if (finding !== undefined) {
-        report.refuse(
-          ['rules', rule.index, 'workloads', i],
-          `${quoteSource(workload.text)} also matches ${finding}: no identity may both use keys and operate or audit`,
-        );
-      }
-    }
-  }
-}
-
 /**
  * A rule on probation refuses nothing: next to a rule with a quorum it would let pass what people have to agree to, next
  * to one with guards what may not be signed twice.
@@ -389,11 +295,4 @@ function checkTrials(rules: readonly LoadedRule[], report: Report): void {
       );
     }
   }
-}
-
-function describeOverlap(role: LoadedRole, member: Pattern): string {
-  const name = quoteSource(member.text);
-  return role.id === ADMINISTRATORS_ROLE
-    ? `the administrator ${name} of lastmile.yaml`
-    : `${name} of the role \`${role.id}\``;
 }

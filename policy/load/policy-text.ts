@@ -1,7 +1,7 @@
 /** A policy file as people wrote it, beside what was loaded of it. */
 
-import { parseYamlSource } from '../source/source.ts';
-import { type LoadedPolicy, loadPolicySource, MAX_POLICY_BYTES, type PolicyOptions } from './load.ts';
+import { composePolicy } from '../tenants/compose.ts';
+import { type LoadedPolicy, loadComposed, MAX_POLICY_BYTES, type PolicyOptions } from './load.ts';
 
 /** The values of a policy file, as people wrote them. */
 export type PolicyDocument = Readonly<Record<string, unknown>>;
@@ -15,9 +15,8 @@ export interface PolicyText {
 
 /** Never throws for anything the bytes hold: `loaded.issues` has what is wrong. */
 export function readPolicyText(bytes: Uint8Array, options: PolicyOptions = {}): PolicyText {
-  const parsed = parseYamlSource(bytes, { file: options.file, maxBytes: MAX_POLICY_BYTES });
-  const loaded = loadPolicySource(parsed, options);
-  return { loaded, document: parsed.ok && isMap(parsed.source.value) ? parsed.source.value : {} };
+  const composed = composePolicy(bytes, options, MAX_POLICY_BYTES);
+  return { loaded: loadComposed(composed, options), document: composed.ok ? composed.written : {} };
 }
 
 export function isMap(value: unknown): value is PolicyDocument {

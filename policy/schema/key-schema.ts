@@ -3,7 +3,7 @@
 import { z } from 'zod';
 import { SIGNATURE_ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { window } from './rule-schema.ts';
-import { duration, id, keyPatterns } from './schema-parts.ts';
+import { duration, id, keyPatterns, owner } from './schema-parts.ts';
 
 export const MAX_KEY_TERMS = 1024;
 
@@ -103,6 +103,7 @@ export const keyTerms = z
       .describe(
         'How long a version that is to be destroyed can be taken back: it is used for nothing meanwhile. Left out: `7d`.',
       ),
+    owner,
     description: z.string().max(1024).optional().describe('For people.'),
   })
   .describe('No two of them may be about one key.');

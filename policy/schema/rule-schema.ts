@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { JWT_NOT_BEFORE, OPERATIONS } from '../decision.ts';
 import { quorum } from './quorum-schema.ts';
-import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
+import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';
 import { EVIDENCE_KINDS, STRENGTHS } from './vocabulary.ts';
 
 const instant = z.string().min(1).max(40);
@@ -232,5 +232,6 @@ export const rule = z.strictObject({
   until: instant
     .optional()
     .describe('End of `observe` (RFC 3339), at most 14 days away; from then on the rule is enforced.'),
+  owner,
   description,
 });

@@ -25,3 +25,10 @@ export const keyPatterns: z.ZodArray<z.ZodString> = z
 export const duration: z.ZodString = z
   .string()
   .regex(DURATION, 'is not a duration such as 10s, 15m, 8h or 30d');
+
+export const owner: z.ZodOptional<z.ZodString> = z
+  .string()
+  .min(1)
+  .max(128)
+  .optional()
+  .describe('Who answers for it, for people. Left out: its tenant; without one, it is listed as an orphan.');

@@ -6,6 +6,7 @@ import { certificateProfile } from './profile-schema.ts';
 import { approver, governance, groups, lifecycleRule, MAX_APPROVERS, MAX_GROUPS } from './quorum-schema.ts';
 import { dates, rule } from './rule-schema.ts';
 import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
+import { MAX_TENANTS, tenant } from './tenant-schema.ts';
 import { ROLE_METHOD_PATTERNS } from './vocabulary.ts';
 
 /** What the format will have and this version does not enforce: a policy that says it is refused, never half obeyed. */
@@ -67,6 +68,13 @@ const weight = z.strictObject({
 export const policySchema = z.strictObject({
   version: z.literal(1).describe('Of the format.'),
   roles: z.array(role).max(MAX_ROLES).default([]).describe('Who may operate and audit. Default deny.'),
+  tenants: z
+    .array(tenant)
+    .max(MAX_TENANTS)
+    .default([])
+    .describe(
+      'Teams that administer the keys below a prefix. The file of each follows at the end, after a line `--- # tenant ID`.',
+    ),
   approvers: z.array(approver).max(MAX_APPROVERS).default([]).describe('Who can be asked to approve.'),
   groups: groups
     .refine((named) => Object.keys(named).length <= MAX_GROUPS, `are more than ${MAX_GROUPS}`)
@@ -116,6 +124,19 @@ export const policySchema = z.strictObject({
     .describe('Which workload may use which key for what. Default deny.'),
 });
 
+/** What is not named here is about more than some keys, and is the platform's to say. */
+export const tenantFileSchema = policySchema.pick({
+  version: true,
+  approvers: true,
+  groups: true,
+  lifecycle: true,
+  keys: true,
+  calendars: true,
+  certificateProfiles: true,
+  rules: true,
+});
+
+export type TenantFileDocument = z.output<typeof tenantFileSchema>;
 export type PolicyDocument = z.output<typeof policySchema>;
 export type RoleDocument = PolicyDocument['roles'][number];
 export type RuleDocument = PolicyDocument['rules'][number];

@@ -123,6 +123,9 @@ const ADMIN_METHODS = [
   'Admin.SnapshotState',
   'Admin.DiffConfiguration',
   'Admin.ReloadConfiguration',
+  'Admin.ListOwners',
+  'Admin.GetTenantPolicy',
+  'Admin.SetTenantPolicy',
   'Admin.CheckPolicy',
   'Admin.ExplainPolicy',
   'Admin.ReloadPolicy',
@@ -152,6 +155,46 @@ const APPROVALS_METHODS = ['Approvals.AcceptState'] as const;
 
 /** What roles may be allowed. Key use is never one of them: rules alone allow it. */
 export const ROLE_METHODS: readonly string[] = [...ADMIN_METHODS, ...AUDIT_METHODS, ...APPROVALS_METHODS];
+
+/** What the owners of a tenant may call: the methods that the broker knows how to keep to a tenant's own names. */
+export const TENANT_METHODS = [
+  'Admin.ListOwners',
+  'Admin.GetTenantPolicy',
+  'Admin.SetTenantPolicy',
+  'Admin.ExplainPolicy',
+  'Admin.ListKeyVersions',
+  'Admin.GetKey',
+  'Admin.ListKeyConsumers',
+  'Admin.CreateKey',
+  'Admin.RotateKey',
+  'Admin.ListRotations',
+  'Admin.PauseRotation',
+  'Admin.ResumeRotation',
+  'Admin.RollBackRotation',
+  'Admin.PrepareKeyVersion',
+  'Admin.ActivateKeyVersion',
+  'Admin.SuspendKeyVersion',
+  'Admin.ResumeKeyVersion',
+  'Admin.DeactivateKeyVersion',
+  'Admin.CompromiseKeyVersion',
+  'Admin.GetOutstanding',
+  'Admin.RaiseMinDecryptVersion',
+  'Admin.LowerMinDecryptVersion',
+  'Admin.DestroyKeyVersion',
+  'Admin.CreateCsr',
+  'Admin.ListCertificates',
+  'Admin.RevokeCertificates',
+  'Admin.Freeze',
+  'Admin.Unfreeze',
+  'Admin.ListFreezes',
+  'Audit.Query',
+  'Audit.Count',
+  'Audit.Tail',
+  'Audit.CountUses',
+  'Audit.GetEntry',
+  'Audit.GetCheckpoint',
+  'Audit.GetProof',
+] as const;
 
 /** As a role writes them: a method, or all of a service. */
 export const ROLE_METHOD_PATTERNS = [

@@ -5,15 +5,18 @@ import type { SourceIssue } from './source-issue.ts';
 
 const MAX_ISSUES = 50;
 
+/** Where the values of a document stand: in one file, or in several. */
+export type Places = Pick<YamlSource, 'issue' | 'issueWithin'>;
+
 export class Report {
   readonly issues: SourceIssue[] = [];
   readonly warnings: SourceIssue[] = [];
   /** What would be refused in a policy that is not in force yet. */
   readonly tolerated: SourceIssue[] = [];
-  readonly #source: YamlSource;
+  readonly #source: Places;
   readonly #isInForce: boolean;
 
-  constructor(source: YamlSource, isInForce: boolean) {
+  constructor(source: Places, isInForce: boolean) {
     this.#source = source;
     this.#isInForce = isInForce;
   }

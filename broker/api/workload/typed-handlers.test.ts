@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
 import { callerOf } from '../../../test/fakes/key-use-fixture.ts';
 import { Call } from '../../consumption/repeat/call.ts';
 import { Failure } from '../../failure/failure.ts';
@@ -41,7 +42,7 @@ class RecordingKeyUse {
       {
         profileOf: (id) => {
           this.profiles.push(id);
-          return undefined;
+          return id === 'shop.ca' ? { ...ROOT, id, keyPrefix: 'shop' } : undefined;
         },
         notBeforeOf: (spiffeId, key) => (`${spiffeId} ${key}` === `${API} dated` ? 'now' : 'none'),
         now: () => 5000,
@@ -111,6 +112,14 @@ describe('a typed request', () => {
     expect(keyUse.refused).toHaveLength(1);
     expect(keyUse.profiles).toEqual([]);
     expect(keyUse.signed).toEqual([]);
+  });
+
+  test("under a tenant's profile is made for that tenant's keys alone", async () => {
+    const keyUse = new RecordingKeyUse(true);
+    const request = { profile: 'shop.ca', publicKey: {} };
+    await keyUse.run('SignCertificate', { key: 'shop/ca', ...request });
+    await expect(keyUse.run('SignCertificate', { key: 'bank/ca', ...request })).rejects.toThrow('profile');
+    expect(keyUse.signed).toHaveLength(1);
   });
 
   test('without an applicant is refused', async () => {

@@ -1,6 +1,7 @@
 /** The methods of typed signing: JWTs, certificates and DSSE envelopes. */
 
 import type { JwtNotBefore } from '../../../policy/decision.ts';
+import { isProfileFor } from '../../../policy/tenant.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import { denied, Failure } from '../../failure/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -80,10 +81,14 @@ export function typedHandlers(
         const typed = await made(caller, call, 'sign-certificate', request, async () => {
           // Loaded by the first who asks: most brokers sign no certificates.
           const { certificateRequest, isSameFor } = await import('../../typed/sign-certificate.ts');
-          const made = sources.profileOf(profile);
+          const inForce = (): CertificateProfile | undefined => {
+            const found = sources.profileOf(profile);
+            return found !== undefined && isProfileFor(found, key) ? found : undefined;
+          };
+          const made = inForce();
           // Rules look at facts; what else is signed is the profile's, and it may become another while this waits.
           const stands = (publicKeys: readonly Uint8Array[]): boolean =>
-            isSameFor(publicKeys, made, sources.profileOf(profile));
+            isSameFor(publicKeys, made, inForce());
           const at = (moment: number): TypedRequest => ({
             ...certificateRequest(
               // Field by field: a decoded message has what was not sent on its prototype, which a spread leaves behind.

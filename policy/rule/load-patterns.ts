@@ -1,0 +1,24 @@
+/** Reads a list of patterns of a policy file, and refuses each that is none where it stands. */
+
+import type { Report } from '../source/report.ts';
+import type { YamlPath } from '../source/source.ts';
+import { quoteSource } from '../source/source-issue.ts';
+import { type Pattern, PatternError } from './pattern.ts';
+
+export function loadPatterns(
+  texts: readonly string[],
+  parse: (text: string) => Pattern,
+  path: YamlPath,
+  report: Report,
+): Pattern[] {
+  const patterns: Pattern[] = [];
+  for (const [i, text] of texts.entries()) {
+    try {
+      patterns.push(parse(text));
+    } catch (error) {
+      if (!(error instanceof PatternError)) throw error;
+      report.refuse([...path, i], `${quoteSource(text)} ${error.message}`, error.expected);
+    }
+  }
+  return patterns;
+}

@@ -1,0 +1,189 @@
+/**
+ * What keeps each part of a policy to itself. A tenant's file names keys below its prefix, identities that it was given and ids
+ * that it defines, and nothing else; the platform's text names nothing that a tenant defines. Each is judged alone, so that no
+ * message tells of another part.
+ */
+
+import { loadPatterns } from '../rule/load-patterns.ts';
+import {
+  type Pattern,
+  parseKeyPattern,
+  parseSpiffeIdPattern,
+  patternCovers,
+  patternsOverlap,
+} from '../rule/pattern.ts';
+import type { LifecycleDocument } from '../schema/quorum-schema.ts';
+import type { TenantFileDocument } from '../schema/schema.ts';
+import { TENANT_METHODS } from '../schema/vocabulary.ts';
+import type { Report } from '../source/report.ts';
+import type { YamlPath } from '../source/source.ts';
+import { quoteSource } from '../source/source-issue.ts';
+import { isIdOf, isWithin, ownersRole, type Tenant } from '../tenant.ts';
+import { identitiesOf } from './declared.ts';
+
+/** An id where it is given to something, or where it is referred to. */
+interface Mention {
+  readonly id: string;
+  readonly list: Exclude<keyof TenantFileDocument, 'version'>;
+  readonly path: YamlPath;
+}
+
+const LISTS = ['approvers', 'lifecycle', 'keys', 'certificateProfiles', 'rules'] as const;
+const MAPS = ['groups', 'calendars'] as const;
+
+function definitions(file: TenantFileDocument): Mention[] {
+  return [
+    ...LISTS.flatMap((list) => file[list].map(({ id }, i) => ({ id, list, path: [list, i, 'id'] }))),
+    ...MAPS.flatMap((list) => Object.keys(file[list]).map((id) => ({ id, list, path: [list, id] }))),
+  ];
+}
+
+function references({ groups, lifecycle, keys, rules }: TenantFileDocument): Mention[] {
+  const calendars = (windows: readonly { except?: string[] | undefined }[] = [], ...path: YamlPath) =>
+    windows.flatMap(({ except }, i) => named('calendars', except, ...path, 'windows', i, 'except'));
+  return [
+    ...Object.entries(groups).flatMap(([name, members]) => named('approvers', members, 'groups', name)),
+    ...lifecycle.flatMap(({ quorum }, i) => named('groups', quorum.of, 'lifecycle', i, 'quorum', 'of')),
+    ...keys.flatMap(({ rotation }, i) => calendars(rotation?.windows, 'keys', i, 'rotation')),
+    ...rules.flatMap(({ quorum, windows, certificate }, i) => [
+      ...named('groups', quorum?.of, 'rules', i, 'quorum', 'of'),
+      ...named('certificateProfiles', certificate?.profiles, 'rules', i, 'certificate', 'profiles'),
+      ...calendars(windows, 'rules', i),
+    ]),
+  ];
+}
+
+function named(list: Mention['list'], ids: string | readonly string[] = [], ...path: YamlPath): Mention[] {
+  return typeof ids === 'string'
+    ? [{ id: ids, list, path }]
+    : ids.map((id, i) => ({ id, list, path: [...path, i] }));
+}
+
+/** Paths of publication have no dots. */
+function isPathOf({ id }: Tenant, as: string): boolean {
+  return as === id || as.startsWith(`${id}--`);
+}
+
+export function checkPlatformBounds(
+  platform: TenantFileDocument & {
+    readonly roles: readonly { readonly id: string }[];
+    readonly governance?: { readonly of: string | readonly string[] } | undefined;
+  },
+  tenants: readonly Tenant[],
+  report: Report,
+): void {
+  const mentions = [
+    ...definitions(platform),
+    ...references(platform),
+    ...named('groups', platform.governance?.of, 'governance', 'of'),
+    ...platform.roles.map(({ id }, i) => ({ id, path: ['roles', i, 'id'] })),
+  ];
+  for (const { id, path } of mentions) {
+    // In any case: approvers whose ids differ in case alone are refused.
+    const tenant = tenants.find((one) => isIdOf(one, id.toLowerCase()));
+    if (tenant !== undefined)
+      report.refuse(path, `${quoteSource(id)} is a name of the tenant \`${tenant.id}\`, for its file alone`);
+  }
+  for (const [i, { publish }] of platform.keys.entries()) {
+    const tenant = publish && tenants.find((one) => isPathOf(one, publish.as));
+    if (tenant !== undefined)
+      report.refuse(['keys', i, 'publish', 'as'], `this path belongs to the tenant \`${tenant.id}\``);
+  }
+}
+
+export function checkTenantBounds(file: TenantFileDocument, tenant: Tenant, report: Report): void {
+  checkNames(file, tenant, report);
+  checkKeys(file, tenant, report);
+  checkIdentities(file, tenant, report);
+  for (const [i, { methods }] of file.lifecycle.entries()) {
+    for (const [j, method] of methods.entries()) {
+      if (!TENANT_METHODS.some((own) => own === method))
+        report.refuse(['lifecycle', i, 'methods', j], `${method} is the platform's, as is who agrees to it`);
+    }
+  }
+}
+
+function checkNames(file: TenantFileDocument, tenant: Tenant, report: Report): void {
+  const defined = definitions(file);
+  for (const { id, path } of defined) {
+    if (!isIdOf(tenant, id)) report.refuse(path, `${quoteSource(id)} must begin with \`${tenant.id}.\``);
+    else if (id === ownersRole(tenant))
+      report.refuse(path, `\`${id}\` stands for the owners; choose another`);
+  }
+  const known = new Set(defined.map(({ list, id }) => `${list} ${id}`));
+  for (const { id, list, path } of references(file)) {
+    if (!known.has(`${list} ${id}`))
+      report.refuse(path, `${quoteSource(id)} is not among the \`${list}\` of this file`);
+  }
+  for (const [i, { publish }] of file.keys.entries()) {
+    if (publish !== undefined && !isPathOf(tenant, publish.as))
+      report.refuse(
+        ['keys', i, 'publish', 'as'],
+        `${quoteSource(publish.as)} is not a path of this tenant`,
+        `${tenant.id}, or ${tenant.id}-- and more`,
+      );
+  }
+}
+
+function checkKeys(file: TenantFileDocument, { prefix }: Tenant, report: Report): void {
+  const expected = `names below the prefix, such as ${prefix}/**`;
+  for (const list of ['rules', 'lifecycle', 'keys'] as const) {
+    for (const [i, { keys }] of file[list].entries()) {
+      // Without them, `lifecycle` is about every key, and a rule about random bytes, which are nobody's.
+      if (keys === undefined) report.refuse([list, i], "what a tenant's file says is about `keys`", expected);
+      for (const [j, key] of (keys ?? []).entries()) {
+        if (!isWithin(prefix, key))
+          report.refuse([list, i, 'keys', j], `${quoteSource(key)} reaches beyond \`${prefix}\``, expected);
+      }
+    }
+  }
+}
+
+function checkIdentities(file: TenantFileDocument, tenant: Tenant, report: Report): void {
+  const among = (given: readonly Pattern[], what: string, texts: readonly string[], path: YamlPath): void => {
+    for (const own of loadPatterns(texts, parseSpiffeIdPattern, path, report)) {
+      if (!given.some((pattern) => patternCovers(pattern, own)))
+        report.refuse(
+          [...path, texts.indexOf(own.text)],
+          `${quoteSource(own.text)} is not among the ${what} that this tenant was given`,
+          given.map(({ text }) => text).join(', ') || undefined,
+        );
+    }
+  };
+  const { workloads, approvers, owners } = identitiesOf(tenant);
+  for (const [i, rule] of file.rules.entries()) {
+    // Its own keys it may deny to anybody.
+    if (rule.effect === 'allow') among(workloads, '`workloads`', rule.workloads, ['rules', i, 'workloads']);
+  }
+  for (const [i, { spiffeId, alsoRequestsAs = [] }] of file.approvers.entries()) {
+    if (spiffeId !== undefined) among(approvers, '`approvers`', [spiffeId], ['approvers', i, 'spiffeId']);
+    const path = ['approvers', i, 'alsoRequestsAs'];
+    among([...workloads, ...approvers, ...owners], 'identities', alsoRequestsAs, path);
+  }
+}
+
+/**
+ * A rule on `Admin.RotateKey` takes the place of those on its steps: with one, a tenant's people would agree in the place of
+ * the platform's. Rules on one method are refused for every policy.
+ */
+export function checkPlatformQuorums(
+  own: readonly LifecycleDocument[],
+  platform: readonly LifecycleDocument[],
+  report: Report,
+  platformReport: Report,
+): void {
+  for (const [j, { id, methods, keys = ['**'] }] of platform.entries()) {
+    if (!methods.includes('Admin.PrepareKeyVersion') && !methods.includes('Admin.ActivateKeyVersion'))
+      continue;
+    const guarded = loadPatterns(keys, parseKeyPattern, ['lifecycle', j, 'keys'], platformReport);
+    for (const [i, rule] of own.entries()) {
+      if (!rule.methods.includes('Admin.RotateKey')) continue;
+      const patterns = loadPatterns(rule.keys ?? [], parseKeyPattern, ['lifecycle', i, 'keys'], report);
+      if (patterns.some((key) => guarded.some((other) => patternsOverlap(key, other))))
+        report.refuse(
+          ['lifecycle', i, 'methods'],
+          `the platform's \`${id}\` says who agrees to the steps of a rotation of these keys`,
+        );
+    }
+  }
+}

@@ -1,0 +1,156 @@
+import { describe, expect, it } from 'vitest';
+import { ANNA, BEN, file, load, NOW, person, refusals } from '../../test/fakes/quorum-policy.ts';
+import { id, profileOf, ruleOf, tenant, withTenants } from '../../test/fakes/tenant-policy.ts';
+import { compilePolicy } from '../decide/compile.ts';
+import { diffPolicies } from '../diff/diff.ts';
+import { diffLines } from '../diff/diff-words.ts';
+import { MAX_TENANT_BYTES, splitPolicy, withTenantFile } from './parts.ts';
+
+const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
+const people = (name: string, key: string) => ({
+  approvers: [person(`${name}anna`, key)],
+  groups: { [`${name}all`]: [`${name}anna`] },
+});
+const quorum = (of: string) => ({ approvals: 1, of, within: '1h' });
+const shopRule = (more: object) => ({ rules: [ruleOf('shop', more)] });
+const lifecycle = (more: object) => ({
+  ...people('shop.', ANNA),
+  lifecycle: [
+    { id: 'shop.l', methods: ['Admin.RotateKey'], keys: ['shop/*'], quorum: quorum('shop.all'), ...more },
+  ],
+});
+
+describe("a tenant's file", () => {
+  it('decides about its keys, and is told as a change of rules', () => {
+    const policy = withTenants({ shop: shopRule({}) });
+    const question = {
+      spiffeId: id('shop/api'),
+      key: 'shop/k',
+      operation: 'sign',
+      algorithm: 'ES256',
+    } as const;
+    expect(compilePolicy(policy, { hash: 'h' }).decide(question)).toMatchObject({
+      effect: 'allow',
+      rule: 'shop.signs',
+    });
+    const result = diffPolicies(withTenants({}), policy);
+    expect(result.ok && diffLines(result.diff)).toContain(
+      `${id('shop/api')} gains sign with shop/k, by shop.signs`,
+    );
+  });
+
+  it.each<[object | string, string]>([
+    [shopRule({ keys: ['shopping/k'] }), 'reaches beyond'],
+    [shopRule({ effect: 'deny', keys: ['**'] }), 'reaches beyond'],
+    [shopRule({ keys: ['shop/../bank/k'] }), 'dot segment'],
+    [shopRule({ keys: undefined, operations: ['random'] }), 'is about `keys`'],
+    [shopRule({ id: 'bank.signs' }), 'must begin with `shop.`'],
+    [shopRule({ id: 'shop.owners' }), 'stands for the owners'],
+    [shopRule({ workloads: [id('bank/api')] }), 'not among the `workloads`'],
+    [shopRule({ quorum: quorum('bank.all') }), 'not among the `groups` of this file'],
+    [shopRule({ windows: [{ zone: 'UTC', except: ['holidays'] }] }), 'not among the `calendars`'],
+    [
+      shopRule({ operations: ['sign-certificate'], certificate: { profiles: ['bank.ca'] } }),
+      'not among the `cert',
+    ],
+    [{ groups: { 'shop.all': ['bank.anna'] } }, 'not among the `approvers` of this file'],
+    [{ approvers: [person('shop.a', ANNA, { spiffeId: id('bank/api') })] }, 'not among the `approvers` that'],
+    [{ approvers: [person('shop.a', ANNA, { alsoRequestsAs: [id('**')] })] }, 'not among the identities'],
+    [{ keys: [{ id: 'shop.k', keys: ['shop/k'], publish: { as: 'shop-x' } }] }, 'not a path of this tenant'],
+    [lifecycle({ keys: undefined }), 'is about `keys`'],
+    [lifecycle({ methods: ['Admin.BindKeyVersion'] }), "is the platform's"],
+    ...['roles', 'weights', 'governance', 'clock', 'tenants'].map((name): [object, string] => [
+      { [name]: [] },
+      `unknown name \`${name}\``,
+    ]),
+    ['version: 1\nrules: [{ id: "shop.open\n', 'not YAML'],
+    [`version: 1\n#${'-'.repeat(MAX_TENANT_BYTES)}\n`, 'is larger than'],
+  ])('is refused in its own name: %#, $1', (shop, message) => {
+    const { issues } = load(withTenants({ shop, bank: people('bank.', BEN) }));
+    expect(issues.map((issue) => issue.message).join('\n')).toContain(message);
+    expect(new Set(issues.map((issue) => issue.file))).toEqual(new Set(['p.yaml#shop']));
+  });
+
+  it('has its own lines and paths in what is found of the whole', () => {
+    const bank = `version: 1\nrules:\n  - ${JSON.stringify(ruleOf('bank'))}\n  - ${JSON.stringify(ruleOf('bank', { id: 'bank.b', when: 'nothing' }))}\n`;
+    const policy = withTenants({ platform: { rules: [ruleOf('own')] }, shop: shopRule({}), bank });
+    expect(load(policy, { tenantFiles: new Map([['bank', 'b.yaml']]) }).issues).toMatchObject([
+      { file: 'b.yaml', line: 4, path: 'rules[1].when' },
+    ]);
+  });
+
+  it("is told of no other part's profiles", () => {
+    const shop = {
+      certificateProfiles: [profileOf('shop.ca')],
+      ...shopRule({ operations: ['sign-certificate'], when: 'request.x509.profile == "x"' }),
+    };
+    const said = refusals(withTenants({ shop, bank: { certificateProfiles: [profileOf('bank.ca')] } }));
+    expect(said).toContain('shop.ca');
+    expect(said).not.toContain('bank');
+  });
+
+  it("does not put its people in the place of the platform's", () => {
+    const steps = { id: 'steps', methods: ['Admin.ActivateKeyVersion'], quorum: quorum('all') };
+    expect(refusals(withTenants({ shop: lifecycle({}) }))).toBe('');
+    expect(
+      refusals(withTenants({ platform: { ...people('', BEN), lifecycle: [steps] }, shop: lifecycle({}) })),
+    ).toContain("the platform's `steps` says who agrees");
+  });
+
+  it('keeps nobody from changing the policy by a trial that has ended', () => {
+    const until = new Date(NOW - 1000).toISOString();
+    expect(refusals(withTenants({ shop: shopRule({ mode: 'observe', until }) }))).toBe('');
+  });
+
+  it("cannot bring another's along", () => {
+    const smuggled = bytes('version: 1\n--- # tenant bank\nversion: 1\n');
+    expect(() => withTenantFile(withTenants({}), { tenant: 'shop', bytes: smuggled }, 's.yaml')).toThrow(
+      's.yaml:2:1',
+    );
+    const unended = withTenantFile(withTenants({ bank: '# b\n' }), { tenant: 'shop', bytes: bytes('# s') });
+    expect(splitPolicy(unended).files).toEqual([
+      { tenant: 'shop', bytes: bytes('# s\n') },
+      { tenant: 'bank', bytes: bytes('# b\n') },
+    ]);
+  });
+});
+
+describe("the platform's text", () => {
+  const bank = (more: object) => ({ tenants: [tenant('shop'), tenant('bank', more)] });
+  it.each<[object, string]>([
+    [bank({ prefix: 'shop/bank' }), 'would own the same keys'],
+    [bank({ prefix: 'lastmile' }), 'cannot be the prefix'],
+    [bank({ prefix: '*' }), 'cannot be the prefix'],
+    [bank({ owners: [id('owner/*')] }), 'no other tenant'],
+    [bank({ workloads: [id('**')] }), 'both use keys and operate'],
+    [bank({ approvers: [id('shop/api')] }), "somebody else's workload"],
+    [
+      { roles: [{ id: 'r', members: [id('owner/shop')], allow: { methods: ['Audit.*'] } }] },
+      'an owner has no role',
+    ],
+    [{ rules: [ruleOf('own', { workloads: [id('owner/shop')] })] }, 'both use keys and operate'],
+    [{ rules: [ruleOf('shop')] }, 'is a name of the tenant `shop`'],
+    [{ governance: quorum('shop.all') }, 'is a name of the tenant `shop`'],
+    [{ keys: [{ id: 'k', keys: ['k'], publish: { as: 'shop--x' } }] }, 'belongs to the tenant'],
+    [{ tenants: [tenant('shop')] }, 'a file of `bank`, and no such tenant'],
+  ])('is refused: %#, $1', (platform, message) => {
+    expect(refusals(withTenants({ platform, shop: people('shop.', ANNA) }))).toContain(message);
+  });
+
+  it("does not pass without its tenants' files, or with two of one", () => {
+    expect(refusals(file({ tenants: [tenant('shop')] }))).toContain('`shop` has no file');
+    expect(refusals(withTenants({ bank: '--- # tenant shop\n' }))).toContain('`shop` has 2 files');
+  });
+});
+
+it('keys and rules are owned by whom `owner` names, else by their tenant, else by nobody', () => {
+  const platform = {
+    tenants: [tenant('shop'), tenant('bank', { prefix: 'teams/bank' })],
+    keys: [{ id: 'named', keys: ['named/*'], owner: 'pki' }],
+    rules: [ruleOf('own', { owner: 'pki' }), ruleOf('lost')],
+  };
+  const { ownership } = compilePolicy(withTenants({ platform, shop: shopRule({}) }), { hash: 'h' });
+  const keys = ['shop', 'shop/a/b', 'shopping/a', 'teams/bank/a', 'teams/a', 'named/a'];
+  expect(keys.map(ownership.ownerOfKey)).toEqual(['shop', 'shop', '', 'bank', '', 'pki']);
+  expect(ownership.rules().map(({ owner }) => owner)).toEqual(['pki', '', 'shop']);
+});

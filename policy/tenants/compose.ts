@@ -1,0 +1,151 @@
+/** Reads the parts of a policy, each within its bounds, into one document, which is then loaded like any other. */
+
+import {
+  NOT_YET_IN_POLICY,
+  type PolicyDocument,
+  policySchema,
+  type TenantFileDocument,
+  tenantFileSchema,
+} from '../schema/schema.ts';
+import { type Places, Report } from '../source/report.ts';
+import { parseYamlSource, type YamlPath, type YamlSource } from '../source/source.ts';
+import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
+import { readSource } from '../source/source-schema.ts';
+import type { Tenant } from '../tenant.ts';
+import { checkPlatformBounds, checkPlatformQuorums, checkTenantBounds } from './bounds.ts';
+import { loadTenants } from './declared.ts';
+import { MAX_TENANT_BYTES, markOf, splitPolicy, type TenantFile } from './parts.ts';
+
+export interface PolicyFileNames {
+  /** As the person named it; stands in every issue. */
+  readonly file?: string | undefined;
+  /** The same of tenants' files, by their ids. Default: `file`, `#` and the id, with lines counted from the mark. */
+  readonly tenantFiles?: ReadonlyMap<string, string> | undefined;
+}
+
+interface Composed {
+  readonly ok: true;
+  readonly document: PolicyDocument;
+  /** The same as people wrote it, without defaults. */
+  readonly written: Values;
+  /** Paths of the document to the files that have them. */
+  readonly places: Places;
+  readonly tenants: readonly Tenant[];
+}
+
+export type ComposedPolicy = Composed | { readonly ok: false; readonly issues: readonly SourceIssue[] };
+
+type Values = Readonly<Record<string, unknown>>;
+
+interface Part {
+  readonly source: YamlSource;
+  readonly document: TenantFileDocument;
+}
+
+/** Never throws for anything the bytes hold. */
+export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxBytes: number): ComposedPolicy {
+  // What is too large is refused as such below.
+  const { platform, files } = bytes.length > maxBytes ? { platform: bytes, files: [] } : splitPolicy(bytes);
+  const parsed = parseYamlSource(platform, { file: names.file, maxBytes });
+  if (!parsed.ok) return parsed;
+  const { source } = parsed;
+  const read = readSource(source, policySchema, { notYet: NOT_YET_IN_POLICY });
+  if (!read.ok) return read;
+  const document = read.value;
+  if (document.tenants.length === 0 && files.length === 0)
+    return { ok: true, document, written: source.value as Values, places: source, tenants: [] };
+
+  const report = new Report(source, false);
+  const tenants = loadTenants(document.tenants, report);
+  checkPlatformBounds(document, tenants, report);
+  checkFilesAreThere(tenants, files, report);
+  if (report.issues.length > 0) return { ok: false, issues: report.issues };
+
+  const parts: Part[] = [{ source, document }];
+  const issues: SourceIssue[] = [];
+  for (const tenant of tenants) {
+    const text = files.find((one) => one.tenant === tenant.id)?.bytes ?? new Uint8Array();
+    if (text.length === 0) continue;
+    const part = readTenantFile(text, tenantFileName(names, tenant.id));
+    if ('issues' in part) {
+      issues.push(...part.issues);
+      continue;
+    }
+    const own = new Report(part.source, false);
+    checkTenantBounds(part.document, tenant, own);
+    checkPlatformQuorums(part.document.lifecycle, document.lifecycle, own, report);
+    issues.push(...own.issues);
+    parts.push(part);
+  }
+  if (issues.length + report.issues.length > 0) return { ok: false, issues: [...report.issues, ...issues] };
+  return {
+    ok: true,
+    document: merged(parts.map((part) => part.document)) as PolicyDocument,
+    written: merged(parts.map((part) => part.source.value as Values)),
+    places: placesIn(parts, source),
+    tenants,
+  };
+}
+
+export function tenantFileName({ file = '<input>', tenantFiles }: PolicyFileNames, tenant: string): string {
+  return tenantFiles?.get(tenant) ?? `${file}#${tenant}`;
+}
+
+function readTenantFile(bytes: Uint8Array, file: string): Part | { readonly issues: readonly SourceIssue[] } {
+  const parsed = parseYamlSource(bytes, { file, maxBytes: MAX_TENANT_BYTES });
+  if (!parsed.ok) return parsed;
+  const read = readSource(parsed.source, tenantFileSchema, { notYet: NOT_YET_IN_POLICY });
+  return read.ok ? { source: parsed.source, document: read.value } : read;
+}
+
+/** The platform's text, deployed alone by mistake, must not pass for the wish to take every tenant's rules away. */
+function checkFilesAreThere(tenants: readonly Tenant[], files: readonly TenantFile[], report: Report): void {
+  for (const [i, { id }] of tenants.entries()) {
+    const count = files.filter(({ tenant }) => tenant === id).length;
+    if (count !== 1)
+      report.refuse(
+        ['tenants', i, 'id'],
+        `the tenant \`${id}\` has ${count === 0 ? 'no file' : `${count} files`} in this policy`,
+        `one line \`${markOf(id)}\` at the end, then its file, or nothing for a new tenant`,
+      );
+  }
+  for (const { tenant } of files) {
+    if (!tenants.some(({ id }) => id === tenant))
+      report.refuse(['tenants'], `there is a file of ${quoteSource(tenant)}, and no such tenant`);
+  }
+}
+
+/** Lists one after the other, and names side by side: the bounds have seen to it that no two parts have the same. */
+function merged(parts: readonly Values[]): Values {
+  const whole: Record<string, unknown> = {};
+  for (const [name, value] of parts.flatMap((part) => Object.entries(part))) {
+    const before = whole[name];
+    if (Array.isArray(before)) whole[name] = before.concat(value);
+    else if (typeof before === 'object') whole[name] = { ...before, ...(value as Values) };
+    else whole[name] = value;
+  }
+  return whole;
+}
+
+function placesIn(parts: readonly Part[], platform: YamlSource): Places {
+  function find(path: YamlPath): readonly [YamlSource, YamlPath] {
+    const [list = '', place = '', ...rest] = path;
+    let at = place;
+    for (const { source } of parts) {
+      if (source.valueAt([list, at]) !== undefined) return [source, [list, at, ...rest]];
+      const passed = source.valueAt([list]);
+      if (typeof at === 'number' && Array.isArray(passed)) at -= passed.length;
+    }
+    return [platform, path];
+  }
+  return {
+    issue(path, ...more) {
+      const [source, own] = find(path);
+      return source.issue(own, ...more);
+    },
+    issueWithin(path, ...more) {
+      const [source, own] = find(path);
+      return source.issueWithin(own, ...more);
+    },
+  };
+}
