@@ -136,6 +136,7 @@ export async function openCore(
     signedLog,
     freezes,
     weight: (workload) => policy.current.weight(workload),
+    tenantOf: (key) => policy.current.ownership.tenantOfKey(key),
     certificateProfiles: () => policy.current.certificateProfiles,
   });
   const { encryptions, keys, pool } = onTokens;

@@ -14,7 +14,8 @@ import type { EncryptionStore } from '../state/encryption-rows.ts';
 import type { Freezes } from '../state/freezes.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { ConfiguredTokens } from '../tokens/configured-tokens.ts';
-import { TokenPool } from '../tokens/token-pool.ts';
+import { TenantPool, type TenantShare } from '../tokens/tenant-pool.ts';
+import type { TokenPool } from '../tokens/token-pool.ts';
 import type { SignedLog } from './signed-log.ts';
 
 export interface KeysOnTokens {
@@ -65,12 +66,13 @@ export function keysOnTokens(options: {
   readonly freezes: Freezes;
   /** Of a workload's place in the queue. */
   readonly weight: (workload: string) => number;
+  readonly tenantOf: (key: string) => TenantShare | undefined;
   readonly certificateProfiles: () => readonly CertificateProfile[];
 }): KeysOnTokens {
   const { config, proven, catalog, signedLog, freezes, weight, certificateProfiles } = options;
   const { tokens, encryptions, keys } = proven;
   tokens.proveWith(keys);
-  const pool = new TokenPool(keys, freezes, weight);
+  const pool = new TenantPool(options.tenantOf, keys, freezes, weight);
   proven.onChange = () => pool.pump();
   const administration = new KeyAdministration(catalog, keys, encryptions, config.audit.key, () =>
     signedLog.connectSigner(keys),
