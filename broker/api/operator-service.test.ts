@@ -29,6 +29,7 @@ const policies: PolicyVersions = {
   current: { hash: 'sha256:first' },
   check: async () => ({ issues: [], warnings: [], summary: undefined }),
   reload: async () => ({ hash: 'sha256:second' }),
+  amend: () => Promise.reject(new Error('not asked here')),
   read: async () => undefined,
   activations: async () => [],
   propose: async (content, by) => ({

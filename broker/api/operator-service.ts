@@ -26,6 +26,7 @@ import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
 import { serveReadmission } from './control/keys/readmission-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
 import { type PolicyVersions, servePolicies } from './control/policy-service.ts';
+import { serveTenants } from './control/tenant-service.ts';
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
 import { serveWorkers, type WorkerServices } from './control/worker-service.ts';
 import type { Handler } from './wire/handler.ts';
@@ -42,6 +43,8 @@ export interface OperatorServices
     TrailSource,
     AuditServices {
   readonly reader: AuditServices['reader'] & AskedLog;
+  readonly catalog: KeyServices['catalog'];
+  readonly freezes: FreezeServices['freezes'];
   readonly destructions: DestructionServices['destructions'];
   readonly certificates: CertificateServices['certificates'];
   /** GetStatusResponse, but for what is known here. */
@@ -86,6 +89,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveFreezes(methods, services);
   serveReviews(methods, services);
   servePolicies(methods, services.policies, services);
+  serveTenants(methods, services);
   serveConfiguration(methods, services.configuration);
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);

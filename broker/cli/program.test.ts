@@ -126,6 +126,12 @@ describe('help', async () => {
       'policy propose',
       'policy activate',
       'policy reload',
+      'tenants list',
+      'tenants owners',
+      'tenants show',
+      'tenants check',
+      'tenants apply',
+      'tenants compose',
       'config check',
       'config diff',
       'config reload',
@@ -228,6 +234,7 @@ describe('help', async () => {
         unfreeze [options] <kind> <subject...>  lift a freeze
         freezes [options]                       what is frozen
         policy                                  check, test, compare, rehearse, activate the policy
+        tenants                                 teams with keys and rules of their own; orphans
         config                                  check, compare and reload lastmile.yaml
         clock                                   what time the broker thinks it is
         audit                                   read and verify the log

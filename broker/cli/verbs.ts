@@ -48,6 +48,7 @@ export const VERBS: readonly Verbs[] = [
   operators('tokens', async () => (await import('./operator/tokens.ts')).addTokens),
   operators('freeze unfreeze freezes', async () => (await import('./operator/freeze.ts')).addFreeze),
   operators('policy', async () => (await import('./operator/policy.ts')).addPolicy),
+  operators('tenants', async () => (await import('./tenants/tenants.ts')).addTenants),
   operators('config', async () => (await import('./local/config.ts')).addConfig),
   operators('clock', async () => (await import('./operator/clock.ts')).addClock),
   operators('audit', async () => (await import('./operator/audit.ts')).addAudit),

@@ -1,8 +1,9 @@
 /** The policies that were in force or proposed, each in a file that its hash names, and the policy file itself. */
 
 import { createHash } from 'node:crypto';
-import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { access, constants, mkdir, readdir, readFile, realpath, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { Failure } from '../failure/failure.ts';
 import { isLeftover, replaceFile, syncDirectory } from '../files/replace-file.ts';
 import type { Port } from '../state/port.ts';
 
@@ -126,4 +127,14 @@ export async function writePolicyFile(
   if (!isKept) await history.keepProposed(before);
   await replaceFile(file, bytes);
   return isKept ? undefined : hash;
+}
+
+/** Asked before a change goes on record: in many places the file is mounted read-only. @throws Failure CONFLICT */
+export async function requireWritable(file: string): Promise<void> {
+  try {
+    await access(dirname(await realpath(file)), constants.W_OK);
+  } catch (cause) {
+    const why = 'the broker cannot write its policy file: give the change to whoever deploys that file';
+    throw new Failure('CONFLICT', why, { cause });
+  }
 }

@@ -30,7 +30,7 @@ import {
   type PolicyLog,
   policyInForce,
 } from './activations.ts';
-import { type PolicyHistoryStore, policyHash, writePolicyFile } from './history.ts';
+import { type PolicyHistoryStore, policyHash, requireWritable, writePolicyFile } from './history.ts';
 import { profileFindings } from './profile-check.ts';
 import { showPolicyChange } from './proposal.ts';
 import { compileInSlices, type PolicyReading, readPolicy } from './reader.ts';
@@ -351,6 +351,25 @@ export class PolicyHolder {
   }
 
   /**
+   * Puts into force what `edit` makes of the policy in force, and writes it to the policy file. In one turn: of two who change
+   * different parts, neither undoes the other.
+   *
+   * @throws PolicyError; Failure CONFLICT while the file has a change that would be written over; APPROVAL_REQUIRED
+   */
+  amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<PolicySet> {
+    return this.#inTurn(async () => {
+      const before = await readFile(this.#options.file);
+      if (policyHash(before) !== this.#policy.hash) throw new Failure('CONFLICT', UNDER_WAY);
+      await requireWritable(this.#options.file);
+      const bytes = edit(before);
+      const policy = await this.#replaceBy(bytes, policyHash(bytes), by, () => this.#writeFile(bytes));
+      this.#refusal = this.#unwritten;
+      if (this.#unwritten === '') this.#seenHash = policy.hash;
+      return policy;
+    });
+  }
+
+  /**
    * The policy in force with other `administrators` of lastmile.yaml, and what speaks against them. Under `governance` none is added
    * while the broker serves: that would be a role that nobody has agreed to. Taking one away waits for nobody.
    */
@@ -580,6 +599,8 @@ export class PolicyHolder {
 
 const NOT_COMPARED =
   'the policy in force is no longer among the kept policies, so that nobody can be shown what changes: bring the directory of policies back from a copy';
+const UNDER_WAY =
+  'the policy file has a change that is not in force: try again when an operator has put it into force, or taken it back';
 const GOVERNED =
   'the policy file is not the policy in force, and `governance` lets no file change it: propose it, or put the file back';
 

@@ -10,8 +10,9 @@ import type { AdminMethod, AuditMethod } from '../../proto/methods.ts';
 import type { Handler } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 import type { KeyUse } from '../workload/key-use.ts';
+import { Confinement, type ConfinementServices } from './tenants/confinement.ts';
 
-export interface OperatorMethodsServices {
+export interface OperatorMethodsServices extends ConfinementServices {
   readonly policy: () => PolicySet;
   readonly keyUse: Pick<KeyUse, 'standing' | 'foresight' | 'ownSigning'>;
   readonly audit: Pick<AuditLog, 'origin' | 'failure' | 'append' | 'appendRefusal'>;
@@ -62,20 +63,23 @@ export function operatorMethods(
   services: OperatorMethodsServices,
   handlers: Map<string, Handler>,
 ): OperatorMethods {
+  const confinement = new Confinement(services);
+
   async function permit(caller: Caller, call: Call, method: string): Promise<Permission> {
     await services.keyUse.standing.identify(caller, call, method);
     const decision = services.policy().decideMethod({ spiffeId: caller.identity.spiffeId.id, method });
     const permission = { decision, caller, method };
-    if (decision.effect === 'deny') {
-      await services.audit.appendRefusal({
-        ...entryOf(permission),
-        decision: 'deny',
-        reason: 'POLICY_DENIED',
-        performed: 'no',
-      });
-      throw new Failure('POLICY_DENIED', whyNot(permission));
-    }
-    return permission;
+    return decision.effect === 'deny' ? refuse(permission, whyNot(permission)) : permission;
+  }
+
+  async function refuse(permission: Permission, why: string): Promise<never> {
+    await services.audit.appendRefusal({
+      ...entryOf(permission),
+      decision: 'deny',
+      reason: 'POLICY_DENIED',
+      performed: 'no',
+    });
+    throw new Failure('POLICY_DENIED', why);
   }
 
   function entryOf({ decision, caller, method }: Permission) {
@@ -116,7 +120,18 @@ export function operatorMethods(
     const response = reply(`${name}Response`);
     handlers.set(`/lastmile.v1.${service}/${name}`, async (caller, call, payload) => {
       const permission = await permit(caller, call, `${service}.${name}`);
-      return response(await run(request.decode(payload), permission, call));
+      const asked = request.decode(payload);
+      const { tenant } = permission.decision;
+      if (tenant === undefined) return response(await run(asked, permission, call));
+      return response(
+        await confinement.serve({
+          tenant,
+          method: permission.method,
+          request: asked as object,
+          refuse: (why) => refuse(permission, why),
+          run: () => run(asked, permission, call),
+        }),
+      );
     });
   }
 

@@ -38,6 +38,8 @@ export interface PolicyVersions {
     readonly isApproved: boolean;
     readonly differences: readonly string[];
   }>;
+  /** Puts into force what `edit` makes of the one in force. @throws PolicyError with what is wrong in that; Failure */
+  amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<{ readonly hash: string }>;
   /** @throws Failure when it is not kept or cannot be in force any more */
   activate(hash: string, by: string): Promise<{ readonly hash: string }>;
 }

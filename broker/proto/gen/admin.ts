@@ -59,6 +59,8 @@ import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetRe
 import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from './lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from './lastmile/v1/GetStatusRequest.ts';
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from './lastmile/v1/GetStatusResponse.ts';
+import type { GetTenantPolicyRequest as _lastmile_v1_GetTenantPolicyRequest, GetTenantPolicyRequest__Output as _lastmile_v1_GetTenantPolicyRequest__Output } from './lastmile/v1/GetTenantPolicyRequest.ts';
+import type { GetTenantPolicyResponse as _lastmile_v1_GetTenantPolicyResponse, GetTenantPolicyResponse__Output as _lastmile_v1_GetTenantPolicyResponse__Output } from './lastmile/v1/GetTenantPolicyResponse.ts';
 import type { GetUpgradeRequest as _lastmile_v1_GetUpgradeRequest, GetUpgradeRequest__Output as _lastmile_v1_GetUpgradeRequest__Output } from './lastmile/v1/GetUpgradeRequest.ts';
 import type { GetUpgradeResponse as _lastmile_v1_GetUpgradeResponse, GetUpgradeResponse__Output as _lastmile_v1_GetUpgradeResponse__Output } from './lastmile/v1/GetUpgradeResponse.ts';
 import type { HoldLoginsRequest as _lastmile_v1_HoldLoginsRequest, HoldLoginsRequest__Output as _lastmile_v1_HoldLoginsRequest__Output } from './lastmile/v1/HoldLoginsRequest.ts';
@@ -76,6 +78,8 @@ import type { ListKeyConsumersRequest as _lastmile_v1_ListKeyConsumersRequest, L
 import type { ListKeyConsumersResponse as _lastmile_v1_ListKeyConsumersResponse, ListKeyConsumersResponse__Output as _lastmile_v1_ListKeyConsumersResponse__Output } from './lastmile/v1/ListKeyConsumersResponse.ts';
 import type { ListKeyVersionsRequest as _lastmile_v1_ListKeyVersionsRequest, ListKeyVersionsRequest__Output as _lastmile_v1_ListKeyVersionsRequest__Output } from './lastmile/v1/ListKeyVersionsRequest.ts';
 import type { ListKeyVersionsResponse as _lastmile_v1_ListKeyVersionsResponse, ListKeyVersionsResponse__Output as _lastmile_v1_ListKeyVersionsResponse__Output } from './lastmile/v1/ListKeyVersionsResponse.ts';
+import type { ListOwnersRequest as _lastmile_v1_ListOwnersRequest, ListOwnersRequest__Output as _lastmile_v1_ListOwnersRequest__Output } from './lastmile/v1/ListOwnersRequest.ts';
+import type { ListOwnersResponse as _lastmile_v1_ListOwnersResponse, ListOwnersResponse__Output as _lastmile_v1_ListOwnersResponse__Output } from './lastmile/v1/ListOwnersResponse.ts';
 import type { ListPoliciesRequest as _lastmile_v1_ListPoliciesRequest, ListPoliciesRequest__Output as _lastmile_v1_ListPoliciesRequest__Output } from './lastmile/v1/ListPoliciesRequest.ts';
 import type { ListPoliciesResponse as _lastmile_v1_ListPoliciesResponse, ListPoliciesResponse__Output as _lastmile_v1_ListPoliciesResponse__Output } from './lastmile/v1/ListPoliciesResponse.ts';
 import type { ListRotationPlansRequest as _lastmile_v1_ListRotationPlansRequest, ListRotationPlansRequest__Output as _lastmile_v1_ListRotationPlansRequest__Output } from './lastmile/v1/ListRotationPlansRequest.ts';
@@ -91,6 +95,7 @@ import type { LowerMinDecryptVersionRequest as _lastmile_v1_LowerMinDecryptVersi
 import type { LowerMinDecryptVersionResponse as _lastmile_v1_LowerMinDecryptVersionResponse, LowerMinDecryptVersionResponse__Output as _lastmile_v1_LowerMinDecryptVersionResponse__Output } from './lastmile/v1/LowerMinDecryptVersionResponse.ts';
 import type { MissingVersion as _lastmile_v1_MissingVersion, MissingVersion__Output as _lastmile_v1_MissingVersion__Output } from './lastmile/v1/MissingVersion.ts';
 import type { Outstanding as _lastmile_v1_Outstanding, Outstanding__Output as _lastmile_v1_Outstanding__Output } from './lastmile/v1/Outstanding.ts';
+import type { Owned as _lastmile_v1_Owned, Owned__Output as _lastmile_v1_Owned__Output } from './lastmile/v1/Owned.ts';
 import type { PauseRotationPlanRequest as _lastmile_v1_PauseRotationPlanRequest, PauseRotationPlanRequest__Output as _lastmile_v1_PauseRotationPlanRequest__Output } from './lastmile/v1/PauseRotationPlanRequest.ts';
 import type { PauseRotationPlanResponse as _lastmile_v1_PauseRotationPlanResponse, PauseRotationPlanResponse__Output as _lastmile_v1_PauseRotationPlanResponse__Output } from './lastmile/v1/PauseRotationPlanResponse.ts';
 import type { PauseRotationRequest as _lastmile_v1_PauseRotationRequest, PauseRotationRequest__Output as _lastmile_v1_PauseRotationRequest__Output } from './lastmile/v1/PauseRotationRequest.ts';
@@ -145,6 +150,8 @@ import type { RotationForecast as _lastmile_v1_RotationForecast, RotationForecas
 import type { RotationPlan as _lastmile_v1_RotationPlan, RotationPlan__Output as _lastmile_v1_RotationPlan__Output } from './lastmile/v1/RotationPlan.ts';
 import type { RotationPlanSettings as _lastmile_v1_RotationPlanSettings, RotationPlanSettings__Output as _lastmile_v1_RotationPlanSettings__Output } from './lastmile/v1/RotationPlanSettings.ts';
 import type { RuleExplanation as _lastmile_v1_RuleExplanation, RuleExplanation__Output as _lastmile_v1_RuleExplanation__Output } from './lastmile/v1/RuleExplanation.ts';
+import type { SetTenantPolicyRequest as _lastmile_v1_SetTenantPolicyRequest, SetTenantPolicyRequest__Output as _lastmile_v1_SetTenantPolicyRequest__Output } from './lastmile/v1/SetTenantPolicyRequest.ts';
+import type { SetTenantPolicyResponse as _lastmile_v1_SetTenantPolicyResponse, SetTenantPolicyResponse__Output as _lastmile_v1_SetTenantPolicyResponse__Output } from './lastmile/v1/SetTenantPolicyResponse.ts';
 import type { SinkStatus as _lastmile_v1_SinkStatus, SinkStatus__Output as _lastmile_v1_SinkStatus__Output } from './lastmile/v1/SinkStatus.ts';
 import type { SnapshotStateRequest as _lastmile_v1_SnapshotStateRequest, SnapshotStateRequest__Output as _lastmile_v1_SnapshotStateRequest__Output } from './lastmile/v1/SnapshotStateRequest.ts';
 import type { SnapshotStateResponse as _lastmile_v1_SnapshotStateResponse, SnapshotStateResponse__Output as _lastmile_v1_SnapshotStateResponse__Output } from './lastmile/v1/SnapshotStateResponse.ts';
@@ -156,6 +163,7 @@ import type { SwapModuleRequest as _lastmile_v1_SwapModuleRequest, SwapModuleReq
 import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleResponse__Output as _lastmile_v1_SwapModuleResponse__Output } from './lastmile/v1/SwapModuleResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from './lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from './lastmile/v1/TakeOffReplicasResponse.ts';
+import type { TenantRecord as _lastmile_v1_TenantRecord, TenantRecord__Output as _lastmile_v1_TenantRecord__Output } from './lastmile/v1/TenantRecord.ts';
 import type { TokenChange as _lastmile_v1_TokenChange, TokenChange__Output as _lastmile_v1_TokenChange__Output } from './lastmile/v1/TokenChange.ts';
 import type { TokenOutage as _lastmile_v1_TokenOutage, TokenOutage__Output as _lastmile_v1_TokenOutage__Output } from './lastmile/v1/TokenOutage.ts';
 import type { TokenStatus as _lastmile_v1_TokenStatus, TokenStatus__Output as _lastmile_v1_TokenStatus__Output } from './lastmile/v1/TokenStatus.ts';
@@ -237,6 +245,8 @@ export interface ProtoGrpcType {
       GetReadmissionResponse: MessageTypeDefinition<_lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionResponse__Output>
       GetStatusRequest: MessageTypeDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusRequest__Output>
       GetStatusResponse: MessageTypeDefinition<_lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusResponse__Output>
+      GetTenantPolicyRequest: MessageTypeDefinition<_lastmile_v1_GetTenantPolicyRequest, _lastmile_v1_GetTenantPolicyRequest__Output>
+      GetTenantPolicyResponse: MessageTypeDefinition<_lastmile_v1_GetTenantPolicyResponse, _lastmile_v1_GetTenantPolicyResponse__Output>
       GetUpgradeRequest: MessageTypeDefinition<_lastmile_v1_GetUpgradeRequest, _lastmile_v1_GetUpgradeRequest__Output>
       GetUpgradeResponse: MessageTypeDefinition<_lastmile_v1_GetUpgradeResponse, _lastmile_v1_GetUpgradeResponse__Output>
       HoldLoginsRequest: MessageTypeDefinition<_lastmile_v1_HoldLoginsRequest, _lastmile_v1_HoldLoginsRequest__Output>
@@ -254,6 +264,8 @@ export interface ProtoGrpcType {
       ListKeyConsumersResponse: MessageTypeDefinition<_lastmile_v1_ListKeyConsumersResponse, _lastmile_v1_ListKeyConsumersResponse__Output>
       ListKeyVersionsRequest: MessageTypeDefinition<_lastmile_v1_ListKeyVersionsRequest, _lastmile_v1_ListKeyVersionsRequest__Output>
       ListKeyVersionsResponse: MessageTypeDefinition<_lastmile_v1_ListKeyVersionsResponse, _lastmile_v1_ListKeyVersionsResponse__Output>
+      ListOwnersRequest: MessageTypeDefinition<_lastmile_v1_ListOwnersRequest, _lastmile_v1_ListOwnersRequest__Output>
+      ListOwnersResponse: MessageTypeDefinition<_lastmile_v1_ListOwnersResponse, _lastmile_v1_ListOwnersResponse__Output>
       ListPoliciesRequest: MessageTypeDefinition<_lastmile_v1_ListPoliciesRequest, _lastmile_v1_ListPoliciesRequest__Output>
       ListPoliciesResponse: MessageTypeDefinition<_lastmile_v1_ListPoliciesResponse, _lastmile_v1_ListPoliciesResponse__Output>
       ListRotationPlansRequest: MessageTypeDefinition<_lastmile_v1_ListRotationPlansRequest, _lastmile_v1_ListRotationPlansRequest__Output>
@@ -269,6 +281,7 @@ export interface ProtoGrpcType {
       LowerMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_LowerMinDecryptVersionResponse, _lastmile_v1_LowerMinDecryptVersionResponse__Output>
       MissingVersion: MessageTypeDefinition<_lastmile_v1_MissingVersion, _lastmile_v1_MissingVersion__Output>
       Outstanding: MessageTypeDefinition<_lastmile_v1_Outstanding, _lastmile_v1_Outstanding__Output>
+      Owned: MessageTypeDefinition<_lastmile_v1_Owned, _lastmile_v1_Owned__Output>
       PauseRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_PauseRotationPlanRequest, _lastmile_v1_PauseRotationPlanRequest__Output>
       PauseRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_PauseRotationPlanResponse, _lastmile_v1_PauseRotationPlanResponse__Output>
       PauseRotationRequest: MessageTypeDefinition<_lastmile_v1_PauseRotationRequest, _lastmile_v1_PauseRotationRequest__Output>
@@ -323,6 +336,8 @@ export interface ProtoGrpcType {
       RotationPlan: MessageTypeDefinition<_lastmile_v1_RotationPlan, _lastmile_v1_RotationPlan__Output>
       RotationPlanSettings: MessageTypeDefinition<_lastmile_v1_RotationPlanSettings, _lastmile_v1_RotationPlanSettings__Output>
       RuleExplanation: MessageTypeDefinition<_lastmile_v1_RuleExplanation, _lastmile_v1_RuleExplanation__Output>
+      SetTenantPolicyRequest: MessageTypeDefinition<_lastmile_v1_SetTenantPolicyRequest, _lastmile_v1_SetTenantPolicyRequest__Output>
+      SetTenantPolicyResponse: MessageTypeDefinition<_lastmile_v1_SetTenantPolicyResponse, _lastmile_v1_SetTenantPolicyResponse__Output>
       SinkStatus: MessageTypeDefinition<_lastmile_v1_SinkStatus, _lastmile_v1_SinkStatus__Output>
       SnapshotStateRequest: MessageTypeDefinition<_lastmile_v1_SnapshotStateRequest, _lastmile_v1_SnapshotStateRequest__Output>
       SnapshotStateResponse: MessageTypeDefinition<_lastmile_v1_SnapshotStateResponse, _lastmile_v1_SnapshotStateResponse__Output>
@@ -334,6 +349,7 @@ export interface ProtoGrpcType {
       SwapModuleResponse: MessageTypeDefinition<_lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleResponse__Output>
       TakeOffReplicasRequest: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasRequest__Output>
       TakeOffReplicasResponse: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasResponse__Output>
+      TenantRecord: MessageTypeDefinition<_lastmile_v1_TenantRecord, _lastmile_v1_TenantRecord__Output>
       TokenChange: MessageTypeDefinition<_lastmile_v1_TokenChange, _lastmile_v1_TokenChange__Output>
       TokenOutage: MessageTypeDefinition<_lastmile_v1_TokenOutage, _lastmile_v1_TokenOutage__Output>
       TokenStatus: MessageTypeDefinition<_lastmile_v1_TokenStatus, _lastmile_v1_TokenStatus__Output>

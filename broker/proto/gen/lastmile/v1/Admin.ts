@@ -50,6 +50,8 @@ import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetRe
 import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from '../../lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from '../../lastmile/v1/GetStatusRequest.ts';
 import type { GetStatusResponse as _lastmile_v1_GetStatusResponse, GetStatusResponse__Output as _lastmile_v1_GetStatusResponse__Output } from '../../lastmile/v1/GetStatusResponse.ts';
+import type { GetTenantPolicyRequest as _lastmile_v1_GetTenantPolicyRequest, GetTenantPolicyRequest__Output as _lastmile_v1_GetTenantPolicyRequest__Output } from '../../lastmile/v1/GetTenantPolicyRequest.ts';
+import type { GetTenantPolicyResponse as _lastmile_v1_GetTenantPolicyResponse, GetTenantPolicyResponse__Output as _lastmile_v1_GetTenantPolicyResponse__Output } from '../../lastmile/v1/GetTenantPolicyResponse.ts';
 import type { GetUpgradeRequest as _lastmile_v1_GetUpgradeRequest, GetUpgradeRequest__Output as _lastmile_v1_GetUpgradeRequest__Output } from '../../lastmile/v1/GetUpgradeRequest.ts';
 import type { GetUpgradeResponse as _lastmile_v1_GetUpgradeResponse, GetUpgradeResponse__Output as _lastmile_v1_GetUpgradeResponse__Output } from '../../lastmile/v1/GetUpgradeResponse.ts';
 import type { HoldLoginsRequest as _lastmile_v1_HoldLoginsRequest, HoldLoginsRequest__Output as _lastmile_v1_HoldLoginsRequest__Output } from '../../lastmile/v1/HoldLoginsRequest.ts';
@@ -64,6 +66,8 @@ import type { ListKeyConsumersRequest as _lastmile_v1_ListKeyConsumersRequest, L
 import type { ListKeyConsumersResponse as _lastmile_v1_ListKeyConsumersResponse, ListKeyConsumersResponse__Output as _lastmile_v1_ListKeyConsumersResponse__Output } from '../../lastmile/v1/ListKeyConsumersResponse.ts';
 import type { ListKeyVersionsRequest as _lastmile_v1_ListKeyVersionsRequest, ListKeyVersionsRequest__Output as _lastmile_v1_ListKeyVersionsRequest__Output } from '../../lastmile/v1/ListKeyVersionsRequest.ts';
 import type { ListKeyVersionsResponse as _lastmile_v1_ListKeyVersionsResponse, ListKeyVersionsResponse__Output as _lastmile_v1_ListKeyVersionsResponse__Output } from '../../lastmile/v1/ListKeyVersionsResponse.ts';
+import type { ListOwnersRequest as _lastmile_v1_ListOwnersRequest, ListOwnersRequest__Output as _lastmile_v1_ListOwnersRequest__Output } from '../../lastmile/v1/ListOwnersRequest.ts';
+import type { ListOwnersResponse as _lastmile_v1_ListOwnersResponse, ListOwnersResponse__Output as _lastmile_v1_ListOwnersResponse__Output } from '../../lastmile/v1/ListOwnersResponse.ts';
 import type { ListPoliciesRequest as _lastmile_v1_ListPoliciesRequest, ListPoliciesRequest__Output as _lastmile_v1_ListPoliciesRequest__Output } from '../../lastmile/v1/ListPoliciesRequest.ts';
 import type { ListPoliciesResponse as _lastmile_v1_ListPoliciesResponse, ListPoliciesResponse__Output as _lastmile_v1_ListPoliciesResponse__Output } from '../../lastmile/v1/ListPoliciesResponse.ts';
 import type { ListRotationPlansRequest as _lastmile_v1_ListRotationPlansRequest, ListRotationPlansRequest__Output as _lastmile_v1_ListRotationPlansRequest__Output } from '../../lastmile/v1/ListRotationPlansRequest.ts';
@@ -116,6 +120,8 @@ import type { RotateKeyRequest as _lastmile_v1_RotateKeyRequest, RotateKeyReques
 import type { RotateKeyResponse as _lastmile_v1_RotateKeyResponse, RotateKeyResponse__Output as _lastmile_v1_RotateKeyResponse__Output } from '../../lastmile/v1/RotateKeyResponse.ts';
 import type { RotateLogKeyRequest as _lastmile_v1_RotateLogKeyRequest, RotateLogKeyRequest__Output as _lastmile_v1_RotateLogKeyRequest__Output } from '../../lastmile/v1/RotateLogKeyRequest.ts';
 import type { RotateLogKeyResponse as _lastmile_v1_RotateLogKeyResponse, RotateLogKeyResponse__Output as _lastmile_v1_RotateLogKeyResponse__Output } from '../../lastmile/v1/RotateLogKeyResponse.ts';
+import type { SetTenantPolicyRequest as _lastmile_v1_SetTenantPolicyRequest, SetTenantPolicyRequest__Output as _lastmile_v1_SetTenantPolicyRequest__Output } from '../../lastmile/v1/SetTenantPolicyRequest.ts';
+import type { SetTenantPolicyResponse as _lastmile_v1_SetTenantPolicyResponse, SetTenantPolicyResponse__Output as _lastmile_v1_SetTenantPolicyResponse__Output } from '../../lastmile/v1/SetTenantPolicyResponse.ts';
 import type { SnapshotStateRequest as _lastmile_v1_SnapshotStateRequest, SnapshotStateRequest__Output as _lastmile_v1_SnapshotStateRequest__Output } from '../../lastmile/v1/SnapshotStateRequest.ts';
 import type { SnapshotStateResponse as _lastmile_v1_SnapshotStateResponse, SnapshotStateResponse__Output as _lastmile_v1_SnapshotStateResponse__Output } from '../../lastmile/v1/SnapshotStateResponse.ts';
 import type { StartRotationPlanRequest as _lastmile_v1_StartRotationPlanRequest, StartRotationPlanRequest__Output as _lastmile_v1_StartRotationPlanRequest__Output } from '../../lastmile/v1/StartRotationPlanRequest.ts';
@@ -352,6 +358,15 @@ export interface AdminClient extends grpc.Client {
   getStatus(argument: _lastmile_v1_GetStatusRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetStatusResponse__Output>): grpc.ClientUnaryCall;
   getStatus(argument: _lastmile_v1_GetStatusRequest, callback: grpc.requestCallback<_lastmile_v1_GetStatusResponse__Output>): grpc.ClientUnaryCall;
   
+  GetTenantPolicy(argument: _lastmile_v1_GetTenantPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  GetTenantPolicy(argument: _lastmile_v1_GetTenantPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  GetTenantPolicy(argument: _lastmile_v1_GetTenantPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  GetTenantPolicy(argument: _lastmile_v1_GetTenantPolicyRequest, callback: grpc.requestCallback<_lastmile_v1_GetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  getTenantPolicy(argument: _lastmile_v1_GetTenantPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  getTenantPolicy(argument: _lastmile_v1_GetTenantPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  getTenantPolicy(argument: _lastmile_v1_GetTenantPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  getTenantPolicy(argument: _lastmile_v1_GetTenantPolicyRequest, callback: grpc.requestCallback<_lastmile_v1_GetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  
   GetUpgrade(argument: _lastmile_v1_GetUpgradeRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
   GetUpgrade(argument: _lastmile_v1_GetUpgradeRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
   GetUpgrade(argument: _lastmile_v1_GetUpgradeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
@@ -414,6 +429,15 @@ export interface AdminClient extends grpc.Client {
   listKeyVersions(argument: _lastmile_v1_ListKeyVersionsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListKeyVersionsResponse__Output>): grpc.ClientUnaryCall;
   listKeyVersions(argument: _lastmile_v1_ListKeyVersionsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListKeyVersionsResponse__Output>): grpc.ClientUnaryCall;
   listKeyVersions(argument: _lastmile_v1_ListKeyVersionsRequest, callback: grpc.requestCallback<_lastmile_v1_ListKeyVersionsResponse__Output>): grpc.ClientUnaryCall;
+  
+  ListOwners(argument: _lastmile_v1_ListOwnersRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListOwnersResponse__Output>): grpc.ClientUnaryCall;
+  ListOwners(argument: _lastmile_v1_ListOwnersRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListOwnersResponse__Output>): grpc.ClientUnaryCall;
+  ListOwners(argument: _lastmile_v1_ListOwnersRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListOwnersResponse__Output>): grpc.ClientUnaryCall;
+  ListOwners(argument: _lastmile_v1_ListOwnersRequest, callback: grpc.requestCallback<_lastmile_v1_ListOwnersResponse__Output>): grpc.ClientUnaryCall;
+  listOwners(argument: _lastmile_v1_ListOwnersRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListOwnersResponse__Output>): grpc.ClientUnaryCall;
+  listOwners(argument: _lastmile_v1_ListOwnersRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListOwnersResponse__Output>): grpc.ClientUnaryCall;
+  listOwners(argument: _lastmile_v1_ListOwnersRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListOwnersResponse__Output>): grpc.ClientUnaryCall;
+  listOwners(argument: _lastmile_v1_ListOwnersRequest, callback: grpc.requestCallback<_lastmile_v1_ListOwnersResponse__Output>): grpc.ClientUnaryCall;
   
   ListPolicies(argument: _lastmile_v1_ListPoliciesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListPoliciesResponse__Output>): grpc.ClientUnaryCall;
   ListPolicies(argument: _lastmile_v1_ListPoliciesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListPoliciesResponse__Output>): grpc.ClientUnaryCall;
@@ -649,6 +673,15 @@ export interface AdminClient extends grpc.Client {
   rotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
   rotateLogKey(argument: _lastmile_v1_RotateLogKeyRequest, callback: grpc.requestCallback<_lastmile_v1_RotateLogKeyResponse__Output>): grpc.ClientUnaryCall;
   
+  SetTenantPolicy(argument: _lastmile_v1_SetTenantPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  SetTenantPolicy(argument: _lastmile_v1_SetTenantPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  SetTenantPolicy(argument: _lastmile_v1_SetTenantPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  SetTenantPolicy(argument: _lastmile_v1_SetTenantPolicyRequest, callback: grpc.requestCallback<_lastmile_v1_SetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  setTenantPolicy(argument: _lastmile_v1_SetTenantPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  setTenantPolicy(argument: _lastmile_v1_SetTenantPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  setTenantPolicy(argument: _lastmile_v1_SetTenantPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  setTenantPolicy(argument: _lastmile_v1_SetTenantPolicyRequest, callback: grpc.requestCallback<_lastmile_v1_SetTenantPolicyResponse__Output>): grpc.ClientUnaryCall;
+  
   SnapshotState(argument: _lastmile_v1_SnapshotStateRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
   SnapshotState(argument: _lastmile_v1_SnapshotStateRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
   SnapshotState(argument: _lastmile_v1_SnapshotStateRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SnapshotStateResponse__Output>): grpc.ClientUnaryCall;
@@ -781,6 +814,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   GetStatus: grpc.handleUnaryCall<_lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse>;
   
+  GetTenantPolicy: grpc.handleUnaryCall<_lastmile_v1_GetTenantPolicyRequest__Output, _lastmile_v1_GetTenantPolicyResponse>;
+  
   GetUpgrade: grpc.handleUnaryCall<_lastmile_v1_GetUpgradeRequest__Output, _lastmile_v1_GetUpgradeResponse>;
   
   HoldLogins: grpc.handleUnaryCall<_lastmile_v1_HoldLoginsRequest__Output, _lastmile_v1_HoldLoginsResponse>;
@@ -794,6 +829,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   ListKeyConsumers: grpc.handleUnaryCall<_lastmile_v1_ListKeyConsumersRequest__Output, _lastmile_v1_ListKeyConsumersResponse>;
   
   ListKeyVersions: grpc.handleUnaryCall<_lastmile_v1_ListKeyVersionsRequest__Output, _lastmile_v1_ListKeyVersionsResponse>;
+  
+  ListOwners: grpc.handleUnaryCall<_lastmile_v1_ListOwnersRequest__Output, _lastmile_v1_ListOwnersResponse>;
   
   ListPolicies: grpc.handleUnaryCall<_lastmile_v1_ListPoliciesRequest__Output, _lastmile_v1_ListPoliciesResponse>;
   
@@ -847,6 +884,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   RotateLogKey: grpc.handleUnaryCall<_lastmile_v1_RotateLogKeyRequest__Output, _lastmile_v1_RotateLogKeyResponse>;
   
+  SetTenantPolicy: grpc.handleUnaryCall<_lastmile_v1_SetTenantPolicyRequest__Output, _lastmile_v1_SetTenantPolicyResponse>;
+  
   SnapshotState: grpc.handleUnaryCall<_lastmile_v1_SnapshotStateRequest__Output, _lastmile_v1_SnapshotStateResponse>;
   
   StartRotationPlan: grpc.handleUnaryCall<_lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse>;
@@ -892,6 +931,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   GetPolicy: MethodDefinition<_lastmile_v1_GetPolicyRequest, _lastmile_v1_GetPolicyResponse, _lastmile_v1_GetPolicyRequest__Output, _lastmile_v1_GetPolicyResponse__Output>
   GetReadmission: MethodDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse__Output>
   GetStatus: MethodDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse__Output>
+  GetTenantPolicy: MethodDefinition<_lastmile_v1_GetTenantPolicyRequest, _lastmile_v1_GetTenantPolicyResponse, _lastmile_v1_GetTenantPolicyRequest__Output, _lastmile_v1_GetTenantPolicyResponse__Output>
   GetUpgrade: MethodDefinition<_lastmile_v1_GetUpgradeRequest, _lastmile_v1_GetUpgradeResponse, _lastmile_v1_GetUpgradeRequest__Output, _lastmile_v1_GetUpgradeResponse__Output>
   HoldLogins: MethodDefinition<_lastmile_v1_HoldLoginsRequest, _lastmile_v1_HoldLoginsResponse, _lastmile_v1_HoldLoginsRequest__Output, _lastmile_v1_HoldLoginsResponse__Output>
   ImportKey: MethodDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse__Output>
@@ -899,6 +939,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ListFreezes: MethodDefinition<_lastmile_v1_ListFreezesRequest, _lastmile_v1_ListFreezesResponse, _lastmile_v1_ListFreezesRequest__Output, _lastmile_v1_ListFreezesResponse__Output>
   ListKeyConsumers: MethodDefinition<_lastmile_v1_ListKeyConsumersRequest, _lastmile_v1_ListKeyConsumersResponse, _lastmile_v1_ListKeyConsumersRequest__Output, _lastmile_v1_ListKeyConsumersResponse__Output>
   ListKeyVersions: MethodDefinition<_lastmile_v1_ListKeyVersionsRequest, _lastmile_v1_ListKeyVersionsResponse, _lastmile_v1_ListKeyVersionsRequest__Output, _lastmile_v1_ListKeyVersionsResponse__Output>
+  ListOwners: MethodDefinition<_lastmile_v1_ListOwnersRequest, _lastmile_v1_ListOwnersResponse, _lastmile_v1_ListOwnersRequest__Output, _lastmile_v1_ListOwnersResponse__Output>
   ListPolicies: MethodDefinition<_lastmile_v1_ListPoliciesRequest, _lastmile_v1_ListPoliciesResponse, _lastmile_v1_ListPoliciesRequest__Output, _lastmile_v1_ListPoliciesResponse__Output>
   ListRotationPlans: MethodDefinition<_lastmile_v1_ListRotationPlansRequest, _lastmile_v1_ListRotationPlansResponse, _lastmile_v1_ListRotationPlansRequest__Output, _lastmile_v1_ListRotationPlansResponse__Output>
   ListRotations: MethodDefinition<_lastmile_v1_ListRotationsRequest, _lastmile_v1_ListRotationsResponse, _lastmile_v1_ListRotationsRequest__Output, _lastmile_v1_ListRotationsResponse__Output>
@@ -925,6 +966,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   RollBackRotation: MethodDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse__Output>
   RotateKey: MethodDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse__Output>
   RotateLogKey: MethodDefinition<_lastmile_v1_RotateLogKeyRequest, _lastmile_v1_RotateLogKeyResponse, _lastmile_v1_RotateLogKeyRequest__Output, _lastmile_v1_RotateLogKeyResponse__Output>
+  SetTenantPolicy: MethodDefinition<_lastmile_v1_SetTenantPolicyRequest, _lastmile_v1_SetTenantPolicyResponse, _lastmile_v1_SetTenantPolicyRequest__Output, _lastmile_v1_SetTenantPolicyResponse__Output>
   SnapshotState: MethodDefinition<_lastmile_v1_SnapshotStateRequest, _lastmile_v1_SnapshotStateResponse, _lastmile_v1_SnapshotStateRequest__Output, _lastmile_v1_SnapshotStateResponse__Output>
   StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>
   SuspendKeyVersion: MethodDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse__Output>

@@ -1,0 +1,100 @@
+import { readFile, writeFile } from 'node:fs/promises';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { GovernanceFixture } from '../../../test/fakes/governance-fixture.ts';
+import { callerOf, failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
+import { ANNA, BEN, file, person } from '../../../test/fakes/quorum-policy.ts';
+import { id, ruleOf, tenant, withTenants } from '../../../test/fakes/tenant-policy.ts';
+import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
+import { Confinement } from './tenants/confinement.ts';
+
+let keys: KeyUseFixture;
+let files: GovernanceFixture;
+let held: PolicyHolder;
+beforeEach(async () => {
+  keys = new KeyUseFixture();
+  files = await GovernanceFixture.make();
+});
+afterEach(() => Promise.all([keys.close(), files.close()]));
+
+async function open(parts: Parameters<typeof withTenants>[0]): Promise<void> {
+  await writeFile(files.file, withTenants(parts));
+  held = await files.open();
+}
+
+const asOwner = (method: string, request: object): Promise<object> =>
+  callAdmin(operatorServicesOf(keys, { policy: () => held.current, policies: () => held }), method, request, {
+    caller: callerOf(id('owner/shop')),
+  });
+const apply = (parts: object = { rules: [ruleOf('shop')] }): Promise<object> =>
+  asOwner('SetTenantPolicy', { content: file(parts), file: 'shop.yaml', reason: 'test' });
+
+describe("a tenant's file", () => {
+  it('waits for governance, and stays in force over a restart', async () => {
+    const governance = { approvals: 1, of: 'all', within: '1h' };
+    await open({ platform: { approvers: [person('anna', ANNA)], groups: { all: ['anna'] }, governance } });
+    const { reason, metadata } = await failureOf(apply());
+    expect([reason, held.current.ruleCount]).toEqual(['APPROVAL_REQUIRED', 0]);
+    files.people.approve(metadata['approval'] ?? '');
+    await apply();
+    const again = await files.open();
+    expect([again.current.ruleCount, again.refusal]).toEqual([1, '']);
+  });
+
+  it("does not write over an operator's change that is not in force", async () => {
+    await open({});
+    await writeFile(files.file, 'half an edit');
+    expect((await failureOf(apply())).reason).toBe('CONFLICT');
+    expect(await readFile(files.file, 'utf8')).toBe('half an edit');
+  });
+
+  it('is refused without a word of the other tenant that it does not fit', async () => {
+    await open({ bank: { approvers: [person('bank.ben', BEN)] } });
+    const { hash } = held.current;
+    const { reason, message } = await failureOf(apply({ approvers: [person('shop.ben', BEN)] }));
+    expect([reason, held.current.hash]).toEqual(['CONFLICT', hash]);
+    expect(message).not.toContain('bank');
+  });
+
+  it('is not taken from who ceased to be an owner while it was checked', async () => {
+    await open({});
+    const successor = withTenants({
+      platform: { tenants: [tenant('shop', { owners: [id('next')] }), tenant('bank')] },
+    });
+    const replaced = held.amend(() => successor, id('operator'));
+    expect((await failureOf(apply())).reason).toBe('POLICY_DENIED');
+    expect((await replaced).hash).toBe(held.current.hash);
+  });
+});
+
+describe('an owner', () => {
+  it('creates keys up to its limit', async () => {
+    await open({ platform: { tenants: [tenant('shop', { limits: { keys: 1 } }), tenant('bank')] } });
+    await keys.create('bank/k', 'ES256');
+    const create = (key: string) => asOwner('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+    await create('shop/a');
+    expect((await failureOf(create('shop/b'))).message).toBe('your tenant has its 1 keys');
+  });
+
+  it('is refused what is not known to be confined, and more calls at once than its share', async () => {
+    const [shop, bank] = policyOf(new TextDecoder().decode(withTenants({}))).ownership.tenants;
+    const confinement = new Confinement(keys);
+    const { promise, resolve } = Promise.withResolvers<object>();
+    const call = (method: string, own = shop!) =>
+      confinement.serve({
+        tenant: own,
+        method,
+        request: { key: `${own.id}/k` },
+        refuse: (why) => Promise.reject(new Error(why)),
+        run: () => promise,
+      });
+    await expect(call('Admin.GetStatus')).rejects.toThrow('not for the owners');
+    const open = [call('Admin.CreateKey')];
+    await expect(call('Admin.CreateKey')).rejects.toMatchObject({ reason: 'BUSY' });
+    open.push(...Array.from({ length: 15 }, () => call('Admin.GetKey')), call('Admin.GetKey', bank));
+    await expect(call('Admin.GetKey')).rejects.toMatchObject({ reason: 'BUSY' });
+    resolve({});
+    await Promise.all(open);
+    await call('Admin.CreateKey');
+  });
+});

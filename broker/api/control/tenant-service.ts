@@ -1,0 +1,155 @@
+/** Admin's methods on tenants: who owns what, and a tenant's own file within the policy. */
+
+import { hash } from 'node:crypto';
+import type { PolicySet } from '../../../policy/decision.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { tenantFileName } from '../../../policy/tenants/compose.ts';
+import { joinPolicy, splitPolicy, type TenantFile, withTenantFile } from '../../../policy/tenants/parts.ts';
+import { commandName } from '../../advice/command.ts';
+import { Failure } from '../../failure/failure.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { GetTenantPolicyRequest__Output } from '../../proto/gen/lastmile/v1/GetTenantPolicyRequest.ts';
+import type { SetTenantPolicyRequest__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyRequest.ts';
+import {
+  bounded,
+  type OperatorMethods,
+  operatorOf,
+  type Permission,
+  requireReason,
+} from './operator-methods.ts';
+import type { PolicyVersions } from './policy-service.ts';
+
+interface TenantServices {
+  readonly policy: () => PolicySet;
+  readonly policies: () => PolicyVersions;
+  readonly catalog: Pick<KeyCatalog, 'names'>;
+}
+
+/** Each is a whole policy, kept for good. */
+const MAX_CHANGES_AN_HOUR = 60;
+const HOUR_MS = 3_600_000;
+const WHOLE = 'policy';
+const ELSEWHERE = `the file is right by itself, and does not fit the rest of the policy: an operator finds out why with ${commandName('tenants compose')}`;
+
+export function serveTenants({ serve, change, position }: OperatorMethods, services: TenantServices): void {
+  const { policy, policies, catalog } = services;
+
+  /** When the owners of each tenant changed its file of late, on the monotonic clock. */
+  const changes = new Map<string, readonly number[]>();
+
+  function tenantOf(named: string, { decision }: Permission): string {
+    const id = decision.tenant?.id ?? named;
+    if (!policy().ownership.tenants.some((tenant) => tenant.id === id))
+      throw new Failure(
+        'REQUEST_INVALID',
+        `name one of the tenants that ${commandName('tenants list')} shows`,
+      );
+    return id;
+  }
+
+  async function inForce(): Promise<{ readonly policyHash: string; readonly bytes: Uint8Array }> {
+    const policyHash = policy().hash;
+    const bytes = await policies().read(policyHash);
+    if (bytes !== undefined) return { policyHash, bytes };
+    throw new Failure(
+      'CONFLICT',
+      'the policy in force is no longer among the kept policies: an operator brings their directory back from a copy',
+    );
+  }
+
+  /**
+   * Beside the platform's text alone, so that nothing that is found can tell of another tenant.
+   *
+   * @throws Failure REQUEST_INVALID with every mistake in it
+   */
+  async function check(file: TenantFile, name: string): Promise<readonly SourceIssue[]> {
+    const { platform, files } = splitPolicy((await inForce()).bytes);
+    const alone = joinPolicy({ platform, files: files.map((one) => ({ ...one, bytes: new Uint8Array() })) });
+    const own = (found: readonly SourceIssue[]): SourceIssue[] =>
+      found
+        .filter((issue) => issue.file === tenantFileName({ file: WHOLE }, file.tenant))
+        .map((issue) => ({ ...issue, file: name }));
+    try {
+      const { issues, warnings } = await policies().check(withTenantFile(alone, file, name), WHOLE);
+      if (issues.length === 0) return own(warnings);
+      throw own(issues).length > 0 ? new PolicyError(own(issues)) : new Failure('CONFLICT', ELSEWHERE);
+    } catch (cause) {
+      if (!(cause instanceof PolicyError)) throw cause;
+      throw new Failure(
+        'REQUEST_INVALID',
+        `the file is refused, the old one stays in force:\n${cause.message}`,
+        { cause },
+      );
+    }
+  }
+
+  async function apply(file: TenantFile, permission: Permission): Promise<string> {
+    const by = operatorOf(permission);
+    const recent = (changes.get(file.tenant) ?? []).filter((at) => performance.now() - at < HOUR_MS);
+    if (permission.decision.tenant !== undefined && recent.length >= MAX_CHANGES_AN_HOUR)
+      throw new Failure(
+        'BUSY',
+        `a tenant changes its file ${MAX_CHANGES_AN_HOUR} times an hour at most: freezes work meanwhile`,
+      );
+    const edit = (bytes: Uint8Array): Uint8Array => {
+      // It has waited for its turn, perhaps behind the policy that takes the tenant from this owner.
+      const now = policy().decideMethod({ spiffeId: by, method: permission.method });
+      if (now.effect === 'deny' || now.tenant?.id !== permission.decision.tenant?.id)
+        throw new Failure('POLICY_DENIED', 'the policy does not allow this any more');
+      return withTenantFile(bytes, file);
+    };
+    try {
+      const next = await policies().amend(edit, by);
+      changes.set(file.tenant, [...recent, performance.now()]);
+      return next.hash;
+    } catch (cause) {
+      throw cause instanceof PolicyError ? new Failure('CONFLICT', ELSEWHERE, { cause }) : cause;
+    }
+  }
+
+  serve('Admin', 'ListOwners', () => {
+    const { ownership } = policy();
+    return {
+      tenants: ownership.tenants.map(({ id, prefix, owners, workloads, approvers, limits }) => ({
+        name: id,
+        prefix,
+        owners,
+        workloads,
+        approvers,
+        maxSessions: limits.sessions,
+        maxRate: limits.rate,
+        maxKeys: limits.keys,
+      })),
+      keys: catalog
+        .names()
+        .map((name) => ({ name, owner: isReservedKeyName(name) ? 'lastmile' : ownership.ownerOfKey(name) })),
+      rules: ownership.rules().map(({ id, owner }) => ({ name: id, owner })),
+    };
+  });
+
+  serve<GetTenantPolicyRequest__Output>('Admin', 'GetTenantPolicy', async (request, permission) => {
+    const tenant = tenantOf(request.tenant, permission);
+    const { policyHash, bytes } = await inForce();
+    return {
+      tenant,
+      policyHash,
+      content: splitPolicy(bytes).files.find((one) => one.tenant === tenant)?.bytes,
+    };
+  });
+
+  serve<SetTenantPolicyRequest__Output>('Admin', 'SetTenantPolicy', async (request, permission) => {
+    const { content, reason, dryRun } = request;
+    const tenant = tenantOf(request.tenant, permission);
+    const file = { tenant, bytes: content };
+    const name = bounded(request.file) || tenant;
+    if (dryRun) return { tenant, warnings: await check(file, name) };
+    requireReason(reason);
+    const { value, leafIndex } = await change(
+      permission,
+      { tenant, file: `sha256:${hash('sha256', content)}`, why: bounded(reason) },
+      async () => ({ warnings: await check(file, name), policyHash: await apply(file, permission) }),
+    );
+    return { tenant, ...value, log: position(leafIndex) };
+  });
+}

@@ -1,0 +1,18 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+import type { PolicyFinding as _lastmile_v1_PolicyFinding, PolicyFinding__Output as _lastmile_v1_PolicyFinding__Output } from '../../lastmile/v1/PolicyFinding.ts';
+import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from '../../lastmile/v1/LogPosition.ts';
+
+export interface SetTenantPolicyResponse {
+  'tenant'?: (string);
+  'policyHash'?: (string);
+  'warnings'?: (_lastmile_v1_PolicyFinding)[];
+  'log'?: (_lastmile_v1_LogPosition | null);
+}
+
+export interface SetTenantPolicyResponse__Output {
+  'tenant': (string);
+  'policyHash': (string);
+  'warnings': (_lastmile_v1_PolicyFinding__Output)[];
+  'log': (_lastmile_v1_LogPosition__Output | null);
+}
