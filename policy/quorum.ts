@@ -70,4 +70,5 @@ export interface ApprovalPolicy {
   isOwnRequest(approver: string, spiffeId: string): boolean;
   /** Undefined: whoever can write the file can change the policy. */
   readonly governance: Governance | undefined;
+  readonly ownership: { readonly tenants: readonly { readonly id: string }[] };
 }

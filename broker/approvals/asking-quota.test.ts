@@ -11,7 +11,7 @@ async function askForAll(quota: AskingQuota, requester: string, rule = 'batch'):
   for (let asked = 0; ; asked++) {
     const refusal = await rejectionOf(
       Promise.resolve().then(() => {
-        quota.demand({ requester, rule }, 0);
+        quota.demand({ requester, rule }, 0, [{ id: 'shop' }]);
         quota.enter({ requester, rule });
         throw new Failure('CANCELLED', 'admitted');
       }),
@@ -28,6 +28,14 @@ test('A19: many identities under one rule leave room for who has asked for nothi
   for (let i = 0; i < 20; i++)
     expect(await askForAll(quota, `spiffe://example.org/quiet/${i}`)).toBeGreaterThanOrEqual(1);
   expect(await askForAll(quota, 'spiffe://example.org/sa/0', 'another rule')).toBe(20);
+});
+
+test('a tenant has a hundred open at most, under however many rules, and others have theirs', async () => {
+  const quota = new AskingQuota(DEFAULT_LIMITS);
+  let open = 0;
+  for (let i = 0; i < 10; i++) open += await askForAll(quota, 'spiffe://example.org/shop', `shop.${i}`);
+  expect(open).toBe(100);
+  expect(await askForAll(quota, 'spiffe://example.org/shop', 'shopping.a')).toBe(20);
 });
 
 test('N16: the reason of an approver comes to who asked without what a terminal or a log would obey', () => {

@@ -1,6 +1,7 @@
 /** How many approvals may be asked for, and when again: nobody can flood approvers, or wear them down. */
 
 import { visible } from '../../policy/names/visible.ts';
+import { isIdOf } from '../../policy/tenant.ts';
 import { Failure } from '../failure/failure.ts';
 import type { Act } from './act/act.ts';
 
@@ -21,6 +22,8 @@ export interface AskingLimits {
 
 type Asker = Pick<Act, 'requester' | 'onBehalfOf' | 'rule'>;
 
+/** Open under all rules of one tenant, which can write as many rules as it likes. A hundred tenants leave half of the room. */
+const MAX_OF_TENANT = 100;
 const HOUR_MS = 3_600_000;
 /** When somebody may have voted on something meanwhile. */
 const ROOM_MS = 60_000;
@@ -94,7 +97,11 @@ export class AskingQuota {
   }
 
   /** @throws Failure RATE_LIMITED with `retry_after` */
-  demand(one: Asker, now: number): void {
+  demand(one: Asker, now: number, tenants: readonly { readonly id: string }[] = []): void {
+    const tenant = tenants.find((each) => isIdOf(each, one.rule));
+    const ofTenant = tenant === undefined ? [] : [...this.#byRule].filter(([rule]) => isIdOf(tenant, rule));
+    if (ofTenant.reduce((sum, [, open]) => sum + open, 0) >= MAX_OF_TENANT)
+      throw rateLimited("too many requests wait for approval under this tenant's rules", ROOM_MS);
     const { total, perRule, perRequesterAndRule, askedPerHour } = this.#limits;
     const name = askerOf(one);
     const own = this.#byAsker.get(name) ?? 0;

@@ -57,7 +57,7 @@ export class Asking {
   #open(requestKey: string, terms: ActTerms, petition: Petition): Promise<string> {
     const { quota, validity } = this.#options;
     const now = validity.now();
-    quota.demand(terms, now);
+    quota.demand(terms, now, this.#options.policy().ownership.tenants);
     // Its place while its entry is on the way; then what is open has one of its own.
     quota.enter(terms);
     quota.countAsking(terms, now);

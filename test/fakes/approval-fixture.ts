@@ -113,6 +113,7 @@ export class ApprovalFixture {
 
   #makePolicy(): ApprovalPolicy & { readonly maxClockDoubtMs: number } {
     return {
+      ownership: { tenants: [] },
       hash: `sha256:${++this.#reloads}`,
       approvers: this.approvers,
       groupMembers: (group) => this.groups.get(group) ?? new Set(),

@@ -152,7 +152,10 @@ const CONFINED: Readonly<Record<(typeof TENANT_METHODS)[number], Confined>> = {
   'Audit.Tail': BY_SCOPE,
   'Audit.CountUses': OF_KEY,
   'Audit.GetEntry': BY_SCOPE,
-  'Audit.GetCheckpoint': NAMES_NOTHING,
+  'Audit.GetCheckpoint': {
+    objection: ({ commitHeads }: { readonly commitHeads: boolean }) =>
+      commitHeads ? 'the heads of all subjects are committed by operators' : undefined,
+  },
   'Audit.GetProof': NAMES_NOTHING,
 };
 const BY_METHOD: ReadonlyMap<string, Confined> = new Map(Object.entries(CONFINED));
