@@ -93,6 +93,19 @@ describe('a request that is made again at another broker', () => {
     expect(await b.sign(costs, { id: randomBytes(16) })).toBe('RATE_LIMITED');
   });
 
+  test('is counted once by a small limit', async () => {
+    const costs = { limits: [limit(1, 3_600_000)] };
+    for (const one of [a, b]) expect(await one.sign(costs, { id: ID, isBuilt: true })).toBe('a built by a');
+    expect(await c.sign(costs, { id: randomBytes(16) })).toBe('RATE_LIMITED');
+  });
+
+  test('asks no database under a limit that is leased', async () => {
+    const costs = { limits: [limit(100_000, 3_600_000)] };
+    await a.sign(costs);
+    await cut(a);
+    expect(await a.sign(costs, { id: ID })).toBe('a');
+  });
+
   test('at the same moment takes once, and one content is signed', async () => {
     for (let round = 1; round <= 5; round++) {
       const asked = { id: randomBytes(16), isBuilt: true };

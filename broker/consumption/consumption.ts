@@ -1,6 +1,6 @@
 /** What a permitted use costs, taken before the token is asked, under the first rule that has room for it. */
 
-import type { Allowance, Decision, Observation } from '../../policy/decision.ts';
+import type { Allowance, Decision, Limit, Observation } from '../../policy/decision.ts';
 import type { ApprovalBefore, Approvals, Petition } from '../approvals/act/petition.ts';
 import type { EntryDraft, EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../failure/failure.ts';
@@ -25,6 +25,8 @@ import { type CostRecord, costsOf, type RequestUse } from './repeat/request-use.
 
 export interface ConsumptionOptions {
   readonly limits: Pick<MemoryLimits, 'consume' | 'refusal'>;
+  /** Whether `limits` takes from this one in the state, with the writes that it is given. Default: budgets for life. */
+  readonly isLasting?: ((limit: Limit) => boolean) | undefined;
   /** Where guarded values are, and what is written together with what a use takes or gives back. */
   readonly state: ReservationStore;
   readonly refusals: Pick<RefusalLimiter, 'refused' | 'penalty'>;
@@ -59,10 +61,12 @@ const NO_GUARDS: readonly EntryValue[] = Object.freeze([]);
 export class Consumption {
   readonly #options: ConsumptionOptions;
   readonly #guards: Guards;
+  readonly #isLasting: (limit: Limit) => boolean;
 
   constructor(options: ConsumptionOptions) {
     this.#options = options;
     this.#guards = new Guards(options.state);
+    this.#isLasting = options.isLasting ?? (({ perMs }) => perMs === undefined);
   }
 
   /** Decides over the same stores, and takes nothing. */
@@ -187,8 +191,7 @@ export class Consumption {
         guards: allowance.guards.length === 0 ? NO_GUARDS : encodeGuards(allowance.guards),
       };
       // Written with the first thing that is taken durably; the guards come last, and by themselves.
-      const isLasting = allowance.limits.some(({ perMs }) => perMs === undefined);
-      const writes = isLasting ? request?.take(record) : undefined;
+      const writes = allowance.limits.some(this.#isLasting) ? request?.take(record) : undefined;
       const admission = charges.length === 0 ? undefined : await limits.consume(charges, now, writes);
       if (admission !== undefined && !admission.ok) {
         // It was not written either.
@@ -269,7 +272,7 @@ export class Consumption {
         ? undefined
         : await this.#approvalOf({ ...costs.petition(), allowance }, record, request);
     // Last, for nothing else of it is given back. Budgets were taken with the record.
-    const windows = allowance.limits.filter(({ perMs }) => perMs !== undefined);
+    const windows = allowance.limits.filter((limit) => !this.#isLasting(limit));
     const charges = request.earlier?.isCounted === false ? this.#charges(windows, costs) : [];
     const admission = charges.length === 0 ? undefined : await this.#takeWindows(charges, costs);
     const { key } = costs;

@@ -23,6 +23,7 @@ import { checkGuards, type GuardedEntry } from './guards/guards-against-log.ts';
 import { decodeCharges, type LoggedCharge } from './limits/charges.ts';
 import { MemoryLimits } from './limits/memory-limits.ts';
 import { RefusalLimiter } from './limits/refusal-limiter.ts';
+import { isExact, SharedLimits } from './limits/shared/shared-limits.ts';
 import { type LoggedUsage, UsageIndex } from './limits/usage-index.ts';
 import type { RequestMemory } from './repeat/request-use.ts';
 
@@ -99,7 +100,7 @@ export async function openConsumption(options: {
       why: caughtUp.rebuilt,
       entries: caughtUp.counted,
     });
-  differences.lacksPrunedUsage = index.hasGap;
+  differences.lacksPrunedUsage = index.hasGap && cluster === undefined;
   if (index.hasGap)
     index.closeGap(cluster === undefined ? await budgetsAfter(budgets, usages(audit, progress, onGap)) : []);
   // A state put back from an old copy has used less of a budget than the log says.
@@ -107,7 +108,7 @@ export async function openConsumption(options: {
   if (raised > 0) differences.add('budget', 'of limits', undefined, raised);
   const writer = new SqliteWriter(store);
   const onError = (message: string, cause: unknown): void => log('error', message, { error: String(cause) });
-  const limits = new MemoryLimits({ state: writer, history: index, startedMs: clock.steadyNow(), onError });
+  const own = new MemoryLimits({ state: writer, history: index, startedMs: clock.steadyNow(), onError });
 
   const check = await checkGuards(cluster === undefined ? guards : guardsInCluster(guards), {
     size: audit.size,
@@ -117,6 +118,8 @@ export async function openConsumption(options: {
     differences.add('guard', 'of rules', check.firstMissing, check.missing);
   differences.isAheadOfLog ||= check.isAheadOfLog;
 
+  const now = (): number => clock.steadyNow();
+  const shared = cluster && new SharedLimits({ own, store, cluster, now, onError });
   opening.move();
   const requests = portOf(RequestRows, store);
   const prune = cluster === undefined ? requests.prune : pruneRequests(requests, cluster);
@@ -160,11 +163,12 @@ export async function openConsumption(options: {
   return {
     clock,
     consumption: new Consumption({
-      limits,
+      limits: shared ?? own,
+      isLasting: shared && isExact,
       state: writer,
       refusals: new RefusalLimiter(),
       approvals: options.approvals,
-      now: () => clock.steadyNow(),
+      now,
       onCounted: (timeMs, charges) => index.recordUnlogged(timeMs, charges),
       onUsed: (leafIndex, timeMs, entry) => {
         const usage = usageOf(leafIndex, timeMs, entry);
@@ -192,6 +196,7 @@ export async function openConsumption(options: {
     close: async () => {
       clearInterval(timer);
       await keptUp;
+      await shared?.close();
       if (audit.failure === undefined) await snapshot();
       try {
         index.close(audit.size, clock.steadyNow());

@@ -185,6 +185,19 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
   limit_spent: {
     counter: harmless('is written with a row of `restore`, without which the broker does not start'),
   },
+  window_use: Object.fromEntries(
+    ['number', 'counter', 'subject', 'per_ms', 'amount', 'holder', 'claim', 'began'].map((column) => [
+      column,
+      harmless(
+        'is written in a cluster alone, whose journal brings an older copy up to date before it is spent from',
+      ),
+    ]),
+  ),
+  window_seen: {
+    one: key,
+    run_ms: harmless('an older one makes what was spent look younger'),
+    sightings: harmless('without them all that was spent looks new'),
+  },
   restore: {
     origin: harmless('a log that a restore began is refused with a state that lacks its row'),
     predecessor: harmless('never changes'),

@@ -11,11 +11,12 @@ import { type ApprovalEnding, UseRows } from './approval-uses.ts';
 import { type BudgetClaim, BudgetRows } from './budget-rows.ts';
 import type { StateStore } from './database.ts';
 import { type GuardClaim, GuardRows } from './guard-rows.ts';
+import { type WindowClaim, WindowRows } from './limits/window-rows.ts';
 import { type Port, portOf } from './port.ts';
 import { type RequestRow, RequestRows, type RequestTry } from './request-rows.ts';
 
-/** What a use takes of what never comes back. */
-export type Claim = BudgetClaim | GuardClaim;
+/** What a use takes of what never comes back, and of small limits that brokers share. */
+export type Claim = BudgetClaim | GuardClaim | WindowClaim;
 
 export type Write =
   /** What a request that carries an id has taken; or that it has taken nothing. */
@@ -93,6 +94,7 @@ export class WriteRows {
   readonly #requests: RequestRows;
   readonly #budgets: BudgetRows;
   readonly #guards: GuardRows;
+  readonly #windows: WindowRows;
   readonly #uses: UseRows;
 
   constructor(store: StateStore) {
@@ -100,6 +102,7 @@ export class WriteRows {
     this.#requests = new RequestRows(store);
     this.#budgets = new BudgetRows(store);
     this.#guards = new GuardRows(store);
+    this.#windows = new WindowRows(store);
     this.#uses = new UseRows(store);
   }
 
@@ -141,7 +144,12 @@ export class WriteRows {
 
   #take(claims: readonly Claim[]): void {
     for (const [i, claim] of claims.entries()) {
-      const why = claim.kind === 'budget' ? this.#budgets.take(claim) : this.#guards.take(claim);
+      const why =
+        claim.kind === 'budget'
+          ? this.#budgets.take(claim)
+          : claim.kind === 'window'
+            ? this.#windows.take(claim)
+            : this.#guards.take(claim);
       if (why !== undefined) throw new Undone({ claim: i, why });
     }
   }
@@ -160,6 +168,7 @@ export class WriteRows {
         return;
       case 'give-back':
         if (write.claim.kind === 'budget') this.#budgets.giveBack(write.claim);
+        else if (write.claim.kind === 'window') this.#windows.giveBack(write.claim);
         else this.#guards.giveBack(write.claim);
         return;
       case 'give-uses':

@@ -224,11 +224,20 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/audit/': { local: ['broker/audit/', FILES, ...CONTRACT], packages: [], builtins: any },
 
   'broker/state/': {
-    local: ['broker/state/file/', FILES, FAILURE, PIN_COMMAND, 'policy/names/', ...CONTRACT],
+    local: [
+      'broker/state/file/',
+      'broker/state/limits/',
+      FILES,
+      FAILURE,
+      PIN_COMMAND,
+      'policy/names/',
+      ...CONTRACT,
+    ],
     packages: [],
     builtins: any,
   },
   'broker/state/file/': { local: [], packages: [], builtins: [] },
+  'broker/state/limits/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/shared/': { local: ['broker/state/', FAILURE, ...CONTRACT], packages: [], builtins: any },
   // The one place that speaks to a cluster's database; what that answers is parsed as a stranger's word.
   'broker/state/postgres/': {

@@ -27,7 +27,7 @@ export type Admission =
       readonly retryAfterMs: number | undefined;
     };
 
-type LimitRefusal = Admission & { readonly ok: false };
+export type LimitRefusal = Admission & { readonly ok: false };
 
 /** What earlier lives of this broker consumed. */
 export interface UsageHistory {
@@ -70,6 +70,7 @@ interface Step {
   readonly before: number;
 }
 
+export const MAX_SUBJECTS = 65_536;
 const NO_WRITES: readonly Write[] = [];
 const NOTHING: Admission = { ok: true, returns: NO_WRITES, giveBack: () => undefined };
 // How long to wait before all counters are looked through again for idle ones, when there were none.
@@ -97,7 +98,7 @@ export class MemoryLimits {
 
   constructor(options: MemoryLimitsOptions) {
     this.#options = options;
-    this.#maxSubjectsPerLimit = options.maxSubjectsPerLimit ?? 65_536;
+    this.#maxSubjectsPerLimit = options.maxSubjectsPerLimit ?? MAX_SUBJECTS;
     this.#maxSubjects = options.maxSubjects ?? 262_144;
   }
 
@@ -376,10 +377,10 @@ function nameOf(family: string, subject: string): string {
   return `${family}\n${subject}`;
 }
 
-function tooMany(): Failure {
+export function tooMany(): Failure {
   return new Failure('BUSY', 'too many callers are counted at once');
 }
 
-function asBusy(what: string, cause: unknown): Failure {
+export function asBusy(what: string, cause: unknown): Failure {
   return cause instanceof Failure ? cause : new Failure('BUSY', what, { cause });
 }

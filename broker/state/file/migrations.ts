@@ -277,4 +277,13 @@ export const MIGRATIONS: readonly string[] = [
   CREATE INDEX approval_vote_lost ON approval_vote (approval) WHERE lost;
   CREATE INDEX approval_request ON approval (request_key);
   `,
+  // Limits over time that the brokers of a cluster count together, and since when this one has known their rows.
+  `
+  CREATE TABLE window_use (
+    number INTEGER PRIMARY KEY AUTOINCREMENT, counter TEXT NOT NULL, subject TEXT NOT NULL, per_ms INTEGER NOT NULL,
+    amount INTEGER NOT NULL, holder TEXT, claim TEXT, began INTEGER
+  ) STRICT;
+  CREATE INDEX window_use_of ON window_use (per_ms, counter, subject);
+  CREATE TABLE window_seen (one INTEGER PRIMARY KEY CHECK (one = 1), run_ms INTEGER NOT NULL, sightings TEXT NOT NULL) STRICT;
+  `,
 ];

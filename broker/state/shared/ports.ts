@@ -17,6 +17,7 @@ import { FreezeRows } from '../freeze-rows.ts';
 import { GuardRows } from '../guard-rows.ts';
 import { BearerRows } from '../identity/bearer-rows.ts';
 import { KeyRows } from '../key-rows.ts';
+import { WindowRows } from '../limits/window-rows.ts';
 import { RequestRows } from '../request-rows.ts';
 import { ConsumerRows } from '../rotation/consumer-rows.ts';
 import { DestructionRows } from '../rotation/destruction-rows.ts';
@@ -189,6 +190,15 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     putFinding: 'restrict',
     clearFinding: 'change',
   }),
+  windows: port(WindowRows, {
+    rows: 'local',
+    lastNumber: 'local',
+    oldest: 'local',
+    take: 'spend',
+    giveBack: 'spend',
+    lease: 'spend',
+    prune: 'spend',
+  }),
   writes: port(WriteRows, { refusal: 'local', within: 'spend', write: 'spend', reserve: 'spend' }),
 };
 
@@ -206,6 +216,7 @@ export const OWN_TABLES: Readonly<Record<string, string>> = {
   log_progress: 'each broker has a log of its own',
   policy_known: 'it is held against the activations in the log of this broker',
   restore: 'which log a restore has begun in place of which is a matter of the broker that writes it',
+  window_seen: 'each broker measures with its own clock how long it has known a row',
   cluster_copy: 'what this broker has seen of the database, which is held against the database',
   cluster_record: 'its own copy of the journal, from which the database is put right',
   cluster_unsent: 'what no other has been told yet',

@@ -12,6 +12,7 @@ import { FreezeRows } from '../../../broker/state/freeze-rows.ts';
 import { GuardRows } from '../../../broker/state/guard-rows.ts';
 import { BearerRows } from '../../../broker/state/identity/bearer-rows.ts';
 import { KeyRows } from '../../../broker/state/key-rows.ts';
+import { WindowRows } from '../../../broker/state/limits/window-rows.ts';
 import { PolicyRows } from '../../../broker/state/policy-rows.ts';
 import { asPort, type Port } from '../../../broker/state/port.ts';
 import { RequestRows } from '../../../broker/state/request-rows.ts';
@@ -43,6 +44,7 @@ import { describePolicyHistory, describePolicyStore } from './policy-store.ts';
 import { describeRequestStore } from './request-store.ts';
 import { describeKeySetAgeStore, describePlanStore, describeRotationStore } from './rotation-store.ts';
 import { describeSerialStore, describeTokenStore } from './token-store.ts';
+import { describeWindowStore } from './window-store.ts';
 
 /** How a port is reached. */
 const WAYS: Readonly<Record<string, <T extends object>(port: Port<T>) => Port<T>>> = {
@@ -95,6 +97,7 @@ hold(SerialRows, describeSerialStore);
 holdTaken(BudgetRows, describeBudgetStore);
 holdTaken(GuardRows, describeGuardStore);
 holdTaken(RequestRows, describeRequestStore);
+holdTaken(WindowRows, describeWindowStore);
 // One broker's own, and behind ports all the same.
 for (const [name, reach] of Object.entries(WAYS)) {
   describePolicyStore(name, () => reach(asPort(new PolicyRows(new StateStore(':memory:')))));
