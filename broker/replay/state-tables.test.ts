@@ -63,5 +63,10 @@ test('A2: the state is in one database, and what else lies in its directory is b
     .filter((file) => file.endsWith('.ts') && !file.endsWith('.test.ts'))
     .flatMap((file) => readFileSync(join(BROKER, file), 'utf8').match(/'[a-z-]+\.db'/g) ?? []);
   // The index of the log and that of limits, which are built again from it when they are older or gone.
-  expect([...new Set(opened)].sort()).toEqual(["'audit-index.db'", "'limits.db'", "'state.db'"]);
+  expect([...new Set(opened)].sort()).toEqual([
+    "'audit-index.db'",
+    "'cluster-snapshot.db'",
+    "'limits.db'",
+    "'state.db'",
+  ]);
 });

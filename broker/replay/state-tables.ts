@@ -31,6 +31,11 @@ type Column =
 const held = (by: HeldBy): Column => ({ heldBy: by });
 const harmless = (why: string): Column => ({ harmless: why });
 const key = harmless('names the row');
+const IN_CLUSTER = harmless(
+  'is of a cluster: an older copy is held against the journal, and against the version that the log has seen',
+);
+const ofJournal = (...columns: readonly string[]) =>
+  Object.fromEntries(columns.map((column) => [column, IN_CLUSTER]));
 
 export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Column>>>> = {
   freeze: {
@@ -185,14 +190,11 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
   limit_spent: {
     counter: harmless('is written with a row of `restore`, without which the broker does not start'),
   },
-  window_use: Object.fromEntries(
-    ['number', 'counter', 'subject', 'per_ms', 'amount', 'holder', 'claim', 'began'].map((column) => [
-      column,
-      harmless(
-        'is written in a cluster alone, whose journal brings an older copy up to date before it is spent from',
-      ),
-    ]),
-  ),
+  cluster_copy: ofJournal('one', 'cluster', 'epoch', 'in_doubt', 'beat', 'fresh_at'),
+  cluster_record: ofJournal('version', 'root', 'origin', 'body', 'signature'),
+  cluster_origin: ofJournal('origin', 'number'),
+  cluster_unsent: ofJournal('place', 'call'),
+  window_use: ofJournal('number', 'counter', 'subject', 'per_ms', 'amount', 'holder', 'claim', 'began'),
   window_seen: {
     one: key,
     run_ms: harmless('an older one makes what was spent look younger'),
