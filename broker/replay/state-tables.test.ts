@@ -62,7 +62,7 @@ test('A2: the state is in one database, and what else lies in its directory is b
   const opened = readdirSync(BROKER, { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts') && !file.endsWith('.test.ts'))
     .flatMap((file) => readFileSync(join(BROKER, file), 'utf8').match(/'[a-z-]+\.db'/g) ?? []);
-  // The index of the log and that of limits, which are built again from it when they are older or gone.
+  // The index of the log and that of limits, which are built again from it when they are older or gone; and a snapshot on its way.
   expect([...new Set(opened)].sort()).toEqual([
     "'audit-index.db'",
     "'cluster-snapshot.db'",

@@ -97,7 +97,7 @@ export class SharedLimits {
 
   /** Leases in memory. */
   get size(): number {
-    return this.#leases.values().reduce((sum, { size }) => sum + size, 0);
+    return [...this.#leases.values()].reduce((sum, { size }) => sum + size, 0);
   }
 
   /**
@@ -150,7 +150,7 @@ export class SharedLimits {
   /** Gives back what is held. To be called when nothing is consumed any more. */
   async close(): Promise<void> {
     this.#following.dispose();
-    const leases = this.#leases.values().flatMap((family) => family.values());
+    const leases = [...this.#leases.values()].flatMap((family) => [...family.values()]);
     await Promise.all(leases.map((lease) => lease.close()));
     this.#leases.clear();
     this.#prune();
