@@ -237,7 +237,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: any,
   },
   'broker/state/file/': { local: [], packages: [], builtins: [] },
-  'broker/state/limits/': { local: ['broker/state/'], packages: [], builtins: [] },
+  'broker/state/limits/': { local: [], packages: [], builtins: ['node:sqlite'] },
   'broker/state/shared/': { local: ['broker/state/', FAILURE, ...CONTRACT], packages: [], builtins: any },
   // The one place that speaks to a cluster's database; what that answers is parsed as a stranger's word.
   'broker/state/postgres/': {

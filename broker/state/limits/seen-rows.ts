@@ -1,6 +1,6 @@
 /** Since when this broker has known the rows of shared windows. Local by its nature, and so without a port. */
 
-import type { StateStore } from '../database.ts';
+import type { Tables } from './tables.ts';
 
 /** All rows up to this number were known when the broker had run for so many milliseconds, over all its lives. */
 export type Sighting = readonly [number: number, runMs: number];
@@ -12,9 +12,9 @@ interface Seen {
 }
 
 export class SeenRows {
-  readonly #store: StateStore;
+  readonly #store: Tables;
 
-  constructor(store: StateStore) {
+  constructor(store: Tables) {
     this.#store = store;
   }
 

@@ -6,10 +6,7 @@
  * has known them for long enough: a row is older than any broker's knowledge of it.
  */
 
-import type { StateStore } from '../database.ts';
-import type { Port } from '../port.ts';
-
-export type WindowStore = Port<WindowRows>;
+import type { Tables } from './tables.ts';
 
 /** How long a broker may spend what it holds, from the moment at which it asked. Brokers of all versions have to agree on it. */
 export function leaseMs(perMs: number): number {
@@ -59,7 +56,7 @@ export interface LeaseAsk extends SharedWindow {
   readonly isRecall: boolean;
 }
 
-export interface Leased {
+interface Leased {
   readonly held: number;
   /** Undefined: `used` cannot be given back. */
   readonly spentIn: number | undefined;
@@ -84,9 +81,9 @@ const OF_WINDOW = 'counter = ? AND subject = ? AND per_ms = ?';
 const RUN_OUT = 'number <= iif(holder IS NULL, ?, ?)';
 
 export class WindowRows {
-  readonly #store: StateStore;
+  readonly #store: Tables;
 
-  constructor(store: StateStore) {
+  constructor(store: Tables) {
     this.#store = store;
   }
 

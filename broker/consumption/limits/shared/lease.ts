@@ -1,17 +1,13 @@
 /** What one broker holds of one subject of one limit: spent from memory, and filled up through the journal before it is empty. */
 
 import type { Limit } from '../../../../policy/decision.ts';
-import {
-  type LeaseAsk,
-  leaseMs,
-  type WindowRows,
-  type WindowStore,
-} from '../../../state/limits/window-rows.ts';
+import { type LeaseAsk, leaseMs, type WindowRows } from '../../../state/limits/window-rows.ts';
+import type { Port } from '../../../state/port.ts';
 import type { Cluster } from '../../../state/shared/cluster.ts';
 import type { Ages } from './ages.ts';
 
 export interface LeaseParts {
-  readonly store: Pick<WindowStore, 'lease'>;
+  readonly store: Pick<Port<WindowRows>, 'lease'>;
   /** This broker's copy. */
   readonly copy: Pick<WindowRows, 'rows'>;
   readonly ages: Ages;
