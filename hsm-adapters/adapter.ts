@@ -266,6 +266,8 @@ export interface TokenAdministration {
 export interface TokenAdapter {
   /** The name in lastmile.yaml. */
   readonly name: string;
+  /** As lastmile.yaml has it. */
+  readonly region?: string | undefined;
   readonly state: TokenState;
   /** Known once the worker has reached the token, kept across restarts of the worker. */
   readonly info: TokenInfo | undefined;
@@ -359,6 +361,8 @@ interface TokenRequirement {
 
 export interface TokenConfig {
   readonly name: string;
+  /** Where the device stands. Its worker has no use for it. */
+  readonly region?: string | undefined;
   readonly module: string;
   readonly profile: string;
   /** Exactly one. */

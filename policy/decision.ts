@@ -232,6 +232,8 @@ export interface KeyTerms {
   /** Undefined: nobody outside learns of it. */
   readonly publication: Publication | undefined;
   readonly rotation: RotationTerms;
+  /** The one region whose tokens may have it. */
+  readonly residency?: string | undefined;
   /** Milliseconds between the wish to destroy a version and the deed. Undefined: the policy does not say. */
   readonly destroyAfterMs?: number | undefined;
   readonly owner?: string | undefined;
@@ -295,6 +297,9 @@ export interface PolicySet extends ApprovalPolicy {
   lifecycleQuorum(method: string, key: string): Required<Pick<Allowance, 'rule' | 'quorum'>> | undefined;
   /** Undefined: `keys` names it nowhere. */
   keyTerms(key: string): KeyTerms | undefined;
+  residencyOf(key: string): KeyTerms['residency'];
+  /** `other-regions`, by the id of each rule that has it. */
+  readonly otherRegions: ReadonlyMap<string, readonly string[]>;
   /** Every path that keys are published under, also while there is no key for it. */
   readonly publications: readonly Publication[];
   certificateProfile(id: string): CertificateProfile | undefined;

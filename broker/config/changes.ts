@@ -31,6 +31,7 @@ const USERS = 'a process cannot change its user';
 const NEEDS_RESTART: Readonly<Record<string, string>> = {
   version: 'it says how the file is read',
   profile: 'everything that runs was checked under it',
+  region: 'a broker stands where its machine does',
   trust_domain: 'every connection and the policy belong to it',
   trust_bundle: LIVE,
   'trust_domains[]': LIVE,
@@ -148,6 +149,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'tokens[].require': LIVE,
   'tokens[].require.firmware': LIVE,
   'tokens[].require.mode': LIVE,
+  'tokens[].region': LIVE,
   'tokens[].sessions': LIVE,
   'tokens[].directory': LIVE,
   'tokens[].environment': LIVE,

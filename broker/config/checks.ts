@@ -32,6 +32,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   if (document.audit.public_tiles && document.listen.publication === undefined)
     findings.add(['audit', 'public_tiles'], 'needs `listen.publication`, which serves them');
   checkTokens(document.tokens, findings);
+  checkRegions(document, findings);
   checkReconciliation(document, findings);
   checkCluster(document, findings);
   checkAttestation(document, findings);
@@ -105,6 +106,16 @@ function checkIsolation({ profile, isolation }: ConfigDocument, findings: Findin
 }
 
 type TokenDocument = ConfigDocument['tokens'][number];
+
+/** Nothing is taken for granted: a token that passed for a near one would be given keys that are pinned. */
+function checkRegions({ region, tokens }: ConfigDocument, findings: Findings): void {
+  for (const [i, token] of tokens.entries()) {
+    if (region !== undefined && token.region === undefined)
+      findings.add(['tokens', i, 'name'], 'the broker has a `region`, so this token needs one too');
+    if (region === undefined && token.region !== undefined)
+      findings.add(['tokens', i, 'region'], 'needs `region` of the broker, at the top of the file');
+  }
+}
 
 function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void {
   const names = new Set<string>();

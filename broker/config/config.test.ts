@@ -230,6 +230,17 @@ describe('refusals, each where it stands', () => {
     );
   });
 
+  it('a region of the broker alone, or of a token alone', () => {
+    const withToken = MINIMAL.replace(/^ {2}- name.*\n/m, '$&    region: us\n');
+    expect(refusals(() => parsed(`${MINIMAL}region: eu\n`))).toEqual([
+      expect.stringContaining('needs one too'),
+    ]);
+    expect(refusals(() => parsed(withToken))).toEqual([
+      expect.stringContaining('needs `region` of the broker'),
+    ]);
+    expect(parsed(`${withToken}region: eu\n`)).toMatchObject({ region: 'eu', tokens: [{ region: 'us' }] });
+  });
+
   it('the same token twice', () => {
     const second = MINIMAL.slice(MINIMAL.indexOf('  - name'));
     expect(refusals(() => parsed(MINIMAL + second))).toEqual([

@@ -35,6 +35,8 @@ export interface LastmileConfig {
   /** SHA-256 of the file's bytes, hex: part of the software generation. */
   readonly sha256: string;
   readonly profile: 'development' | 'production';
+  /** Undefined: nor has any token one. */
+  readonly region?: string | undefined;
   readonly trustDomain: string;
   readonly trustBundle: string | undefined;
   /** All that are served, `trustDomain` first. */
@@ -234,6 +236,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     directory,
     sha256,
     profile: document.profile,
+    region: document.region,
     trustDomain: document.trust_domain,
     trustBundle: document.trust_bundle && at(document.trust_bundle),
     trustDomains: toTrustDomains(document, at),
@@ -280,6 +283,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       pin: pinReference(token.pin, at),
       nextPin: token.next_pin && pinReference(token.next_pin, at),
       require: token.require,
+      region: token.region,
       sessions: token.sessions,
       directory: at(token.directory),
       environment: token.environment,

@@ -5,6 +5,7 @@ import { configSchema } from './schema.ts';
 /** Texts that lead to no file. A text that is new in the schema stands here or is marked with what it leads to. */
 const NO_PATHS = [
   'trust_domain',
+  'region',
   'trust_domains[].name',
   'trust_domains[].endpoint.url',
   'trust_domains[].endpoint.spiffe_id',
@@ -54,6 +55,7 @@ const NO_PATHS = [
   'tokens[].serial',
   'tokens[].label',
   'tokens[].require.firmware',
+  'tokens[].region',
   'tokens[].groups[]',
   'tokens[].hang_limit',
   'reconciliation.interval',

@@ -16,7 +16,7 @@ import { credential, leadsTo, path, program } from './places.ts';
 import { reconciliationSchema } from './reconciliation.ts';
 import { otlpSchema, sinksSchema, tracesSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
-import { duration, listenAddress, logOrigin, size } from './values.ts';
+import { duration, listenAddress, logOrigin, region, size } from './values.ts';
 
 const pin = z
   .strictObject({
@@ -81,6 +81,9 @@ const token = z.strictObject({
     .describe(
       `What the token has to say of itself (${commandName('tokens list')} shows it). Otherwise it gets no PIN and serves nothing, and ${commandName('status')} says why.`,
     ),
+  region: region()
+    .optional()
+    .describe('Where the device stands. Every token has one where the broker has, and none otherwise.'),
   sessions: z
     .int()
     .min(1)
@@ -163,6 +166,11 @@ export const configSchema = z.strictObject({
       `\`development\` listens on loopback only. \`production\` refuses what ${commandName('init')} makes for development, and every file that others can change, also by a directory on the way to it.`,
     ),
   trust_domain: trustDomainName().describe('The SPIFFE trust domain of the broker and its operators.'),
+  region: region()
+    .optional()
+    .describe(
+      'Where this broker stands. It uses the tokens of its own region, and those of another only where a rule has `other-regions`.',
+    ),
   trust_bundle: path('trust-bundle')
     .optional()
     .describe(

@@ -27,6 +27,7 @@ import {
   refuseLacking,
   replaceable,
 } from './new-key-request.ts';
+import { tokensFor } from './regions/tokens-for-key.ts';
 import { holdersOf, isLost } from './replicas.ts';
 import { makeObjects, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
@@ -140,7 +141,7 @@ export class KeyAdministration {
     algorithm = '',
   ): { readonly next: NewKeyRequest; readonly holders: readonly TokenAdapter[] } {
     const newest = replaceable(this.#catalog, name, algorithm);
-    const holders = this.#tokens(tokens.length === 0 ? holdersOf(newest, this.#keys) : tokens);
+    const holders = tokensFor(name, this.#keys, tokens, () => holdersOf(newest, this.#keys));
     const next = nextKey(newest, algorithm);
     refuseLacking(next, holders);
     return { next, holders };
@@ -149,8 +150,9 @@ export class KeyAdministration {
   /** `checkNext` for the log's key, which has to exist. */
   checkNextOfLog(token: string): readonly [NewKeyRequest, readonly TokenAdapter[]] {
     const next = nextKey(this.#catalog.versions(this.#place.logKey).at(-1)!, '');
-    refuseLacking(next, this.#tokens([token]));
-    return [next, this.#tokens([token])];
+    const tokens = tokensFor(next.name, this.#keys, [token]);
+    refuseLacking(next, tokens);
+    return [next, tokens];
   }
 
   /** `prepareNext` for the log's key: for its rotation alone, which has a key list signed for it. */
@@ -205,7 +207,9 @@ export class KeyAdministration {
   async #create(options: CreateKeyOptions): Promise<KeyVersion> {
     const request = checkNewKey(this.#place, options, options.modulusBits === 0 ? 2048 : options.modulusBits);
     const tokens =
-      request.name === this.#place.logKey ? [this.#tokenOfLog(options.tokens)] : this.#tokens(options.tokens);
+      request.name === this.#place.logKey
+        ? [this.#tokenOfLog(options.tokens)]
+        : tokensFor(request.name, this.#keys, options.tokens);
     refuseLacking(request, tokens);
     return this.#make(request, tokens, 'active');
   }
@@ -241,7 +245,7 @@ export class KeyAdministration {
   async #importKey(options: ImportKeyOptions): Promise<KeyVersion> {
     const { source } = options;
     const check = options.isNext === true ? checkImportedNext : checkNewKey;
-    const [token] = this.#tokens([options.token]) as [TokenAdapter];
+    const [token] = tokensFor(options.key, this.#keys, [options.token]) as [TokenAdapter];
     // Refused before the token is request. How many bits an RSA key has, the object tells.
     const request = check(this.#place, options, 2048);
     if (request.name === this.#place.logKey && 'blob' in source)
@@ -364,28 +368,6 @@ export class KeyAdministration {
     return version;
   }
 
-  #tokens(names: readonly string[]): readonly TokenAdapter[] {
-    // A copy: tokens can be added while a key is made.
-    const all = [...this.#keys.tokens];
-    const chosen =
-      names.length === 0
-        ? all
-        : [...new Set(names)].map((name) => {
-            const token = all.find((candidate) => candidate.name === name);
-            if (token === undefined)
-              throw new Failure('REQUEST_INVALID', `there is no token ${JSON.stringify(name.slice(0, 64))}`);
-            return token;
-          });
-    const away = chosen.find((token) => !isServing(token) || token.info === undefined);
-    if (away !== undefined)
-      throw new Failure(
-        'TOKEN_UNREACHABLE',
-        `token ${away.name} is ${away.state}: ${away.advice ?? 'try again when it serves'}`,
-      );
-    if (chosen.length === 0) throw new Failure('TOKEN_UNREACHABLE', 'no token is configured');
-    return chosen;
-  }
-
   /** Ed25519 is another key on each token, and a log is known by one. */
   #tokenOfLog(names: readonly string[]): TokenAdapter {
     if (names.length > 1)
@@ -394,7 +376,11 @@ export class KeyAdministration {
         `${this.#place.logKey} is one key, on one token: the log is known by it; name one`,
       );
     const serving = this.#keys.tokens.find(isServing);
-    const [token] = this.#tokens(names.length === 0 && serving !== undefined ? [serving.name] : names);
+    const [token] = tokensFor(
+      this.#place.logKey,
+      this.#keys,
+      names.length === 0 && serving !== undefined ? [serving.name] : names,
+    );
     return token!;
   }
 }

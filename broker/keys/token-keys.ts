@@ -13,6 +13,7 @@ import { type Examined, examineObject, recordProof } from './examine-object.ts';
 import type { EncryptionCounter } from './gcm-uses.ts';
 import type { KeyCatalog, KeyVersion, TokenObject } from './key-catalog.ts';
 import { isGivenUp } from './key-state.ts';
+import { Regions } from './regions/regions.ts';
 
 /** A key version on one token, proven there since the last login. */
 export interface Binding {
@@ -63,6 +64,8 @@ let nextRound = 1;
  * the key is not usable there.
  */
 export class TokenKeys {
+  /** Set once there is a policy: the new broker of an upgrade proves its keys before that. */
+  regions = new Regions();
   readonly #options: TokenKeysOptions;
   readonly #states = new Map<TokenAdapter, TokenKeysState>();
   /** What each value of `refs` was proven to be: the catalog does not have a version while it is being adopted. */

@@ -51,6 +51,7 @@ import { GuardedToken } from './guarded-token.ts';
 import { fittingAlgorithm, isNamed, isOpening, noneInUse, stateObjection } from './key-fitness.ts';
 import { type HandOut, Release, SharedGrounds } from './release.ts';
 import { SuccessorWait } from './successor-wait.ts';
+import { TokenReach } from './token-reach.ts';
 import {
   type Intent,
   isPlain,
@@ -93,11 +94,13 @@ export class Steps {
   readonly #options: StepsOptions;
   readonly #quarantine: Quarantine;
   readonly #successors: SuccessorWait;
+  readonly #reach: TokenReach;
   readonly #grounds = new SharedGrounds();
 
   constructor(options: StepsOptions) {
     this.#options = options;
     this.#quarantine = new Quarantine(options.audit, options.log);
+    this.#reach = new TokenReach(options.keys, options.policy);
     this.#successors = new SuccessorWait(options.catalog);
   }
 
@@ -226,6 +229,9 @@ export class Steps {
     // Bare bytes could be anything: a token for somebody else, a certificate for a competitor.
     if (operation === 'sign' && !this.#takesRaw(permitted))
       object(new Refused(use, denied(), decision, {}, RAW_REFUSED));
+    // A signature is verified without a token.
+    const outOfReach = operation === 'verify' ? undefined : this.#reach.objection(version, decision);
+    if (outOfReach !== undefined) object(new Refused(use, outOfReach, decision));
     return permitted;
   }
 
@@ -492,7 +498,7 @@ export class Steps {
           permitted.version,
           permitted.call,
           except,
-          permitted.only,
+          this.#reach.within(permitted, consumed),
         );
         if (choice instanceof Promise) trace?.enter('queue');
         binding = choice instanceof Promise ? await choice : choice;
@@ -576,6 +582,7 @@ export class Steps {
           throw new AnotherDecision(change);
         if (!hasUsedKey && permitted.opened === undefined && this.#options.sinks?.isStoppingKeyUse === true)
           throw new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind');
+        if (!hasUsedKey) this.#reach.recheck(permitted.version, token);
         if (this.#options.freezes.isFrozen('token', token.name)) {
           throw new AdapterError('TOKEN_UNREACHABLE', 'the token is frozen', {
             performed: hasUsedKey ? 'unknown' : 'no',

@@ -95,10 +95,12 @@ export function attempt(
 ): Attempt {
   const micros = Math.round((performance.now() - started) * 1000);
   const serial = token.info?.serial ?? '';
+  const { region } = token;
   if (!(error instanceof AdapterError))
-    return { token: serial, outcome, performed: outcome === 'failed' ? 'unknown' : 'yes', micros };
+    return { token: serial, region, outcome, performed: outcome === 'failed' ? 'unknown' : 'yes', micros };
   return {
     token: serial,
+    region,
     outcome,
     performed: error.performed,
     micros,

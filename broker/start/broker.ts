@@ -137,6 +137,7 @@ export async function openCore(
     freezes,
     weight: (workload) => policy.current.weight(workload),
     tenantOf: (key) => policy.current.ownership.tenantOfKey(key),
+    residencyOf: (key) => policy.current.residencyOf(key),
     certificateProfiles: () => policy.current.certificateProfiles,
   });
   const { encryptions, keys, pool } = onTokens;

@@ -8,6 +8,7 @@ import { KeyAdministration } from '../keys/key-administration.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { KeyLifecycle } from '../keys/lifecycle/key-lifecycle.ts';
 import { distinctPublicKeys } from '../keys/public-keys.ts';
+import { Regions } from '../keys/regions/regions.ts';
 import { TokenKeys } from '../keys/token-keys.ts';
 import { issuerObjection } from '../policy-in-force/issuer-terms.ts';
 import type { EncryptionStore } from '../state/encryption-rows.ts';
@@ -67,11 +68,13 @@ export function keysOnTokens(options: {
   /** Of a workload's place in the queue. */
   readonly weight: (workload: string) => number;
   readonly tenantOf: (key: string) => TenantShare | undefined;
+  readonly residencyOf: Regions['residencyOf'];
   readonly certificateProfiles: () => readonly CertificateProfile[];
 }): KeysOnTokens {
   const { config, proven, catalog, signedLog, freezes, weight, certificateProfiles } = options;
   const { tokens, encryptions, keys } = proven;
   tokens.proveWith(keys);
+  keys.regions = new Regions(config.region, options.residencyOf);
   const pool = new TenantPool(options.tenantOf, keys, freezes, weight);
   proven.onChange = () => pool.pump();
   const administration = new KeyAdministration(catalog, keys, encryptions, config.audit.key, () =>

@@ -14,7 +14,7 @@ import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { quorumWarnings } from '../status/quorums.ts';
-import { tokenWarnings } from '../status/token-warnings.ts';
+import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
 import { wrongHolderWarnings } from '../status/wrong-holders.ts';
 import { VERSION } from '../telemetry/version.ts';
 import { courierWarnings } from './pages-and-courier.ts';
@@ -66,6 +66,7 @@ export class StatusReport {
       found.push('processes not isolated: start the broker as root, and each gets a user of its own');
     }
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
+    found.push(...residencyWarnings(catalog, keys));
     found.push(...this.#parts.reconciling.warnings());
     const held = (custody: Custody): string =>
       tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');

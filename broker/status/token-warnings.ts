@@ -35,6 +35,25 @@ export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly stri
   ];
 }
 
+/** Of keys that were pinned after they were made, or restored onto a token elsewhere. */
+export function residencyWarnings(
+  catalog: Sources['catalog'],
+  keys: Pick<TokenKeys, 'tokens' | 'regions'>,
+): readonly string[] {
+  const pinned = catalog
+    .all()
+    .filter(({ name, state }) => keys.regions.residencyOf(name) !== undefined && !isGivenUp(state));
+  return keys.tokens.flatMap((token) => {
+    const [first, ...more] = pinned.filter(
+      ({ name, objects }) =>
+        !keys.regions.admits(name, token) &&
+        objects.some(({ tokenSerial }) => tokenSerial === token.knownSerial),
+    );
+    if (first === undefined) return [];
+    return `token ${token.name} is outside the residency of ${first.id}${more.length === 0 ? '' : ` and ${more.length} more`}, which it has and is not used for: ${lastmile`keys prepare ${first.name} --token OTHER --reason '…'`} makes a version at home; destroy this one when it is replaced`;
+  });
+}
+
 /** Key versions that cannot be used, and those that have fewer replicas to use than they were made with. */
 export function shortages({ catalog, keys }: Omit<Sources, 'tokens'>): {
   readonly unusable: number;

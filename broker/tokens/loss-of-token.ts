@@ -18,7 +18,7 @@ interface Loss {
 
 export interface LossSources {
   readonly catalog: Pick<KeyCatalog, 'all'>;
-  readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isRefuted'>;
+  readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'regions'>;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs'>;
 }
@@ -37,7 +37,9 @@ export function lossesOf({
   for (const version of catalog.all()) {
     // A drained token goes on signing the log.
     if (isReservedKeyName(version.name) || !needsToken(version)) continue;
-    const holders = replicasOf(version, keys).filter(({ token }) => token !== undefined);
+    const holders = replicasOf(version, keys).filter(
+      ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
+    );
     const live = holders.filter(({ state, token }) => state === 'live' && serving.includes(token!));
     if (live.length > 1) continue;
     // Where none serves it now, it has lost its last with any that may serve it again.
@@ -68,7 +70,9 @@ export function strandedWithout<Token extends TokenAdapter>(
   const stays = (token: TokenAdapter) =>
     !leaving.some((one) => one === token) && !freezes.isFrozen('token', token.name);
   for (const version of catalog.all().filter(needsToken)) {
-    const replicas = replicasOf(version, keys);
+    const replicas = replicasOf(version, keys).filter(
+      ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
+    );
     if (replicas.some(({ state, token }) => state === 'live' && stays(token!))) continue;
     for (const token of leaving)
       if (replicas.some((replica) => replica.token === token) && !keys.isRefuted(token, version.id))

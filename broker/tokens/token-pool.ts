@@ -7,6 +7,7 @@ import type { KeyVersion } from '../keys/key-catalog.ts';
 import type { Binding, TokenKeys } from '../keys/token-keys.ts';
 import type { Freezes } from '../state/freezes.ts';
 import { FairQueue } from './fair-queue.ts';
+import { nothingServes, placementOf } from './placement.ts';
 import { type Circuit, type Stay, TokenHealth, verdictOf } from './token-health.ts';
 
 interface Waiting {
@@ -116,7 +117,7 @@ export class TokenPool {
   /**
    * A binding to use at once, or a promise of one; its place is given back with `release`. `except` is avoided while
    * there is another. Without a version, any token will do (`object` means nothing then). `only`: serials of the tokens
-   * that will do, where the key is another on each.
+   * that will do, where the key is another on each or regions count. Of those, the broker's own region comes first.
    *
    * @throws Failure when no token of the key can serve, or none before the deadline
    */
@@ -305,9 +306,10 @@ export class TokenPool {
     const isCandidate = (binding: Binding): boolean =>
       this.#isUsable(binding) && this.health(binding.token, now).circuit(now) !== 'open';
     const usable = all.every(isCandidate) ? all : all.filter(isCandidate);
-    if (usable.length === 0) throw this.#nothingServes(version);
-    if (except !== undefined && usable.length > 1) return usable.filter(({ token }) => token !== except);
-    return usable;
+    if (usable.length === 0) throw nothingServes(version, this.#keys);
+    const others =
+      except !== undefined && usable.length > 1 ? usable.filter(({ token }) => token !== except) : usable;
+    return this.#keys.regions.nearest(others);
   }
 
   #anyToken(): readonly Binding[] {
@@ -362,39 +364,8 @@ export class TokenPool {
     const more = estimateMs === undefined ? PIPELINING : WAY_MS / estimateMs;
     return Math.ceil(token.capacity * (1 + Math.min(PIPELINING - 1, more)));
   }
-
-  #nothingServes(version: KeyVersion | undefined): Failure {
-    if (version === undefined) return new Failure('TOKEN_UNREACHABLE', 'no token can be reached');
-    const holders = version.objects.map((object) => this.#keys.tokenOf(object.tokenSerial));
-    if (
-      holders.some(
-        (token) => token !== undefined && isServing(token) && this.#keys.isRefuted(token, version.id),
-      )
-    ) {
-      return new Failure('KEY_UNUSABLE', 'catalog and token disagree about the key: tell your operator');
-    }
-    if (holders.length > 0 && holders.every((token) => token?.state === 'blocked')) {
-      return new Failure('TOKEN_LOGIN_BLOCKED', "the token's login is blocked: an operator must unblock it");
-    }
-    return new Failure('TOKEN_UNREACHABLE', 'no token that holds the key can be reached');
-  }
 }
 
 function isPlace(binding: Binding): binding is Place {
   return 'stay' in binding;
-}
-
-const PLACEMENTS = new WeakMap<KeyVersion, string>();
-
-function placementOf(version: KeyVersion | undefined): string {
-  if (version === undefined) return '';
-  let placement = PLACEMENTS.get(version);
-  if (placement === undefined) {
-    placement = version.objects
-      .map((object) => object.tokenSerial)
-      .toSorted()
-      .join(' ');
-    PLACEMENTS.set(version, placement);
-  }
-  return placement;
 }

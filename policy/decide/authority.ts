@@ -103,7 +103,7 @@ function matchesAny(patterns: readonly Pattern[], segments: readonly string[]): 
 function ruleJson(rule: LoadedRule): Json {
   const { id, effect, workloads, keys, operations, algorithms, dynamic, ...others } = rule;
   // A dormant rule is frozen, and a freeze is looked at whenever an approval is used.
-  const { index: _place, dormantAfterMs: _frozen, freshnessMs, ...rest } = others;
+  const { index: _place, otherRegions, dormantAfterMs: _frozen, freshnessMs, ...rest } = others;
   rest satisfies Record<string, never>;
   return {
     id,
@@ -112,6 +112,7 @@ function ruleJson(rule: LoadedRule): Json {
     keys: texts(keys),
     operations: operations.toSorted(),
     algorithms: algorithms?.toSorted() ?? null,
+    ...(otherRegions === undefined ? {} : { otherRegions }),
     ...(freshnessMs === undefined ? {} : { freshnessMs }),
     ...(dynamic === undefined ? {} : { terms: termsJson(dynamic) }),
   };

@@ -109,6 +109,8 @@ class CompiledPolicy implements PolicySet {
   readonly governance: PolicySet['governance'];
   readonly keyTerms: PolicySet['keyTerms'];
   readonly ownership: PolicySet['ownership'];
+  readonly residencyOf: PolicySet['residencyOf'];
+  readonly otherRegions: PolicySet['otherRegions'];
   readonly #loaded: LoadedPolicy;
   readonly #groups: ReadonlyMap<string, ReadonlySet<string>>;
   readonly #requestsAs: ReadonlyMap<string, readonly Pattern[]>;
@@ -160,6 +162,11 @@ class CompiledPolicy implements PolicySet {
     }
     this.keyTerms = termsByKey(loaded.keys);
     this.ownership = ownershipOf(loaded, this.keyTerms);
+    // Asked at every use of a key, and most policies pin none.
+    const pinned = loaded.keys.filter(({ residency }) => residency !== undefined);
+    const termsOfPinned = termsByKey(pinned);
+    this.residencyOf = (key) => (pinned.length === 0 ? undefined : termsOfPinned(key)?.residency);
+    this.otherRegions = table.otherRegions;
     this.publications = loaded.keys.flatMap(({ publication }) => publication ?? []);
     this.certificateProfiles = loaded.certificateProfiles;
     this.#profiles = new Map(loaded.certificateProfiles.map((profile) => [profile.id, profile]));

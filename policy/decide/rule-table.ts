@@ -21,6 +21,7 @@ export class RuleTable {
   readonly byKey = new PatternIndex();
   /** Keys of allow rules of typed signing. */
   readonly byTypedKey = new PatternIndex();
+  readonly otherRegions = new Map<string, readonly string[]>();
   readonly allowRules = new Map<string, AllowTerms>();
   readonly observing: { readonly rule: string; readonly until: number }[] = [];
   /** The indexes hold places in this list. */
@@ -34,6 +35,7 @@ export class RuleTable {
   }
 
   add(rule: LoadedRule): void {
+    if (rule.otherRegions !== undefined) this.otherRegions.set(rule.id, rule.otherRegions);
     const { id, index, effect, operations, dormantAfterMs, freshnessMs, dynamic } = rule;
     this.#rules.push(rule);
     for (const pattern of rule.workloads) this.byWorkload.add(pattern, index);

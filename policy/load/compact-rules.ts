@@ -14,7 +14,7 @@ export class RuleCompactor {
 
   compact(rule: LoadedRule): LoadedRule {
     const { index, id, effect, workloads, keys, operations, algorithms, ...more } = rule;
-    const { dormantAfterMs, freshnessMs, dynamic, ...rest } = more;
+    const { dormantAfterMs, freshnessMs, otherRegions, dynamic, ...rest } = more;
     rest satisfies Record<string, never>;
     return {
       index,
@@ -24,6 +24,7 @@ export class RuleCompactor {
       keys: keys.map((pattern) => this.#pattern(pattern)),
       operations: this.#part(operations),
       algorithms: algorithms && this.#part(algorithms),
+      otherRegions: otherRegions && this.#part(otherRegions),
       dormantAfterMs,
       freshnessMs,
       dynamic: dynamic && this.#dynamic(dynamic),

@@ -94,7 +94,7 @@ describe('keys', () => {
     [
       'an entry that says nothing',
       [{ id: 'a', keys: ['a'] }],
-      'it needs `publish`, `rotation`, `destroyAfter` or `owner`',
+      'it needs `publish`, `rotation`, `residency`, `destroyAfter` or `owner`',
     ],
     [
       'windows for no rotation',

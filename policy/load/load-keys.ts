@@ -28,28 +28,31 @@ const MAX_LOOKBACK_MS = 90 * DAY_MS;
 
 export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: RuleContext): LoadedKeyTerms[] {
   const { report } = context;
-  const all = documents.map(({ id, keys, publish, rotation, destroyAfter, owner }, i): LoadedKeyTerms => {
-    if ((publish ?? rotation ?? destroyAfter ?? owner) === undefined)
-      report.refuse(
-        ['keys', i],
-        `\`${id}\` says nothing of its keys: it needs \`publish\`, \`rotation\`, \`destroyAfter\` or \`owner\``,
-      );
-    const destroyAfterMs = milliseconds(destroyAfter);
-    if (destroyAfterMs !== undefined && destroyAfterMs > LONGEST_WAIT_MS)
-      report.refuse(['keys', i, 'destroyAfter'], '`destroyAfter` must be at most 3650d');
-    const publication = publish && loadPublication(publish, i, report);
-    return {
-      id,
-      keys: loadPatterns(keys, parseKeyPattern, ['keys', i, 'keys'], report),
-      publication,
-      rotation: loadRotation(rotation ?? {}, publication?.maxAgeMs ?? 0, i, report),
-      windows: (rotation?.windows ?? []).map((one, j) =>
-        loadWindow(one, ['keys', i, 'rotation', 'windows', j], context),
-      ),
-      destroyAfterMs,
-      ...(owner === undefined ? {} : { owner }),
-    };
-  });
+  const all = documents.map(
+    ({ id, keys, publish, rotation, residency, destroyAfter, owner }, i): LoadedKeyTerms => {
+      if ((publish ?? rotation ?? residency ?? destroyAfter ?? owner) === undefined)
+        report.refuse(
+          ['keys', i],
+          `\`${id}\` says nothing of its keys: it needs \`publish\`, \`rotation\`, \`residency\`, \`destroyAfter\` or \`owner\``,
+        );
+      const destroyAfterMs = milliseconds(destroyAfter);
+      if (destroyAfterMs !== undefined && destroyAfterMs > LONGEST_WAIT_MS)
+        report.refuse(['keys', i, 'destroyAfter'], '`destroyAfter` must be at most 3650d');
+      const publication = publish && loadPublication(publish, i, report);
+      return {
+        id,
+        keys: loadPatterns(keys, parseKeyPattern, ['keys', i, 'keys'], report),
+        publication,
+        rotation: loadRotation(rotation ?? {}, publication?.maxAgeMs ?? 0, i, report),
+        windows: (rotation?.windows ?? []).map((one, j) =>
+          loadWindow(one, ['keys', i, 'rotation', 'windows', j], context),
+        ),
+        residency,
+        destroyAfterMs,
+        ...(owner === undefined ? {} : { owner }),
+      };
+    },
+  );
   for (const [i, terms] of all.entries()) {
     const before = all.slice(0, i);
     const sameKey = before.find(({ keys }) =>

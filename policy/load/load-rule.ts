@@ -35,6 +35,8 @@ export interface LoadedRule {
   readonly dormantAfterMs?: number | undefined;
   /** It allows nothing at a broker whose view of its cluster is older. */
   readonly freshnessMs?: number | undefined;
+  /** No decision looks at it either: the broker chooses a token by it. */
+  readonly otherRegions?: readonly string[] | undefined;
   /** Undefined: nothing but the above. Most rules. */
   readonly dynamic: DynamicParts | undefined;
 }
@@ -92,9 +94,12 @@ export function loadRule(rule: RuleDocument, index: number, context: RuleContext
     keys: loadPatterns(rule.keys ?? [], parseKeyPattern, [...path, 'keys'], report),
     operations: OPERATIONS.filter((operation) => rule.operations.includes(operation)),
     algorithms: rule.algorithms === undefined ? undefined : [...new Set(rule.algorithms.map(currentName))],
+    otherRegions: rule['other-regions'] && [...new Set(rule['other-regions'])].sort(),
     dormantAfterMs: loadDormancy(rule, [...path, 'dormant-after'], report),
     freshnessMs: loadFreshness(rule, [...path, 'freshness'], report),
   };
+  if (rule.effect === 'deny' && loaded.otherRegions !== undefined)
+    report.refuseName([...path, 'other-regions'], 'a deny rule has no `other-regions`');
   return { ...loaded, dynamic: loadDynamicParts(rule, path, loaded, context) };
 }
 

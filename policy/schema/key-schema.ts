@@ -2,6 +2,7 @@
 
 import { z } from 'zod';
 import { SIGNATURE_ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
+import { REGION, REGION_RULE } from '../names/region.ts';
 import { window } from './rule-schema.ts';
 import { duration, id, keyPatterns, owner } from './schema-parts.ts';
 
@@ -98,6 +99,13 @@ export const keyTerms = z
     keys: keyPatterns,
     publish: publish.optional(),
     rotation: rotation.optional(),
+    residency: z
+      .string()
+      .regex(REGION, REGION_RULE)
+      .optional()
+      .describe(
+        'The keys are made and used only on tokens whose `region` in lastmile.yaml is this one, whatever a rule allows.',
+      ),
     destroyAfter: duration
       .optional()
       .describe(

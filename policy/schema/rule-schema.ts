@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { JWT_NOT_BEFORE, OPERATIONS } from '../decision.ts';
+import { ANY_REGION, REGION, REGION_RULE } from '../names/region.ts';
 import { quorum } from './quorum-schema.ts';
 import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';
 import { EVIDENCE_KINDS, STRENGTHS } from './vocabulary.ts';
@@ -186,6 +187,14 @@ export const rule = z.strictObject({
     .optional()
     .describe(
       'In a cluster, a broker allows nothing by this rule while its view of freezes, policy and keys is older than this, at least `1s`. Without it, and at most: `cluster.grace`.',
+    ),
+  'other-regions': z
+    .array(z.string().refine((name) => name === ANY_REGION || REGION.test(name), `${REGION_RULE}, or *`))
+    .min(1)
+    .max(64)
+    .optional()
+    .describe(
+      "Tokens of these regions may be used while none of the broker's own region can; `*`: of any. Left out: of its own alone.",
     ),
   when: z
     .string()

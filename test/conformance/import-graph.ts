@@ -279,8 +279,18 @@ export const RULES: Readonly<Record<string, Rule>> = {
     builtins: any,
   },
 
+  'broker/keys/regions/': { local: [FAILURE, ...ADAPTER], packages: [], builtins: [] },
   'broker/keys/': {
-    local: ['broker/verify/', 'broker/state/', FAILURE, ENTRY, 'policy/', ...ADAPTER, ...CONTRACT],
+    local: [
+      'broker/keys/regions/',
+      'broker/verify/',
+      'broker/state/',
+      FAILURE,
+      ENTRY,
+      'policy/',
+      ...ADAPTER,
+      ...CONTRACT,
+    ],
     packages: [],
     builtins: any,
   },

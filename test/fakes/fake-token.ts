@@ -93,6 +93,7 @@ export class FakeToken implements TokenAdapter {
   mostInFlight = 0;
   capacity = 4;
   advice: string | undefined;
+  region: string | undefined;
   readonly worker = { pid: 4711, uid: 4711, restarts: 0, startedAt: 0 };
   readonly administration: TokenAdministration;
 

@@ -10,6 +10,7 @@ import type { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
+import { Regions } from '../../broker/keys/regions/regions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
 import { RestoreRows } from '../../broker/state/backup/restore-rows.ts';
 import { CertificateRows } from '../../broker/state/certificates/certificate-rows.ts';
@@ -141,6 +142,7 @@ export class KeyUseFixture {
       log,
       onChange: () => pool?.pump(),
     });
+    this.keys.regions = new Regions(undefined, (key) => this.policy.residencyOf(key));
     pool = new TokenPool(this.keys, this.freezes);
     this.pool = pool;
     this.administration = new KeyAdministration(this.catalog, this.keys, this.encryptions, 'lastmile/log');

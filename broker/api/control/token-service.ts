@@ -109,6 +109,7 @@ export function describeTokens(
       name: token.name,
       serial: token.info?.serial ?? '',
       label: token.info?.label ?? '',
+      region: token.region ?? '',
       model: token.info?.model ?? '',
       firmware: token.info?.firmware ?? '',
       state: token.state,

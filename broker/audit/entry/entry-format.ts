@@ -127,6 +127,7 @@ function attempts(out: JsonBytes, name: string, all: readonly Attempt[]): void {
     text(out, ',"outcome":', value.outcome, BOUNDS.short);
     text(out, ',"performed":', value.performed, BOUNDS.short);
     if (value.reason !== undefined) text(out, ',"reason":', value.reason, BOUNDS.short);
+    if (value.region !== undefined) text(out, ',"region":', value.region, BOUNDS.short);
     text(out, ',"token":', value.token, BOUNDS.short);
     enclose(out, start);
   }

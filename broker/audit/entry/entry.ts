@@ -48,6 +48,8 @@ export interface DigestedContent {
 export interface Attempt {
   /** Token serial. */
   readonly token: string;
+  /** Of that token, where lastmile.yaml says it. */
+  readonly region?: string | undefined;
   readonly outcome: 'ok' | 'failed' | 'mismatch';
   /** CKR name, or hex. */
   readonly ckr?: string | undefined;

@@ -179,10 +179,24 @@ function tokenAndSerial(pair: string): { readonly token: string; readonly serial
 }
 
 export function tokenTable(tokens: readonly TokenStatus__Output[]): string {
+  const hasRegions = tokens.some(({ region }) => region !== '');
   const text = table(
-    ['TOKEN', 'STATE', 'SERIAL', 'LABEL', 'MODEL', 'FIRMWARE', 'MODE', 'SESSIONS', 'KEYS', 'SOFTWARE'],
+    [
+      'TOKEN',
+      ...(hasRegions ? ['REGION'] : []),
+      'STATE',
+      'SERIAL',
+      'LABEL',
+      'MODEL',
+      'FIRMWARE',
+      'MODE',
+      'SESSIONS',
+      'KEYS',
+      'SOFTWARE',
+    ],
     tokens.map((t) => [
       t.name,
+      ...(hasRegions ? [t.region] : []),
       t.state,
       t.serial,
       t.label,

@@ -21,6 +21,7 @@ import { Quarantine } from '../../tokens/quarantine.ts';
 import { sameBytes } from '../../verify/same-bytes.ts';
 import { type Content, describeContent } from '../request-form.ts';
 import type { StepsOptions } from '../steps.ts';
+import { TokenReach } from '../token-reach.ts';
 import { attempt, withHistory } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';
 
@@ -46,17 +47,19 @@ interface OwnRequest {
 
 type Options = Pick<
   StepsOptions,
-  'catalog' | 'pool' | 'freezes' | 'freshness' | 'audit' | 'policy' | 'generation' | 'log'
+  'catalog' | 'keys' | 'pool' | 'freezes' | 'freshness' | 'audit' | 'policy' | 'generation' | 'log'
 >;
 
 export class OwnSigning {
   readonly #options: Options;
   readonly #check: SignatureCheck;
   readonly #quarantine: Quarantine;
+  readonly #reach: TokenReach;
 
   constructor(options: Options, check: SignatureCheck) {
     this.#options = options;
     this.#check = check;
+    this.#reach = new TokenReach(options.keys, options.policy);
     this.#quarantine = new Quarantine(options.audit, options.log);
   }
 
@@ -131,7 +134,13 @@ export class OwnSigning {
     for (let except: TokenAdapter | undefined; attempts.length < 2; ) {
       look();
       const context = { deadline: performance.now() + ATTEMPT_MS };
-      const binding = await pool.choose(SUBJECT, version, context, except, only);
+      const binding = await pool.choose(
+        SUBJECT,
+        version,
+        context,
+        except,
+        this.#reach.withinResidency(version, only),
+      );
       const { token, object, permitted } = binding;
       except = token;
       const started = performance.now();
@@ -139,6 +148,7 @@ export class OwnSigning {
       let signature: Uint8Array;
       try {
         look();
+        this.#reach.recheck(version, token);
         if (freezes.isFrozen('token', token.name))
           throw new Failure('TOKEN_UNREACHABLE', 'the token is frozen');
         if (handed.length > MAX_MESSAGE_BYTES)

@@ -149,6 +149,10 @@ export class ReplaceableToken implements TokenAdapter {
     };
   }
 
+  get region(): string | undefined {
+    return this.#current.config.region;
+  }
+
   get state(): TokenAdapter['state'] {
     return this.#current.adapter.state;
   }

@@ -31,6 +31,7 @@ export interface TokenStatus {
   'mode'?: (string);
   'soleKeys'?: (string)[];
   'capacityPercent'?: (number);
+  'region'?: (string);
 }
 
 export interface TokenStatus__Output {
@@ -62,4 +63,5 @@ export interface TokenStatus__Output {
   'mode': (string);
   'soleKeys': (string)[];
   'capacityPercent': (number);
+  'region': (string);
 }

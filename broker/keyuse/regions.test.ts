@@ -1,0 +1,156 @@
+/** A broker in `eu` with two tokens there, one in `us` and one in `ap`. */
+
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { diffPolicies } from '../../policy/diff/diff.ts';
+import type { FakeToken } from '../../test/fakes/fake-token.ts';
+import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../test/fakes/key-use-fixture.ts';
+import { Regions } from '../keys/regions/regions.ts';
+import { residencyWarnings } from '../status/token-warnings.ts';
+import { lossesOf } from '../tokens/loss-of-token.ts';
+
+let fixture: KeyUseFixture;
+let [eu1, eu2, us, ap] = [] as unknown as [FakeToken, FakeToken, FakeToken, FakeToken];
+
+const text = (others = '', residency = '') => `
+version: 1
+${residency && `keys: [{ id: pinned, keys: ["app/*"], residency: ${residency} }]`}
+rules:
+  - { id: app, workloads: ["${API}"], keys: ["app/*"], operations: [sign]${others && `, other-regions: ${others}`} }
+`;
+const inForce = (others = '', residency = '') => {
+  fixture.policy = policyOf(text(others, residency), `sha256:${others}${residency}`);
+};
+const sign = () =>
+  fixture.keyUse.signing.sign(callerOf(), callFor(60_000), {
+    key: 'app/k',
+    version: 0,
+    algorithm: 'ES256',
+    content: { kind: 'message', bytes: Buffer.from('m') },
+    der: false,
+  });
+/** The regions that twenty signatures at once were made in, as their entries say. */
+async function regionsUsed(): Promise<(string | undefined)[]> {
+  fixture.forgetWhatWas();
+  await Promise.all(Array.from({ length: 20 }, sign));
+  return [...new Set(fixture.log.uses.map(({ attempts }) => attempts!.at(-1)!.region))].sort();
+}
+const holders = ({ objects }: { readonly objects: readonly { readonly tokenSerial: string }[] }) =>
+  objects.map(({ tokenSerial }) => fixture.tokenOf(tokenSerial).name);
+const unreachable = (words: string) => ({
+  reason: 'TOKEN_UNREACHABLE',
+  performed: 'no',
+  message: expect.stringContaining(words),
+});
+
+beforeEach(() => {
+  fixture = new KeyUseFixture(['eu1', 'eu2', 'us', 'ap']);
+  [eu1, eu2, us, ap] = fixture.tokens as [FakeToken, FakeToken, FakeToken, FakeToken];
+  for (const token of fixture.tokens) token.region = token.name.slice(0, 2);
+  fixture.keys.regions = new Regions('eu', fixture.keys.regions.residencyOf);
+});
+afterEach(() => fixture.close());
+
+describe('of a key that is everywhere', () => {
+  beforeEach(async () => {
+    await fixture.create('app/k', 'ES256');
+  });
+
+  test('the own region is used while it can be, also when it is busy, and then those that the rule names', async () => {
+    inForce('[us]');
+    eu1.drain();
+    eu2.capacity = 1;
+    expect(await regionsUsed()).toEqual(['eu']);
+    eu2.drain();
+    expect(await regionsUsed()).toEqual(['us']);
+    us.drain();
+    await expect(sign()).rejects.toMatchObject(unreachable('no token'));
+    inForce('["*"]');
+    expect(await regionsUsed()).toEqual(['ap']);
+    eu1.undrain();
+    expect(await regionsUsed()).toEqual(['eu']);
+  });
+
+  test('a second attempt leaves the region only where the rule allows it', async () => {
+    eu2.drain();
+    eu1.fault = () => ({ reason: 'SESSION_LOST', performed: 'no' });
+    inForce('[us]');
+    await sign();
+    expect(fixture.log.uses[0]!.attempts!.map(({ region }) => region)).toEqual(['eu', 'us']);
+    inForce();
+    fixture.forgetWhatWas();
+    await expect(sign()).rejects.toMatchObject({ performed: 'no' });
+    expect([us.calls, ap.calls]).toEqual([[], []]);
+  });
+
+  test('once pinned it is used nowhere else, whatever the rule allows, and `status` names the other tokens', async () => {
+    inForce('["*"]', 'us');
+    expect(await regionsUsed()).toEqual(['us']);
+    us.drain();
+    await expect(sign()).rejects.toMatchObject(unreachable('no token'));
+    inForce('', 'us');
+    await expect(sign()).rejects.toMatchObject(unreachable('other-regions'));
+    inForce('["*"]', 'mars');
+    await expect(sign()).rejects.toMatchObject(unreachable('pinned to region mars'));
+    inForce('', 'eu');
+    expect(residencyWarnings(fixture.catalog, fixture.keys).map((line) => line.slice(0, 48))).toEqual([
+      'token us is outside the residency of app/k#1, wh',
+      'token ap is outside the residency of app/k#1, wh',
+    ]);
+  });
+
+  test('a token outside its residency does not make up for the last one within', () => {
+    const sources = { ...fixture, tokenLoad: () => ({ serviceMs: 1 }) };
+    expect(lossesOf(sources).get(us)!.soleKeys).toEqual([]);
+    inForce('', 'us');
+    expect(lossesOf(sources).get(us)!.soleKeys).toEqual(['app/k#1']);
+  });
+
+  test('its next version is made at home', async () => {
+    inForce('', 'eu');
+    expect(holders(await fixture.administration.prepareNext('app/k', []))).toEqual(['eu1', 'eu2']);
+  });
+});
+
+test('a pinned key is made at home, while tokens elsewhere are away too, and on no token that is named elsewhere', async () => {
+  inForce('', 'eu');
+  ap.drain();
+  expect(holders(await fixture.create('app/k', 'ES256'))).toEqual(['eu1', 'eu2']);
+  const refusal = {
+    reason: 'CONFLICT',
+    message: expect.stringContaining('`residency: eu`, and token us is in us'),
+  };
+  await expect(fixture.create('app/l', 'ES256', { tokens: ['eu1', 'us'] })).rejects.toMatchObject(refusal);
+  await expect(fixture.administration.prepareNext('app/k', ['us'])).rejects.toMatchObject(refusal);
+  const imported = {
+    key: 'app/m',
+    purpose: '',
+    algorithms: ['ES256'],
+    verify: '',
+    token: 'us',
+    source: { ckaId: '01' },
+  };
+  await expect(fixture.administration.importKey(imported)).rejects.toMatchObject(refusal);
+  expect(us.calls).toEqual([]);
+});
+
+test('without regions in lastmile.yaml a pinned key is neither made nor used', async () => {
+  for (const token of fixture.tokens) token.region = undefined;
+  fixture.keys.regions = new Regions(undefined, fixture.keys.regions.residencyOf);
+  await fixture.create('app/k', 'ES256');
+  inForce('[us]');
+  expect(await regionsUsed()).toEqual([undefined]);
+  inForce('["*"]', 'eu');
+  await expect(sign()).rejects.toMatchObject(unreachable('pinned to region eu'));
+  await expect(fixture.create('app/l', 'ES256')).rejects.toThrow('token eu1 has no `region`');
+});
+
+test('both are part of what a policy says: checked, shown as a difference, and bound by an approval', () => {
+  expect(() => policyOf(text('[US]'))).toThrow('a-z, 0-9 and dash');
+  expect(() => policyOf(text('[us], effect: deny'))).toThrow('a deny rule has no `other-regions`');
+  const result = diffPolicies(Buffer.from(text()), Buffer.from(text('[us]', 'eu')));
+  const fields = result.ok ? result.diff.parts.flatMap((part) => part.fields.map(({ field }) => field)) : [];
+  expect(fields).toEqual(expect.arrayContaining(['other-regions', 'residency']));
+  const authority = (others: string) => policyOf(text(others)).authorityOf('app', API, 'app/k');
+  expect(authority('[us, ap]')).toBe(authority('[ap, us]'));
+  expect(authority('[us]')).not.toBe(authority(''));
+});
