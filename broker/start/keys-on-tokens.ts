@@ -75,6 +75,10 @@ export function keysOnTokens(options: {
   const { tokens, encryptions, keys } = proven;
   tokens.proveWith(keys);
   keys.regions = new Regions(config.region, options.residencyOf);
+  freezes.serialsOf = (name) => {
+    const token = tokens.all.find((one) => one.name === name);
+    return token === undefined ? [] : [token.knownSerial ?? '', ...token.devices.map(({ serial }) => serial)];
+  };
   const pool = new TenantPool(options.tenantOf, keys, freezes, weight);
   proven.onChange = () => pool.pump();
   const administration = new KeyAdministration(catalog, keys, encryptions, config.audit.key, () =>

@@ -29,6 +29,10 @@ export class Freezes {
   readonly #writes: RestrictionWrites;
   readonly #rows = new Map<string, FreezeRow>();
   readonly #rules = new Set<string>();
+  /** Spares every use of a key the search for one. */
+  #hasHadTokens = false;
+  /** Of the devices that the token of this name in lastmile.yaml is and has been: a freeze of one of them is that token's. */
+  serialsOf: (token: string) => readonly string[] = () => [];
 
   /** @param rows what the store has */
   constructor(store: FreezeStore, writes: RestrictionWrites, rows: readonly FreezeRow[]) {
@@ -39,6 +43,7 @@ export class Freezes {
 
   #hold(row: FreezeRow): void {
     this.#rows.set(subjectOf(row), row);
+    this.#hasHadTokens ||= row.kind === 'token';
     if (row.kind === 'rule') this.#rules.add(row.subject);
   }
 
@@ -59,7 +64,23 @@ export class Freezes {
   }
 
   isFrozen(kind: FreezeKind, subject: string): boolean {
-    return this.#rows.size !== 0 && this.#rows.has(`${kind} ${subject}`);
+    if (this.#rows.size === 0) return false;
+    return kind === 'token' ? this.ofToken(subject) !== undefined : this.#rows.has(`${kind} ${subject}`);
+  }
+
+  /** A freeze that holds for the token of this name. */
+  ofToken(name: string): FreezeRow | undefined {
+    if (!this.#hasHadTokens) return undefined;
+    for (const subject of [name, ...this.serialsOf(name)]) {
+      const row = this.get('token', subject);
+      if (row !== undefined) return row;
+    }
+    return undefined;
+  }
+
+  /** What a freeze of this token names. */
+  subjectFor(token: { readonly name: string; readonly knownSerial: string | undefined }): string {
+    return token.name;
   }
 
   /** By its id, its SPIFFE ID or its trust domain: an approver who has no SPIFFE ID is stopped by the first alone. */

@@ -46,10 +46,10 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
   serve<FreezeRequest__Output>('Admin', 'Unfreeze', async ({ kind, subject, reason }, permission) => {
     requireReason(reason);
     const what = freezeKind(kind);
-    // As it was put, even if it is nobody's name any more; or by the serial of a token.
+    // As it was put, even if it is nobody's name any more; or by a token's serial for its name, and the reverse.
     const row =
       services.freezes.get(what, subject) ??
-      (what === 'token' ? services.freezes.get(what, tokenNamed(services, subject)?.name ?? '') : undefined);
+      (what === 'token' ? services.freezes.ofToken(tokenNamed(services, subject)?.name ?? '') : undefined);
     if (row === undefined) throw new Failure('REQUEST_INVALID', `${kind} ${bounded(subject)} is not frozen`);
     // Read before it is on record, lifted after: what is not on record does not grant, and a newer freeze holds.
     const { leafIndex } = await change(
@@ -87,7 +87,7 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
     case 'token': {
       const token = tokenNamed(services, subject);
       if (token === undefined) throw invalid('there is no token of that name or serial');
-      return token.name;
+      return services.freezes.subjectFor(token);
     }
     case 'credential':
       if (!/^[0-9a-f]{64}$/.test(subject)) throw invalid('a credential is its SHA-256 in 64 hex digits');

@@ -40,6 +40,11 @@ export class SharedFreezes extends Freezes implements Disposable {
     this.holdOnly([...this.#copy.all(), ...unsent, ...this.#unkept.values()]);
   }
 
+  /** Other brokers may call it otherwise, and another token by its name. */
+  override subjectFor(token: Parameters<Freezes['subjectFor']>[0]): string {
+    return token.knownSerial ?? token.name;
+  }
+
   /** Resolves also when the database is away: it holds here then, over a restart too, and `Cluster.confirmed` names nobody. */
   override async put(row: FreezeRow): Promise<void> {
     const subject = subjectOf(row);
