@@ -15,8 +15,8 @@ export class LoginTurns {
   readonly #view: SerialView;
   /** By serial: this broker has asked for the turn, or has it. */
   readonly #busy = new Map<string, NodeJS.Timeout>();
-  /** By serial: the number of a turn that the journal may give this broker, which will not log in for it. */
-  readonly #unused = new Map<string, number>();
+  /** By serial: what its own ledger does not tell of a turn. That it was not used, for its answer was lost; or that the PIN was accepted in it. */
+  readonly #known = new Map<string, { readonly number: number; readonly outcome: 'harmless' | 'accepted' }>();
   /** By serial: the end of a turn that is on its way to the journal. */
   readonly #ending = new Map<string, Promise<unknown>>();
 
@@ -80,8 +80,8 @@ export class LoginTurns {
     } finally {
       if (isTaken !== true) this.#vacate(serial);
     }
-    if (isTaken === undefined) this.#unused.set(serial, turn.number + 1);
-    else this.#unused.delete(serial);
+    if (isTaken === undefined) this.#known.set(serial, { number: turn.number + 1, outcome: 'harmless' });
+    else this.#known.delete(serial);
     return isTaken === true ? undefined : waitFor('its turn to log in');
   }
 
@@ -97,22 +97,28 @@ export class LoginTurns {
   /** Once the broker's own ledger has all that it will get of the login. */
   async end(serial: string, isAccepted: boolean): Promise<void> {
     this.#vacate(serial);
-    await this.settle(serial, isAccepted);
+    if (isAccepted) this.#known.set(serial, { number: this.#view.turn(serial).number, outcome: 'accepted' });
+    await this.settle(serial);
   }
 
   /** Ends a turn of this broker in which nobody logs in, by what its own ledger has: also one from before a crash. */
-  async settle(serial: string, isAccepted = false): Promise<void> {
+  async settle(serial: string): Promise<void> {
     const { cluster, steps, own } = this.#view;
     await this.#ending.get(serial);
     const { isOpen, origin, number, pin } = this.#view.turn(serial);
     if (!isOpen || origin !== cluster.origin || this.#busy.has(serial) || cluster.obstacle !== undefined)
       return;
     const outcome = own.lastLogin(serial, pin)?.outcome;
-    const isHarmless = outcome === 'accepted' || outcome === 'cleared' || this.#unused.get(serial) === number;
+    const isHarmless = outcome === 'accepted' || outcome === 'cleared';
+    const known = this.#known.get(serial);
     const ending =
       outcome === 'rejected'
         ? steps.putRefusal(serial, origin, pin)
-        : steps.endTurn(serial, number, isAccepted ? 'accepted' : isHarmless ? 'harmless' : 'unknown');
+        : steps.endTurn(
+            serial,
+            number,
+            known?.number === number ? known.outcome : isHarmless ? 'harmless' : 'unknown',
+          );
     this.#ending.set(serial, Promise.allSettled([ending]));
     await unlessAway(ending);
   }
