@@ -45,17 +45,16 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
     'change-pin',
     'Changes the PIN at each token to the one that `next_pin` in lastmile.yaml leads to, and replaces its worker. The token serves meanwhile. After an interruption the broker goes on by itself.',
     '\nExample:\n  lastmile tokens change-pin a b --others-hold --reason "an administrator has left"\n',
-    (client, words, flags) =>
-      eachOf(
-        context,
-        flags.json === true,
-        words,
-        (word) => changePin(context, client, word, flags),
-        (change) =>
-          change.inCluster
-            ? pinLine('the PIN is changed', change)
-            : `${pinLine('the PIN is changed', change)}\n  at every other broker: ${printable(lastmileLine`tokens release ${change.serial} --use next_pin --reason '…'`)}`,
-      ),
+    async (client, words, flags) => {
+      let isBehind = false;
+      const change = async (word: string): Promise<TokenChange__Output> => {
+        const changed = await changePin(context, client, word, flags);
+        isBehind ||= changed.othersBehind.length > 0;
+        return changed;
+      };
+      await eachOf(context, flags.json === true, words, change, changedLines);
+      if (isBehind) throw new CliError(EXIT.incomplete, 'not every broker has taken the new PIN yet');
+    },
     new Option(
       '--others-hold',
       'every other broker that has this PIN holds its logins, or there is none; default is to ask. In a cluster: go on without brokers that are silent',
@@ -160,6 +159,12 @@ async function follow(
     if (change === undefined) throw new CliError(EXIT.failed, `token ${name} was removed meanwhile`);
     if (!change[busy]) return change;
   }
+}
+
+function changedLines(change: TokenChange__Output): string {
+  const line = pinLine('the PIN is changed', change);
+  const release = lastmileLine`tokens release ${change.serial} --use next_pin --reason '…'`;
+  return change.inCluster ? line : `${line}\n  at every other broker: ${printable(release)}`;
 }
 
 function pinLine(what: string, { token, pinAdvice, inCluster, othersBehind }: TokenChange__Output): string {

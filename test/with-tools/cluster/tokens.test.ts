@@ -1,0 +1,118 @@
+/** Two real brokers with one token, which each calls by another name, behind a module that counts wrong PINs. */
+
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { configureNextPins, writeNextPins } from '../../fakes/changing-tokens.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { status } from '../../fakes/instance-clients.ts';
+import { edit, killTokenWorker, Load } from '../../fault/broker/harness.ts';
+import { MODULE } from '../../integration/pkcs11/soft-token.ts';
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
+
+const front = new FaultyCryptoki(MODULE);
+let cluster: RunningCluster | undefined;
+let here: ClusterBroker;
+let there: ClusterBroker;
+
+beforeAll(async () => {
+  cluster = await startCluster({
+    brokers: 2,
+    prepare: async (directory) => {
+      const config = join(directory, 'lastmile.yaml');
+      const environment = JSON.stringify({ SOFTHSM2_CONF: 'softhsm2.conf', ...front.environment });
+      edit(config, / {2}- name: b\n( {4}.*\n)+/, '');
+      edit(config, /module: \S*libsofthsm2\S*/, `module: ${front.module}`);
+      edit(config, /environment: \{ SOFTHSM2_CONF.*/, `environment: ${environment}`);
+      configureNextPins(directory);
+      writeNextPins(directory, 'a');
+    },
+    configure: (yaml, i) => {
+      yaml.setIn(['tokens', 0, 'name'], ['a', 'other'][i]);
+      yaml.set('region', 'eu');
+      yaml.setIn(['tokens', 0, 'region'], 'eu');
+    },
+  });
+  [here, there] = cluster.brokers as [ClusterBroker, ClusterBroker];
+});
+afterAll(async () => {
+  await cluster?.[Symbol.asyncDispose]();
+  front.remove();
+});
+
+const until = (check: () => Promise<unknown>) => vi.waitFor(check, { timeout: 60_000, interval: 100 });
+
+async function statusAt(broker: ClusterBroker) {
+  await using admin = await broker.operator();
+  return await status(admin);
+}
+
+const becomes = (broker: ClusterBroker, state: string) =>
+  until(async () => expect((await statusAt(broker)).tokens[0]!.state).toBe(state));
+
+/** Exit code 5 too: on a slow machine the other broker may confirm late. */
+async function run(broker: ClusterBroker, line: string): Promise<string> {
+  const { code, out, err } = await broker.type(`tokens ${line} --reason routine`);
+  expect([0, 5], out + err).toContain(code);
+  return out;
+}
+
+it('one command changes the PIN for both: no request fails and no login is wrong', async () => {
+  await using opened = new AsyncDisposableStack();
+  const loads: Load[] = [];
+  for (const broker of [here, there]) {
+    const client = opened.use(await broker.workload('payments', { deadlineMs: 60_000 }));
+    loads.push(opened.adopt(new Load(client, broker.directory, 1), (load) => load.stop()));
+  }
+  const bothServe = () => Promise.all(loads.map((load) => load.more(10)));
+  await bothServe();
+  expect(await run(here, 'change-pin a')).toContain('no other broker is behind');
+  await bothServe();
+  await Promise.all(loads.map((load) => load.stop()));
+  expect(loads.map((load) => load.reasons())).toEqual([{}, {}]);
+  expect([front.calls('C_SetPIN'), front.wrongPins]).toEqual([1, 0]);
+});
+
+it('a drain holds under the other name, and is ended there', async () => {
+  const { soleKeys } = (await statusAt(here)).tokens[0]!;
+  await run(here, `drain a --stranded ${soleKeys.length}`);
+  await becomes(there, 'draining');
+  await run(there, 'undrain other');
+  await becomes(here, 'ready');
+  expect((await there.type('tokens list')).out).toMatch(/^other +eu +ready/m);
+});
+
+it('so does a freeze', async () => {
+  const stateThere = async () => (await there.type('status')).out;
+  await here.type('freeze token a --reason drill');
+  await until(async () => expect(await stateThere()).toMatch(/^not serving: .*other is frozen/m));
+  await there.type('unfreeze token other --reason drill');
+  expect(await stateThere()).toContain('nothing is frozen');
+});
+
+it('a worker that dies without the database logs in again', async () => {
+  await using admin = await there.operator();
+  there.path.cut();
+  await killTokenWorker(admin, 'other');
+  await becomes(there, 'ready');
+  there.path.mend();
+  expect(front.wrongPins).toBe(0);
+});
+
+it('a PIN that one has seen refused is not tried by the other, which unblocks both', async () => {
+  const file = join(here.directory, 'secrets/token-a.pin');
+  const right = readFileSync(join(here.directory, 'secrets/token-a.next-pin'));
+  // Its `pin` still has the old one.
+  expect((await here.type('tokens release a --use pin --reason mistaken')).code).toBe(1);
+  await until(async () => expect((await statusAt(there)).warnings.join()).toContain('no broker logs in'));
+  await using admin = await there.operator();
+  await killTokenWorker(admin, 'other');
+  await becomes(there, 'blocked');
+  writeFileSync(file, right);
+  await run(there, 'unblock other');
+  await becomes(there, 'ready');
+  await until(async () => expect((await statusAt(here)).warnings.join()).not.toContain('rejected'));
+  expect(front.wrongPins).toBe(1);
+});
