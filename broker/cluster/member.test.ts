@@ -81,6 +81,10 @@ describe('while all is well', () => {
     expect((await first.cluster.confirmed(4000)).confirmed).toHaveLength(2);
   });
 
+  test('a founding warns of nothing', () => {
+    expect(a.logged).toEqual([]);
+  });
+
   test('nothing but the journal changes a shared table', () => {
     expect(() => new FreezeRows(a.store).put(row('k'))).toThrow('only their journal changes it');
     expect(new RequestRows(b.store).secret()).toEqual(new RequestRows(a.store).secret());

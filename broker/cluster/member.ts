@@ -64,10 +64,11 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     const replica = new Replica(store);
     const statements = new Statements(options.origin, options.privateKey, options.members);
     const parts = { ...options, replica, statements, seenVersion, snapshotEvery, lookEveryMs };
+    const isNew = replica.remembered() === undefined;
     const exchange = new Exchange({ ...parts, remembered: await enter(parts, options.name) });
     await exchange.start();
     // Whoever founds has made the snapshot that the next one joins with.
-    await exchange.upkeep.settled();
+    if (isNew) await exchange.upkeep.settled();
     await exchange.followers.tell();
     opening.move();
     const member = new Member(options, replica, exchange);

@@ -146,7 +146,10 @@ export class View {
       const look = await journal.look(replica.position.version);
       this.isElsewhere = look.cluster !== undefined && look.cluster !== this.cluster;
       if (!this.isElsewhere) onLook(look);
-      if (mended === `${look.epoch} ${look.head.version}` && look.head.version < this.version)
+      if (
+        mended === `${look.epoch} ${look.head.version}` &&
+        (look.cluster === undefined || look.head.version < this.version)
+      )
         throw new JournalError('away', 'the shared database does not take the records that it lacks');
       mended = `${look.epoch} ${look.head.version}`;
       peers.hear(this.cluster, look.heartbeats);
@@ -196,6 +199,11 @@ export class View {
     if (this.isElsewhere) {
       this.fault = 'the database is that of another cluster: correct cluster.database';
       return false;
+    }
+    // Its founding: nothing can have been lost.
+    if (this.epoch === '' && look.cluster === undefined && position.version === 0) {
+      await journal.rewrite({ epoch: look.epoch, headVersion: 0, cluster: this.cluster, base });
+      return true;
     }
     if (look.epoch !== this.epoch) {
       if (this.epoch !== '') this.beginDoubt('it has another timeline, or was made anew');
