@@ -50,6 +50,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'broker.dns_name': LIVE,
   'listen.workloads': LISTENER,
   'listen.gateways': LISTENER,
+  'listen.balancers': LIVE,
   'listen.control': LISTENER,
   'listen.pages': LISTENER,
   'listen.pages.address': LISTENER,

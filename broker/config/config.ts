@@ -53,6 +53,8 @@ export interface LastmileConfig {
   readonly listen: {
     readonly workloads: ListenAddress;
     readonly gateways: number;
+    /** Addresses and networks. */
+    readonly balancers: readonly string[];
     readonly control: ListenAddress;
     /** The approvers' pages. */
     readonly pages: HttpsListenerConfig | undefined;

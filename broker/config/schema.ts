@@ -16,7 +16,7 @@ import { credential, leadsTo, path, program } from './places.ts';
 import { reconciliationSchema } from './reconciliation.ts';
 import { otlpSchema, sinksSchema, tracesSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
-import { duration, listenAddress, logOrigin, region, size } from './values.ts';
+import { duration, listenAddress, logOrigin, network, region, size } from './values.ts';
 
 const pin = z
   .strictObject({
@@ -198,6 +198,13 @@ export const configSchema = z.strictObject({
         .prefault('127.0.0.1:7443')
         .describe('Where workloads connect: key use and nothing else.'),
       gateways: z.int().min(1).max(64).default(1).describe('Processes that share that port.'),
+      balancers: z
+        .array(network())
+        .max(256)
+        .default([])
+        .describe(
+          'Addresses or networks, such as `10.0.3.0/28`, whose connections to `listen.workloads` begin with a PROXY header of version 2: the client that it names is the peer in rules, limits and entries. They are refused without one, and everybody else with one.',
+        ),
       control: listenAddress()
         .prefault('127.0.0.1:7444')
         .describe('Where operators and auditors connect. Keep it on loopback or on a network of their own.'),

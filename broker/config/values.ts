@@ -86,3 +86,12 @@ export function formatAddress({ host, port }: ListenAddress): string {
 }
 
 export const region = (): z.ZodString => z.string().regex(REGION, REGION_RULE);
+
+/** An IP address, or a network in CIDR notation. Not all of them: that would let every client say who it is. */
+export function network() {
+  return z.string().refine((text) => {
+    const [, address = '', prefix] = /^([0-9a-fA-F:.]+)(?:\/([1-9]\d{0,2}))?$/.exec(text) ?? [];
+    const family = isIP(address);
+    return family !== 0 && Number(prefix ?? 1) <= (family === 4 ? 32 : 128);
+  }, 'must be an IP address, or a network such as 10.0.3.0/28 with a prefix of at least 1');
+}

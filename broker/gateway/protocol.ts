@@ -155,6 +155,8 @@ export interface GatewayConfiguration {
   readonly maxDeadlineMs: number;
   /** `attestation.self_signed`: a client with a self-signed certificate may connect, to attest. Never to the control gateway. */
   readonly allowsSelfSigned?: boolean | undefined;
+  /** `listen.balancers`: who says in a PROXY header whose connection it is. For the workloads' gateway alone. */
+  readonly balancers?: readonly string[] | undefined;
   /** `telemetry.traces`: it tells when requests arrive and answers leave. */
   readonly isTracing?: boolean | undefined;
 }
@@ -168,6 +170,7 @@ export type GatewayLimits = Pick<
   | 'maxRequestsPerWorkload'
   | 'maxDeadlineMs'
   | 'allowsSelfSigned'
+  | 'balancers'
   | 'isTracing'
 >;
 
@@ -249,6 +252,9 @@ export const REFUSALS = [
   'handshake-timeout',
   'not-attested',
   'not-tls',
+  'proxy-missing',
+  'proxy-unexpected',
+  'proxy-malformed',
   'too-many-connections',
   'other',
 ] as const;

@@ -150,6 +150,7 @@ async function startGroup(
       tls: tls.material(role),
       pages: pages && { ...pages.address, name: pages.name, publicPort: pages.publicPort },
       allowsSelfSigned: config.attestation.selfSigned,
+      balancers: config.listen.balancers,
       isTracing: config.telemetry.otlp?.traces !== undefined,
       maxConnections: config.limits.maxConnections,
       maxConnectionsPerAddress: config.limits.maxConnectionsPerAddress,

@@ -27,6 +27,7 @@ export const GATEWAY_CODE: RoleCode = {
     'broker/gateway/child/local-failures',
     'broker/gateway/child/misnamed',
     'broker/gateway/child/open-calls',
+    'broker/gateway/child/opening/',
     'broker/gateway/child/page-files',
     'broker/gateway/child/pages',
     'broker/gateway/child/strangers',

@@ -1,15 +1,9 @@
 /** The TLS listener: judges client certificates, and bounds connections by handshake, address and SPIFFE ID. */
 
-import { constants, type X509Certificate } from 'node:crypto';
+import { constants } from 'node:crypto';
 import { once } from 'node:events';
 import { type BoundSocket, createServer, type Socket, type Server as TcpServer } from 'node:net';
-import {
-  createServer as createTlsServer,
-  setDefaultCACertificates,
-  TLSSocket,
-  type Server as TlsServer,
-} from 'node:tls';
-import { peerAddress } from '../../../policy/names/peer-address.ts';
+import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } from 'node:tls';
 import { IdentityError, type WorkloadIdentity } from '../../identity/identity.ts';
 import { ClientTrust } from '../../identity/x509/client-trust.ts';
 import { chainOf } from '../../identity/x509/peer-chain.ts';
@@ -23,12 +17,14 @@ import {
   verdictOfOpenSsl,
   verdictOfTls,
 } from '../refusal.ts';
+import { type Greeting, greeting, secureContext, senderOf } from './opening/greeting.ts';
+import { balancersOf, type Peer, readOpening } from './opening/opening.ts';
 import { keyOf, type SocketAddresses, Strangers, UNKNOWN } from './strangers.ts';
 import { HeldBytes, Workload } from './workload.ts';
 
-/** A client must have finished its handshake after so long … */
+/** A client must have begun its handshake after so long, and have finished it after so long again … */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
-/** … and have sent its first request, or attested if its certificate is self-signed, after so long again. */
+/** … and have sent its first request, or attested if its certificate is self-signed, so long after that. */
 const FIRST_REQUEST_MS = 15_000;
 
 /** Connections whose handshake is not finished, beside those that have been let in. */
@@ -93,6 +89,9 @@ export class Listener {
   readonly #heldByStrangers = HeldBytes.ofStrangers();
   readonly #unattested = new Set<Connection>();
   readonly #greetings = new WeakMap<TLSSocket, Greeting>();
+  /** By `keyOf`, from when TLS has a connection: its client, which is not its sender where that is a balancer. */
+  readonly #peers = new Map<string, Peer>();
+  #isBalancer: (address: string) => boolean;
   #lastNumber = 0;
   #trust: ClientTrust;
 
@@ -100,7 +99,8 @@ export class Listener {
     this.#configuration = configuration;
     this.#handlers = handlers;
     this.#strangers = new Strangers(placesOfStrangers(configuration));
-    const greetings = this.#greetings;
+    this.#isBalancer = balancersIn(configuration);
+    const greet = (socket: TLSSocket) => this.#greetings.set(socket, greeting(socket, this.#peerOf(socket)));
     this.#trust = new ClientTrust(configuration.trustDomain, configuration.tls);
     this.#tls = createTlsServer({
       ...secureContext(configuration.tls, this.#trust),
@@ -108,7 +108,7 @@ export class Listener {
       rejectUnauthorized: this.#mayOpenSslRefuse,
       // Node calls it on the socket, which nobody else is shown before its handshake is over.
       ALPNCallback(this: unknown, { protocols }) {
-        if (this instanceof TLSSocket) greetings.set(this, greeting(this));
+        if (this instanceof TLSSocket) greet(this);
         return protocols.find((protocol) => protocol === 'h2');
       },
       minVersion: 'TLSv1.3',
@@ -179,6 +179,7 @@ export class Listener {
   /** The limits in its configuration have changed. */
   resize(): void {
     this.#strangers.most = placesOfStrangers(this.#configuration);
+    this.#isBalancer = balancersIn(this.#configuration);
     // Node reads it for each connection; `#secured` decides either way.
     Object.assign(this.#tls, { rejectUnauthorized: this.#mayOpenSslRefuse });
     if (this.#allowsSelfSigned) return;
@@ -221,27 +222,51 @@ export class Listener {
   }
 
   #accepted(socket: Socket): void {
-    const address = socket.remoteAddress;
     // Nobody is listening to this socket's errors until TLS takes it over.
     socket.on('error', () => socket.destroy());
-    if (address === undefined) {
-      socket.destroy();
-      return;
-    }
     const key = keyOf(socket);
-    const leaving = this.#hasRoomFor(normal(address))
-      ? this.#strangers.come(key, socket, address, performance.now())
-      : socket;
-    if (leaving !== undefined) {
-      if (leaving === socket || this.#byAddresses.has(keyOf(leaving)))
-        this.#handlers.refused('too-many-connections');
-      // Its handshake fails with that, and is counted there.
-      else this.#crowdedOut += 1;
-      leaving.destroy();
-      if (leaving === socket) return;
-    }
+    const sender = senderOf(socket);
+    if (key === UNKNOWN) socket.destroy();
+    if (key === UNKNOWN || !this.#place(socket, sender)) return;
     socket.once('close', () => this.#strangers.leave(key, socket));
-    this.#tls.emit('connection', socket);
+    const isBalancer = this.#isBalancer(sender.address);
+    readOpening(socket, isBalancer, HANDSHAKE_TIMEOUT_MS, (opening) => {
+      if (opening === 'gone') {
+        // Balancers look whether anybody listens.
+        if (!isBalancer && this.#strangers.has(key, socket)) this.#handlers.refused('other');
+      } else if (opening === 'late') this.#turnAway(socket, 'handshake-timeout');
+      else if ('reason' in opening)
+        this.#turnAway(socket, opening.reason, { ...opening, peer: `${sender.address}:${sender.port}` });
+      else if (opening.peer === undefined || this.#place(socket, opening.peer)) {
+        const peer = opening.peer ?? sender;
+        this.#peers.set(key, peer);
+        socket.once('close', () => this.#peers.get(key) === peer && this.#peers.delete(key));
+        this.#tls.emit('connection', socket);
+      }
+    });
+  }
+
+  /** Among the strangers. False: there was no room, and it has been refused. */
+  #place(socket: Socket, { address }: Peer): boolean {
+    const leaving = this.#hasRoomFor(address)
+      ? this.#strangers.come(keyOf(socket), socket, address, performance.now())
+      : socket;
+    if (leaving === undefined) return true;
+    const key = keyOf(leaving);
+    // A handshake that is under way fails with that, and is counted there.
+    if (leaving !== socket && this.#peers.has(key) && !this.#byAddresses.has(key)) this.#crowdedOut += 1;
+    else this.#handlers.refused('too-many-connections');
+    leaving.destroy();
+    return leaving !== socket;
+  }
+
+  #turnAway(socket: Socket, reason: Refusal, peer?: RefusedPeer): void {
+    this.#handlers.refused(reason, peer && (() => peer));
+    socket.destroy();
+  }
+
+  #peerOf(socket: Socket): Peer {
+    return this.#peers.get(keyOf(socket)) ?? senderOf(socket);
   }
 
   /** For one more that has been let in. `own`: how many its SPIFFE ID has; before that is known, none. */
@@ -282,14 +307,14 @@ export class Listener {
       );
       return;
     }
-    const address = normal(socket.remoteAddress ?? '');
+    const { address, port } = this.#peerOf(socket);
     const workload = isTrusted
       ? this.#letIn(socket, verdict.spiffeId.id)
       : Workload.ofStranger(this.#heldByStrangers, this.#configuration);
     if (workload === undefined) return;
     const connection: Connection = {
       number: ++this.#lastNumber,
-      peer: `${address}:${socket.remotePort}`,
+      peer: `${address}:${port}`,
       chain,
       isSelfSigned,
       socket,
@@ -313,7 +338,7 @@ export class Listener {
   /** Counts it under its address and SPIFFE ID until it closes. Undefined: there was no room, and it has been refused. */
   #letIn(socket: TLSSocket, spiffeId: string): Workload | undefined {
     this.#strangers.leave(keyOf(socket));
-    const address = normal(socket.remoteAddress ?? '');
+    const { address } = this.#peerOf(socket);
     // Others may have been let in since it came.
     if (!this.#hasRoomFor(address, this.#workloads.get(spiffeId)?.connections)) {
       this.#refuse({ reason: 'too-many-connections' }, socket);
@@ -353,38 +378,9 @@ export class Listener {
   }
 }
 
-/** What is kept of a client from its first message on: Node forgets both when it ends a handshake. */
-interface Greeting {
-  readonly peer: string;
-  /** With its issuers, as they were sent. */
-  leaf: X509Certificate | undefined;
-}
-
-function greeting(socket: TLSSocket): Greeting {
-  const made: Greeting = {
-    peer: `${normal(socket.remoteAddress ?? '')}:${socket.remotePort}`,
-    leaf: undefined,
-  };
-  // Before Node's own listener, which ends the connection of whom OpenSSL does not believe.
-  socket.prependListener('secure', () => {
-    made.leaf = socket.getPeerX509Certificate();
-  });
-  return made;
-}
-
-/** What Node says of an address is one, so that this only chooses how it is written. */
-function normal(address: string): string {
-  return peerAddress(address) ?? address;
-}
-
-/**
- * The bundle becomes what this process believes by default, which is what the server then verifies with. Given as `ca`,
- * its names would be sent to every client, and stock clients keep back a certificate whose issuer is not among them: they
- * would be told that they have none, during every change of roots.
- */
-function secureContext(tls: TlsMaterial, trust: ClientTrust): { key: string; cert: string } {
-  setDefaultCACertificates(trust.forOpenSsl.roots.map(String));
-  return { key: tls.key, cert: tls.certificate };
+/** Operators connect to one broker, and through no balancer. */
+function balancersIn({ role, balancers = [] }: GatewayConfiguration): (address: string) => boolean {
+  return balancersOf(role === 'workload' ? balancers : []);
 }
 
 function placesOfStrangers({ maxConnections }: GatewayConfiguration): number {

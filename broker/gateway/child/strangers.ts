@@ -50,6 +50,10 @@ export class Strangers {
     return this.#all.size * 2 > this.most;
   }
 
+  has(key: string, socket: Socket): boolean {
+    return this.#all.get(key)?.socket === socket;
+  }
+
   /** @returns whom there was no room for: `socket` itself, or the one that makes way for it; it is to be closed */
   come(key: string, socket: Socket, address: string, now: number): Socket | undefined {
     const network = peerNetwork(address);

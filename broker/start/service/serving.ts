@@ -86,8 +86,9 @@ export async function beginServing(
   core.listensThrough(watching === undefined ? all : [...all, watching]);
   const { configuration } = core;
   configuration.follow(
-    ({ limits, attestation, telemetry }) => ({
+    ({ limits, listen, attestation, telemetry }) => ({
       ...limits,
+      balancers: listen.balancers,
       allowsSelfSigned: attestation.selfSigned,
       isTracing: telemetry.otlp?.traces !== undefined,
     }),
