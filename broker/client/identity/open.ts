@@ -2,7 +2,7 @@
 
 import { Connection } from '../transport/connection.ts';
 import { invalidRequest } from '../transport/errors.ts';
-import { parseTarget } from '../transport/handshake.ts';
+import { parseTargets } from '../transport/handshake.ts';
 import { type EvidenceSource, type IdentityOptions, PROOF_MODES } from '../transport/identity-options.ts';
 import { trustDomainOf } from '../transport/names.ts';
 import { CLOCKS, type SvidFiles, type SvidOrigin, SvidSource } from '../transport/svid.ts';
@@ -17,7 +17,7 @@ export async function openTransport(
   maxResponseBytes: number,
   seams: TransportSeams = {},
 ): Promise<Transport> {
-  parseTarget(options.target);
+  parseTargets(options.target);
   const { evidence, onBehalfOf, proof } = options;
   if (proof !== undefined && !PROOF_MODES.includes(proof))
     throw invalidRequest(`proof must be one of ${PROOF_MODES.join(', ')}`);

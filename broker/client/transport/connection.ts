@@ -1,7 +1,7 @@
 /** The connection to a broker: follows the client's certificate, and finds out why it does not come up. */
 
 import { LastmileError, Retryable } from './errors.ts';
-import { explain, type Probe, parseTarget, probe, type Target } from './handshake.ts';
+import { explain, type Probe, parseTargets, probe, type Target } from './handshake.ts';
 import { connected, Lane } from './lane.ts';
 import { Lanes } from './lanes.ts';
 import { uriNames } from './names.ts';
@@ -40,33 +40,44 @@ export interface Routes {
 }
 
 const PROBE_TIMEOUT_MS = 2000;
+/** Of several targets, one that says nothing for so long makes way for the next, which is given twice as long. */
+const CONNECT_MS = 1000;
+/** Brokers that all refuse alike are not gone through faster than this. */
+const LEAVE_EVERY_MS = 1000;
+/** What is wrong with one broker, and need not be with the next. */
+const OF_ONE_BROKER = /^(STATE_UNAVAILABLE|AUDIT_UNAVAILABLE|TOKEN_UNREACHABLE|DEADLINE_EXCEEDED)$/;
 
 /** Owns its certificate source. Nothing is dialled before the first `take`. */
 export class Connection implements Routes {
-  readonly #target: Target;
-  readonly #targetText: string;
+  readonly #targets: readonly Target[];
+  readonly #now: () => number;
   readonly #brokerId: string;
   readonly #source: SvidSource;
   readonly #lanes: Lanes;
-  #diagnosis: Promise<Probe> | undefined;
+  readonly #diagnoses = new Map<Target, Promise<Probe>>();
+  /** Where new lanes lead, among the targets. */
+  #at: number;
+  #connectMs = CONNECT_MS;
+  #leftAt = Number.NEGATIVE_INFINITY;
 
   constructor(
     options: { readonly target: string; readonly brokerId: string },
     source: SvidSource,
     svid: Svid,
     maxResponseBytes: number,
-    seams: Partial<SvidClocks>,
+    seams: Partial<SvidClocks> & { readonly firstTarget?: number },
   ) {
-    const target = parseTarget(options.target);
-    this.#target = target;
-    this.#targetText = options.target;
+    this.#targets = parseTargets(options.target);
+    // Clients with the same list spread over it.
+    this.#at = seams.firstTarget ?? Math.floor(Math.random() * this.#targets.length);
+    this.#now = seams.now ?? (() => performance.now());
     this.#brokerId = options.brokerId;
     this.#source = source;
     this.#lanes = new Lanes(
       {
-        make: (next) => new Lane(target, options.brokerId, next, maxResponseBytes),
-        diagnose: async (next) => this.#explained(await this.#probe(next, PROBE_TIMEOUT_MS), next),
-        now: seams.now ?? (() => performance.now()),
+        make: (next) => new Lane(this.#targets[this.#at]!, options.brokerId, next, maxResponseBytes),
+        diagnose: async (lane) => this.#explained(await this.#probe(lane, PROBE_TIMEOUT_MS), lane),
+        now: this.#now,
         wall: seams.wall ?? (() => Date.now()),
       },
       svid,
@@ -117,12 +128,48 @@ export class Connection implements Routes {
     lane.take();
     if (lane.isReady) return { lane };
     try {
-      if (await connected(lane.client, patience)) return { lane };
+      if (await this.#connected(lane, patience)) return { lane };
       throw await this.whyNotConnected(lane, patience);
     } catch (error) {
       lane.release();
       throw error;
     }
+  }
+
+  /** As `connected`, and with several targets without waiting long for one. */
+  async #connected(lane: Lane, patience: Patience): Promise<boolean> {
+    const limitMs = this.#connectMs;
+    const deadlineAt = performance.now() + limitMs;
+    if (this.#targets.length === 1 || deadlineAt >= patience.deadlineAt)
+      return await connected(lane.client, patience);
+    try {
+      const isUp = await connected(lane.client, { ...patience, deadlineAt });
+      if (isUp) this.#connectMs = CONNECT_MS;
+      return isUp;
+    } catch (cause) {
+      if (!(cause instanceof LastmileError) || cause.reason !== 'DEADLINE_EXCEEDED') throw cause;
+      if (this.#moveOn(lane)) this.#connectMs = Math.min(2 * limitMs, 4 * CONNECT_MS);
+      const text = `no broker answers at ${lane.target.text} within ${limitMs} ms`;
+      throw new LastmileError('BROKER_UNREACHABLE', text, { performed: 'no', cause });
+    }
+  }
+
+  /** A fresh channel to the next target, unless another call has seen to that. Whether this one has. */
+  #moveOn(lane: Lane): boolean {
+    if (this.#lanes.isClosed || this.#lanes.current !== lane) return false;
+    this.#at = (this.#at + 1) % this.#targets.length;
+    this.#lanes.replace(lane.svid);
+    return true;
+  }
+
+  /**
+   * Leaves a broker that answers and cannot serve. A single target may be a balancer, which chooses anew for a new connection:
+   * that is worth it where the broker has said that it is one of a cluster.
+   */
+  refused(error: unknown, lane: Lane): void {
+    if (!(error instanceof LastmileError) || !OF_ONE_BROKER.test(error.reason)) return;
+    if (this.#targets.length === 1 && error.reason !== 'STATE_UNAVAILABLE') return;
+    if (this.#now() - this.#leftAt >= LEAVE_EVERY_MS && this.#moveOn(lane)) this.#leftAt = this.#now();
   }
 
   /**
@@ -132,10 +179,15 @@ export class Connection implements Routes {
   async whyNotConnected(lane: Lane, patience: Patience, cause?: LastmileError): Promise<LastmileError> {
     const remainingMs = patience.deadlineAt - performance.now();
     if (remainingMs <= 0) return deadlineExceeded('no', cause);
-    this.#diagnosis ??= this.#probe(lane.svid, Math.min(PROBE_TIMEOUT_MS, remainingMs)).finally(() => {
-      this.#diagnosis = undefined;
-    });
-    const result = await this.#diagnosis;
+    const { target } = lane;
+    if (!this.#diagnoses.has(target))
+      this.#diagnoses.set(
+        target,
+        this.#probe(lane, Math.min(PROBE_TIMEOUT_MS, remainingMs)).finally(() =>
+          this.#diagnoses.delete(target),
+        ),
+      );
+    const result = await this.#diagnoses.get(target)!;
     // The files may have been renewed since the lane was made: then the next attempt goes with the new SVID.
     const svid = await this.#source.refresh();
     if (this.#lanes.isClosed) return clientClosed();
@@ -145,9 +197,9 @@ export class Connection implements Routes {
     }
     // A channel that failed goes on dialling for as long as it lives, whether anybody calls or not. A fresh one waits for the
     // next call, and does not sit out the old one's back-off then.
-    if (this.#lanes.current === lane && !lane.isReady) this.#lanes.replace(svid);
-    if (result.outcome !== 'accepted') return this.#explained(result, lane.svid);
-    return new LastmileError('BROKER_UNREACHABLE', `the connection to ${this.#targetText} broke`, {
+    if (!lane.isReady) this.#moveOn(lane);
+    if (result.outcome !== 'accepted') return this.#explained(result, lane);
+    return new LastmileError('BROKER_UNREACHABLE', `the connection to ${target.text} broke`, {
       performed: 'no',
       cause,
     });
@@ -166,8 +218,8 @@ export class Connection implements Routes {
     return renewed(error);
   }
 
-  async #probe(svid: Svid, timeoutMs: number): Promise<Probe> {
-    const shakeHands = (): Promise<Probe> => probe(this.#target, svid, this.#brokerId, timeoutMs);
+  async #probe({ target, svid }: Lane, timeoutMs: number): Promise<Probe> {
+    const shakeHands = (): Promise<Probe> => probe(target, svid, this.#brokerId, timeoutMs);
     const result = await shakeHands();
     const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
     // A gateway that ends within a handshake hangs up as one does that refuses us without a word: that one does it again.
@@ -177,13 +229,13 @@ export class Connection implements Routes {
     return isExplained || isSure ? result : shakeHands();
   }
 
-  #explained(result: Probe, svid: Svid): LastmileError {
+  #explained(result: Probe, { target, svid }: Lane): LastmileError {
     if (result.outcome === 'accepted') {
-      return new LastmileError('BROKER_UNREACHABLE', `the connection to ${this.#targetText} broke`, {
+      return new LastmileError('BROKER_UNREACHABLE', `the connection to ${target.text} broke`, {
         performed: 'no',
       });
     }
-    return this.#withRefusedFiles(explain(result, this.#targetText, svid, this.#brokerId));
+    return this.#withRefusedFiles(explain(result, target.text, svid, this.#brokerId));
   }
 
   /** An SVID that ends while its successor lies unusable on disk: both are said. */

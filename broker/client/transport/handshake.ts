@@ -14,10 +14,16 @@ import type { Svid } from './svid.ts';
 export interface Target {
   readonly host: string;
   readonly port: number;
+  /** As it was written. */
+  readonly text: string;
 }
 
-/** @throws LastmileError REQUEST_INVALID */
-export function parseTarget(target: string): Target {
+/** One, or several with commas between them. @throws LastmileError REQUEST_INVALID */
+export function parseTargets(targets: string): readonly Target[] {
+  return targets.split(/, */).map(parseTarget);
+}
+
+function parseTarget(target: string): Target {
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]/]+)):(\d{1,5})$/.exec(target);
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
@@ -27,7 +33,7 @@ export function parseTarget(target: string): Target {
       performed: 'no',
     });
   }
-  return { host, port };
+  return { host, port, text: target };
 }
 
 /** What goes into SNI: RFC 6066 allows no addresses there, and the name is not what the broker is known by. */

@@ -16,12 +16,14 @@ import { isInTime, type Svid } from './svid.ts';
 export class Lane {
   readonly client: Client;
   readonly svid: Svid;
+  readonly target: Target;
   #inUse = 0;
   #isRetired = false;
   #connection = { isOver: true };
 
   constructor(target: Target, brokerId: string, svid: Svid, maxResponseBytes: number) {
     this.svid = svid;
+    this.target = target;
     this.client = new Client(
       target.host.includes(':') ? `[${target.host}]:${target.port}` : `${target.host}:${target.port}`,
       untilClosed(

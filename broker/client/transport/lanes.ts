@@ -12,8 +12,8 @@ const TRY_AGAIN_MS = 5000;
 /** What the lanes are made by and looked into with. */
 interface LaneWorks {
   readonly make: (svid: Svid) => Lane;
-  /** Why no connection came up with this SVID. */
-  readonly diagnose: (svid: Svid) => Promise<LastmileError>;
+  /** Why no connection came up on it. */
+  readonly diagnose: (lane: Lane) => Promise<LastmileError>;
   /** Monotonic milliseconds, */
   readonly now: () => number;
   /** and those since the epoch, which certificates are valid in. */
@@ -107,7 +107,7 @@ export class Lanes {
     }
     // It would dial again and again.
     lane.retire();
-    const error = await this.#works.diagnose(lane.svid);
+    const error = await this.#works.diagnose(lane);
     if (this.#successor !== lane) return;
     this.#dropSuccessor();
     this.#refusal = { fingerprint: lane.svid.fingerprint, error, at: this.#works.now() };

@@ -14,7 +14,7 @@ import { writeAheadOn } from './write-ahead.ts';
 
 /** How to reach a broker, and as whom. */
 export interface ConnectOptions extends IdentityOptions {
-  /** `host:port` of the gateway. */
+  /** `host:port` of the gateway; or of several brokers of one cluster, with commas between: one is used at a time. */
   readonly target: string;
   /** The broker's own SPIFFE ID; a server with any other is refused, whatever name was dialled. */
   readonly brokerId: string;
@@ -78,6 +78,7 @@ export function requestIdFor({ requestId }: CallOptions): Uint8Array {
 /** What a test may put in place of time and chance. */
 export interface TransportSeams extends Partial<SvidClocks> {
   readonly backoff?: (attempt: number) => number;
+  readonly firstTarget?: number;
 }
 
 /** A bidirectional call. */
@@ -128,7 +129,7 @@ export class Transport {
     this.#routes = routes;
     this.#options = options;
     this.#seams = seams;
-    this.traced = tracedBy(options.openTelemetry, options.target.replace(/^\[|\]?:\d+$/g, ''));
+    this.traced = tracedBy(options.openTelemetry, options.target.replace(/^\[|\]?:\d+(,.*)?$/g, ''));
     this.#prover = new Prover(options, { ...CLOCKS, ...seams });
     this.#deadlineMs = deadlineMsOf(options);
     this.#retry = {
@@ -202,6 +203,7 @@ export class Transport {
   }
 
   #explained(error: unknown, route: Route, patience: Patience): Promise<unknown> {
+    this.#connection.refused(error, route.lane);
     return error instanceof LastmileError && error.reason === 'BROKER_UNREACHABLE'
       ? this.#connection.whyNotConnected(route.lane, patience, error)
       : this.#routes.orRenewed(error, route);
@@ -230,7 +232,10 @@ export class Transport {
     return {
       stream,
       isCurrent: () => this.#routes.isCurrent(route) && !connection.isOver && proving.isCurrent(),
-      orRenewed: (error) => this.#routes.orRenewed(proving.orRetry(error), route),
+      orRenewed: (error) => {
+        this.#connection.refused(error, lane);
+        return this.#routes.orRenewed(proving.orRetry(error), route);
+      },
       release: () => lane.release(),
     };
   }

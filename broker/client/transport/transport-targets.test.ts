@@ -1,0 +1,64 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
+import { FakeBroker, refusal } from '../../../test/fakes/fake-broker.ts';
+import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
+import { BROKER, OK, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+
+let issuer: SvidIssuer;
+let fixture: TransportFixture;
+let other: FakeBroker;
+const FROM_OTHER = { ...OK, random: Buffer.from('efgh') };
+
+beforeAll(async () => {
+  issuer = await SvidIssuer.create();
+});
+beforeEach(async () => {
+  fixture = await TransportFixture.start(issuer);
+  other = await FakeBroker.start(await issuer.issue(BROKER), issuer.certificate);
+  other.answers.set('GenerateRandom', () => FROM_OTHER);
+});
+afterEach(async () => {
+  await fixture.stop();
+  await other.stop();
+});
+
+const open = (first = fixture.broker.target) =>
+  fixture.open({ target: `${first},${other.target}`, deadlineMs: 30_000 }, { firstTarget: 0 });
+
+it('stays with a broker until it is gone', async () => {
+  const transport = await open();
+  expect((await random(transport)).random).toEqual(OK.random);
+  await fixture.broker.stop();
+  // A request that is put on the connection as it ends has an unknown outcome, and this one carries no id.
+  await Promise.allSettled([random(transport)]);
+  const answers = await Promise.all([random(transport), random(transport)]);
+  expect(answers.map((answer) => answer.random)).toEqual([FROM_OTHER.random, FROM_OTHER.random]);
+});
+
+it('leaves one that is out of touch, and not one whose policy denies', async () => {
+  const transport = await open();
+  fixture.broker.answers.set('GenerateRandom', () => Promise.reject(refusal('POLICY_DENIED', 'no')));
+  for (const _ of [1, 2]) await expect(random(transport)).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+  fixture.broker.answers.set('GenerateRandom', () => Promise.reject(refusal('STATE_UNAVAILABLE', 'no')));
+  expect((await random(transport)).random).toEqual(FROM_OTHER.random);
+});
+
+it('does not spend its deadline on one that says nothing', async () => {
+  const sockets: Socket[] = [];
+  const silent = createServer((socket) => sockets.push(socket)).listen(0, '127.0.0.1');
+  await once(silent, 'listening');
+  try {
+    const transport = await open(`127.0.0.1:${(silent.address() as AddressInfo).port}`);
+    expect((await random(transport)).random).toEqual(FROM_OTHER.random);
+  } finally {
+    for (const socket of sockets) socket.destroy();
+    silent.close();
+  }
+});
+
+it('refuses a list with a wrong member', async () => {
+  await expect(fixture.open({ target: `${other.target},nowhere` })).rejects.toThrow(
+    '`nowhere` is not host:port',
+  );
+});
