@@ -45,6 +45,8 @@ export interface OperatorServices
   readonly reader: AuditServices['reader'] & AskedLog;
   readonly catalog: KeyServices['catalog'];
   readonly freezes: FreezeServices['freezes'];
+  /** Of the other brokers of a cluster. */
+  readonly otherOrigins?: () => readonly string[];
   readonly destructions: DestructionServices['destructions'];
   readonly certificates: CertificateServices['certificates'];
   /** GetStatusResponse, but for what is known here. */
@@ -94,7 +96,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);
   if (services.snapshots !== undefined) serveSnapshots(methods, services.snapshots);
-  serveQuestions(methods, services.reader);
+  serveQuestions(methods, services.reader, services.audit.origin, services.otherOrigins);
   serveExport(methods, services);
   serveAudit(methods, services);
   return handlers;

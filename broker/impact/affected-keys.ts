@@ -48,7 +48,7 @@ export async function affectedKeys(
       harm,
       standing: standingOf((state?.name ?? 'active') as KeyState, next !== undefined),
       state,
-      successor: next && { version: next[0], leaf: next[1].leaf, time: next[1].time },
+      successor: next && { version: next[0], ...cite(next[1], next[1].origin) },
       dependents: regroup(uses, (values) => values.slice(3))
         .map((group) => ({ workload: group.values[0]!, ...spanOf(group) }))
         .sort((one, other) => other.lastLeaf - one.lastLeaf),
@@ -96,11 +96,13 @@ async function harmedVersions(inquiry: Inquiry, resolved: readonly Resolved[], a
 /** By key and version, with the entry since which it holds. Each entry that ends a change of a version has its `settings`. */
 async function statesOf(inquiry: Inquiry, key: readonly string[]) {
   const states = new Map<string | undefined, Map<number, State>>(key.map((name) => [name, new Map()]));
-  for (const entry of (await inquiry.entries([{ kind: 'method', key, performed: 'yes' }])).reverse()) {
+  for (const { origin, entry } of (
+    await inquiry.everywhere([{ kind: 'method', key, performed: 'yes' }])
+  ).reverse()) {
     const { version, state } = (entry.detail?.['settings'] ?? {}) as { version?: unknown; state?: unknown };
     const versions = states.get(entry.key);
     if (typeof version === 'number' && typeof state === 'string' && versions?.get(version)?.name !== state)
-      versions?.set(version, { name: state, ...cite(entry) });
+      versions?.set(version, { name: state, ...cite(entry, origin) });
   }
   return states;
 }

@@ -60,6 +60,18 @@ function prunedBefore(leaf: number): Questions {
   };
 }
 
+it('is incomplete without the logs of the other brokers of a cluster', async () => {
+  await use('thief');
+  const whole = log.reader.questions();
+  const clustered: Questions = {
+    page: async (...asked) => ({ ...(await whole.page(...asked)), otherOrigins: ['example.org/b'] }),
+    count: (...asked) => whole.count(...asked),
+  };
+  expect((await impact(THIEF, {}, clustered)).gaps).toEqual([
+    expect.stringContaining('logs of example.org/b'),
+  ]);
+});
+
 describe('what is compromised', () => {
   it.each<[string, More]>([
     [THIEF, { subject: id('thief') }],

@@ -6,6 +6,7 @@
 import type { Entry } from '../audit/entry/entry-format.ts';
 import type { Filter } from '../audit/question/filter.ts';
 import type { Questions } from '../audit/question/questions.ts';
+import { leftOut, type NamedLog } from '../audit/question/several.ts';
 import { tally } from './activity.ts';
 import { affectedKeys } from './affected-keys.ts';
 import { Inquiry, RELEASED, regroup, spanOf, sumOf } from './inquiry.ts';
@@ -18,19 +19,67 @@ const EXAMINED = 500;
 /** They go into one question. */
 const MOST_CREDENTIALS = 10_000;
 
+interface Assessed {
+  readonly report: ImpactReport;
+  /** Of the entries that it is about. */
+  readonly affected: Filter;
+}
+
 /**
  * @param now milliseconds of the Unix epoch, for what has expired
- * @returns the report, and the filter of the entries that it is about
  * @throws what `log` throws
  */
-export async function assessImpact(
-  log: Questions,
+export async function assessImpact(log: Questions, question: ImpactQuestion, now: number): Promise<Assessed> {
+  return (await assessEverywhere([{ origin: '', log }], question, now))[0]!;
+}
+
+/** A report for each log, in which freezes, key states, revocations and the making of data keys are those of all. */
+export async function assessEverywhere(
+  logs: readonly NamedLog[],
   question: ImpactQuestion,
   now: number,
-): Promise<{ readonly report: ImpactReport; readonly affected: Filter }> {
+): Promise<readonly Assessed[]> {
+  const byOrigin = new Map<string, Inquiry>();
+  for (const { origin, log } of logs) byOrigin.set(origin, await Inquiry.open(log, question));
+  const inquiries = [...byOrigin.values()];
+  const findings = [];
+  for (const inquiry of inquiries) {
+    inquiry.others = new Map([...byOrigin].filter(([, other]) => other !== inquiry));
+    findings.push(await findingsOf(inquiry, question, now));
+  }
+  const ofAll = [...inquiries.map(({ unmatched }) => unmatched).reduce((all, one) => all.intersection(one))];
+  const missing = leftOut(
+    [...byOrigin.keys()],
+    inquiries.map(({ coverage }) => coverage),
+  );
+  if (missing.length > 0)
+    ofAll.push(
+      `the logs of ${missing.join(', ')}, brokers of the same cluster, are not in it: name each with --also`,
+    );
+  const { since, until } = question;
+  return findings.map(({ affected, ...found }, i) => {
+    const { coverage, endsAt, gaps, notes } = inquiries[i]!;
+    const { logSize, prunedBefore } = coverage;
+    const isAlone = logs.length === 1;
+    if (!isAlone)
+      notes.add(
+        'a data key that was handed out at several brokers counts at each; who still uses it, and who depends on a key, is said by each log for itself',
+      );
+    const head = {
+      ...(isAlone ? {} : { origin: logs[i]!.origin }),
+      since,
+      until,
+      logSize,
+      endsAt,
+      prunedBefore,
+    };
+    return { report: { ...head, gaps: [...ofAll, ...gaps], notes: [...notes], ...found }, affected };
+  });
+}
+
+async function findingsOf(inquiry: Inquiry, question: ImpactQuestion, now: number) {
   const { since, until, limit } = question;
   const window = { since, until };
-  const inquiry = await Inquiry.open(log, window);
   const resolved = await resolveSuspects(inquiry, question);
   const affected = { ...window, ...unionOf(resolved) };
   const all = await tally(inquiry, [affected]);
@@ -54,7 +103,8 @@ export async function assessImpact(
   const signing = new Set(uses.map(({ operation }) => operation).filter((name) => name.startsWith('sign')));
   const unknown = uses.filter(({ outcome }) => outcome === 'unknown');
   const decrypted = await examined('decrypt');
-  const findings = {
+  return {
+    affected,
     uses: sumOf(uses),
     dataKeys: await dataKeysOf(inquiry, affected, await released(['generate-data-key']), decrypted, limit),
     signed: shown(await released([...signing])),
@@ -70,12 +120,6 @@ export async function assessImpact(
     activity,
     ...(await followCredentials(inquiry, resolved, affected, window, limit)),
     keys: await affectedKeys(inquiry, resolved, all, window),
-  };
-  const { coverage, endsAt, gaps, notes } = inquiry;
-  const { logSize, prunedBefore } = coverage;
-  return {
-    report: { ...window, logSize, endsAt, prunedBefore, gaps: [...gaps], notes: [...notes], ...findings },
-    affected,
   };
 }
 

@@ -15,6 +15,7 @@ import {
   type Page,
   type Questions,
 } from '../audit/question/questions.ts';
+import { inOrderOfTime } from '../audit/question/several.ts';
 import type { Citation, Span, Window } from './report.ts';
 
 /** Not by `performed`: a result that is handed out again for a repeated request says `no` there. */
@@ -26,7 +27,16 @@ export const USED: Filter = {
   anyOf: [{ reason: '' }, { performed: ['yes', 'unknown'] }],
 };
 
+/** An entry of any broker's log. */
+export interface Found {
+  readonly entry: Entry;
+  /** Undefined: of the log that the report is about. */
+  readonly origin: string | undefined;
+}
+
 export class Inquiry {
+  /** The other brokers' logs, by origin. */
+  others: ReadonlyMap<string, Inquiry> = new Map();
   readonly #log: Questions;
   readonly coverage: Coverage;
   /** The time of the last entry that the asker sees. */
@@ -34,6 +44,8 @@ export class Inquiry {
   /** `gaps` and `notes` of the report. */
   readonly gaps: Set<string> = new Set();
   readonly notes: Set<string> = new Set();
+  /** That nothing in this log matches a name: a gap where that is so in all logs. */
+  readonly unmatched: Set<string> = new Set();
 
   private constructor(log: Questions, last: Page) {
     this.#log = log;
@@ -86,6 +98,16 @@ export class Inquiry {
     return found.slice(0, limit);
   }
 
+  /** Of all logs, the newest first: a freeze, a rotation or a ciphertext is made at one broker and counts at all. */
+  async everywhere(allOf: readonly Filter[]): Promise<Found[]> {
+    const each: Found[][] = [];
+    for (const [origin, inquiry] of [[undefined, this] as const, ...this.others])
+      each.push((await inquiry.entries(allOf)).map((entry) => ({ entry, origin })));
+    const all: Found[] = [];
+    for await (const found of inOrderOfTime(each, false)) all.push(found);
+    return all;
+  }
+
   async last(allOf: readonly Filter[], before?: number): Promise<Citation | undefined> {
     const [entry] = await this.entries(allOf, 1, before);
     return entry && cite(entry);
@@ -101,8 +123,8 @@ export class Inquiry {
   }
 }
 
-export function cite({ leaf, time }: Entry): Citation {
-  return { leaf, time };
+export function cite({ leaf, time }: Pick<Citation, 'leaf' | 'time'>, origin?: string): Citation {
+  return origin === undefined ? { leaf, time } : { origin, leaf, time };
 }
 
 /** Adds up the groups for which `by` gives the same values. */

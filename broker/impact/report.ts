@@ -45,6 +45,8 @@ export interface ImpactQuestion extends Window {
 
 /** The entry that a statement rests on. */
 export interface Citation {
+  /** Where it is of another log than the report. */
+  readonly origin?: string;
   readonly leaf: number;
   readonly time: string;
 }
@@ -162,6 +164,8 @@ export interface Split {
 }
 
 export interface ImpactReport extends Window {
+  /** Where several logs were asked, each has a report. */
+  readonly origin?: string;
   /** The report is about the entries before this leaf index. */
   readonly logSize: number;
   /** The time of the last of them that the asker sees. */

@@ -4,7 +4,7 @@ import type { DigestedContent } from '../audit/entry/entry.ts';
 import type { Entry } from '../audit/entry/entry-format.ts';
 import type { Filter } from '../audit/question/filter.ts';
 import type { CertificateSummary, Revocation } from '../state/certificates/certificate-rows.ts';
-import { cite, type Inquiry, RELEASED } from './inquiry.ts';
+import { cite, type Found, type Inquiry, RELEASED } from './inquiry.ts';
 import type { Citation, DataKeys, Expiring, Listed, Use } from './report.ts';
 
 const DIGESTS_PER_QUESTION = 1000;
@@ -40,11 +40,13 @@ export async function dataKeysOf(
   const origins = await originsOf(inquiry, decrypted.listed);
   const firstUnwrappings = new Map<string | undefined, Entry>();
   for (const entry of decrypted.listed) {
-    const origin = origins.get(entry);
+    const origin = origins.get(entry)?.entry;
     if (origin?.operation === 'generate-data-key') firstUnwrappings.set(origin.output?.sha256, entry);
   }
   // Those that an affected request has generated are counted already.
-  for (const output of batchesOf([...firstUnwrappings.values()].map((entry) => origins.get(entry)?.output)))
+  for (const output of batchesOf(
+    [...firstUnwrappings.values()].map((entry) => origins.get(entry)?.entry.output),
+  ))
     for (const { values } of (await inquiry.count([affected, { output }], ['output'])).groups)
       firstUnwrappings.delete(values[0]);
   const unwrapped = [...firstUnwrappings.values()];
@@ -68,12 +70,12 @@ export async function dataKeysOf(
     unwrapped: unwrapped.length,
     untraced: decrypted.count - origins.size,
     listed: shown.map((entry) => {
-      const origin = origins.get(entry);
+      const maker = origins.get(entry);
       const last = opened.get(wrappedIn(entry)?.sha256);
       return {
         ...useOf(entry),
         wrapped: hex(wrappedIn(entry)),
-        generated: origin && { ...cite(origin), workload: origin.subject },
+        generated: maker && { ...cite(maker.entry, maker.origin), workload: maker.entry.subject },
         lastOpened: last !== undefined && last.leaf > entry.leaf ? last : undefined,
       };
     }),
@@ -84,22 +86,29 @@ export async function dataKeysOf(
 async function originsOf(
   inquiry: Inquiry,
   decryptions: readonly Entry[],
-): Promise<ReadonlyMap<Entry, Entry>> {
-  const origins = new Map<Entry, Entry>();
-  let open = decryptions.map((entry) => ({ entry, at: entry }));
+): Promise<ReadonlyMap<Entry, Found>> {
+  const origins = new Map<Entry, Found>();
+  // With the leaf at which the way was last in each log.
+  let open = decryptions.map((entry) => ({
+    entry,
+    at: entry,
+    leaves: new Map<string | undefined, number>([[undefined, entry.leaf]]),
+  }));
   while (open.length > 0) {
-    const makers = new Map<string | undefined, Entry>();
+    const makers = new Map<string | undefined, Found>();
     for (const output of batchesOf(open.map(({ at }) => at.input))) {
-      for (const maker of await inquiry.entries([
+      for (const maker of await inquiry.everywhere([
         { output, operation: ['generate-data-key', 'encrypt', 're-encrypt'] },
       ]))
-        makers.set(maker.output?.sha256, maker);
+        makers.set(maker.entry.output?.sha256, maker);
     }
-    open = open.flatMap(({ entry, at }) => {
+    open = open.flatMap(({ entry, at, leaves }) => {
       const maker = makers.get(at.input?.sha256);
       // Only backwards: a forged copy could lead round in a circle.
-      if (maker === undefined || maker.leaf >= at.leaf) return [];
-      if (maker.operation === 're-encrypt') return { entry, at: maker };
+      if (maker === undefined || maker.entry.leaf >= (leaves.get(maker.origin) ?? Number.POSITIVE_INFINITY))
+        return [];
+      if (maker.entry.operation === 're-encrypt')
+        return { entry, at: maker.entry, leaves: leaves.set(maker.origin, maker.entry.leaf) };
       origins.set(entry, maker);
       return [];
     });
@@ -146,12 +155,12 @@ export async function stillValid(
 }
 
 async function revokedCertificates(inquiry: Inquiry): Promise<ReadonlySet<string>> {
-  const entries = await inquiry.entries([
+  const entries = await inquiry.everywhere([
     { kind: 'method', operation: 'Admin.RevokeCertificates', performed: 'yes' },
   ]);
   return new Set(
     entries
-      .flatMap(({ detail }) =>
+      .flatMap(({ entry: { detail } }) =>
         Object.entries((detail?.['revocation'] as Revocation | undefined)?.serials ?? {}),
       )
       .flatMap(([keyId, serials]) => serials.map((serial) => `${keyId} ${serial}`)),

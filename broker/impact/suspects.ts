@@ -33,7 +33,9 @@ export async function resolveSuspects(inquiry: Inquiry, question: ImpactQuestion
     // A typing error must not read as an all-clear.
     if ((await inquiry.last([{ anyOf: [reach.filter, reach.held ?? { anyOf: [] }] }])) === undefined) {
       const narrowed = kind === 'issuer' && question.claims?.size ? ' with these claims' : '';
-      inquiry.gaps.add(`no entry, at any time, involves ${kind} ${name}${narrowed}: check how it is written`);
+      inquiry.unmatched.add(
+        `no entry, at any time, involves ${kind} ${name}${narrowed}: check how it is written`,
+      );
     }
     await noteLimits(inquiry, suspect, question);
     resolved.push({
@@ -141,7 +143,7 @@ async function noteClaim(
   if (values.length > 1) {
     const { groups } = await inquiry.count([{ [dimension]: values }], [dimension]);
     for (const value of new Set(values).difference(new Set(groups.map((group) => group.values[0]))))
-      inquiry.gaps.add(`no entry, at any time, has ${claim} ${value}: check how it is written`);
+      inquiry.unmatched.add(`no entry, at any time, has ${claim} ${value}: check how it is written`);
   }
   const lacking: Filter = { [dimension]: '' };
   const [without] = (await inquiry.count([{ ...window, issuer }, lacking, USED], ['kind'])).groups;
@@ -219,13 +221,13 @@ export async function describeSuspects(
 /** By kind and name. A freeze that may have been lifted is not reported as one that holds. */
 async function freezesInForce(inquiry: Inquiry): Promise<ReadonlyMap<string, Citation>> {
   const freezes = new Map<string, Citation>();
-  const entries = await inquiry.entries([{ kind: ['freeze', 'unfreeze'], decision: 'allow' }]);
-  const ended = new Set(entries.map(({ detail }) => detail?.['begun']));
-  for (const entry of entries.reverse()) {
-    if (entry.performed === 'no' || ended.has(entry.leaf)) continue;
+  const entries = await inquiry.everywhere([{ kind: ['freeze', 'unfreeze'], decision: 'allow' }]);
+  const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${entry.detail?.['begun']}`));
+  for (const { origin, entry } of entries.reverse()) {
+    if (entry.performed === 'no' || ended.has(`${origin} ${entry.leaf}`)) continue;
     const name = `${entry.detail?.['what']} ${entry.detail?.['whom']}`;
     if (entry.kind === 'unfreeze') freezes.delete(name);
-    else if (!freezes.has(name)) freezes.set(name, cite(entry));
+    else if (!freezes.has(name)) freezes.set(name, cite(entry, origin));
   }
   return freezes;
 }

@@ -70,6 +70,7 @@ export function routerOf(
         encryptionsReserved: (name, version) => encryptions.reserved(name, version),
         audit,
         reader: audit.reader,
+        otherOrigins: () => parts.cluster?.peers().map(({ origin }) => origin) ?? [],
         heads: audit.heads,
         generation: () => parts.generation.current,
         logKeyName: config.audit.key,

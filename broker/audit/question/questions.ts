@@ -36,9 +36,13 @@ export interface Coverage {
   readonly prunedBefore: number;
   /** The asker's role sees only a part of the log. */
   readonly scoped: boolean;
+  /** The other brokers of its cluster, whose logs are not in it. Absent: there are none, or a copy was asked. */
+  readonly otherOrigins?: readonly string[];
 }
 
 export interface Page extends Coverage {
+  /** Where a broker has answered. */
+  readonly origin?: string;
   readonly entries: readonly LoggedEntry[];
   /** Matching entries in the range, these included; a lower bound unless `isTotalExact`. */
   readonly total: number;
@@ -138,7 +142,8 @@ export async function countAll(
     part = await log.count(filter, by, part.rest);
   }
   const groups = [...merged.values()].sort((a, b) => b.count - a.count || a.firstLeaf - b.firstLeaf);
-  return { groups, total, logSize, prunedBefore: part.prunedBefore, scoped };
+  const { prunedBefore, otherOrigins } = part;
+  return { groups, total, logSize, prunedBefore, scoped, ...(otherOrigins && { otherOrigins }) };
 }
 
 export function addTo(sum: Group, more: Group): void {

@@ -127,6 +127,12 @@ export async function atControl<T>(
   });
 }
 
+/** A further broker, by `host:port` of its control listener or by the name of a profile. */
+export function alsoAt(flags: ConnectionFlags, name: string): ConnectionFlags {
+  const { instance, timeout } = flags;
+  return name.includes(':') ? { ...flags, control: name } : { instance, timeout, as: name };
+}
+
 /** Flags win over the profile; with all of them given, none is read. */
 function connectOptions(
   context: CliContext,

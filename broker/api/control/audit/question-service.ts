@@ -25,7 +25,13 @@ export type AskedLog = Pick<LogReader, 'size' | 'questions' | 'rebuildIndex'>;
 const MAX_GROUPINGS = 16;
 const TAIL_POLL_MS = 100;
 
-export function serveQuestions({ serve, look, change }: OperatorMethods, log: AskedLog): void {
+/** @param otherOrigins of the other brokers of a cluster */
+export function serveQuestions(
+  { serve, look, change }: OperatorMethods,
+  log: AskedLog,
+  origin: string,
+  otherOrigins: () => readonly string[] = () => [],
+): void {
   function ask<T>(permission: Permission, call: Call, question: (log: Questions) => Promise<T>): Promise<T> {
     return whileWanted(call, (signal) =>
       question(log.questions({ inScope: scopeOf(permission), signal, stopAt: halfTime(call) })),
@@ -49,6 +55,8 @@ export function serveQuestions({ serve, look, change }: OperatorMethods, log: As
     );
     return {
       ...answer,
+      origin,
+      otherOrigins: otherOrigins(),
       entries: entries.map(entryMessage),
       totalIsExact: isTotalExact,
       continueFrom: rest?.from ?? 0,
@@ -69,7 +77,7 @@ export function serveQuestions({ serve, look, change }: OperatorMethods, log: As
     const { rest, ...answer } = await ask(permission, call, (questions) =>
       questions.count(filter, by, { from: request.fromLeaf, before: request.before || undefined }),
     );
-    return { ...answer, continueBefore: rest?.before ?? 0 };
+    return { ...answer, otherOrigins: otherOrigins(), continueBefore: rest?.before ?? 0 };
   });
 
   serve<TailRequest__Output>('Audit', 'Tail', async (request, permission, call) => {

@@ -8,7 +8,7 @@ import { moment } from '../../input/moment.ts';
 import { givenOrigins, type OriginsFlags, withOrigins } from '../../input/origins.ts';
 import { verifierKeyOption } from '../../input/verifier-key.ts';
 import { witnessPolicyOption } from '../../input/witness-policy.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { alsoAt, atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { write } from '../../shared/output.ts';
 import { type AskForPage, bundlePath, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
@@ -70,13 +70,8 @@ function withBrokers<T>(
   flags: Flags,
   use: (brokers: readonly AskForPage[]) => Promise<T>,
 ): Promise<T> {
-  const { instance, timeout, workload } = flags;
-  const connections: ConnectionFlags[] = [
-    flags,
-    ...flags.also.map((name) =>
-      name.includes(':') ? { ...flags, control: name } : { instance, timeout, as: name },
-    ),
-  ];
+  const { workload } = flags;
+  const connections = [flags, ...flags.also.map((name) => alsoAt(flags, name))];
   const connect = (brokers: readonly AskForPage[]): Promise<T> => {
     const next = connections[brokers.length];
     if (next === undefined) return use(brokers);

@@ -2,6 +2,7 @@ import { cpSync, mkdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 
 const HOSTILE = '\u001b[2J\nWhat is left to do';
@@ -38,6 +39,49 @@ it('reports on a copy: data keys first, what is left out, and no text of the log
   expect(out).not.toContain('\u001b');
   expect(out.match(/^ *What is left to do/gm)).toHaveLength(1);
   expect(readFileSync(cli.path('found'), 'utf8').match(/(?<="leaf":)\d+/g)).toEqual(['4', '5', '6']);
+});
+
+it('asks several logs as one: what was frozen, rotated or made at one broker counts at the other', async () => {
+  const wrapped = { kind: 'ciphertext', bytes: 1, sha256: 'A'.repeat(43) } as const;
+  const fixture = new AuditLogFixture();
+  const used = { version: 1, performed: 'yes' } as const;
+  const drafts = {
+    a: [
+      draftOf('app', { ...used, operation: 'generate-data-key', output: wrapped }),
+      draftOf('operator', {
+        kind: 'freeze',
+        detail: { what: 'workload', whom: 'spiffe://example.org/thief' },
+      }),
+      draftOf('operator', { ...used, kind: 'method', detail: { settings: { version: 2, state: 'active' } } }),
+    ],
+    b: [draftOf('thief', used), draftOf('thief', { ...used, operation: 'decrypt', input: wrapped })],
+  };
+  for (const [origin, entries] of Object.entries(drafts)) {
+    mkdirSync(cli.path(origin));
+    const log = await fixture.open({
+      origin,
+      signer: makeLogSigner(origin),
+      storage: new FileStorage(cli.path(origin)),
+    });
+    for (const draft of entries) {
+      fixture.clock.advance(10);
+      await log.append(draft);
+    }
+    await log.close();
+  }
+  const run = (line: string) => cli.run(`audit ${line} --directory a --also ./b`.split(' '));
+  const { code, out, err } = await run('impact --workload spiffe://example.org/thief');
+  expect(code, err).toBe(0);
+  expect(out).toMatch(/^all +2 +1 +1 +1 /m);
+  expect(out).toMatch(/version 2 since \S+ a#\d/);
+  expect(out).not.toMatch(/lastmile freeze|keys rotate/);
+  expect((await run('impact --workload spiffe://example.org/theif')).code).toBe(5);
+
+  const listed = await run('query --kind key-use --format csv');
+  expect(listed.out.match(/^\w+(?=,)/gm)).toEqual(['origin', 'b', 'b', 'a']);
+  expect((await run('query --kind key-use --limit 2')).err).toMatch(/^2 of 3 in 2 logs/);
+  expect((await run('query --kind key-use --count-by key')).out).toMatch(/payments\/jwt +3 /);
+  expect((await run('query --also ./a')).err).toContain('the log of a is named twice');
 });
 
 it('gives no all-clear for a mistyped name', async () => {

@@ -3,12 +3,15 @@
 import type { Command } from 'commander';
 import type { Filter } from '../../../audit/question/filter.ts';
 import { allPages, type Questions } from '../../../audit/question/questions.ts';
+import type { NamedLog } from '../../../audit/question/several.ts';
 import { writeOutput } from '../../input/files.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
-import { askLog, type LogFlags, withLogOptions } from '../query/asked-log.ts';
+import { askLog, withLogOptions } from '../query/asked-log.ts';
+import { alsoOption, askLogs, type SeveralFlags } from '../query/several-logs.ts';
 import { type QuestionFlags, questionOf, withQuestion } from './question.ts';
 import { reportText } from './report-text.ts';
+import { gapsOf, severalText } from './several-text.ts';
 
 const NEWLINE = Buffer.from('\n');
 
@@ -19,6 +22,7 @@ export function addAuditImpact(audit: Command, context: CliContext): void {
       'What was done with something that is compromised: data keys handed out, what was signed, decrypted and MACed, by whom, which keys to rotate, and what is still in use. Each option that names something may be repeated, and an entry is affected when any of them is involved. Exit code 5 when more may be affected than the report says.',
     )
     .option('--entries <file>', 'write every affected entry here as it was logged, one a line')
+    .addOption(alsoOption())
     .addHelpText(
       'after',
       `
@@ -28,18 +32,33 @@ Examples:
   lastmile audit impact --firmware '<7.8.4' --key payments/jwt@1 --json
 `,
     )
-    .action(async (flags: QuestionFlags & LogFlags & { readonly entries?: string }) => {
+    .action(async (flags: QuestionFlags & SeveralFlags & { readonly entries?: string }) => {
       if (flags.entries === '-')
         throw new CliError(EXIT.usage, '--entries takes a file: standard output has the report');
       const question = await questionOf(context, flags);
-      const { assessImpact } = await import('../../../impact/impact.ts');
-      const { gaps } = await askLog(context, flags, command, async (log) => {
-        const { report, affected } = await assessImpact(log, question, Date.now());
-        await write(context.stdout, flags.json === true ? json(report) : reportText(report, flags.limit));
-        if (flags.entries !== undefined)
-          await writeOutput(context, flags.entries, linesOf(log, affected, report.logSize), 0o600);
-        return report;
-      });
+      const { assessEverywhere } = await import('../../../impact/impact.ts');
+      const assess = async (logs: readonly NamedLog[]): Promise<readonly string[]> => {
+        const assessed = await assessEverywhere(logs, question, Date.now());
+        const reports = assessed.map(({ report }) => report);
+        const gaps = gapsOf(reports);
+        const alone = reports.length === 1 ? reports[0] : undefined;
+        if (flags.json === true) await write(context.stdout, json(alone ?? { gaps, logs: reports }));
+        else
+          await write(
+            context.stdout,
+            alone ? reportText(alone, flags.limit) : severalText(reports, flags.limit),
+          );
+        async function* lines(): AsyncGenerator<Uint8Array> {
+          for (const [i, { report, affected }] of assessed.entries())
+            yield* linesOf(logs[i]!.log, affected, report.logSize);
+        }
+        if (flags.entries !== undefined) await writeOutput(context, flags.entries, lines(), 0o600);
+        return gaps;
+      };
+      const gaps =
+        flags.also.length > 0
+          ? await askLogs(context, flags, command, assess)
+          : await askLog(context, flags, command, (log) => assess([{ origin: '', log }]));
       if (gaps.length > 0)
         throw new CliError(EXIT.incomplete, `the report is incomplete: ${gaps.join('; ')}`);
     });

@@ -11,23 +11,30 @@ export function changesIn({ activity }: ImpactReport): Activity[] {
   );
 }
 
-export function nextSteps(report: ImpactReport): string[] {
-  const { suspects, keys, dataKeys, certificates, jwts, uses } = report;
+/** @param reports one for each log */
+export function nextSteps(reports: readonly ImpactReport[]): string[] {
+  const suspects = reports.flatMap((report) => report.suspects);
+  const keys = reports.flatMap((report) => report.keys);
+  const any = (holds: (report: ImpactReport) => boolean): boolean => reports.some(holds);
   // A freeze of an issuer stops many workloads: it is advised only where something was done.
   const open = suspects.filter((one) => one.frozen === undefined && (one.kind !== 'issuer' || one.uses > 0));
+  // Where one broker has made ciphertexts with it, they are to stay readable.
+  const ciphertextsOf = ({ key, version }: AffectedKey): number =>
+    keys.reduce((sum, one) => sum + (one.key === key && one.version === version ? one.ciphertexts : 0), 0);
   const steps = [
     ...open.map(containment),
-    changesIn(report).length > 0 &&
+    any((report) => changesIn(report).length > 0) &&
       'Review each change, and undo it: what others did by means of it is not in this report. --entries FILE has the details.',
-    report.prunedBefore > 0 && report.gaps.length > 0 && `For what was pruned: ${ASK_THE_ARCHIVE}`,
-    dataKeys.count + dataKeys.untraced > 0 &&
+    any(({ prunedBefore, gaps }) => prunedBefore > 0 && gaps.length > 0) &&
+      `For what was pruned: ${ASK_THE_ARCHIVE}`,
+    any(({ dataKeys }) => dataKeys.count + dataKeys.untraced > 0) &&
       'Encrypt the data of each lost data key under a new one. Rotating the key, or wrapping the data key anew, does not help.',
-    certificates.count + certificates.unexamined > 0 &&
+    any(({ certificates }) => certificates.count + certificates.unexamined > 0) &&
       `Revoke the certificates: ${lastmile`certificates revoke --serial SERIAL --reason '…'`}`,
-    jwts.count + jwts.unexamined > 0 &&
+    any(({ jwts }) => jwts.count + jwts.unexamined > 0) &&
       `JWTs are valid until they expire. To end them sooner, rotate their key and use ${commandName('keys compromise')}.`,
-    ...keys.flatMap(replacement),
-    uses > 0 &&
+    ...keys.flatMap((key) => replacement({ ...key, ciphertexts: ciphertextsOf(key) })),
+    any(({ uses }) => uses > 0) &&
       `Keep the proof: --entries FILE writes every affected entry, and ${commandName('audit show')} proves one.`,
   ];
   return [...new Set(steps.filter((step) => typeof step === 'string'))];

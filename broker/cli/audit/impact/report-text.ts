@@ -35,7 +35,7 @@ const STANDINGS: Readonly<Record<AffectedKey['standing'], string>> = {
 const number = (value: number): string => value.toLocaleString('en-US');
 const second = (time: string): string => time.replace(/\.\d+Z$/, 'Z');
 const at = (entry: Citation | undefined): string | undefined =>
-  entry && `${second(entry.time)} #${entry.leaf}`;
+  entry && `${second(entry.time)} ${entry.origin ?? ''}#${entry.leaf}`;
 
 const SPAN: Columns<Span> = {
   ENTRIES: ({ count }) => number(count),
@@ -65,16 +65,19 @@ const ACTIVITY: Columns<Activity> = {
 
 /** @param limit rows of each table */
 export function reportText(report: ImpactReport, limit: number): string {
-  const cut: Cut = (rows) => ({ count: rows.length, listed: rows.slice(0, limit) });
   return [
     report.gaps.map((gap) => `INCOMPLETE: ${printable(gap)}\n`).join(''),
-    summary(report),
-    ...whatWasDone(report),
-    ...byWhom(report, cut),
-    ...keySections(report, cut),
-    list('What is left to do', nextSteps(report)),
+    findingsText(report, limit),
+    list('What is left to do', nextSteps([report])),
     list('Keep in mind', report.notes),
   ]
+    .filter((part) => part !== '')
+    .join('\n');
+}
+
+export function findingsText(report: ImpactReport, limit: number): string {
+  const cut: Cut = (rows) => ({ count: rows.length, listed: rows.slice(0, limit) });
+  return [summary(report), ...whatWasDone(report), ...byWhom(report, cut), ...keySections(report, cut)]
     .filter((part) => part !== '')
     .join('\n');
 }
@@ -244,6 +247,6 @@ function section<T>(title: string, { count, listed }: Listed<T>, columns: Column
   return `${printable(title)}\n${`${rows}${more}`.replace(/^(?=.)/gm, '  ')}`;
 }
 
-function list(title: string, items: readonly string[]): string {
+export function list(title: string, items: readonly string[]): string {
   return items.length === 0 ? '' : `${title}\n${items.map((item) => `  - ${printable(item)}\n`).join('')}`;
 }

@@ -20,8 +20,8 @@ import { brokerQuestions } from './broker-questions.ts';
 export const ASK_THE_ARCHIVE: string = `${commandName('audit restore')} puts archived entries into a copy of the log; ask that with --directory`;
 
 export interface LogFlags extends ConnectionFlags {
-  readonly directory?: string;
-  readonly index?: string;
+  readonly directory?: string | undefined;
+  readonly index?: string | undefined;
 }
 
 /** Adds the options that `askLog` reads, those of the connection included. */
@@ -32,11 +32,11 @@ export function withLogOptions(command: Command, context: CliContext): Command {
   return withConnection(command, context, 30);
 }
 
-/** `client` is undefined for a copy. @throws CliError with exit code 5 when entries are missing, 4 when one is damaged */
+/** `client` is undefined for a copy. Options of `command` that would change nothing are refused. @throws CliError with exit code 5 when entries are missing, 4 when one is damaged */
 export async function askLog<T>(
   context: CliContext,
   flags: LogFlags,
-  command: Command,
+  command: Command | undefined,
   ask: (log: Questions, client: ControlClient | undefined) => Promise<T>,
 ): Promise<T> {
   return await withLog(context, flags, command, {
@@ -49,18 +49,19 @@ export async function askLog<T>(
 export async function withLog<T>(
   context: CliContext,
   flags: LogFlags,
-  command: Command,
+  command: Command | undefined,
   use: { broker(client: ControlClient): Promise<T>; copy(copy: OpenCopy): Promise<T> },
 ): Promise<T> {
   if (flags.directory === undefined) {
-    refuseGiven(command, ['index'], 'without --directory the broker answers, from its own index');
+    if (command !== undefined)
+      refuseGiven(command, ['index'], 'without --directory the broker answers, from its own index');
     return await atControl(context, flags, (client) =>
       use
         .broker(client)
         .catch((error: unknown) => Promise.reject(readingFailure(error, publishedBy(client)))),
     );
   }
-  refuseConnection(command, 'with --directory no broker is asked');
+  if (command !== undefined) refuseConnection(command, 'with --directory no broker is asked');
   const log = publishedIn(context, flags.directory);
   const path = flags.index === undefined ? undefined : resolve(context.cwd, flags.index);
   const warn = (message: string, error: unknown) =>
@@ -105,11 +106,18 @@ async function endOfSegments(
 }
 
 /** A line for each part of the log that an answer is not about; empty when it is about all of it. */
-export function coverageText({ scoped, prunedBefore }: Pick<Coverage, 'scoped' | 'prunedBefore'>): string {
+export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<Coverage, 'logSize'>): string {
   return (
     (scoped ? 'your role sees only a part of the log, and this answer is about that part\n' : '') +
     (prunedBefore > 0
       ? `entries before ${prunedBefore} were pruned: this answer may lack some of them\n${ASK_THE_ARCHIVE}\n`
-      : '')
+      : '') +
+    leftOutText(otherOrigins)
   );
+}
+
+export function leftOutText(origins: readonly string[]): string {
+  return origins.length === 0
+    ? ''
+    : `not in this answer: the logs of ${printable(origins.join(', '))}, brokers of the same cluster\n`;
 }

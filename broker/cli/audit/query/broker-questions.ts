@@ -29,7 +29,8 @@ export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions
         );
       const entries = answer.entries.map(loggedEntry);
       const rest = before === 0 ? undefined : { from, before };
-      return { entries, total, isTotalExact: answer.totalIsExact, rest, logSize, prunedBefore, scoped };
+      const coverage = { logSize, prunedBefore, scoped, ...othersOf(answer) };
+      return { origin: answer.origin, entries, total, isTotalExact: answer.totalIsExact, rest, ...coverage };
     },
     async count(filter, by, range = {}) {
       const answer = await client.audit('Count', { ...requestOf(filter, range), by: [...by] });
@@ -44,9 +45,13 @@ export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions
         lastLeaf,
       }));
       const rest = before === 0 ? undefined : { from: range.from, before };
-      return { groups, total, rest, logSize, prunedBefore, scoped };
+      return { groups, total, rest, logSize, prunedBefore, scoped, ...othersOf(answer) };
     },
   };
+}
+
+function othersOf({ otherOrigins }: { readonly otherOrigins: readonly string[] }) {
+  return otherOrigins.length === 0 ? {} : { otherOrigins };
 }
 
 function requestOf(filter: Filter, { from = 0, before }: LeafRange) {

@@ -6,6 +6,8 @@ import { table } from '../../shared/output.ts';
 export type Entry = Readonly<Record<string, unknown>>;
 
 interface ListedEntry {
+  /** Where they are of several logs. */
+  readonly origin?: string;
   readonly leafIndex: number;
   readonly entry: object;
 }
@@ -13,12 +15,26 @@ interface ListedEntry {
 /** A change is two entries, that it was begun and how it ended: one row, unless its end is not among these. */
 export function entryTable(listed: readonly ListedEntry[]): string {
   const entries = listed as readonly (ListedEntry & { readonly entry: Entry })[];
-  const ended = new Set(entries.map(({ entry }) => detailOf(entry)['begun']));
-  const rows = entries.filter(({ leafIndex, entry }) => !isBeginning(entry) || !ended.has(leafIndex));
+  const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${detailOf(entry)['begun']}`));
+  const rows = entries.filter(
+    ({ origin, leafIndex, entry }) => !isBeginning(entry) || !ended.has(`${origin} ${leafIndex}`),
+  );
+  const isOfSeveral = rows.some(({ origin }) => origin !== undefined);
   const isAttested = rows.some(({ entry }) => entry['attested'] !== undefined || entry['proof'] === true);
   return table(
-    ['LEAF', 'TIME', 'OUTCOME', 'SUBJECT', 'OPERATION', 'KEY', 'WHY', ...(isAttested ? ['IDENTITY'] : [])],
-    rows.map(({ leafIndex, entry }) => [
+    [
+      ...(isOfSeveral ? ['LOG'] : []),
+      'LEAF',
+      'TIME',
+      'OUTCOME',
+      'SUBJECT',
+      'OPERATION',
+      'KEY',
+      'WHY',
+      ...(isAttested ? ['IDENTITY'] : []),
+    ],
+    rows.map(({ origin, leafIndex, entry }) => [
+      ...(isOfSeveral ? [cell(origin)] : []),
       leafIndex,
       cell(entry['time']),
       outcomeOf(entry),

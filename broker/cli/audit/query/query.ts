@@ -18,22 +18,19 @@ import { moment, requireRange } from '../../input/moment.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { refuseGiven } from '../../shared/dropped.ts';
 import { csvRecord, json, table, write } from '../../shared/output.ts';
-import { askLog, coverageText, type LogFlags, withLogOptions } from './asked-log.ts';
+import { askLog, coverageText, withLogOptions } from './asked-log.ts';
 import { CSV_HEADER, entryRecords, type Format, formatOption } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
 import { dimensionList, givenFilter, withFilterOptions } from './filter-options.ts';
+import { headingOf, printCountsOfAll, printEntriesOfAll, type ShownFlags } from './query-several.ts';
+import { alsoOption, askLogs, type SeveralFlags } from './several-logs.ts';
 
-interface Flags extends LogFlags {
+interface Flags extends SeveralFlags, ShownFlags {
   readonly since?: string;
   readonly until?: string;
-  readonly limit: number;
   readonly before?: number;
   readonly fromLeaf?: number;
-  readonly oldestFirst?: boolean;
-  readonly all?: boolean;
   readonly count?: boolean;
-  readonly countBy?: readonly Dimension[];
-  readonly format: Format;
 }
 
 const EXAMPLES = `
@@ -62,6 +59,7 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
       dimensionList,
     )
     .addOption(formatOption())
+    .addOption(alsoOption())
     .addHelpText('after', EXAMPLES)
     .action(async (flags: Flags) => {
       requireRange(flags);
@@ -70,6 +68,15 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
       const filter = { ...givenFilter(command), since: flags.since, until: flags.until };
       const isCount = flags.count === true || flags.countBy !== undefined;
       if (isCount) refuseGiven(command, ['limit', 'all', 'oldestFirst'], 'counts are always complete');
+      if (flags.also.length > 0) {
+        refuseGiven(
+          command,
+          ['before', 'fromLeaf'],
+          'each log has its own leaves, and --since and --until hold for all',
+        );
+        const print = isCount ? printCountsOfAll : printEntriesOfAll;
+        return await askLogs(context, flags, command, (logs) => print(context, logs, filter, flags));
+      }
       await askLog(context, flags, command, (log) =>
         (isCount ? printCounts : printEntries)(context, log, filter, flags),
       );
@@ -108,7 +115,7 @@ async function printEntries(
   await write(stderr, pageText(shown, last!, oldestFirst) + coverageText(last!));
 }
 
-function pageJson({ entries, rest, ...numbers }: Page): string {
+function pageJson({ entries, rest, origin: _, ...numbers }: Page): string {
   return json({
     entries: entries.map(({ leafIndex, entry }) => ({ leafIndex, entry })),
     ...numbers,
@@ -176,13 +183,7 @@ function countsText(counts: Counts, by: readonly Dimension[], format: Format): s
   if (format === 'csv')
     return [[...by, 'count', 'firstAt', 'lastAt', 'lastLeaf'], ...rows].map(csvRecord).join('');
   if (by.length === 0) return `${counts.total}\n`;
-  const head = [
-    ...by.map((name) => name.replace(/[A-Z]/g, ' $&').toUpperCase()),
-    'ENTRIES',
-    'FIRST',
-    'LAST',
-    'LAST LEAF',
-  ];
+  const head = [...by.map(headingOf), 'ENTRIES', 'FIRST', 'LAST', 'LAST LEAF'];
   return table(
     head,
     rows.map((row) => row.map((cell) => (cell === '' ? '-' : cell))),

@@ -10,6 +10,7 @@ export interface CountResponse {
   'logSize'?: (number | string | Long);
   'prunedBefore'?: (number | string | Long);
   'scoped'?: (boolean);
+  'otherOrigins'?: (string)[];
 }
 
 export interface CountResponse__Output {
@@ -19,4 +20,5 @@ export interface CountResponse__Output {
   'logSize': (number);
   'prunedBefore': (number);
   'scoped': (boolean);
+  'otherOrigins': (string)[];
 }

@@ -12,6 +12,8 @@ export interface QueryResponse {
   'totalIsExact'?: (boolean);
   'prunedBefore'?: (number | string | Long);
   'scoped'?: (boolean);
+  'origin'?: (string);
+  'otherOrigins'?: (string)[];
 }
 
 export interface QueryResponse__Output {
@@ -23,4 +25,6 @@ export interface QueryResponse__Output {
   'totalIsExact': (boolean);
   'prunedBefore': (number);
   'scoped': (boolean);
+  'origin': (string);
+  'otherOrigins': (string)[];
 }

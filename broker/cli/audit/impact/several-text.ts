@@ -1,0 +1,48 @@
+/** Impact reports of several brokers' logs for people: the sums, each report, and one list of what is left to do. */
+
+import type { ImpactReport } from '../../../impact/report.ts';
+import { printable, table } from '../../shared/output.ts';
+import { nextSteps } from './next-steps.ts';
+import { findingsText, list } from './report-text.ts';
+
+const SUMS: Readonly<Record<string, (report: ImpactReport) => number>> = {
+  'KEY USES': ({ uses }) => uses,
+  'DATA KEYS': ({ dataKeys }) => dataKeys.count,
+  SIGNED: ({ signed }) => signed.count,
+  DECRYPTED: ({ decrypted }) => decrypted.count,
+  MACED: ({ maced }) => maced.count,
+  ENCRYPTED: ({ encrypted }) => encrypted.count,
+  UNKNOWN: ({ unknown }) => unknown.count,
+};
+
+/** Each once; with its origin where it is not of all logs. */
+export function gapsOf(reports: readonly ImpactReport[]): string[] {
+  const isOfAll = (gap: string): boolean => reports.every(({ gaps }) => gaps.includes(gap));
+  return [
+    ...new Set(
+      reports.flatMap(({ origin, gaps }) => gaps.map((gap) => (isOfAll(gap) ? gap : `${origin}: ${gap}`))),
+    ),
+  ];
+}
+
+/** @param limit rows of each table */
+export function severalText(reports: readonly ImpactReport[], limit: number): string {
+  const sums = Object.values(SUMS);
+  return [
+    gapsOf(reports)
+      .map((gap) => `INCOMPLETE: ${printable(gap)}\n`)
+      .join(''),
+    table(
+      ['LOG', ...Object.keys(SUMS)],
+      [
+        ...reports.map((report) => [report.origin ?? '', ...sums.map((of) => of(report))]),
+        ['all', ...sums.map((of) => reports.reduce((sum, report) => sum + of(report), 0))],
+      ],
+    ),
+    ...reports.map((report) => `== ${printable(report.origin ?? '')}\n\n${findingsText(report, limit)}`),
+    list('What is left to do', nextSteps(reports)),
+    list('Keep in mind', [...new Set(reports.flatMap(({ notes }) => notes))]),
+  ]
+    .filter((part) => part !== '')
+    .join('\n');
+}

@@ -1,0 +1,139 @@
+/** `lastmile audit query --also`: entries and counts of several brokers' logs as one answer. */
+
+import type { Dimension } from '../../../audit/question/dimensions.ts';
+import type { Filter } from '../../../audit/question/filter.ts';
+import {
+  allPages,
+  type Coverage,
+  firstEntries,
+  type LoggedEntry,
+  MAX_LIMIT,
+  type Page,
+} from '../../../audit/question/questions.ts';
+import { countEverywhere, inOrderOfTime, leftOut, type NamedLog } from '../../../audit/question/several.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { csvRecord, json, printable, table, write } from '../../shared/output.ts';
+import { coverageText, leftOutText } from './asked-log.ts';
+import { CSV_HEADER, entryRecords, type Format } from './entry-records.ts';
+import { entryTable } from './entry-table.ts';
+
+export interface ShownFlags {
+  readonly limit: number;
+  readonly oldestFirst?: boolean;
+  readonly all?: boolean;
+  readonly countBy?: readonly Dimension[];
+  readonly format: Format;
+  readonly json?: boolean;
+}
+
+type Found = LoggedEntry & { readonly origin: string };
+
+export async function printEntriesOfAll(
+  { stdout, stderr }: CliContext,
+  logs: readonly NamedLog[],
+  filter: Filter,
+  { format, limit, oldestFirst = false, ...flags }: ShownFlags,
+): Promise<void> {
+  const last: Page[] = [];
+  const sources = logs.map(async function* ({ origin, log }, i): AsyncGenerator<Found> {
+    const pages = flags.all
+      ? allPages(log, filter, { oldestFirst })
+      : [await firstEntries(log, filter, { oldestFirst, limit, withTotal: true })];
+    for await (const page of pages) {
+      last[i] = page;
+      for (const entry of page.entries) yield { ...entry, origin };
+    }
+  });
+  const rows: Found[] = [];
+  let shown = 0;
+  if (format === 'csv') await write(stdout, `origin,${CSV_HEADER}`);
+  for await (const found of inOrderOfTime(sources, oldestFirst)) {
+    if (rows.length === MAX_LIMIT) await write(stdout, rowsText(rows.splice(0), format));
+    rows.push(found);
+    if (++shown === limit && !flags.all) break;
+  }
+  const total = flags.all ? shown : last.reduce((sum, page) => sum + page.total, 0);
+  const isTotalExact = flags.all === true || last.every((page) => page.isTotalExact);
+  if (flags.json === true) {
+    const entries = rows.map(({ origin, leafIndex, entry }) => ({ origin, leafIndex, entry }));
+    return await write(stdout, json({ entries, total, isTotalExact, ...coverageJson(logs, last) }));
+  }
+  if (rows.length > 0) await write(stdout, rowsText(rows, format));
+  const more = shown < total || !isTotalExact ? ` of ${isTotalExact ? '' : 'at least '}${total}` : '';
+  const next = more && `; --all has the rest, or go on with --${oldestFirst ? 'since' : 'until'}`;
+  await write(
+    stderr,
+    `${shown}${more} in ${logs.length} logs, in the order of their clocks${next}\n${coveragesText(logs, last)}`,
+  );
+}
+
+function rowsText(rows: readonly Found[], format: Format): string {
+  if (format === 'table') return entryTable(rows);
+  return rows
+    .map(({ origin, ...logged }) =>
+      format === 'csv'
+        ? `${csvRecord([origin]).trimEnd()},${entryRecords([logged], format)}`
+        : json({ origin, ...logged.entry }, 0),
+    )
+    .join('');
+}
+
+export async function printCountsOfAll(
+  { stdout, stderr }: CliContext,
+  logs: readonly NamedLog[],
+  filter: Filter,
+  { countBy: by = [], format, ...flags }: ShownFlags,
+): Promise<void> {
+  const { groups: bySize, each } = await countEverywhere(logs, filter, by);
+  const groups =
+    by[0] === 'day' || by[0] === 'hour'
+      ? bySize.toSorted((a, b) => a.values[0]!.localeCompare(b.values[0]!))
+      : bySize;
+  const total = each.reduce((sum, counts) => sum + counts.total, 0);
+  const named = groups.map(({ values, ...numbers }) => ({
+    ...Object.fromEntries(by.map((name, i) => [name, values[i]])),
+    ...numbers,
+  }));
+  if (flags.json === true)
+    return await write(stdout, json({ groups: named, total, ...coverageJson(logs, each) }));
+  const rows = groups.map(({ values, count, firstAt, lastAt }) => [...values, count, firstAt, lastAt]);
+  const texts: Record<Format, () => string> = {
+    jsonl: () => named.map((group) => json(group, 0)).join(''),
+    csv: () => [[...by, 'count', 'firstAt', 'lastAt'], ...rows].map(csvRecord).join(''),
+    table: () =>
+      by.length === 0
+        ? `${total}\n`
+        : table(
+            [...by.map(headingOf), 'ENTRIES', 'FIRST', 'LAST'],
+            rows.map((row) => row.map((cell) => (cell === '' ? '-' : cell))),
+          ),
+  };
+  await write(stdout, texts[format]());
+  const parts = logs.map(({ origin }, i) => `${each[i]!.total} in ${printable(origin)}`);
+  await write(stderr, `${total} in ${logs.length} logs: ${parts.join(', ')}\n${coveragesText(logs, each)}`);
+}
+
+export function headingOf(name: Dimension): string {
+  return name.replace(/[A-Z]/g, ' $&').toUpperCase();
+}
+
+const originsOf = (logs: readonly NamedLog[]): string[] => logs.map(({ origin }) => origin);
+
+function coverageJson(logs: readonly NamedLog[], answers: readonly Coverage[]): object {
+  return {
+    logs: answers.map(({ logSize, prunedBefore, scoped }, i) => ({
+      origin: logs[i]!.origin,
+      logSize,
+      prunedBefore,
+      scoped,
+    })),
+    otherOrigins: leftOut(originsOf(logs), answers),
+  };
+}
+
+function coveragesText(logs: readonly NamedLog[], answers: readonly Coverage[]): string {
+  const each = answers.map(({ scoped, prunedBefore }, i) =>
+    coverageText({ scoped, prunedBefore }).replace(/^(?=.)/gm, () => `${printable(logs[i]!.origin)}: `),
+  );
+  return each.join('') + leftOutText(leftOut(originsOf(logs), answers));
+}

@@ -1,0 +1,61 @@
+/** Opens the logs of several brokers for one question: `--also`. */
+
+import { type Command, Option } from 'commander';
+import type { NamedLog } from '../../../audit/question/several.ts';
+import { collect } from '../../input/arguments.ts';
+import { publishedIn } from '../../input/log-entries.ts';
+import { alsoAt } from '../../shared/connection.ts';
+import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { askLog, type LogFlags } from './asked-log.ts';
+
+export interface SeveralFlags extends LogFlags {
+  readonly also: readonly string[];
+}
+
+export function alsoOption(): Option {
+  return new Option(
+    '--also <log>',
+    "a further broker's log: host:port of its control listener, a profile, or the directory of a copy, with a slash in it; may be given several times",
+  )
+    .argParser(collect)
+    .default([], 'none');
+}
+
+/** Runs `ask` while all are open. @throws as `askLog`; CliError when one log is named twice */
+export function askLogs<T>(
+  context: CliContext,
+  flags: SeveralFlags,
+  command: Command,
+  ask: (logs: readonly NamedLog[]) => Promise<T>,
+): Promise<T> {
+  const connection = { ...flags, directory: undefined, index: undefined };
+  const all: readonly LogFlags[] = [
+    flags,
+    ...flags.also.map((name) =>
+      name.includes('/') ? { ...connection, directory: name } : alsoAt(connection, name),
+    ),
+  ];
+  const open = (logs: readonly NamedLog[]): Promise<T> => {
+    const next = all[logs.length];
+    if (next === undefined) return ask(logs);
+    // What would change nothing for one of the further logs may be meant for the first.
+    return askLog(context, next, logs.length === 0 ? command : undefined, async (log) => {
+      const origin =
+        next.directory === undefined
+          ? (await log.page({}, { before: 0, limit: 1 })).origin
+          : await originIn(context, next.directory);
+      const name = origin || (flags.also[logs.length - 1] ?? next.directory ?? 'the first');
+      if (logs.some((other) => other.origin === name))
+        throw new CliError(EXIT.usage, `the log of ${name} is named twice: its entries would count twice`);
+      return open([...logs, { origin: name, log }]);
+    });
+  };
+  return open([]);
+}
+
+/** The first line of a tree head or a checkpoint. */
+async function originIn(context: CliContext, directory: string): Promise<string | undefined> {
+  const { read } = publishedIn(context, directory);
+  const head = (await read('treehead')) ?? (await read('checkpoint'));
+  return head && Buffer.from(head).toString().split('\n', 1)[0];
+}
