@@ -8,6 +8,9 @@ import { MALLOC_THRESHOLDS } from '../processes/modest-memory.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 import type { PinSource } from './pin-source.ts';
 
+/** A worker keeps little, and V8 would let its old generation grow fourfold between collections (bench/memory.md). */
+const HEAP_FLAGS = ['--max-semi-space-size=2', '--initial-old-space-size=12', '--heap-growing-percent=60'];
+
 /** Of a worker that is to change the PIN. */
 export interface PinOrder {
   readonly next: PinSource;
@@ -35,7 +38,7 @@ export function workerSpec(
     role: 'token-worker',
     name: config.name,
     entry: entryUrl('hsm-adapters/pkcs11/worker/worker', root),
-    flags: [...workerFlags(root, files), '--max-semi-space-size=2'],
+    flags: [...workerFlags(root, files), ...HEAP_FLAGS],
     env: workerEnvironment(config),
     cwd: config.directory,
     user,
