@@ -177,14 +177,18 @@ async function main(): Promise<void> {
     progress('decisions');
     more.push(...decisionRows());
   }
-  for (const [name, measure] of Object.entries(STANDALONE_PARTS)) {
+  const broken: string[] = [];
+  const standalone: typeof STANDALONE_PARTS = { ...STANDALONE_PARTS, simulate: () => simulationRows() };
+  for (const [name, measure] of Object.entries(standalone)) {
     if (!others.includes(name)) continue;
     progress(name);
-    more.push(...(await measure(interrupted.signal, sized, program)));
-  }
-  if (others.includes('simulate')) {
-    progress('simulate');
-    more.push(...(await simulationRows()));
+    try {
+      more.push(...(await measure(interrupted.signal, sized, program)));
+    } catch (error) {
+      // What the other parts have measured in half an hour is not lost with it.
+      if (interrupted.signal.aborted) throw error;
+      broken.push(`${name} could not be measured: ${error instanceof Error ? error.stack : error}`);
+    }
   }
   rows.push(...more);
   progress('');
@@ -202,6 +206,10 @@ async function main(): Promise<void> {
   );
   say(targetTable(rows));
   if (flags.json !== undefined) await writeFile(flags.json, `${JSON.stringify(rows, null, 2)}\n`);
+  if (broken.length > 0) {
+    say(`\n${broken.join('\n')}`);
+    process.exitCode = 1;
+  }
   const failures = failuresOf(samples);
   if (failures !== '') {
     say(

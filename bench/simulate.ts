@@ -66,7 +66,7 @@ export async function simulationRows(entries: number = ENTRIES): Promise<readonl
   const generated = bundles();
   let reads = 0;
   const log: Parameters<typeof entriesSince>[0] = {
-    read: async () => generated[reads++ % generated.length],
+    read: async (path) => (path.startsWith('tile/') ? generated[reads++ % generated.length] : undefined),
     treeSize: async () => Math.ceil(entries / TILE_WIDTH) * TILE_WIDTH,
     ifMissing: '',
   };
