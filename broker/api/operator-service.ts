@@ -48,6 +48,7 @@ export interface OperatorServices
   /** Of the other brokers of a cluster. */
   readonly otherOrigins?: () => readonly string[];
   readonly destructions: DestructionServices['destructions'];
+  readonly sharedUses?: DestructionServices['sharedUses'];
   readonly certificates: CertificateServices['certificates'];
   /** GetStatusResponse, but for what is known here. */
   readonly status: () => Promise<object>;

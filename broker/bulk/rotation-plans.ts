@@ -6,8 +6,15 @@
 import { lastmile } from '../advice/command.ts';
 import { Failure } from '../failure/failure.ts';
 import { SerialWork } from '../state/restriction-writes.ts';
-import type { PlanKey, PlanRow, PlanStore, PlanTerms } from '../state/rotation/plan-rows.ts';
+import {
+  type PlanKey,
+  type PlanRow,
+  PlanRows,
+  type PlanStore,
+  type PlanTerms,
+} from '../state/rotation/plan-rows.ts';
 import type { RotationRow } from '../state/rotation/rotation-rows.ts';
+import type { Cluster } from '../state/shared/cluster.ts';
 import type { Log } from '../telemetry/log.ts';
 import { FirmwareHistory } from '../tokens/firmware-history.ts';
 import { type MakingTime, makingTimes } from './estimate.ts';
@@ -18,6 +25,8 @@ import { obstacleTo, type PlanSources } from './sources.ts';
 
 export interface RotationPlansOptions extends PlanSources {
   readonly store: PlanStore;
+  /** Every broker looks what keys wait for; the steward gives them their turns. */
+  readonly cluster?: Cluster | undefined;
   /** Leaf index of the software generation in force. */
   readonly generation: () => number;
   /** It cannot keep its deadline. Told again after a restart. */
@@ -42,6 +51,7 @@ export class RotationPlans {
   readonly #closing = new AbortController();
   #timer: NodeJS.Timeout | undefined;
   #isAwaited = false;
+  #following: Disposable | undefined;
 
   private constructor(options: RotationPlansOptions) {
     this.#options = options;
@@ -51,6 +61,7 @@ export class RotationPlans {
   static async open(options: RotationPlansOptions): Promise<RotationPlans> {
     const plans = new RotationPlans(options);
     await plans.#reload();
+    plans.#following = options.cluster?.follow(PlanRows, () => plans.#reload());
     return plans;
   }
 
@@ -128,6 +139,7 @@ export class RotationPlans {
 
   async close(): Promise<void> {
     this.#closing.abort(new Failure('CANCELLED', 'the broker ends'));
+    this.#following?.[Symbol.dispose]();
     clearTimeout(this.#timer);
     await this.#work.settled();
   }
@@ -167,18 +179,19 @@ export class RotationPlans {
 
   /** One key of each plan; a rotation that changes wakes this again. Never rejects. */
   async #giveTurns(): Promise<void> {
-    const { rotations, onLate, clock, log } = this.#options;
+    const { rotations, onLate, clock, log, cluster } = this.#options;
     const { signal } = this.#closing;
     this.#isAwaited = false;
     const open = this.#open();
     try {
       for (const plan of open) {
-        if (isLate(plan) && !this.#late.has(plan.id)) {
+        const isSteward = cluster?.isSteward !== false;
+        if (isSteward && isLate(plan) && !this.#late.has(plan.id)) {
           this.#late.add(plan.id);
           onLate(plan);
         }
         const key = this.#nextOf(plan, await this.readHistory(signal));
-        if (key === undefined || signal.aborted) continue;
+        if (key === undefined || signal.aborted || !isSteward) continue;
         await rotations().release(key);
         if (clock.now() - this.#measured.at > MEASURE_MS) await this.#measure(signal);
       }

@@ -3,7 +3,13 @@
 import type { CertificateProfile } from '../../policy/decision.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
 import type { CertificateOutlet } from '../proto/certificate-update.ts';
-import type { CertificateStore, IssuedCertificate } from '../state/certificates/certificate-rows.ts';
+import {
+  CertificateRows,
+  type CertificateStore,
+  type IssuedCertificate,
+} from '../state/certificates/certificate-rows.ts';
+import { CrlRows } from '../state/certificates/crl-rows.ts';
+import type { UnsentCertificateRows } from '../state/certificates/unsent-certificate-rows.ts';
 import { coalesced } from './coalesced.ts';
 import { Crl, type CrlOptions } from './crl.ts';
 import { Feed } from './feed.ts';
@@ -15,9 +21,13 @@ const FIRST_CRL_MS = 2000;
 /** Rows outlive their certificates by a day, and so many go with each tick. */
 const KEPT_MS = 86_400_000;
 const PRUNED = 2000;
+/** In one record of a cluster's journal. */
+const SENT = 500;
 
 interface CertificatesOptions extends CrlOptions {
   readonly catalog: KeyCatalog;
+  /** Kept in a cluster. A broker that has left one sends them to its own state. */
+  readonly unsent?: UnsentCertificateRows;
   readonly profiles: () => readonly CertificateProfile[];
   /** @returns what calls it off */
   readonly after: (milliseconds: number, run: () => void) => () => void;
@@ -45,7 +55,17 @@ export class Certificates {
   #gateway: Gateway | undefined;
   #feed: Feed | undefined;
   #callOff: () => void;
-  readonly #write = coalesced(async () => void (await this.store.add(this.#issued.splice(0))));
+  readonly #following = new DisposableStack();
+  readonly #write = coalesced(async () => {
+    const { cluster, unsent } = this.#options;
+    const issued = this.#issued.splice(0);
+    if (cluster === undefined || unsent === undefined) return void (await this.store.add(issued));
+    unsent.keep(issued);
+    void this.#send();
+  });
+  readonly #send = coalesced(() =>
+    this.#attempt('issued certificates are not known to the other brokers', () => this.#sendUnsent()),
+  );
   readonly #bring = coalesced(() =>
     this.#attempt('CRLs and renewalInfo cannot be published', () => this.#feedGateway()),
   );
@@ -56,14 +76,45 @@ export class Certificates {
     this.keys = new IssuerKeys(options.catalog);
     options.catalog.follow(() => void this.refresh(false));
     this.#callOff = options.after(TICK_MS, () => this.#tick());
+    const { cluster } = options;
+    if (cluster === undefined) return;
+    this.#following.use(cluster.follow(CertificateRows, () => void this.#bring()));
+    this.#following.use(cluster.follow(CrlRows, () => this.#takeCrls().then(() => void this.#bring())));
   }
 
   /** From now on CRLs are signed, and everything is brought to the gateway. Waits for no token. @throws what the store throws */
   async publishTo(gateway: Gateway): Promise<void> {
-    for (const row of await this.#options.crlStore.all())
-      this.#crls.set(row.path, new Crl(this.#options, this.keys, row, row));
+    await this.#takeCrls();
     this.#gateway = gateway;
     void this.refresh(false);
+  }
+
+  async #takeCrls(): Promise<void> {
+    for (const row of await this.#options.crlStore.all()) {
+      const known = this.#crls.get(row.path);
+      if (known === undefined) this.#crls.set(row.path, new Crl(this.#options, this.keys, row, row));
+      else known.take(row);
+    }
+  }
+
+  /** Resolves when `store` has what was issued so far at any broker, as far as the database can be reached. Never rejects. */
+  async settled(): Promise<void> {
+    const { cluster } = this.#options;
+    if (cluster !== undefined) await Promise.allSettled([this.#send(), cluster.catchUp()]);
+  }
+
+  async #sendUnsent(): Promise<void> {
+    const { unsent } = this.#options;
+    if (unsent === undefined || this.#following.disposed) return;
+    // What is issued meanwhile asks for another run.
+    for (let isFull = true; isFull; ) {
+      const page = unsent.first(SENT);
+      if (page.length === 0) return;
+      await this.store.add(page.map(({ certificate }) => certificate));
+      unsent.dropUpTo(page.at(-1)!.place);
+      void this.#bring();
+      isFull = page.length === SENT;
+    }
   }
 
   /** To be awaited before a certificate is released, so that none is out that cannot be revoked. @throws what the store throws */
@@ -128,16 +179,20 @@ export class Certificates {
   async close(): Promise<void> {
     this.#gateway = undefined;
     this.#callOff();
+    if (this.#options.cluster !== undefined) await this.#send();
+    this.#following.dispose();
     await Promise.all(this.#underWay);
   }
 
   #tick(): void {
-    const { after, clock } = this.#options;
+    const { after, clock, cluster } = this.#options;
     this.#callOff = after(TICK_MS, () => this.#tick());
     const expiredBefore = Math.max(0, clock.now() - clock.doubtMs() - KEPT_MS);
-    void this.#attempt('expired certificates cannot be forgotten', () =>
-      this.store.prune(expiredBefore, PRUNED),
-    );
+    void this.#attempt('expired certificates cannot be forgotten', async () => {
+      if (cluster === undefined || (cluster.isSteward && (await this.store.hasExpired(expiredBefore))))
+        await this.store.prune(expiredBefore, PRUNED);
+    });
+    void this.#send();
     void this.refresh(false);
   }
 

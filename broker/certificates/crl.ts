@@ -9,6 +9,7 @@ import { lastmile } from '../advice/command.ts';
 import type { OwnSigning } from '../keyuse/operations/own-signing.ts';
 import type { CertificateStore } from '../state/certificates/certificate-rows.ts';
 import type { CrlRow, CrlStore } from '../state/certificates/crl-rows.ts';
+import type { Cluster } from '../state/shared/cluster.ts';
 import type { Log } from '../telemetry/log.ts';
 import { coalesced } from './coalesced.ts';
 import type { IssuerKey, IssuerKeys } from './issuer-keys.ts';
@@ -17,10 +18,13 @@ import type { IssuerKey, IssuerKeys } from './issuer-keys.ts';
 const PAGE = 500;
 /** After a failure, which may have cost an entry of the log. */
 const RETRY_MS = 10_000;
+/** How long another broker leaves one that is due to the steward, which may lack the token or the profile. */
+const STEWARD_MS = 5000;
 
 export interface CrlOptions {
   readonly store: CertificateStore;
   readonly crlStore: CrlStore;
+  readonly cluster?: Cluster | undefined;
   readonly signing: Pick<OwnSigning, 'objection' | 'sign'>;
   readonly audit: { readonly size: number };
   /** Added to the size of a log that follows another, whose CRLs verifiers have seen. */
@@ -44,6 +48,10 @@ export class Crl {
   /** Of the last one that was signed, whether or not the store then took it. */
   #number: number;
   #retryAt = 0;
+  /** In a cluster: from when on this broker signs one that is due although it is not the steward. */
+  #signFrom: number | undefined;
+  /** Somebody waits for the next look here, and not at the steward. */
+  #isAsked = false;
   readonly #refresh = coalesced(() => this.#look());
 
   constructor(
@@ -65,6 +73,14 @@ export class Crl {
     return isValid && !this.#keys.isCompromised(this.owner) ? this.#row : undefined;
   }
 
+  /** One that the state has, of whichever broker. */
+  take(row: CrlRow): void {
+    if (row.number <= (this.#row?.number ?? 0)) return;
+    this.#row = row;
+    this.#signFrom = undefined;
+    this.#number = Math.max(this.#number, row.number);
+  }
+
   /** No further CRL will come, so that verifiers who check will refuse the certificates of this key. */
   get isEnding(): boolean {
     return !['pre-activation', 'active', 'suspended'].includes(this.signer?.version.state ?? '');
@@ -73,15 +89,18 @@ export class Crl {
   /** Signs another if one is due. Never rejects. `isUrgent`: also soon after a failure. */
   refresh(isUrgent: boolean): Promise<void> {
     if (isUrgent) this.#retryAt = 0;
+    this.#isAsked ||= isUrgent;
     return this.#refresh();
   }
 
   async #look(): Promise<void> {
     const { clock, log } = this.#options;
     if (this.#retryAt > clock.now() && this.#retryAt <= clock.now() + RETRY_MS) return;
+    const isAsked = this.#isAsked;
+    this.#isAsked = false;
     let problem: string;
     try {
-      problem = await this.#renew();
+      problem = await this.#renew(isAsked);
     } catch (error) {
       this.#retryAt = clock.now() + RETRY_MS;
       problem = this.#unsigned(error instanceof Error ? error.message : String(error));
@@ -91,25 +110,41 @@ export class Crl {
   }
 
   /** @returns what `problem` is to be */
-  async #renew(): Promise<string> {
-    const { store, signing, clock } = this.#options;
+  async #renew(isAsked: boolean): Promise<string> {
+    const { store, signing, clock, cluster } = this.#options;
     const { signer } = this;
     if (signer === undefined || this.isEnding || this.#keys.isCompromised(this.owner)) return this.#ending();
     const { issuer, version, profile } = signer;
     if (version.state === 'pre-activation') return '';
     const objection = signing.objection({ operation: 'sign-crl', version });
     if (objection !== undefined) return this.#unsigned(objection.message);
+    // Before the revocations: those that another broker's CRL has are in the state before it.
+    const row = this.#row;
     const covers = await store.lastRevocation(issuer.nameDigest);
     const validityMs = profile.crl!.validity * 1000;
-    const row = this.#row;
     const age = clock.now() - (row?.signedAt ?? 0);
-    const isCurrent = row?.covers === covers && row.nextUpdate - row.signedAt === validityMs;
-    if (!isCurrent || age < 0 || age >= validityMs / 2) await this.#sign(signer, covers, validityMs);
+    const lastsMs = (row?.nextUpdate ?? 0) - (row?.signedAt ?? 0);
+    const isSteward = cluster?.isSteward !== false;
+    // Brokers whose clocks or policies differ are not to replace each other's for ever.
+    const isOther = isSteward && (age < 0 || lastsMs !== validityMs);
+    if (row?.covers === covers && !isOther && age < lastsMs / 2) {
+      this.#signFrom = undefined;
+      return '';
+    }
+    if (cluster?.obstacle !== undefined) return this.#unsigned(cluster.obstacle);
+    this.#signFrom ??= clock.now() + STEWARD_MS;
+    if (isSteward || isAsked || clock.now() >= this.#signFrom)
+      await this.#sign(signer, covers, validityMs, row);
     return '';
   }
 
-  async #sign({ issuer, version, profile }: IssuerKey, covers: number, validityMs: number): Promise<void> {
-    const { store, crlStore, signing, audit, clock, numberFloor = 0 } = this.#options;
+  async #sign(
+    { issuer, version, profile }: IssuerKey,
+    covers: number,
+    validityMs: number,
+    before: CrlRow | undefined,
+  ): Promise<void> {
+    const { store, crlStore, cluster, signing, audit, clock, numberFloor = 0 } = this.#options;
     const [{ crlEntries, tbsCrl }, { signed }] = await Promise.all([
       import('./tbs-crl.ts'),
       import('../typed/der.ts'),
@@ -150,8 +185,12 @@ export class Crl {
       revoked,
       der: signed(message, jose, signature),
     };
-    if (!(await crlStore.put(row))) throw new Error('the state has a CRL with a higher number');
-    this.#row = row;
+    if (await crlStore.put(row, cluster && (before?.number ?? 0))) return this.take(row);
+    const other = cluster && (await crlStore.all()).find(({ path }) => path === row.path);
+    if (other === undefined) throw new Error('the state has a CRL with a higher number');
+    // Another broker came first, perhaps without the revocation that this one was signed for.
+    this.take(other);
+    await this.#renew(true);
   }
 
   /** Of a key that signs no CRL any more: that is a problem for as long as its certificates live. */

@@ -162,6 +162,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'reconciliation.tokens[].log': LIVE,
   'reconciliation.tokens[].counter': LIVE,
   'reconciliation.tokens[].delay': LIVE,
+  'reconciliation.tokens[].without_other_brokers': LIVE,
   cluster: CLUSTER,
   'cluster.name': CLUSTER,
   'cluster.key': 'records that are under way are signed with it',

@@ -19,6 +19,12 @@ const ownCount = z.strictObject({
     .describe(
       'In place of `log`: the vendor’s attribute in which a key counts its uses, such as 0x80000101. Without either, the one that the token’s profile knows.',
     ),
+  without_other_brokers: z
+    .boolean()
+    .default(false)
+    .describe(
+      'The count has no uses of other brokers of the cluster. In a cluster it is not compared otherwise.',
+    ),
   delay: duration({ min: '0s', max: '1h' })
     .prefault('0s')
     .describe('How long after a use the count has it, at most: more than 0s for a log that is shipped.'),
@@ -40,10 +46,11 @@ export const reconciliationSchema = z
   .prefault({})
   .describe('Finds uses of keys that the log does not have.');
 
-export type OwnCount = { readonly name: string; readonly delayMs: number } & (
-  | { readonly log: string }
-  | { readonly log?: undefined; readonly counter: number }
-);
+export type OwnCount = {
+  readonly name: string;
+  readonly delayMs: number;
+  readonly isWithoutOthers?: true;
+} & ({ readonly log: string } | { readonly log?: undefined; readonly counter: number });
 
 export interface ReconciliationConfig {
   readonly intervalMs: number;
@@ -71,11 +78,12 @@ export function checkReconciliation(document: Document, findings: Findings): voi
 export function toReconciliation(document: Document, at: (path: string) => string): ReconciliationConfig {
   return {
     intervalMs: document.reconciliation.interval,
-    tokens: document.reconciliation.tokens.map(({ name, log, counter, delay: delayMs }) =>
-      log === undefined
-        ? { name, delayMs, counter: counter ?? counterOfProfile(document, name)! }
-        : { name, delayMs, log: at(log) },
-    ),
+    tokens: document.reconciliation.tokens.map(({ name, log, counter, delay: delayMs, ...count }) => ({
+      name,
+      delayMs,
+      ...(count.without_other_brokers ? { isWithoutOthers: true } : {}),
+      ...(log === undefined ? { counter: counter ?? counterOfProfile(document, name)! } : { log: at(log) }),
+    })),
   };
 }
 

@@ -10,17 +10,18 @@ import {
 import { isOnePerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { toOperatorFailure } from '../failure/adapter-failure.ts';
 import { Failure } from '../failure/failure.ts';
-import { type ExistingOptions, findExisting, publicKeyOf, refuseOwned, wayOut } from './existing-object.ts';
+import { findExisting, publicKeyOf, refuseOwned, wayOut } from './existing-object.ts';
 import { kindOf, objectionTo, specText } from './expected-attributes.ts';
 import type { EncryptionCounter } from './gcm-uses.ts';
 import type { KeyCatalog, KeyVersion, TakenOff, TokenObject } from './key-catalog.ts';
 import { makeProof } from './key-proof.ts';
 import { isInService } from './key-state.ts';
 import {
+  type CreateKeyOptions,
   checkImportedNext,
   checkNewKey,
   fits,
-  type KeyOptions,
+  type ImportKeyOptions,
   type KeyPlace,
   type NewKeyRequest,
   nextKey,
@@ -28,40 +29,9 @@ import {
   replaceable,
 } from './new-key-request.ts';
 import { tokensFor } from './regions/tokens-for-key.ts';
-import { holdersOf, isLost } from './replicas.ts';
+import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
 import { makeObjects, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
-
-export interface CreateKeyOptions extends KeyOptions {
-  /** Names; empty: all that serve. */
-  readonly tokens: readonly string[];
-  /** 0: 2048. */
-  readonly modulusBits: number;
-}
-
-export interface ImportKeyOptions extends KeyOptions, ExistingOptions {
-  /** As the next version of the key of that name, used for nothing before it is activated. Default no. */
-  readonly isNext?: boolean | undefined;
-  readonly token: string;
-  readonly source:
-    | {
-        readonly ckaId: string;
-        readonly label?: undefined;
-        /** Of a private key whose public half the token does not show. */
-        readonly publicKeyPem?: string | undefined;
-      }
-    | {
-        readonly label: string;
-        readonly ckaId?: undefined;
-        readonly publicKeyPem?: string | undefined;
-      }
-    | {
-        readonly blob: Uint8Array;
-        readonly unwrappingKeyId: string;
-        readonly mechanism: string;
-        readonly publicKeyPem: string;
-      };
-}
 
 const WRAP_MECHANISMS = ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'] as const;
 
@@ -77,6 +47,7 @@ export class KeyAdministration {
   readonly #keys: TokenKeys;
   readonly #encryptions: EncryptionCounter;
   readonly #onLogKey: () => Promise<void>;
+  readonly #shared: OtherBrokers | undefined;
   #work: Promise<unknown> = Promise.resolve();
 
   /**
@@ -89,6 +60,7 @@ export class KeyAdministration {
     encryptions: EncryptionCounter,
     logKey: string,
     onLogKey: () => Promise<void> = async () => undefined,
+    shared?: OtherBrokers,
   ) {
     this.#catalog = catalog;
     this.#place = {
@@ -100,11 +72,12 @@ export class KeyAdministration {
     this.#keys = keys;
     this.#encryptions = encryptions;
     this.#onLogKey = onLogKey;
+    this.#shared = shared;
   }
 
   /** @throws Failure */
   create(options: CreateKeyOptions): Promise<KeyVersion> {
-    return this.#inTurn(() => this.#settle(this.#create(options)));
+    return this.#inTurn(() => this.#settle(this.#create(options)), options.key);
   }
 
   /** @throws Failure */
@@ -112,7 +85,7 @@ export class KeyAdministration {
     return this.#inTurn(() => {
       const imported = this.#importKey(options);
       return options.isNext === true ? imported : this.#settle(imported);
-    });
+    }, options.key);
   }
 
   /**
@@ -191,6 +164,7 @@ export class KeyAdministration {
             `key ${JSON.stringify(name.slice(0, 128))} has no replica on a token with that serial`,
           );
       }
+      await this.#shared?.requireGone(tokenSerial);
       const outcome = await this.#catalog.takeOff(tokenSerial, names);
       if (outcome.taken.length + outcome.kept.length === 0)
         throw new Failure('REQUEST_INVALID', 'no key has a replica on a token with that serial');
@@ -198,8 +172,16 @@ export class KeyAdministration {
     });
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#work.then(work);
+  /** @param newKey the name of a key that is to be made or imported */
+  #inTurn<T>(work: () => Promise<T>, newKey?: string): Promise<T> {
+    const shared = this.#shared;
+    const result = this.#work.then(async () => {
+      if (shared === undefined) return work();
+      // Nothing is made on a token that the catalog could not be told of, or has already.
+      await shared.catchUp();
+      if (newKey === this.#place.logKey && this.#place.isLogKeyLost?.()) await shared.requireLost(newKey);
+      return work();
+    });
     this.#work = result.catch(() => undefined);
     return result;
   }
@@ -219,9 +201,11 @@ export class KeyAdministration {
     tokens: readonly TokenAdapter[],
     state: 'active' | 'pre-activation',
   ): Promise<KeyVersion> {
+    // In the turn in which the request was checked: a version that another broker adds meanwhile is in the way, and not overtaken.
+    const number = await this.#catalog.nextNumber(request.name);
     const named: NewObject = {
       ckaId: randomBytes(16).toString('hex'),
-      label: `${request.name}#${await this.#catalog.nextNumber(request.name)}`,
+      label: `${request.name}#${number}`,
       spec: request.spec,
       purpose: request.purpose,
     };
@@ -231,13 +215,13 @@ export class KeyAdministration {
       const objects = await makeObjects(named, tokens, made);
       isMade = true;
       return await this.#adopt(
-        request,
+        { ...request, number },
         objects,
         tokens.length > 1 && !isOnePerToken(request.spec) ? 'replicated' : 'created',
         state,
       );
     } catch (error) {
-      await removeObjects(named, made);
+      if (!mayBeInCatalog(error)) await removeObjects(named, made);
       throw toOperatorFailure(error, isMade ? undefined : made.at(-1));
     }
   }
@@ -300,20 +284,20 @@ export class KeyAdministration {
         );
       const provenance = 'blob' in source ? 'imported' : 'bound';
       const state = options.isNext === true ? 'pre-activation' : 'active';
-      return await this.#adopt(exact, [{ token, attributes }], provenance, state);
+      const number = await this.#catalog.nextNumber(request.name);
+      return await this.#adopt({ ...exact, number }, [{ token, attributes }], provenance, state);
     } catch (error) {
-      if (unwrapped !== undefined) await removeObjects(unwrapped, [token]);
+      if (unwrapped !== undefined && !mayBeInCatalog(error)) await removeObjects(unwrapped, [token]);
       throw toOperatorFailure(error);
     }
   }
 
   async #adopt(
-    request: NewKeyRequest,
+    { number, ...request }: NewKeyRequest & { readonly number: number },
     madeInTurn: readonly ObjectOnToken[],
     provenance: string,
     state: 'active' | 'pre-activation',
   ): Promise<KeyVersion> {
-    const number = await this.#catalog.nextNumber(request.name);
     // In the order in which the state gives them back: the first of several published keys stays the first.
     const made = madeInTurn.toSorted((a, b) => (a.token.info!.serial < b.token.info!.serial ? -1 : 1));
     const identity = { name: request.name, version: number };
@@ -357,6 +341,7 @@ export class KeyAdministration {
       objects,
       takenOff: [],
     };
+    if (this.#shared !== undefined) return await this.#shared.adopt(version);
     try {
       await this.#keys.adopt(version);
       await this.#catalog.add(version);
@@ -383,4 +368,9 @@ export class KeyAdministration {
     );
     return token!;
   }
+}
+
+/** The answer of a cluster's database was lost: the objects may be those of a key that is in use. */
+function mayBeInCatalog(error: unknown): boolean {
+  return error instanceof Failure && error.reason === 'STATE_UNAVAILABLE' && error.performed === 'unknown';
 }

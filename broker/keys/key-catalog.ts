@@ -4,8 +4,11 @@ import { createPublicKey } from 'node:crypto';
 import type { Algorithm, KeyPurpose, KeySpec } from '../../hsm-adapters/algorithms.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
-import type { KeyStore, KeyVersionRow, TokenObjectRow } from '../state/key-rows.ts';
+import { Failure } from '../failure/failure.ts';
+import { KeyRows, type KeyStore, type KeyVersionRow, type RotationStep } from '../state/key-rows.ts';
+import type { Cluster } from '../state/shared/cluster.ts';
 import { sha256Text } from './algorithms.ts';
+import { fromRow, keysNamedIn, restricted } from './catalog-rows.ts';
 import { isCompromised, isInService, type KeyState } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
@@ -60,6 +63,7 @@ export class KeyCatalog {
   #changes = 0;
   /** Keys of which a version is being made that is used at once. */
   readonly #awaited = new Set<string>();
+  #cluster: Cluster | undefined;
 
   /** @param rows what the store has */
   constructor(store: KeyStore, rows: readonly KeyVersionRow[]) {
@@ -71,18 +75,28 @@ export class KeyCatalog {
     return new KeyCatalog(store, await store.all());
   }
 
-  /** What the store has now. */
-  async reload(): Promise<void> {
+  /** From now on it goes by other brokers too. Own changes are then read back: another's may have followed before their answer. */
+  async share(cluster: Cluster | undefined): Promise<void> {
+    this.#cluster = cluster;
+    cluster?.follow(KeyRows, async (calls) => {
+      for (const name of keysNamedIn(calls)) await this.reload(name);
+    });
+    await this.reload();
+  }
+
+  /** What the store has now, of this key or of all. */
+  async reload(name?: string): Promise<void> {
     let rows: readonly KeyVersionRow[];
     let before: number;
     do {
       before = this.#changes;
-      rows = await this.#store.all();
+      const unsent = this.#cluster?.unsent(KeyRows) ?? [];
+      rows = (await this.#store.all(name)).map((row) => restricted(row, unsent));
       // What this broker has changed meanwhile is perhaps not in what was read: a compromised key would be active again.
     } while (this.#changes !== before);
-    this.#byName.clear();
+    if (name === undefined) this.#byName.clear();
     for (const row of rows) this.#remember(fromRow(row));
-    this.#changed();
+    this.#changed(name);
   }
 
   /** Called after every change of what there is, with the name of the key; undefined: of any of them. */
@@ -155,6 +169,7 @@ export class KeyCatalog {
     } catch (error) {
       if (!(await this.#isStored(version))) throw error;
     }
+    if (this.#cluster !== undefined) return await this.reload(version.name);
     this.#remember(version);
     this.#changed(version.name);
   }
@@ -188,6 +203,7 @@ export class KeyCatalog {
     versions: readonly KeyVersion[],
     to: KeyState,
     unchanged: readonly KeyVersion[] = [],
+    during?: RotationStep,
   ): Promise<readonly KeyVersion[] | undefined> {
     const [first] = versions;
     if (first === undefined) return [];
@@ -204,7 +220,7 @@ export class KeyCatalog {
     }));
     let isDone: boolean;
     try {
-      isDone = await this.#store.changeStates(first.name, changes, at);
+      isDone = await this.#store.changeStates(first.name, changes, at, during);
     } catch (error) {
       // The answer may have got lost after the deed.
       await this.reload();
@@ -213,9 +229,9 @@ export class KeyCatalog {
       );
       if (!isDone) throw error;
     }
-    if (!isDone) {
-      await this.reload();
-      return undefined;
+    if (!isDone || this.#cluster !== undefined) {
+      await this.reload(this.#cluster && first.name);
+      return isDone ? now : undefined;
     }
     for (const version of now) {
       // A replica may have been bound or taken off while the store was asked.
@@ -226,10 +242,23 @@ export class KeyCatalog {
     return now;
   }
 
+  /**
+   * In a cluster: takes a version out of use, here at once. Without the database that holds here, over a restart too, and at the
+   * others when it is back. @returns what the version is now, which another broker may have changed first
+   */
+  async restrict({ name, version }: KeyVersion, to: KeyState): Promise<KeyVersion> {
+    const sending = this.#store.restrict(name, version, to, new Date().toISOString());
+    const [sent] = await Promise.allSettled([sending, this.reload(name)]);
+    await this.reload(name);
+    const isKept = (error: unknown) => error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
+    if (sent.status === 'rejected' && !isKept(sent.reason)) throw sent.reason;
+    return this.find(name, version)!;
+  }
+
   /** The token with this serial has a copy of `original`. Durable when it resolves, unless the store refuses: see `KeyRows.addReplica`. */
   async addReplica({ name, version }: KeyVersion, original: TokenObject, tokenSerial: string): Promise<void> {
-    if (!(await this.#store.addReplica(name, version, original.tokenSerial, tokenSerial)))
-      return this.reload();
+    const isAdded = await this.#store.addReplica(name, version, original.tokenSerial, tokenSerial);
+    if (!isAdded || this.#cluster !== undefined) return this.reload(this.#cluster && name);
     const now = this.find(name, version)!;
     const others = now.objects.filter((object) => object.tokenSerial !== tokenSerial);
     this.#remember({ ...now, objects: [...others, { ...original, tokenSerial, isRestored: true }] });
@@ -332,24 +361,6 @@ function makeCatalogEntry(entry: KeyVersion): string {
       }))
       .sort((a, b) => (a.token < b.token ? -1 : 1)),
   });
-}
-
-function fromRow(row: KeyVersionRow): KeyVersion {
-  return {
-    ...row,
-    id: `${row.name}#${row.version}`,
-    purpose: row.purpose as KeyPurpose,
-    algorithms: row.algorithms as readonly Algorithm[],
-    spec: JSON.parse(row.spec) as KeySpec,
-    state: row.state as KeyState,
-    verify: row.verify as Verification,
-    objects: row.objects.filter(({ takenOffAt }) => takenOffAt === '').map(objectOf),
-    takenOff: row.objects.filter(({ takenOffAt }) => takenOffAt !== '').map(objectOf),
-  };
-}
-
-function objectOf({ takenOffAt: _, ...object }: TokenObjectRow): TokenObject {
-  return object;
 }
 
 export interface PublishedKey {

@@ -5,7 +5,7 @@ import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/ke
 import { AuditError } from '../audit/entry/entry.ts';
 import { KeyRows } from '../state/key-rows.ts';
 import { FACTS } from './algorithms.ts';
-import type { CreateKeyOptions } from './key-administration.ts';
+import type { CreateKeyOptions } from './new-key-request.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(() => {

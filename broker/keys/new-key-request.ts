@@ -13,6 +13,7 @@ import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
 import { lastmile } from '../advice/command.ts';
 import { Failure } from '../failure/failure.ts';
 import { FACTS } from './algorithms.ts';
+import type { ExistingOptions } from './existing-object.ts';
 import type { KeyCatalog, KeyVersion, Verification } from './key-catalog.ts';
 
 /** What an operator says of a key that is to be, whether it is made or imported. */
@@ -29,7 +30,38 @@ export interface KeyOptions {
   readonly modulusBits?: number | undefined;
 }
 
-/** The same, read and allowed. */
+export interface CreateKeyOptions extends KeyOptions {
+  /** Names; empty: all that serve. */
+  readonly tokens: readonly string[];
+  /** 0: 2048. */
+  readonly modulusBits: number;
+}
+
+export interface ImportKeyOptions extends KeyOptions, ExistingOptions {
+  /** As the next version of the key of that name, used for nothing before it is activated. Default no. */
+  readonly isNext?: boolean | undefined;
+  readonly token: string;
+  readonly source:
+    | {
+        readonly ckaId: string;
+        readonly label?: undefined;
+        /** Of a private key whose public half the token does not show. */
+        readonly publicKeyPem?: string | undefined;
+      }
+    | {
+        readonly label: string;
+        readonly ckaId?: undefined;
+        readonly publicKeyPem?: string | undefined;
+      }
+    | {
+        readonly blob: Uint8Array;
+        readonly unwrappingKeyId: string;
+        readonly mechanism: string;
+        readonly publicKeyPem: string;
+      };
+}
+
+/** `KeyOptions`, read and allowed. */
 export interface NewKeyRequest {
   readonly name: string;
   readonly purpose: KeyPurpose;

@@ -29,6 +29,14 @@ export interface Replica {
   readonly why: string;
 }
 
+/** In a cluster: the other brokers, which make keys too, and may have tokens that this one lacks. See `SharedKeys`. */
+export interface OtherBrokers {
+  catchUp(): Promise<void>;
+  adopt(version: KeyVersion): Promise<KeyVersion>;
+  requireLost(name: string): Promise<void>;
+  requireGone(serial: string): Promise<void>;
+}
+
 type ProvenKeys = Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report'>;
 
 /** The replicas of a version in the order of the catalog, those that were taken off last. */

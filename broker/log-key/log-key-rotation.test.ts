@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf, ORIGIN } from '../../test/fakes/audit-log-fixture.ts';
 import { RotatingFixture } from '../../test/fakes/rotating-fixture.ts';
 import { AuditError, type AuditLog } from '../audit/entry/entry.ts';
@@ -7,6 +7,7 @@ import { namesAny } from '../audit/tlog/key-list.ts';
 import { parseVerifierKey } from '../audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProof } from '../audit/tlog/tlog-proof.ts';
 import { verifyLog } from '../audit/tlog/verify/verify-log.ts';
+import type { KeyState } from '../keys/key-state.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { LogSigners, verifierKeyOf } from './log-signers.ts';
 
@@ -38,12 +39,13 @@ const rollBack = () => fixture.admin('RollBackRotation', { key, reason: 'no' });
 const refused = (error: Error) => expect(error).toMatchObject({ reason: 'AUDIT_UNAVAILABLE' });
 
 /** With what the disk has after a loss of power. */
-async function start(): Promise<void> {
+async function start(isShared = false): Promise<void> {
   life = Infinity;
   files.storage = files.storage.afterCrash('promised');
   log = await files.open({ signer: undefined, verifierKeys: vkeys() });
   mortal(log);
   signers = new LogSigners(key, log, fixture.keys.catalog);
+  signers.isShared = isShared;
   await signers.sync(fixture.keys.keys);
   await fixture.start(signers);
 }
@@ -259,3 +261,42 @@ lifecycle: [{ id: agreed, methods: [Admin.${method}], quorum: { approvals: 1, of
     await expectKeys([1, 2]);
   },
 );
+
+describe('in a cluster, where the steward is another broker', () => {
+  const prepare = () => fixture.keys.administration.prepareNextOfLog('two');
+  const bring = (version: number, state: KeyState) =>
+    fixture.keys.catalog.changeStates([fixture.keys.catalog.find(key, version)!], state);
+  async function replace(version: number): Promise<void> {
+    await bring(version + 1, 'active');
+    await bring(version, 'deactivated');
+  }
+
+  it.each([
+    ['nothing of it', false, 1],
+    ['the announcement alone', true, 1],
+    ['nothing of two rotations', false, 2],
+    ['the announcement of a key that is retired by now', true, 2],
+  ])('hands its own log over when it has seen %s', async (_, isAnnounced, rotations) => {
+    await expectKeys([1]);
+    for (let version = 1; version <= rotations; version++) {
+      await prepare();
+      if (isAnnounced && version === 1) await signers.sync(fixture.keys.keys);
+      await replace(version);
+    }
+    await log.close();
+    await start(true);
+    await expectKeys([rotations + 1]);
+    await checkReceipt();
+    expect(await breaks()).toBe(0);
+  });
+
+  it('has no compromised key hand over', async () => {
+    await expectKeys([1]);
+    await prepare();
+    await replace(1);
+    await bring(1, 'compromised');
+    await log.close();
+    await start(true);
+    expect([await log.reader.loadKeyLists(), await breaks()]).toEqual([[], 1]);
+  });
+});

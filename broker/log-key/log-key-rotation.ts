@@ -15,6 +15,7 @@ import { STATUS_MAX_AGE_SECONDS } from '../keys/publication/key-status.ts';
 import { holdersOf, isLost } from '../keys/replicas.ts';
 import { type LogKeySteps, recorded } from '../keys/rotation/deeds.ts';
 import { OVERLAP_OF_SIGNATURES_MS, URGENT } from '../keys/rotation/plan.ts';
+import type { SharedKeys } from '../keys/shared/shared-keys.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
 import type { RotationRow } from '../state/rotation/rotation-rows.ts';
 import type { LogSigners } from './log-signers.ts';
@@ -23,6 +24,8 @@ export interface LogKeyOptions {
   readonly signers: LogSigners;
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
+  /** Undefined: this broker is alone. */
+  readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere'> | undefined;
   readonly administration: Pick<KeyAdministration, 'checkNextOfLog' | 'prepareNextOfLog'>;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: { now(): number };
@@ -123,6 +126,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
               `no token proves ${needed.id} now, and the hand-over needs both versions; if it is gone for good: ${rollBack}`,
             );
         }
+        await options.sharedKeys?.requireEverywhere(next);
         await bring(next, 'active', row);
       }
       return { ...row, step: 'deactivate', since: clock.now() };

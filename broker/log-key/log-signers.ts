@@ -48,6 +48,10 @@ interface Signer extends CheckpointSigner {
 export class LogSigners {
   /** Name of the log's key in the catalog. */
   readonly key: string;
+  /** The catalog is that of a cluster: the key may have been replaced without this broker. */
+  isShared = false;
+  /** How the last `sync` ended; undefined: there was none yet. */
+  outcome: 'done' | 'failed' | undefined;
   readonly #audit: Sequencer;
   readonly #catalog: KeyCatalog;
   readonly #work = new SerialWork();
@@ -92,58 +96,100 @@ export class LogSigners {
    * @throws AuditError when a key list is due and cannot be signed or written; the log has its signers even then
    */
   sync(keys: TokenKeys): Promise<void> {
+    this.outcome ??= 'done';
     return this.#work.inTurn('', async () => {
-      const inUse = this.#catalog.find(this.key, 0);
-      if (inUse?.objects[0] === undefined) return;
-      const active = this.#signerOf(inUse, keys);
-      const newest = this.#catalog.versions(this.key).at(-1)!;
-      const wanted = newest.state === 'pre-activation' ? [active, this.#signerOf(newest, keys)] : [active];
-      const checkpoint = await this.#audit.reader.getCheckpoint();
-      const leaving = this.#catalog
-        .versions(this.key)
-        .filter((one) => one.version < inUse.version && one.state === 'active' && !isLost(one, keys))
-        .map((one) => this.#signerOf(one, keys));
-      // An old bundle that cannot be read holds up a rotation, but not the signing of checkpoints.
-      const lists = await this.#lists().catch((error: unknown) => {
-        this.#use([...leaving, active]);
-        throw error;
-      });
-      // As when an older state had an operator bind the key again, and the wrong one was named.
-      if (lists.some(({ retired }) => retired.includes(active.verifierKey))) {
-        this.#use([]);
-        await this.#catalog.changeStates([inUse], 'deactivated');
-        throw new AuditError('KEY_UNUSABLE', `${inUse.id} is deactivated: a key list has retired that key`);
-      }
-      const key = active.verifierKey;
-      let last = lists.at(-1);
-      const old = leaving.find(({ verifierKey }) => verifierKey === last?.key && key === last.next);
-      const isGone = isLost(inUse, keys);
-      if (old !== undefined && !isGone) {
-        // Both have to sign until a checkpoint covers the list: verifiers need the old key without it, and the new one with it.
-        this.#use([old, active]);
-        last = await this.#list(old, { key, retired: [old.verifierKey] });
-        await this.#audit.publish();
-      }
-      const isListed = last?.key === key;
-      const announced = isListed ? last?.next : undefined;
-      try {
-        if (!isListed && !isGone && checkpoint !== undefined) await this.#noteBreak(active, checkpoint.note);
-      } finally {
-        // A next key stops signing before the list that retires it is made, and begins after the list that announces it is durable.
-        this.#use(wanted.filter(({ verifierKey }) => verifierKey === key || verifierKey === announced));
-      }
-      if (isGone) return;
-      const next = wanted[1]?.verifierKey;
-      const isDue = next !== announced;
-      if (isDue) await this.#list(active, { key, next, retired: announced === undefined ? [] : [announced] });
-      this.#use(wanted);
-      // Whoever asks for the keys from now on finds a checkpoint that they signed, and the list in every new copy.
-      const isSigned =
-        checkpoint !== undefined &&
-        parseNote(checkpoint.note).signatures.length === wanted.length &&
-        wanted.every(({ verifierKey }) => namesAny(checkpoint.note, [parseVerifierKey(verifierKey)]));
-      if (isDue || !isSigned) await this.#audit.publish();
+      this.outcome = 'failed';
+      await this.#sync(keys);
+      this.outcome = 'done';
     });
+  }
+
+  async #sync(keys: TokenKeys): Promise<void> {
+    const inUse = this.#catalog.find(this.key, 0);
+    if (inUse?.objects[0] === undefined) return;
+    const active = this.#signerOf(inUse, keys);
+    const newest = this.#catalog.versions(this.key).at(-1)!;
+    const wanted = newest.state === 'pre-activation' ? [active, this.#signerOf(newest, keys)] : [active];
+    const checkpoint = await this.#audit.reader.getCheckpoint();
+    const leaving = this.#catalog
+      .versions(this.key)
+      .filter((one) => one.version < inUse.version && one.state === 'active' && !isLost(one, keys))
+      .map((one) => this.#signerOf(one, keys));
+    // An old bundle that cannot be read holds up a rotation, but not the signing of checkpoints.
+    const lists = await this.#lists().catch((error: unknown) => {
+      this.#use([...leaving, active]);
+      throw error;
+    });
+    // As when an older state had an operator bind the key again, and the wrong one was named.
+    if (lists.some(({ retired }) => retired.includes(active.verifierKey))) {
+      this.#use([]);
+      await this.#catalog.changeStates([inUse], 'deactivated');
+      throw new AuditError('KEY_UNUSABLE', `${inUse.id} is deactivated: a key list has retired that key`);
+    }
+    const key = active.verifierKey;
+    let last = lists.at(-1);
+    const isGone = isLost(inUse, keys);
+    const behind =
+      this.isShared && !isGone && checkpoint && this.#behind(inUse, checkpoint.note, lists, keys);
+    if (behind) {
+      const named = last?.key === behind.verifierKey ? last.next : undefined;
+      leaving.push(behind);
+      if (named !== key) {
+        this.#use([behind]);
+        last = await this.#list(behind, {
+          key: behind.verifierKey,
+          next: key,
+          retired: named ? [named] : [],
+        });
+      }
+    }
+    const old = leaving.find(({ verifierKey }) => verifierKey === last?.key && key === last.next);
+    if (old !== undefined && !isGone) {
+      // Both have to sign until a checkpoint covers the list: verifiers need the old key without it, and the new one with it.
+      this.#use([old, active]);
+      last = await this.#list(old, { key, retired: [old.verifierKey] });
+      await this.#audit.publish();
+    }
+    const isListed = last?.key === key;
+    const announced = isListed ? last?.next : undefined;
+    try {
+      if (!isListed && !isGone && checkpoint !== undefined) await this.#noteBreak(active, checkpoint.note);
+    } finally {
+      // A next key stops signing before the list that retires it is made, and begins after the list that announces it is durable.
+      this.#use(wanted.filter(({ verifierKey }) => verifierKey === key || verifierKey === announced));
+    }
+    if (isGone) return;
+    const next = wanted[1]?.verifierKey;
+    const isDue = next !== announced;
+    if (isDue) await this.#list(active, { key, next, retired: announced === undefined ? [] : [announced] });
+    this.#use(wanted);
+    // Whoever asks for the keys from now on finds a checkpoint that they signed, and the list in every new copy.
+    const isSigned =
+      checkpoint !== undefined &&
+      parseNote(checkpoint.note).signatures.length === wanted.length &&
+      wanted.every(({ verifierKey }) => namesAny(checkpoint.note, [parseVerifierKey(verifierKey)]));
+    if (isDue || !isSigned) await this.#audit.publish();
+  }
+
+  /**
+   * The earlier version that this log is still signed with. One that is retired hands over all the same: otherwise verifiers of a
+   * broker that was down would have no way from the key that they know to the next. One that is compromised vouches for nothing.
+   */
+  #behind(
+    inUse: KeyVersion,
+    checkpoint: string,
+    lists: readonly KeyList[],
+    keys: TokenKeys,
+  ): Signer | undefined {
+    const signing = this.#catalog
+      .versions(this.key)
+      .filter(({ objects }) => objects.length > 0)
+      .map((one) => this.#signerOf(one, keys))
+      .filter(({ verifierKey }) => !lists.some(({ retired }) => retired.includes(verifierKey)))
+      .find(({ verifierKey }) => namesAny(checkpoint, [parseVerifierKey(verifierKey)]));
+    if (signing === undefined || signing.version.version >= inUse.version) return undefined;
+    const { version } = signing;
+    return ['active', 'deactivated'].includes(version.state) && !isLost(version, keys) ? signing : undefined;
   }
 
   /** Whether the log has a hand-over to this version, which an older catalog may not know. */

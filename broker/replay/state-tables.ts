@@ -174,6 +174,10 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     revoked_at: held('certificates'),
     reason_code: held('certificates'),
   },
+  certificate_unsent: {
+    place: key,
+    certificate: harmless('is there until the journal has it; one that is lost is revoked by its file'),
+  },
   crl: {
     path: key,
     key: held('certificates'),

@@ -20,6 +20,7 @@ import { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { Destructions } from '../keys/destruction/destructions.ts';
 import { KeyCatalog } from '../keys/key-catalog.ts';
 import { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
+import { SharedUses } from '../keys/shared/shared-uses.ts';
 import { PROVE_AGAIN_MS } from '../keys/token-keys.ts';
 import { DormantRules } from '../policy-in-force/dormant-rules.ts';
 import { StateStore } from '../state/database.ts';
@@ -55,6 +56,7 @@ import type { Parts, Prepared } from './parts.ts';
 import { openPublishing } from './publication.ts';
 import { approvalService } from './rooms/approving.ts';
 import { openPolicy } from './rooms/deciding.ts';
+import { shareKeys } from './rooms/shared-keys.ts';
 import { noteViewInEntries, openClusterStatus, openFreezes } from './rooms/view.ts';
 import { openSignedLog } from './signed-log.ts';
 import { describeProgram, followGenerations } from './software-generation.ts';
@@ -103,7 +105,7 @@ export async function openCore(
   );
   const { cluster } = state;
   noteViewInEntries(audit, cluster);
-  await catalog.reload();
+  await catalog.share(cluster);
   // Policy and key use ask for approvals, and those go by the clock of key use: nobody is asked before all are there.
   let approvals: ApprovalService | undefined;
   const people = (): ApprovalService => {
@@ -129,9 +131,11 @@ export async function openCore(
   // While the log is open: every login has to come into it.
   opened.defer(() => tokens.closeJournal());
   const counts = portOf(EncryptionRows, store);
+  const proven = adopted ?? provenKeys({ config, tokens, catalog, audit, counts, log });
   const onTokens = keysOnTokens({
     config,
-    proven: adopted ?? provenKeys({ config, tokens, catalog, audit, counts, log }),
+    proven,
+    sharedKeys: shareKeys(opened, { ...base, ...proven, signedLog, policy }),
     catalog,
     signedLog,
     freezes,
@@ -140,8 +144,7 @@ export async function openCore(
     residencyOf: (key) => policy.current.residencyOf(key),
     certificateProfiles: () => policy.current.certificateProfiles,
   });
-  const { encryptions, keys, pool } = onTokens;
-  if (cluster !== undefined) encryptions.share(cluster);
+  const { encryptions, keys, pool, sharedKeys } = onTokens;
   const refusalNotes = opened.adopt(new RefusalNotes(log, systemClock), (open) => open.close());
   const refusedHandshakes = new RefusedHandshakes({
     audit,
@@ -183,14 +186,16 @@ export async function openCore(
   const consumers = opened.adopt(
     await KeyConsumers.open({
       store: portOf(ConsumerRows, store),
+      cluster,
       now: () => consumption.clock.now(),
       after: (milliseconds, run) => systemClock.after(milliseconds, run),
       log,
     }),
     (open) => open.close(),
   );
-  const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog);
   const freshness = cluster && freshnessOf(cluster, () => configuration.current.cluster!.graceMs);
+  const sharedUses = sharedKeys && new SharedUses(sharedKeys.questions, consumers, audit.reader);
+  const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster);
   const keyUse: KeyUse = new KeyUse({
     onIssued: (certificate) => certificates.issued(certificate),
     policy: () => policy.current,
@@ -242,6 +247,7 @@ export async function openCore(
       ...onTokens,
       ...deciding,
       signers: signedLog.signers,
+      sharedUses,
       consumers,
       onChange: (key) => keyUse.watch.changed(key),
       tell: (type, data) => pagesAndCourier.tell(type, { origin: audit.origin, ...data }),
@@ -251,13 +257,21 @@ export async function openCore(
   const destructions = await Destructions.open({
     ...onTokens,
     ...deciding,
+    sharedUses,
     store: portOf(DestructionRows, store),
     terms: (key) => policy.current.keyTerms(key),
   });
   opened.defer(() => destructions.close());
   opened.use(new DormantRules(deciding));
   opened.adopt(setInterval(() => keys.proveAgain(), PROVE_AGAIN_MS).unref(), clearInterval);
-  const publishing = openPublishing(opened, { ...deciding, config, configuration, signedLog, keyUse });
+  const publishing = openPublishing(opened, {
+    ...deciding,
+    config,
+    configuration,
+    signedLog,
+    keyUse,
+    freshness,
+  });
   const { certificates, publication } = publishing;
   const attesting = opened.use(
     openAttesting({
@@ -297,6 +311,7 @@ export async function openCore(
     plans,
     reconciling,
     destructions,
+    sharedUses,
     consumers,
     pagesAndCourier,
     sinks,

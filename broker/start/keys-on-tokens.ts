@@ -9,6 +9,7 @@ import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { KeyLifecycle } from '../keys/lifecycle/key-lifecycle.ts';
 import { distinctPublicKeys } from '../keys/public-keys.ts';
 import { Regions } from '../keys/regions/regions.ts';
+import type { SharedKeys } from '../keys/shared/shared-keys.ts';
 import { TokenKeys } from '../keys/token-keys.ts';
 import { issuerObjection } from '../policy-in-force/issuer-terms.ts';
 import type { EncryptionStore } from '../state/encryption-rows.ts';
@@ -26,6 +27,8 @@ export interface KeysOnTokens {
   readonly pool: TokenPool;
   readonly administration: KeyAdministration;
   readonly lifecycle: KeyLifecycle;
+  /** Undefined: this broker is alone. */
+  readonly sharedKeys: SharedKeys | undefined;
 }
 
 /** Tokens with the keys that are proven on them: what a broker can have before it has the log. */
@@ -62,6 +65,7 @@ export function provenKeys(options: {
 export function keysOnTokens(options: {
   readonly config: LastmileConfig;
   readonly proven: ProvenKeys;
+  readonly sharedKeys: SharedKeys | undefined;
   readonly catalog: KeyCatalog;
   readonly signedLog: SignedLog;
   readonly freezes: Freezes;
@@ -72,6 +76,7 @@ export function keysOnTokens(options: {
   readonly certificateProfiles: () => readonly CertificateProfile[];
 }): KeysOnTokens {
   const { config, proven, catalog, signedLog, freezes, weight, certificateProfiles } = options;
+  const { sharedKeys } = options;
   const { tokens, encryptions, keys } = proven;
   tokens.proveWith(keys);
   keys.regions = new Regions(config.region, options.residencyOf);
@@ -81,15 +86,24 @@ export function keysOnTokens(options: {
   };
   const pool = new TenantPool(options.tenantOf, keys, freezes, weight);
   proven.onChange = () => pool.pump();
-  const administration = new KeyAdministration(catalog, keys, encryptions, config.audit.key, () =>
-    signedLog.connectSigner(keys),
+  const administration = new KeyAdministration(
+    catalog,
+    keys,
+    encryptions,
+    config.audit.key,
+    () => signedLog.connectSigner(keys),
+    sharedKeys,
   );
-  const lifecycle = new KeyLifecycle(catalog, keys, (next, earlier) =>
-    issuerObjection(
-      certificateProfiles(),
-      { id: next.id, publicKeys: distinctPublicKeys(next) },
-      earlier.flatMap(distinctPublicKeys),
-    ),
+  const lifecycle = new KeyLifecycle(
+    catalog,
+    keys,
+    (next, earlier) =>
+      issuerObjection(
+        certificateProfiles(),
+        { id: next.id, publicKeys: distinctPublicKeys(next) },
+        earlier.flatMap(distinctPublicKeys),
+      ),
+    sharedKeys,
   );
-  return { tokens, encryptions, keys, pool, administration, lifecycle };
+  return { tokens, encryptions, keys, pool, administration, lifecycle, sharedKeys };
 }

@@ -19,6 +19,7 @@ import type { Destructions } from '../keys/destruction/destructions.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Rotations } from '../keys/rotation/rotations.ts';
+import type { SharedUses } from '../keys/shared/shared-uses.ts';
 import type { CompiledPolicy, PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import type { StateStore } from '../state/database.ts';
 import type { Freezes } from '../state/freezes.ts';
@@ -79,6 +80,7 @@ export interface Parts extends KeysOnTokens {
   readonly plans: RotationPlans;
   readonly reconciling: Reconciling;
   readonly destructions: Destructions;
+  readonly sharedUses: SharedUses | undefined;
   readonly minDecrypt: MinDecryptVersions;
   readonly consumers: KeyConsumers;
   readonly sinks: Sinks;

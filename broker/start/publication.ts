@@ -13,13 +13,17 @@ import { PublicationGateway } from '../gateway/parent/publication-gateway.ts';
 import { type Answer, httpsOrigin, type Refusal } from '../gateway/protocol.ts';
 import type { TlsInForce } from '../in-force/tls-in-force.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
+import { lastChangeOf } from '../keys/publication/key-status.ts';
 import { Publication } from '../keys/publication/publication.ts';
 import type { PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import { RestoreRows } from '../state/backup/restore-rows.ts';
 import { CertificateRows } from '../state/certificates/certificate-rows.ts';
 import { CrlRows } from '../state/certificates/crl-rows.ts';
+import { UnsentCertificateRows } from '../state/certificates/unsent-certificate-rows.ts';
 import type { StateStore } from '../state/database.ts';
 import { portOf } from '../state/port.ts';
+import type { Cluster } from '../state/shared/cluster.ts';
+import type { Freshness } from '../state/shared/freshness.ts';
 import type { Log } from '../telemetry/log.ts';
 import { within } from './process/within.ts';
 import type { SignedLog } from './signed-log.ts';
@@ -36,6 +40,8 @@ interface PublicationServiceOptions {
   readonly signedLog: Pick<SignedLog, 'audit' | 'signers'>;
   /** See `RestoreRow`. */
   readonly numberFloor: number;
+  readonly cluster: Cluster | undefined;
+  readonly freshness: Freshness | undefined;
   readonly clock: { now(): number; doubtMs(): number };
   readonly log: Log;
 }
@@ -58,6 +64,8 @@ export function openPublishing(
   const certificates = new Certificates({
     store: portOf(CertificateRows, store),
     crlStore: portOf(CrlRows, store),
+    unsent: new UnsentCertificateRows(store),
+    cluster: options.cluster,
     catalog,
     profiles: () => policy.current.certificateProfiles,
     signing: keyUse.ownSigning,
@@ -89,6 +97,8 @@ export class PublicationService {
       signer: () => signedLog.signers.statements(),
       audit: signedLog.audit,
       numberFloor: options.numberFloor,
+      isStale: () => options.freshness?.isBeyondGrace() === true,
+      sharedNumber: options.cluster && (() => lastChangeOf(catalog.all())),
       now: () => clock.now(),
       after: (milliseconds, body) => systemClock.after(milliseconds, body),
       log,

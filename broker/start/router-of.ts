@@ -62,6 +62,7 @@ export function routerOf(
         rotations: parts.rotations,
         plans: () => parts.plans,
         destructions: parts.destructions,
+        sharedUses: parts.sharedUses,
         minDecrypt: parts.minDecrypt,
         consumers: parts.consumers,
         keys: parts.keys,

@@ -58,9 +58,12 @@ interface StateChange {
   readonly to: string;
 }
 
+/** Of a `RotationRow`. */
+export type RotationStep = { readonly step: string; readonly since: number };
+
 /** Tokens are shared, and so are the keys on them: a name and an object have one owner, whichever broker made it. */
 export type KeyStore = Port<
-  Pick<KeyRows, 'all' | 'insert' | 'changeStates' | 'addReplica' | 'takeOff' | 'lostVersion'>
+  Pick<KeyRows, 'all' | 'insert' | 'changeStates' | 'restrict' | 'addReplica' | 'takeOff' | 'lostVersion'>
 >;
 
 export class KeyRows {
@@ -70,10 +73,12 @@ export class KeyRows {
     this.#store = store;
   }
 
-  all(): KeyVersionRow[] {
+  /** @param key the versions of this one alone */
+  all(key?: string): KeyVersionRow[] {
+    const [where, values] = key === undefined ? ['', []] : ['WHERE name = ?', [key]];
     const objects = this.#store
-      .sql('SELECT * FROM token_object ORDER BY name, version, restored, token_serial')
-      .all() as unknown as readonly {
+      .sql(`SELECT * FROM token_object ${where} ORDER BY name, version, restored, token_serial`)
+      .all(...values) as unknown as readonly {
       name: string;
       version: number;
       token_serial: string;
@@ -84,8 +89,8 @@ export class KeyRows {
       restored: number;
     }[];
     const rows = this.#store
-      .sql('SELECT * FROM key_version ORDER BY name, version')
-      .all() as unknown as readonly {
+      .sql(`SELECT * FROM key_version ${where} ORDER BY name, version`)
+      .all(...values) as unknown as readonly {
       name: string;
       version: number;
       purpose: string;
@@ -101,6 +106,7 @@ export class KeyRows {
       raw_signing: number;
       made_with: number;
     }[];
+    const byVersion = Map.groupBy(objects, ({ name, version }) => `${name}#${version}`);
     return rows.map((row) => ({
       name: row.name,
       version: row.version,
@@ -116,16 +122,14 @@ export class KeyRows {
       decryptOnly: row.decrypt_only === 1,
       rawSigning: row.raw_signing === 1,
       madeWith: row.made_with,
-      objects: objects
-        .filter((object) => object.name === row.name && object.version === row.version)
-        .map((object) => ({
-          tokenSerial: object.token_serial,
-          ckaId: object.cka_id,
-          publicKey: object.public_key,
-          proof: object.proof,
-          takenOffAt: object.taken_off_at,
-          ...(object.restored === 1 ? { isRestored: true as const } : {}),
-        })),
+      objects: (byVersion.get(`${row.name}#${row.version}`) ?? []).map((object) => ({
+        tokenSerial: object.token_serial,
+        ckaId: object.cka_id,
+        publicKey: object.public_key,
+        proof: object.proof,
+        takenOffAt: object.taken_off_at,
+        ...(object.restored === 1 ? { isRestored: true as const } : {}),
+      })),
     }));
   }
 
@@ -177,10 +181,12 @@ export class KeyRows {
    * looked at. An earlier plan to destroy a version ends in the step that schedules it anew. Durable when it returns.
    *
    * @param at RFC 3339
+   * @param during none of them either, unless the key's rotation is still at this step, and is not paused
    * @returns whether they were changed
    */
-  changeStates(name: string, changes: readonly StateChange[], at: string): boolean {
+  changeStates(name: string, changes: readonly StateChange[], at: string, during?: RotationStep): boolean {
     return this.#store.transaction(() => {
+      if (during !== undefined && !this.#isAt(name, during)) return false;
       const isAsThought = ({ version, from, since }: StateChange): boolean =>
         this.#store
           .sql(
@@ -198,6 +204,24 @@ export class KeyRows {
         if (to === 'destroy-scheduled') this.#endPlan(name, version);
       }
       return true;
+    });
+  }
+
+  #isAt(name: string, { step, since }: RotationStep): boolean {
+    const select = this.#store.sql(
+      `SELECT 1 FROM rotation WHERE key = ? AND step = ? AND since = ? AND paused = 0
+       AND NOT EXISTS (SELECT 1 FROM rotation_plan WHERE id = rotation.plan AND rotation_plan.paused = 1)`,
+    );
+    return select.get(name, step, since) !== undefined;
+  }
+
+  /** Takes a version out of use from whichever state it has by then: see `stateAfterRestriction`. @param at RFC 3339 */
+  restrict(name: string, version: number, to: string, at: string): void {
+    const from = this.settings(name, version)?.state;
+    if (from === undefined) return;
+    this.#store.transaction(() => {
+      this.changeStates(name, [{ version, from, to: stateAfterRestriction(from, to) }], at);
+      if (to.startsWith('compromised')) this.putCompromised(name, version, at);
     });
   }
 
@@ -319,4 +343,33 @@ export class KeyRows {
       .all(tokenSerial) as { id: string }[];
     return rows.map(({ id }) => id);
   }
+}
+
+/** By the state that is wanted: the state that it leads to from each one that allows more. */
+const WAYS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  suspended: { active: 'suspended' },
+  deactivated: { active: 'deactivated' },
+  'compromised-decrypts': {
+    active: 'compromised-decrypts',
+    deactivated: 'compromised-decrypts',
+    // These open nothing, and are not to begin with it.
+    suspended: 'compromised',
+    'destroy-scheduled': 'compromised',
+  },
+  compromised: {
+    'pre-activation': 'compromised',
+    active: 'compromised',
+    suspended: 'compromised',
+    deactivated: 'compromised',
+    'compromised-decrypts': 'compromised',
+    'destroy-scheduled': 'compromised',
+  },
+};
+
+/**
+ * What becomes of a version that an operator takes out of use, when another broker may have changed it meanwhile. Never a state that
+ * allows what `from` does not: so it can be done late, and twice.
+ */
+export function stateAfterRestriction(from: string, wanted: string): string {
+  return WAYS[wanted]?.[from] ?? from;
 }

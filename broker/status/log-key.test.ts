@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { makeMaterial } from '../../test/fakes/fake-token-crypto.ts';
 import { failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
-import type { ImportKeyOptions } from '../keys/key-administration.ts';
+import type { ImportKeyOptions } from '../keys/new-key-request.ts';
 import { logKeyWarnings } from './log-key.ts';
 
 const LOG_KEY = 'lastmile/log';

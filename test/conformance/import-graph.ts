@@ -299,6 +299,11 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: [],
   },
+  'broker/keys/consumers/': {
+    local: ['broker/keys/key-catalog.ts', 'broker/state/', ENTRY, ...ADAPTER, ...CONTRACT],
+    packages: [],
+    builtins: [],
+  },
   'broker/keys/lifecycle/': {
     local: ['broker/keys/', 'policy/names/', FAILURE, 'broker/state/', ...CONTRACT],
     packages: [],
@@ -308,6 +313,12 @@ export const RULES: Readonly<Record<string, Rule>> = {
     local: ['broker/keys/', 'policy/', 'broker/state/', FAILURE, ENTRY, ...ADAPTER, ...CONTRACT],
     packages: [],
     builtins: [],
+  },
+  // What the other brokers of a cluster are asked and told. Their words come from outside this process: zod reads them.
+  'broker/keys/shared/': {
+    local: ['broker/keys/', 'broker/state/', FAILURE, ENTRY, ...ADAPTER, ...CONTRACT],
+    packages: ['zod'],
+    builtins: ['node:crypto'],
   },
   // What is made of the catalog, and never the reverse: keys do not depend on who is told of them.
   'broker/keys/publication/': {
@@ -442,6 +453,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     local: [
       'broker/typed/',
       'broker/state/certificates/',
+      'broker/state/shared/cluster.ts',
       'broker/keyuse/',
       'broker/keys/',
       FAILURE,

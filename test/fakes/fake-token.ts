@@ -105,7 +105,7 @@ export class FakeToken implements TokenAdapter {
   #inFlight = 0;
   #loginGeneration = 1;
   readonly #listeners = new Set<(token: TokenAdapter) => void>();
-  readonly #objects = new Map<string, StoredObject>();
+  #objects = new Map<string, StoredObject>();
   readonly #refs = new Map<ObjectRef, StoredObject>();
   readonly #voidRefs = new Set<ObjectRef>();
   readonly #blobs = new Map<string, Material>();
@@ -205,6 +205,13 @@ export class FakeToken implements TokenAdapter {
   seenAnew(): FakeToken {
     const token = new FakeToken(this.name, this.#info);
     for (const [ckaId, stored] of this.#objects) token.#objects.set(ckaId, stored);
+    return token;
+  }
+
+  /** The same token, as another broker has it at the same time. */
+  seenByAnother(): FakeToken {
+    const token = new FakeToken(this.name, this.#info);
+    token.#objects = this.#objects;
     return token;
   }
 

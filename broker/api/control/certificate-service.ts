@@ -33,7 +33,7 @@ const REASON_NAMES = new Map([...REASON_CODES].map(([name, code]) => [code, name
 export interface CertificateServices extends Pick<OperatorMethodsServices, 'keyUse'> {
   readonly policy: () => PolicySet;
   readonly catalog: KeyCatalog;
-  readonly certificates: Pick<Certificates, 'store' | 'keys' | 'refreshWithin' | 'crls'>;
+  readonly certificates: Pick<Certificates, 'store' | 'keys' | 'refreshWithin' | 'crls' | 'settled'>;
   readonly clock: { now(): number };
 }
 
@@ -59,6 +59,7 @@ export function serveCertificates(
     if (request.limit > MAX_LIMIT) throw invalid(`limit is at most ${MAX_LIMIT}: go on with before`);
     const filter = { ...filterOf(services, request.selection), isRevoked: request.revoked || undefined };
     await look(permission, filter);
+    await certificates.settled();
     const { rows, continueBefore } = await pageOf(
       services,
       filter,
@@ -80,6 +81,7 @@ export function serveCertificates(
       const reasonCode = REASON_CODES.get(request.reasonCode || 'unspecified');
       if (reasonCode === undefined)
         throw invalid(`reason_code is one of ${[...REASON_CODES.keys()].join(', ')}`);
+      await certificates.settled();
       const { rows, adopted, ...page } = await toRevoke(services, request);
       const found = [...rows, ...adopted.map((one) => ({ ...one, revokedAt: 0, reasonCode: 0 }))];
       const fresh = found.filter(({ revokedAt }) => revokedAt === 0);
@@ -133,6 +135,12 @@ async function revoke({ certificates }: CertificateServices, revocation: Revocat
   try {
     return await certificates.store.revoke(revocation);
   } catch (cause) {
+    if (cause instanceof Failure && cause.reason === 'STATE_UNAVAILABLE')
+      throw new Failure(
+        cause.reason,
+        'no CRL can have them without the shared database: this broker keeps the revocation, and sends it when that is back',
+        { performed: 'unknown', cause },
+      );
     throw new Failure('BUSY', 'the state cannot be written: revoke them again', {
       performed: 'unknown',
       cause,

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { AgedLog, DAY_MS, signatureDraft } from '../../../test/fakes/aged-log.ts';
 import { draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
 import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
-import { outstandingOf } from '../../keys/destruction/outstanding.ts';
+import { outstandingOf } from '../../keys/consumers/outstanding.ts';
 import { lastInLog } from '../../policy-in-force/activations.ts';
 import { Differences } from '../../replay/differences.ts';
 import { replayState } from '../../replay/state-replay.ts';

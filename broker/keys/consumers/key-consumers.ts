@@ -1,8 +1,10 @@
 /** Who uses which versions of a key, who would notice another one, and who of them knows it already. */
 
-import type { ConsumerRow, ConsumerStore } from '../../state/rotation/consumer-rows.ts';
+import { type ConsumerRow, ConsumerRows, type ConsumerStore } from '../../state/rotation/consumer-rows.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
 import type { Log } from '../../telemetry/log.ts';
-import { type HandedLooks, type Looks, makeRoom, noteWatch, takeOverLooks } from './looks.ts';
+import { type Consumer, knownVersion, longestAgo, oldestOf, type Trace } from './consumer.ts';
+import { type HandedLooks, makeRoom, noteWatch, takeOverLooks } from './looks.ts';
 import { LOOK_LASTS_MS, Statements } from './statements.ts';
 
 /** As far back as a policy may look. */
@@ -26,33 +28,11 @@ const LIMITS: ConsumerLimits = { perKey: 1_024, total: 65_536, connections: 64 }
 /** Of one workload and key: more is of no use to anybody. */
 const MOST_VERSIONS = 16;
 
-/** What is known of a workload and a version: a row of the store that changes in place, as every use of a key touches it. */
-interface Trace extends Omit<ConsumerRow, 'stated'> {
-  /** Its workload's. */
-  readonly statements: Statements;
-  usedAt: number;
-  lookedAt: number;
-  /** When it was to be written last. */
-  writtenAt: number;
-}
-
 /** Told apart by identity. */
 interface Connection {
   readonly client?: string;
   /** Of the caller of a single request: the connection that it stands for. */
   readonly over?: Connection;
-}
-
-interface Consumer {
-  readonly workload: string;
-  /** Milliseconds of the Unix epoch, of any version; 0: never. */
-  usedAt: number;
-  lookedAt: number;
-  readonly statements: Statements;
-  /** Of its last request. */
-  client?: string | undefined;
-  readonly traces: Map<number, Trace>;
-  readonly looks: Looks;
 }
 
 interface KeyUsers {
@@ -80,6 +60,7 @@ interface KeyConsumer {
 
 interface ConsumersOptions {
   readonly store: ConsumerStore;
+  readonly cluster?: Cluster | undefined;
   readonly now: () => number;
   /** Runs it once after so many milliseconds; the result calls it off. */
   readonly after: (milliseconds: number, run: () => void) => () => void;
@@ -111,9 +92,29 @@ export class KeyConsumers {
   }
 
   static async open(options: ConsumersOptions): Promise<KeyConsumers> {
-    const { store, now, limits = LIMITS } = options;
-    await store.forget(now() - REMEMBERED_MS);
-    return new KeyConsumers(options, await store.latest(2 * limits.total));
+    const { store, cluster, now, limits = LIMITS } = options;
+    // A broker of a cluster starts without its database too, and forgets when it next writes.
+    if (cluster === undefined) await store.forget(now() - REMEMBERED_MS);
+    const consumers = new KeyConsumers(options, await store.latest(2 * limits.total));
+    cluster?.follow(ConsumerRows, (calls) => {
+      for (const { method, parameters } of calls)
+        if (method === 'put') for (const row of parameters[0]) consumers.#merge(row);
+    });
+    return consumers;
+  }
+
+  /** What another broker has written. Which versions its connections know, it is asked when that matters. */
+  #merge({ key, workload, version, usedAt, lookedAt, stated }: ConsumerRow): void {
+    const consumer = this.#consumer(key, workload, lookedAt);
+    if (consumer === undefined) return;
+    const trace = this.#traceOf(consumer, key, version);
+    const isNews = trace.lookedAt === 0 && lookedAt > 0;
+    for (const known of [trace, consumer]) {
+      known.usedAt = Math.max(known.usedAt, usedAt);
+      known.lookedAt = Math.max(known.lookedAt, lookedAt);
+    }
+    consumer.statements.restore(stated);
+    if (isNews) for (const follower of this.#followers) follower(key);
   }
 
   #restore({ stated, ...row }: ConsumerRow): void {
@@ -374,24 +375,4 @@ export class KeyConsumers {
     this.#forgottenAt = now;
     await this.#options.store.forget(before);
   }
-}
-
-function longestAgo(consumers: Iterable<Consumer>): Consumer | undefined {
-  let last: Consumer | undefined;
-  for (const one of consumers) if (last === undefined || one.lookedAt < last.lookedAt) last = one;
-  return last;
-}
-
-/** Replicas share a SPIFFE ID: what one of them has seen, the others have not. */
-function knownVersion({ traces, looks }: Consumer, now: number): number {
-  let known = 0;
-  for (const { version, lookedAt: at } of traces.values()) if (at > 0) known = Math.max(known, version);
-  for (const { version, at } of looks.values())
-    if (now - at < LOOK_LASTS_MS) known = Math.min(known, version);
-  return known;
-}
-
-function oldestOf(traces: ReadonlyMap<number, Trace>): number {
-  const at = ({ usedAt, lookedAt: looked }: Trace): number => Math.max(usedAt, looked);
-  return [...traces.values()].reduce((one, other) => (at(other) < at(one) ? other : one)).version;
 }

@@ -9,23 +9,27 @@ import { isServing } from '../../../hsm-adapters/adapter.ts';
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { lastmile } from '../../advice/command.ts';
 import { AuditError, type AuditLog, type EntryValue } from '../../audit/entry/entry.ts';
-import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { toOperatorFailure } from '../../failure/adapter-failure.ts';
 import { Failure } from '../../failure/failure.ts';
 import { type Note, recordedOwnChange } from '../../failure/recorded-change.ts';
 import type { Freezes } from '../../state/freezes.ts';
-import type { DestructionRow, DestructionStore } from '../../state/rotation/destruction-rows.ts';
+import {
+  type DestructionRow,
+  DestructionRows,
+  type DestructionStore,
+} from '../../state/rotation/destruction-rows.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
 import type { Log } from '../../telemetry/log.ts';
 import type { EncryptionCounter } from '../gcm-uses.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf, type TokenObject } from '../key-catalog.ts';
 import { isGivenUp, type KeyState } from '../key-state.ts';
 import type { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
-import { madeWith } from '../rotation/made-with.ts';
+import { onTakingOver, StewardNotes } from '../shared/steward.ts';
 import type { TokenKeys } from '../token-keys.ts';
 import { destroyObject, type Held } from './destroy-object.ts';
-import { type LoggedUses, outstandingOf } from './outstanding.ts';
+import { type LossSources, outstandingIn, refuseLoss } from './loss.ts';
 
-export interface DestructionsOptions {
+export interface DestructionsOptions extends LossSources {
   readonly store: DestructionStore;
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'report' | 'forget'>;
@@ -35,7 +39,7 @@ export interface DestructionsOptions {
   /** `keys` of the policy in force. */
   readonly terms: (key: string) => KeyTerms | undefined;
   readonly audit: Pick<AuditLog, 'append' | 'origin'>;
-  readonly reader: LoggedUses & VersionUses;
+  readonly cluster?: Cluster | undefined;
   /** The broker's own: it does not follow when somebody sets the machine's. */
   readonly clock: { readonly now: () => number; readonly doubtMs: () => number };
   readonly log: Log;
@@ -64,6 +68,8 @@ export class Destructions {
     { readonly error: unknown; readonly restMs: number; readonly until: number }
   >();
   readonly #closing = new AbortController();
+  readonly #following = new DisposableStack();
+  #notes: StewardNotes | undefined;
   #timer: NodeJS.Timeout | undefined;
   #looking: Promise<void> = Promise.resolve();
 
@@ -75,12 +81,28 @@ export class Destructions {
   static async open(options: DestructionsOptions): Promise<Destructions> {
     const destructions = new Destructions(options);
     destructions.#rows = await options.store.all();
+    if (options.cluster !== undefined) destructions.#share(options.cluster);
     destructions.#lookAfter(0);
     return destructions;
   }
 
+  /** The steward destroys; the others show what it waits for. */
+  #share(cluster: Cluster): void {
+    const notes = () => [...this.#problems].map(([about, problem]) => ({ about, problem, awaited: '' }));
+    this.#notes = this.#following.use(new StewardNotes(cluster, 'destructions', notes));
+    this.#following.use(onTakingOver(cluster, () => this.#lookAfter(0)));
+    const following = cluster.follow(DestructionRows, async () => {
+      this.#rows = await this.#options.store.all();
+      this.#lookAfter(0);
+    });
+    this.#following.use(following);
+  }
+
   list(): readonly Destruction[] {
-    return this.#rows.map((row) => ({ ...row, problem: this.#problems.get(idOf(row)) ?? '' }));
+    const isOwn = this.#options.cluster?.isSteward !== false;
+    const problemOf = (id: string) =>
+      (isOwn ? this.#problems.get(id) : this.#notes?.about(id)?.problem) ?? '';
+    return this.#rows.map((row) => ({ ...row, problem: problemOf(idOf(row)) }));
   }
 
   /**
@@ -92,23 +114,11 @@ export class Destructions {
     { key, version, abandoned }: Pick<DestructionRequest, 'key' | 'version' | 'abandoned'>,
     signal: AbortSignal,
   ): Promise<void> {
-    const { lifecycle, reader, clock } = this.#options;
-    const current = lifecycle.check('destroy', key, version);
-    const id = `${key}@${version}`;
-    // Verifiers are told to forget it as soon as it is scheduled.
-    const { expiresAt } = madeWith(current, await reader.versionUses(key));
-    if (current.compromisedAt === '' && expiresAt > clock.now())
-      throw new Failure(
-        'CONFLICT',
-        `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait for that, or withdraw it by ${lastmile`keys compromise ${id} --reason '…'`}`,
-      );
-    const { total } = await outstandingOf(reader, current, signal);
-    if (total === abandoned) return;
-    throw new Failure(
-      'CONFLICT',
-      total === 0
-        ? `nothing is lost with ${id}: abandon nothing`
-        : `${total} ciphertexts would be lost with ${id}: see ${lastmile`keys outstanding ${id}`}, and encrypt them anew, or abandon exactly ${total}`,
+    await refuseLoss(
+      this.#options.lifecycle.check('destroy', key, version),
+      abandoned,
+      this.#options,
+      signal,
     );
   }
 
@@ -131,6 +141,7 @@ export class Destructions {
   /** What is under way on a token comes to its end. */
   async close(): Promise<void> {
     this.#closing.abort(new Failure('CANCELLED', 'the broker ends'));
+    this.#following.dispose();
     clearTimeout(this.#timer);
     await this.#looking;
   }
@@ -156,8 +167,11 @@ export class Destructions {
 
   /** Does what is due. Never rejects: what keeps it is said, and tried again. */
   async #look(): Promise<void> {
-    const { store, log } = this.#options;
+    const { store, log, cluster } = this.#options;
+    if (cluster?.isSteward === false) return;
     try {
+      // A freeze, or who takes it back, may have been at another broker.
+      if (cluster !== undefined && this.#rows.length > 0) await cluster.catchUp();
       await this.#makeUp();
       for (const row of await store.all()) {
         if (this.#closing.signal.aborted) return;
@@ -177,7 +191,7 @@ export class Destructions {
       const { id, name: key, version } = one;
       if (!isToEnd(one) || known.has(id)) continue;
       const reason = 'it was to be destroyed when the state was lost';
-      await store.put({
+      await store.add({
         key,
         version,
         dueAt: this.#dueAt(key),
@@ -204,7 +218,7 @@ export class Destructions {
   }
 
   async #do({ key, version }: DestructionRow): Promise<void> {
-    const { catalog, store, keys, reader } = this.#options;
+    const { catalog, store, keys, cluster } = this.#options;
     let current = catalog.find(key, version);
     if (!isToEnd(current)) {
       // Another broker may have changed it.
@@ -212,7 +226,7 @@ export class Destructions {
       current = catalog.find(key, version);
     }
     // In this turn: it can be scheduled anew in the next, and that plan is to stay.
-    if (!isToEnd(current)) return await store.end(key, version);
+    if (!isToEnd(current)) return await store[cluster ? 'endUnlessWanted' : 'end'](key, version);
     // After the version: the store has no plan of an earlier scheduling than that.
     const row = await store.find(key, version);
     if (row === undefined) return;
@@ -220,7 +234,7 @@ export class Destructions {
       if (!this.#mayBegin(current, row)) return;
       this.#awaitTurn(current.id);
       // What was being encrypted when it went out of use may have come into the log since.
-      const { total } = await outstandingOf(reader, current, this.#closing.signal);
+      const { total } = await outstandingIn(this.#options, current, this.#closing.signal);
       if (!this.#mayBegin(current, row)) return;
       if (total > row.abandoned) {
         const text = `${total} ciphertexts would be lost, and ${row.abandoned} are abandoned: resume it`;

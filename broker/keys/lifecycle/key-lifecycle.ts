@@ -3,9 +3,11 @@
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../advice/command.ts';
 import { Failure } from '../../failure/failure.ts';
+import type { RotationStep } from '../../state/key-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isInService, type KeyState } from '../key-state.ts';
 import { lostOn } from '../replicas.ts';
+import type { SharedKeys } from '../shared/shared-keys.ts';
 import type { TokenKeys } from '../token-keys.ts';
 
 export type Transition =
@@ -70,9 +72,16 @@ export class KeyLifecycle {
   readonly #catalog: KeyCatalog;
   readonly #keys: TokenKeys;
   readonly #objectionTo: NextVersionObjection;
+  readonly #shared: Pick<SharedKeys, 'requireEverywhere'> | undefined;
 
   /** @param objectionTo what else has to be done before a version is used, in words */
-  constructor(catalog: KeyCatalog, keys: TokenKeys, objectionTo: NextVersionObjection = () => undefined) {
+  constructor(
+    catalog: KeyCatalog,
+    keys: TokenKeys,
+    objectionTo: NextVersionObjection = () => undefined,
+    shared?: Pick<SharedKeys, 'requireEverywhere'>,
+  ) {
+    this.#shared = shared;
     this.#objectionTo = objectionTo;
     this.#catalog = catalog;
     this.#keys = keys;
@@ -81,6 +90,7 @@ export class KeyLifecycle {
   /**
    * In force for the next request, for what waits and for open streams when it resolves, and durable.
    *
+   * @param during the step of a rotation that does this: in a cluster it is not done once that is paused or over
    * @throws Failure as `check` does
    */
   async change(
@@ -88,13 +98,28 @@ export class KeyLifecycle {
     name: string,
     version: number,
     remaining: number = 0,
+    during?: RotationStep,
   ): Promise<KeyVersion> {
-    if (transition === 'activate') await this.#proveAgain(this.check(transition, name, version, remaining));
+    const shared = this.#shared;
+    if (transition === 'activate') {
+      const next = this.check(transition, name, version, remaining);
+      await this.#proveAgain(next);
+      if (shared !== undefined) await shared.requireEverywhere(next);
+    }
+    const step = shared && during && { step: during.step, since: during.since };
     for (;;) {
       const current = this.check(transition, name, version, remaining);
+      const to = stateAfter(transition, current);
+      if (shared !== undefined && remaining === 0 && isRestriction(transition, current)) {
+        const now = await this.#catalog.restrict(current, to);
+        if (now.state === to) return now;
+        continue;
+      }
       const others = this.#catalog.versions(name).filter((one) => one.version === remaining);
-      const changed = await this.#catalog.changeStates([current], stateAfter(transition, current), others);
+      const changed = await this.#catalog.changeStates([current], to, others, step);
       if (changed !== undefined) return changed[0]!;
+      if (step !== undefined)
+        throw new Failure('CONFLICT', `${current.id} or its rotation has changed at another broker`);
     }
   }
 
@@ -163,6 +188,12 @@ export class KeyLifecycle {
     if (objection !== undefined) throw new Failure('CONFLICT', objection);
     return current;
   }
+}
+
+/** It only takes away, whatever has become of the version meanwhile. */
+function isRestriction(transition: Transition, { state }: KeyVersion): boolean {
+  if (transition === 'suspend' || transition === 'deactivate') return state === 'active';
+  return transition === 'compromise' || transition === 'compromise --still-decrypt';
 }
 
 function isOpenTo(transition: Transition, { state, purpose }: KeyVersion): boolean {

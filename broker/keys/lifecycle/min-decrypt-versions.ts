@@ -3,7 +3,12 @@
 import { lastmile } from '../../advice/command.ts';
 import { Failure } from '../../failure/failure.ts';
 import { SerialWork } from '../../state/restriction-writes.ts';
-import type { MinDecryptRow, MinDecryptStore } from '../../state/rotation/min-decrypt-rows.ts';
+import {
+  type MinDecryptRow,
+  MinDecryptRows,
+  type MinDecryptStore,
+} from '../../state/rotation/min-decrypt-rows.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 
 /** Durable in the store and asked in memory, as the catalog is. */
@@ -20,8 +25,23 @@ export class MinDecryptVersions {
     this.#byKey = new Map(rows.map(({ key, version }) => [key, version]));
   }
 
-  static async open(store: MinDecryptStore, catalog: KeyCatalog): Promise<MinDecryptVersions> {
-    return new MinDecryptVersions(store, catalog, await store.all());
+  static async open(
+    store: MinDecryptStore,
+    catalog: KeyCatalog,
+    cluster?: Cluster,
+  ): Promise<MinDecryptVersions> {
+    const versions = new MinDecryptVersions(store, catalog, await store.all());
+    cluster?.follow(MinDecryptRows, async (calls) => {
+      // At first: what has changed since they were read.
+      const keys =
+        calls.length > 0
+          ? calls.map(({ parameters }) => parameters[0]!)
+          : (await store.all()).map(({ key }) => key);
+      // Behind a change of this broker's, which would otherwise put back what it has written.
+      for (const key of keys)
+        await versions.#work.inTurn(key, async () => void versions.#byKey.set(key, await store.of(key)));
+    });
+    return versions;
   }
 
   of(key: string): number {

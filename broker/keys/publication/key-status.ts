@@ -12,6 +12,7 @@ import type { StaticDocument } from '../../proto/static-document.ts';
 import type { Log } from '../../telemetry/log.ts';
 import { verifyNow } from '../../verify/signature-verifier.ts';
 import { sha256Text } from '../algorithms.ts';
+import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyState } from '../key-state.ts';
 import { isVerifying, type PublishedKey, verifyingKey } from './key-set.ts';
 
@@ -49,6 +50,8 @@ export interface KeyStatusListOptions {
   readonly audit: Pick<AuditLog, 'append'>;
   /** Added to the leaf indexes of a log that follows another, whose lists verifiers have seen. */
   readonly numberFloor?: number;
+  /** In a cluster, in place of that: a verifier is served by any broker, and places in their logs cannot be compared. */
+  readonly sharedNumber?: (() => number | undefined) | undefined;
   /** Milliseconds of the Unix epoch. */
   readonly now: () => number;
   /** @returns what calls it off */
@@ -75,6 +78,11 @@ export function keyStatuses(published: readonly PublishedKey[]): readonly KeySta
       ...(Number.isNaN(at) ? {} : { since: Math.floor(at / 1000) }),
     };
   });
+}
+
+/** When the last of these came into its state, in milliseconds of the Unix epoch: the same at all brokers, and above any leaf index. */
+export function lastChangeOf(versions: readonly Pick<KeyVersion, 'stateSince'>[]): number {
+  return versions.reduce((last, { stateSince }) => Math.max(last, Date.parse(stateSince) || 0), 0);
 }
 
 export class KeyStatusList {
@@ -137,7 +145,8 @@ export class KeyStatusList {
   /** Another key of the log makes another list, as verifiers soon find that key alone. */
   #subject(): string {
     const logKey = this.#options.signer()?.publicKey ?? new Uint8Array();
-    return `${sha256Text(logKey)} ${JSON.stringify(this.#statuses)}`;
+    // So does another shared number: a verifier who is served by two brokers in turn is not to see it fall.
+    return `${sha256Text(logKey)} ${this.#options.sharedNumber?.() ?? ''} ${JSON.stringify(this.#statuses)}`;
   }
 
   /** One at a time: what changes meanwhile is told again after `onChange`. */
@@ -170,7 +179,10 @@ export class KeyStatusList {
     const logKey = signer();
     if (logKey === undefined) throw new Error('the log has no key');
     const { publicKey } = logKey;
-    const number = (this.#options.numberFloor ?? 0) + (await this.#number(statuses));
+    // In the turn of the statuses.
+    const shared = this.#options.sharedNumber?.();
+    const leafIndex = await this.#number(statuses);
+    const number = shared ?? (this.#options.numberFloor ?? 0) + leafIndex;
     const iat = Math.floor(now() / 1000);
     const claims = { iss: this.#issuer, iat, exp: iat + LIST_MS / 1000, number, keys: statuses };
     // `EdDSA`: the name that all libraries know. The explicit type keeps it from being taken for any other JWT (RFC 8725,

@@ -69,11 +69,13 @@ let entries: number;
 let signing: () => Promise<void>;
 let follower: (key: string | undefined) => void;
 let publication: Publication;
+let inCluster: { isStale: boolean; number: number } | undefined;
 
 beforeEach(async () => {
   clock = new FakeClock();
   catalog = [key('pay/jwt#1')];
   policy = published({});
+  inCluster = undefined;
   [served, vouched, entries, signing] = [[], 0, 10, async () => undefined];
   publication = new Publication({
     catalog: {
@@ -91,6 +93,8 @@ beforeEach(async () => {
       },
     }),
     audit: { append: async () => ({ leafIndex: entries++ }) as never },
+    isStale: () => inCluster?.isStale === true,
+    sharedNumber: () => inCluster?.number,
     now: () => clock.now(),
     after: (ms, body) => clock.after(ms, body),
     log: () => undefined,
@@ -283,5 +287,27 @@ describe('what is served', () => {
     publication.changed();
     await settled();
     expect([served, publication.placeOf('pay/jwt')]).toEqual([[], '']);
+  });
+});
+
+describe('in a cluster', () => {
+  it('numbers the list as all brokers do, and signs it anew when that number rises', async () => {
+    for (const number of [1_800_000_000_000, 1_800_000_000_001]) {
+      inCluster = { isStale: false, number };
+      await changeTo(...catalog);
+      expect((await list())?.number).toBe(number);
+    }
+  });
+
+  it('vouches for nothing while its view is beyond the grace', async () => {
+    inCluster = { isStale: true, number: 1 };
+    const before = vouched;
+    clock.advance(4000);
+    await settled();
+    expect([vouched, publication.warnings]).toEqual([before, [expect.stringContaining('cluster.grace')]]);
+    inCluster.isStale = false;
+    clock.advance(4000);
+    await settled();
+    expect([vouched > before, publication.warnings]).toEqual([true, []]);
   });
 });

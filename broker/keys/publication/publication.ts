@@ -28,6 +28,8 @@ const VOUCH_MS = 2_000;
 interface PublicationOptions extends Omit<KeyStatusListOptions, 'onChange'> {
   readonly catalog: Pick<KeyCatalog, 'all' | 'follow'>;
   readonly policy: () => Pick<PolicySet, 'keyTerms' | 'publications'>;
+  /** In a cluster: a key may have been withdrawn long ago, and this broker would not know. */
+  readonly isStale?: () => boolean;
 }
 
 /** Whoever serves the documents. */
@@ -142,7 +144,7 @@ export class Publication {
     this.#callOff = this.#options.after(VOUCH_MS, () => {
       // The log tells nobody when it gets another key.
       const isOfThisLog = this.#logKeys.join() === this.#keysOfLog().join();
-      if (this.#problem === '' && isOfThisLog) this.#outlet?.vouch();
+      if (this.#problem === '' && isOfThisLog && this.#options.isStale?.() !== true) this.#outlet?.vouch();
       else void this.#make();
       this.#vouchLater();
     });
@@ -168,7 +170,9 @@ export class Publication {
   }
 
   #documents(): readonly StaticDocument[] {
-    const { catalog, policy } = this.#options;
+    const { catalog, policy, isStale } = this.#options;
+    if (isStale?.() === true)
+      throw new Error("this broker's view of its cluster is older than cluster.grace");
     const { publications } = policy();
     this.#keys = publishedKeys(catalog.all(), policy());
     this.#places = new Map(

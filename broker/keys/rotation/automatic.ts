@@ -1,8 +1,11 @@
 /** Which keys the policy wants replaced by now: by age or by number of uses, inside its windows. */
 
 import { formatDuration } from '../../../policy/names/duration.ts';
+import { givesWay } from '../../state/rotation/rotation-rows.ts';
 import type { DeedOptions } from './deeds.ts';
 import { madeWith } from './made-with.ts';
+import { AUTOMATIC } from './plan.ts';
+import type { Rotations, RotationsOptions } from './rotations.ts';
 
 /**
  * A key that is due after a restore has probably rotated since the backup. Its ciphertexts open under that version's number alone,
@@ -10,16 +13,38 @@ import { madeWith } from './made-with.ts';
  */
 const AFTER_RESTORE_MS = 7 * 86_400_000;
 
+/** Begins them, for as long as `isToGoOn`. Never rejects: what cannot begin is tried again. */
+export async function beginDue(
+  rotations: Pick<Rotations, 'of' | 'begin'>,
+  options: RotationsOptions,
+  isToGoOn: () => boolean,
+): Promise<void> {
+  const { catalog, log } = options;
+  for (const key of catalog.names()) {
+    if (!isToGoOn()) return;
+    const before = rotations.of(key);
+    // A `keep` runs to its end: taken over again and again, it would never deactivate anything.
+    if (before !== undefined && !(givesWay(before) && before.keepMs === undefined)) continue;
+    try {
+      const reason = await whyDue(key, options);
+      if (reason !== undefined) await rotations.begin({ key, by: AUTOMATIC, reason });
+    } catch (error) {
+      log('error', 'a key that is due does not rotate', { key, error: String(error) });
+    }
+  }
+}
+
 /** The reason for the log; undefined: not now. @throws AuditError when its uses cannot be counted */
-export async function whyDue(
+async function whyDue(
   key: string,
   {
     catalog,
     clock,
     terms,
     reader,
+    sharedUses,
     restoredAt,
-  }: Pick<DeedOptions, 'catalog' | 'clock' | 'terms' | 'reader' | 'restoredAt'>,
+  }: Pick<DeedOptions, 'catalog' | 'clock' | 'terms' | 'reader' | 'sharedUses' | 'restoredAt'>,
 ): Promise<string | undefined> {
   const { everyMs, afterUses, windows } = terms(key)?.rotation ?? {};
   const inUse = catalog.find(key, 0);
@@ -34,6 +59,7 @@ export async function whyDue(
   if (everyMs !== undefined && Number.isFinite(doubtMs) && now >= Date.parse(inUse.createdAt) + everyMs)
     return `older than ${formatDuration(everyMs)}`;
   if (afterUses === undefined) return undefined;
-  const { count } = madeWith(inUse, await reader.versionUses(key));
+  const elsewhere = (await sharedUses?.usesElsewhere([inUse], 'live')) ?? [];
+  const { count } = madeWith(inUse, [...(await reader.versionUses(key)), ...elsewhere]);
   return count >= afterUses ? `used ${count} times, and the policy says ${afterUses}` : undefined;
 }

@@ -6,6 +6,7 @@ import { Failure } from '../../failure/failure.ts';
 import type { RotationRow } from '../../state/rotation/rotation-rows.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
+import type { SharedUses } from '../shared/shared-uses.ts';
 import { dueAt } from './step.ts';
 
 /** Where the policy says nothing else. */
@@ -15,6 +16,7 @@ const NAMED = 3;
 interface AwarenessOptions {
   readonly catalog: Pick<KeyCatalog, 'find'>;
   readonly consumers: Pick<KeyConsumers, 'unawareOf'>;
+  readonly sharedUses?: Pick<SharedUses, 'unawareOf'> | undefined;
   readonly terms: (key: string) => KeyTerms | undefined;
   readonly clock: { readonly now: () => number };
 }
@@ -30,14 +32,18 @@ export class Unaware extends Failure {
   }
 }
 
-/** @throws Unaware */
-export function waitForConsumers(row: RotationRow, options: AwarenessOptions): void {
-  const { catalog, consumers, terms, clock } = options;
+/** @throws Unaware; Failure when another broker does not say */
+export async function waitForConsumers(row: RotationRow, options: AwarenessOptions): Promise<void> {
+  const { catalog, consumers, sharedUses, terms, clock } = options;
   const { key, version, waitMs } = row;
   // Nobody has to get used to what takes the place of none.
   if (waitMs === undefined || catalog.find(key, 0) === undefined) return;
   const { lookbackMs = LOOKBACK_MS, afterLimit = 'stop' } = terms(key)?.rotation ?? {};
-  const { workloads, hasOthers } = consumers.unawareOf(key, version, clock.now() - lookbackMs);
+  const since = clock.now() - lookbackMs;
+  const elsewhere = sharedUses === undefined ? [] : await sharedUses.unawareOf(key, version, since);
+  const all = [consumers.unawareOf(key, version, since), ...elsewhere];
+  const workloads = [...new Set(all.flatMap((one) => one.workloads))].sort();
+  const hasOthers = all.some((one) => one.hasOthers);
   const isOver = hasStopped(row, clock.now());
   if ((workloads.length === 0 && !hasOthers) || (isOver && afterLimit === 'activate')) return;
   const more = workloads.length - NAMED;

@@ -13,6 +13,7 @@ import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../key-administration.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
+import type { SharedUses } from '../shared/shared-uses.ts';
 import { requireAccepted, switchesTo } from './algorithm-switch.ts';
 import { waitForConsumers } from './awareness.ts';
 import { madeWith } from './made-with.ts';
@@ -32,6 +33,8 @@ export interface DeedOptions {
   readonly keySetAges: KeySetAgeStore;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
+  /** Undefined: this broker is alone. */
+  readonly sharedUses?: Pick<SharedUses, 'unawareOf' | 'usesElsewhere'> | undefined;
   /** When a backup was last restored as a new log, in milliseconds of the Unix epoch. */
   readonly restoredAt?: number | undefined;
   /** The broker's own: it does not follow when somebody sets the machine's. */
@@ -91,7 +94,7 @@ export const DEEDS: Record<
           'CONFLICT',
           `its next version was imported, and people have to agree to that one: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
         );
-      waitForConsumers(row, options);
+      await waitForConsumers(row, options);
       requireAccepted(next, catalog, terms(row.key), row.overruleWorkloads ? undefined : options.consumers);
       const windows = row.by === AUTOMATIC ? terms(row.key)?.rotation.windows : undefined;
       if (windows?.isOpen(clock.now(), clock.doubtMs()) === false)
@@ -103,8 +106,12 @@ export const DEEDS: Record<
   },
 
   async deactivate(row, options) {
-    const { catalog, clock, reader } = options;
-    const uses = await reader.versionUses(row.key);
+    const { catalog, clock, reader, sharedUses } = options;
+    const elsewhere = await sharedUses?.usesElsewhere(
+      replacedBy(row.version, catalog.versions(row.key)),
+      'listed',
+    );
+    const uses = [...(await reader.versionUses(row.key)), ...(elsewhere ?? [])];
     let first: Required<Wait> | undefined;
     for (const earlier of replacedBy(row.version, catalog.versions(row.key))) {
       const made = madeWith(earlier, uses);
@@ -162,7 +169,8 @@ export async function bring(
   // What is not tried is not on record: it would be as often as it is looked at.
   lifecycle.check(transition, name, version, remaining);
   await recorded(`Admin.${method}KeyVersion`, row, { version, state }, options, () =>
-    lifecycle.change(transition, name, version, remaining),
+    // A rotation that is paused is rolled back too.
+    lifecycle.change(transition, name, version, remaining, transition === 'suspend' ? undefined : row),
   );
 }
 

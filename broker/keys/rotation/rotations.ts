@@ -9,15 +9,18 @@ import { AuditError } from '../../audit/entry/entry.ts';
 import { Failure } from '../../failure/failure.ts';
 import { SerialWork } from '../../state/restriction-writes.ts';
 import { givesWay, type RotationRow, type RotationStore } from '../../state/rotation/rotation-rows.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
 import type { Log } from '../../telemetry/log.ts';
-import { whyDue } from './automatic.ts';
+import { beginDue } from './automatic.ts';
 import { pausedOrResumed, Unaware } from './awareness.ts';
 import { bring, DEEDS, type DeedOptions, type LogKeySteps, type Wait } from './deeds.ts';
-import { AUTOMATIC, type LostVersion, planOf, type RotationRequest, restarted, URGENT } from './plan.ts';
+import { type LostVersion, planOf, type RotationRequest, restarted, URGENT } from './plan.ts';
+import { SharedRotations } from './shared-rotations.ts';
 import { dueAt, type Rotation, rotatesAlready, type Step } from './step.ts';
 
 export interface RotationsOptions extends DeedOptions {
   readonly store: RotationStore;
+  readonly cluster?: Cluster | undefined;
   readonly logKey?: LogKeySteps | undefined;
   /** What is planned for this key, or what it waits for, may be something else now. */
   readonly onChange?: ((key: string) => void) | undefined;
@@ -47,6 +50,7 @@ export class Rotations {
   readonly #work = new SerialWork();
   /** Next versions that nobody waits for, one at a time: the successor of a compromised key stands behind one, not hundreds. */
   readonly #background = new SerialWork();
+  #shared: SharedRotations | undefined;
   #policyTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -58,6 +62,7 @@ export class Rotations {
   static async open(options: RotationsOptions): Promise<Rotations> {
     const rotations = new Rotations(options);
     await rotations.#takeOver();
+    if (options.cluster !== undefined) rotations.#share(options.cluster);
     rotations.#lookAtPolicy(0);
     options.consumers.follow((key) => {
       if (rotations.#problems.has(key)) rotations.#wake(key, 0);
@@ -65,10 +70,28 @@ export class Rotations {
     return rotations;
   }
 
-  /** Goes on as the store says, with these keys or with all that it has. */
+  #share(cluster: Cluster): void {
+    this.#shared = new SharedRotations(cluster, {
+      takeOver: (keys) => this.#takeOver(keys),
+      wakeAll: () => {
+        for (const key of this.#rows.keys()) this.#wake(key, 0);
+      },
+      waiting: () => {
+        const rows = [...this.#rows.values()];
+        const hindered = rows.filter(({ key }) => this.#problems.has(key));
+        return [...hindered, ...rows.filter((row) => this.#waits.has(row))].map((row) => [
+          row,
+          this.#noteOf(row),
+        ]);
+      },
+    });
+  }
+
+  /** Goes on as the store says, with these keys or with all. */
   async #takeOver(keys?: readonly string[]): Promise<void> {
-    const stored = new Map((await this.#options.store.all()).map((row) => [row.key, row]));
-    for (const key of keys ?? stored.keys()) {
+    const rows = await this.#options.store.all(keys?.length === 1 ? keys[0] : undefined);
+    const stored = new Map(rows.map((row) => [row.key, row]));
+    for (const key of keys ?? new Set([...this.#rows.keys(), ...stored.keys()])) {
       this.#remember(key, stored.get(key));
       this.#wake(key, 0);
     }
@@ -98,7 +121,7 @@ export class Rotations {
     await this.#work.inTurn(key, async () => {
       const row = this.#rows.get(key);
       if (row?.step === 'queued')
-        await this.#change({ ...row, step: 'prepare', since: this.#options.clock.now() });
+        await this.#change({ ...row, step: 'prepare', since: this.#options.clock.now() }, row);
     });
     await this.#goOn(key);
   }
@@ -131,12 +154,12 @@ export class Rotations {
         isBegun = await store.begin(row);
       } finally {
         // The answer may have got lost after the deed.
-        if (!isBegun) await this.#takeOver([key]);
+        if (!isBegun || this.#shared !== undefined) await this.#takeOver([key]);
       }
       if (!isBegun) throw rotatesAlready(this.#rows.get(key) ?? row);
-      this.#remember(key, row);
+      if (this.#shared === undefined) this.#remember(key, row);
     });
-    await this.#goOn(row.key);
+    await this.#attend(key);
     // Where nothing had to be waited for, it is over.
     const version = this.#options.catalog.find(row.key, 0)?.version ?? 0;
     return this.#described(this.#rows.get(row.key) ?? { ...row, version });
@@ -150,25 +173,9 @@ export class Rotations {
   #lookAtPolicy(afterMs: number): void {
     if (this.#isClosed) return;
     this.#policyTimer = setTimeout(() => {
-      void this.#beginDue().then(() => this.#lookAtPolicy(POLICY_MS));
+      const isToGoOn = (): boolean => !this.#isClosed && this.#options.cluster?.isSteward !== false;
+      void beginDue(this, this.#options, isToGoOn).then(() => this.#lookAtPolicy(POLICY_MS));
     }, afterMs).unref();
-  }
-
-  /** Rotations that the policy wants by now. Never rejects: what cannot begin is tried again. */
-  async #beginDue(): Promise<void> {
-    const { catalog, log } = this.#options;
-    for (const key of catalog.names()) {
-      if (this.#isClosed) return;
-      const before = this.of(key);
-      // A `keep` runs to its end: taken over again and again, it would never deactivate anything.
-      if (before !== undefined && !(givesWay(before) && before.keepMs === undefined)) continue;
-      try {
-        const reason = await whyDue(key, this.#options);
-        if (reason !== undefined) await this.begin({ key, by: AUTOMATIC, reason });
-      } catch (error) {
-        log('error', 'a key that is due does not rotate', { key, error: String(error) });
-      }
-    }
   }
 
   /**
@@ -191,11 +198,11 @@ export class Rotations {
           isUrgent || planned === undefined
             ? { ...lost, ...again, ...URGENT, algorithm }
             : restarted(planned, again.since, hurryMs);
-        if (await store.begin(row)) this.#remember(key, row);
+        if (await store.begin(row)) await this.#written(key, row, true);
         else await this.#change(row);
         return true;
       });
-      if (isPlanned) await this.#goOn(key);
+      if (isPlanned) await this.#attend(key);
     } catch (error) {
       log('error', 'a key that was given up is not replaced', { key, error: String(error) });
     }
@@ -204,8 +211,9 @@ export class Rotations {
   /** @throws Failure CONFLICT when the key does not rotate */
   pause(key: string, isPaused: boolean): Promise<Rotation> {
     return this.#work.inTurn(key, async () => {
-      const row = pausedOrResumed(this.#rowOf(key), isPaused, this.#options.clock.now());
-      await this.#change(row);
+      const before = this.#rowOf(key);
+      const row = pausedOrResumed(before, isPaused, this.#options.clock.now());
+      await this.#change(row, before);
       this.#wake(key, 0);
       return this.#described(row);
     });
@@ -233,7 +241,7 @@ export class Rotations {
           );
         await bring('suspend', next, row, this.#options, before.version);
       }
-      await this.#end(key);
+      await this.#end(row, row.version);
       return this.#described(row);
     });
   }
@@ -241,6 +249,7 @@ export class Rotations {
   /** Steps that are under way come to their end. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#shared?.[Symbol.dispose]();
     clearTimeout(this.#policyTimer);
     for (const timer of this.#timers.values()) clearTimeout(timer);
     await this.#work.settled();
@@ -253,17 +262,15 @@ export class Rotations {
     return row;
   }
 
+  #noteOf(row: RotationRow) {
+    const note = this.#shared?.noteOf(row);
+    return note ?? { awaited: '', ...this.#waits.get(row), problem: this.#problems.get(row.key) ?? '' };
+  }
+
   #described(row: RotationRow): Rotation {
-    const wait = this.#waits.get(row);
-    return {
-      ...row,
-      isPaused: this.#isPaused(row),
-      awaited: wait?.awaited ?? '',
-      step: row.step as Step,
-      dueAt: wait?.until ?? dueAt(row),
-      problem: this.#problems.get(row.key) ?? '',
-      isOver: !this.#rows.has(row.key),
-    };
+    const { awaited, problem, until = dueAt(row) } = this.#noteOf(row);
+    const [isPaused, isOver] = [this.#isPaused(row), !this.#rows.has(row.key)];
+    return { ...row, isPaused, awaited, step: row.step as Step, dueAt: until, problem, isOver };
   }
 
   #isPaused({ isPaused, plan }: RotationRow): boolean {
@@ -282,6 +289,20 @@ export class Rotations {
     this.#timers.set(key, timer.unref());
   }
 
+  /** `goOn`, by whichever broker is the steward. */
+  async #attend(key: string): Promise<void> {
+    await this.#shared?.attended(() => {
+      const now = this.of(key);
+      return (
+        now === undefined ||
+        now.isPaused ||
+        `${now.problem}${now.awaited}` !== '' ||
+        now.dueAt > this.#options.clock.now()
+      );
+    });
+    await this.#goOn(key);
+  }
+
   /** Does what is due. Never rejects: what keeps it is said, and tried again. */
   #goOn(key: string): Promise<void> {
     return this.#work.inTurn(key, async () => {
@@ -289,8 +310,8 @@ export class Rotations {
         const row = this.#rows.get(key);
         if (row === undefined || this.#isPaused(row) || this.#isClosed) return;
         const step = row.step as Step;
-        if (step === 'queued') return;
-        const { clock, log, logKey } = this.#options;
+        const { clock, log, logKey, cluster } = this.#options;
+        if (step === 'queued' || cluster?.isSteward === false) return;
         const isTimed = dueAt(row) > row.since;
         const waitMs = isTimed ? dueAt(row) - clock.now() : 0;
         if (waitMs > 0) {
@@ -302,10 +323,12 @@ export class Rotations {
           if (isTimed && !Number.isFinite(clock.doubtMs()))
             throw new Failure('CONFLICT', 'the clock is in doubt');
           const outcome = await (key === logKey?.key ? logKey : DEEDS)[step](row, this.#options);
-          if (outcome === 'over') await this.#end(key);
-          else if ('step' in outcome) await this.#change(outcome);
+          if (outcome === 'over') await this.#end(row);
+          else if ('step' in outcome) await this.#change(outcome, row);
           else return this.#wait(row, outcome);
         } catch (error) {
+          // Another broker has changed it under the step.
+          if (this.#rows.get(key) !== row) continue;
           const isSayable = error instanceof Failure || error instanceof AuditError;
           const problem = isSayable ? error.message : 'internal error';
           const isNew = this.#problems.get(key) !== problem;
@@ -316,6 +339,7 @@ export class Rotations {
           }
           this.#problems.set(key, problem);
           if (isNew) this.#options.onChange?.(key);
+          if (isNew) cluster?.announce();
           this.#wake(key, RETRY_MS);
           return;
         }
@@ -330,15 +354,23 @@ export class Rotations {
     this.#wake(row.key, leftMs > 0 ? leftMs : RETRY_MS);
   }
 
-  async #change(row: RotationRow): Promise<void> {
-    if (!(await this.#options.store.change(row)))
-      throw new Failure('CONFLICT', `the rotation of ${row.key} has ended`);
-    this.#remember(row.key, row);
+  /** @param before in a cluster: what it has to be still */
+  async #change(row: RotationRow, before?: RotationRow): Promise<void> {
+    await this.#written(row.key, row, await this.#options.store.change(row, this.#shared && before));
   }
 
-  async #end(key: string): Promise<void> {
-    await this.#options.store.end(key);
-    this.#remember(key, undefined);
+  /** @param inactive in a cluster: a version that must not have been activated meanwhile */
+  async #end(row: RotationRow, inactive = 0): Promise<void> {
+    const isEnded = await this.#options.store.end(row.key, this.#shared && row, this.#shared && inactive);
+    await this.#written(row.key, undefined, isEnded);
+  }
+
+  /** In a cluster it is read back: another broker's change may have followed before the answer. */
+  async #written(key: string, row: RotationRow | undefined, isDone: boolean): Promise<void> {
+    if (this.#shared !== undefined) await this.#takeOver([key]);
+    else if (isDone) this.#remember(key, row);
+    const why = this.#shared === undefined ? 'ended' : 'changed at another broker: look at it again';
+    if (!isDone) throw new Failure('CONFLICT', `the rotation of ${key} has ${why}`);
   }
 
   #remember(key: string, row: RotationRow | undefined): void {

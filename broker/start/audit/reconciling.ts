@@ -2,6 +2,7 @@
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import type { OwnCount } from '../../config/reconciliation.ts';
 import type { Notice } from '../../courier/notice.ts';
 import type { ConfigInForce } from '../../in-force/config-in-force.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -33,6 +34,10 @@ export function openReconciling(parts: {
   readonly log: Log;
 }): Reconciling {
   const { configuration, audit, tokens, pool, keys, pagesAndCourier, log } = parts;
+  // A count that has the uses of other brokers cannot tell them from strangers: there is no moment at which all tallies are known.
+  const isCompared = ({ isWithoutOthers }: OwnCount): boolean =>
+    configuration.current.cluster === undefined || isWithoutOthers === true;
+  const compared = () => configuration.current.reconciliation.tokens.filter(isCompared);
   const pause = (token: TokenAdapter) => () => {
     const health = pool.health(token);
     health.isPaused = true;
@@ -49,6 +54,7 @@ export function openReconciling(parts: {
       tokens.all.map((token) => ({ name: token.name, serial: token.knownSerial, pause: pause(token) })),
     settings: () => ({
       ...configuration.current.reconciliation,
+      tokens: compared(),
       entryGraceMs: configuration.current.limits.maxDeadlineMs + ENTRY_MS,
     }),
     onFindings: (findings) => {
@@ -75,12 +81,20 @@ export function openReconciling(parts: {
     reconciler,
     [Symbol.asyncDispose]: () => reconciler.close(keys.settled()),
     warnings: () => {
-      const counted = new Set(configuration.current.reconciliation.tokens.map(({ name }) => name));
+      const counted = new Set(compared().map(({ name }) => name));
       const unobserved = tokens.all.filter(({ name }) => !counted.has(name));
-      return reconciliationWarnings(
-        reconciler,
-        unobserved.map(({ name }) => name),
-      );
+      return [
+        ...reconciliationWarnings(
+          reconciler,
+          unobserved.map(({ name }) => name),
+        ),
+        ...configuration.current.reconciliation.tokens
+          .filter((count) => !isCompared(count))
+          .map(
+            ({ name }) =>
+              `the count of token ${name} is not compared: it cannot tell the other brokers from strangers; where it has none of their uses, say \`without_other_brokers: true\``,
+          ),
+      ];
     },
   };
 }

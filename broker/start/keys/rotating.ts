@@ -18,7 +18,16 @@ import { RotationRows } from '../../state/rotation/rotation-rows.ts';
 
 type Needs = Pick<
   RotationsOptions,
-  'catalog' | 'consumers' | 'administration' | 'lifecycle' | 'audit' | 'clock' | 'onChange' | 'log'
+  | 'catalog'
+  | 'consumers'
+  | 'administration'
+  | 'lifecycle'
+  | 'audit'
+  | 'clock'
+  | 'onChange'
+  | 'log'
+  | 'cluster'
+  | 'sharedUses'
 > &
   Omit<LogKeyOptions, 'isPublishing' | 'signers'> &
   Partial<Pick<LogKeyOptions, 'signers'>> &
@@ -88,7 +97,8 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
   const isLeft = (key: string): boolean =>
     rotations.of(key) === undefined &&
     needs.catalog.versions(key).filter(({ state }) => isInService(state)).length > 1;
-  if (logKey !== undefined && isLeft(logKey.key))
+  // A cluster's state is not replayed so, and what looks left there may be another broker's work.
+  if (logKey !== undefined && needs.cluster === undefined && isLeft(logKey.key))
     await logKey
       .rollBack({ key: logKey.key, version: 0, by: AUTOMATIC, reason: 'its rotation has ended' })
       .catch((error: unknown) =>

@@ -153,6 +153,14 @@ export class CertificateRows {
     );
   }
 
+  /** Whether `prune` would forget any. */
+  hasExpired(before: number): boolean {
+    return (
+      this.#store.sql('SELECT 1 FROM certificate WHERE revoked_at = 0 AND not_after < ?').get(before) !==
+      undefined
+    );
+  }
+
   /** Forgets up to `limit` that expired before a time. Never a revoked one: a wrong clock must not undo a revocation. */
   prune(expiredBefore: number, limit: number): void {
     this.#store

@@ -40,14 +40,18 @@ export class CrlRows {
       .all() as unknown as readonly CrlRow[];
   }
 
-  /** False: one with the same or a higher number is there, and stays. */
-  put(row: CrlRow): boolean {
+  /**
+   * False: one with the same or a higher number is there, and stays.
+   *
+   * @param after the same for one with a number above this: it may have revocations that were not known when `row` was made
+   */
+  put(row: CrlRow, after: number = row.number - 1): boolean {
     const replace = this.#store.sql(
       `REPLACE INTO crl (path, key, version, authority_key_id, number, signed_at, next_update, covers, revoked, der)
        SELECT :path, :key, :version, :authorityKeyId, :number, :signedAt, :nextUpdate, :covers, :revoked, :der
-       WHERE NOT EXISTS (SELECT 1 FROM crl WHERE path = :path AND number >= :number)`,
+       WHERE NOT EXISTS (SELECT 1 FROM crl WHERE path = :path AND (number >= :number OR number > :after))`,
     );
-    return replace.run(row).changes > 0;
+    return replace.run({ ...row, after }).changes > 0;
   }
 
   /** Removes the one at `path`, where its number is below this. */

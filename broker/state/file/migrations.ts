@@ -286,4 +286,6 @@ export const MIGRATIONS: readonly string[] = [
   CREATE INDEX window_use_of ON window_use (per_ms, counter, subject);
   CREATE TABLE window_seen (one INTEGER PRIMARY KEY CHECK (one = 1), run_ms INTEGER NOT NULL, sightings TEXT NOT NULL) STRICT;
   `,
+  // Certificates that a broker of a cluster has issued without waiting for the database.
+  'CREATE TABLE certificate_unsent (place INTEGER PRIMARY KEY, certificate TEXT NOT NULL) STRICT;',
 ];

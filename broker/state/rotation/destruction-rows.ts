@@ -48,6 +48,11 @@ export class DestructionRows {
       .run(key, version, dueAt, abandoned, JSON.stringify(done), by, reason);
   }
 
+  /** Unless there is one: the broker at which an operator has asked may write the true one at any moment. */
+  add(row: DestructionRow): void {
+    if (this.find(row.key, row.version) === undefined) this.put(row);
+  }
+
   /** On one more token it is no more. Two brokers may say so of two tokens at once. */
   putDone(key: string, version: number, tokenSerial: string): void {
     this.#store
@@ -60,6 +65,16 @@ export class DestructionRows {
 
   end(key: string, version: number): void {
     this.#store.sql('DELETE FROM key_destruction WHERE key = ? AND version = ?').run(key, version);
+  }
+
+  /** Unless the version is to be destroyed by now: then the row is that of a later scheduling. */
+  endUnlessWanted(key: string, version: number): void {
+    this.#store
+      .sql(
+        `DELETE FROM key_destruction WHERE key = ?1 AND version = ?2 AND NOT EXISTS (
+           SELECT 1 FROM key_version WHERE name = ?1 AND version = ?2 AND state IN ('destroy-scheduled', 'destroying'))`,
+      )
+      .run(key, version);
   }
 }
 

@@ -83,14 +83,19 @@ export class RotationRows {
     this.#store = store;
   }
 
-  all(): readonly RotationRow[] {
+  /** @param key that of this one alone */
+  all(key?: string): readonly RotationRow[] {
+    const [where, values] = key === undefined ? ['', []] : ['WHERE key = ?', [key]];
     const rows = this.#store
       .sql(
         `SELECT key, version, step, since, overlap_ms AS overlapMs, keep_ms AS keepMs, wait_ms AS waitMs, paused, by, reason,
            algorithm, plan, overrules, token
-         FROM rotation ORDER BY key`,
+         FROM rotation ${where} ORDER BY key`,
       )
-      .all() as unknown as readonly (Omit<RotationRow, 'keepMs' | 'waitMs' | 'isPaused' | 'token'> & {
+      .all(...values) as unknown as readonly (Omit<
+      RotationRow,
+      'keepMs' | 'waitMs' | 'isPaused' | 'token'
+    > & {
       readonly token: string | null;
       readonly keepMs: number | null;
       readonly waitMs: number | null;
@@ -118,15 +123,31 @@ export class RotationRows {
     return changes === 1;
   }
 
-  /** False: there is none any more. */
-  change(row: RotationRow): boolean {
+  /** False: there is none any more, or it is no longer `before`. */
+  change(row: RotationRow, before?: RotationRow): boolean {
+    if (!this.#isStill(before)) return false;
     return (
       this.#store.sql(`UPDATE rotation SET (${COLUMNS}) = (${VALUES}) WHERE key = :key`).run(valuesOf(row))
         .changes === 1
     );
   }
 
-  end(key: string): void {
+  /**
+   * @param inactive a version that must not have been activated meanwhile
+   * @returns false: it was, or the row is no longer `before`
+   */
+  end(key: string, before?: RotationRow, inactive = 0): boolean {
+    const active = this.#store.sql(
+      "SELECT 1 FROM key_version WHERE name = ? AND version = ? AND state = 'active'",
+    );
+    if (!this.#isStill(before) || active.get(key, inactive) !== undefined) return false;
     this.#store.sql('DELETE FROM rotation WHERE key = ?').run(key);
+    return true;
+  }
+
+  #isStill(before: RotationRow | undefined): boolean {
+    if (before === undefined) return true;
+    const [now] = this.all(before.key);
+    return now !== undefined && JSON.stringify(valuesOf(now)) === JSON.stringify(valuesOf(before));
   }
 }

@@ -111,7 +111,8 @@ export function describeCrlStore(name: string, make: () => CrlStore): void {
     await Promise.all([7, 9, 8].map((number) => store.put(row(number))));
     await store.removeBelow('/a', 9);
     expect([await store.put(row(9)), await store.all()]).toEqual([false, [row(9)]]);
-    await store.removeBelow('/a', 10);
+    expect([await store.put(row(20), 8), await store.put(row(10), 9)]).toEqual([false, true]);
+    await store.removeBelow('/a', 11);
     expect(await store.all()).toEqual([]);
   });
 }

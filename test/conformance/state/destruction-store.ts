@@ -31,6 +31,14 @@ export function describeDestructionStore(name: string, make: () => DestructionSt
       expect([await store.find('a', 1), await store.find('b', 1)]).toEqual([again, undefined]);
     });
 
+    it('adds none in the place of another, and ends one of a version that is not to be destroyed', async () => {
+      await store.put(row('a', { abandoned: 7 }));
+      for (const key of ['a', 'b']) await store.add(row(key));
+      expect(await store.all()).toEqual([row('a', { abandoned: 7 }), row('b')]);
+      await store.endUnlessWanted('a', 1);
+      expect(await store.all()).toEqual([row('b')]);
+    });
+
     it('has each token once on which it is done, whoever says so', async () => {
       await store.put(row('a'));
       await Promise.all(['cafe', 'beef', 'cafe'].map((serial) => store.putDone('a', 1, serial)));

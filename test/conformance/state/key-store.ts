@@ -70,6 +70,21 @@ export function describeKeyStore(name: string, make: () => KeyStore): void {
       expect((await store.all()).map(({ state }) => state)).toEqual(['active', states[1]]);
     });
 
+    it.each([
+      ['active', 'suspended', 'suspended'],
+      ['deactivated', 'suspended', 'deactivated'],
+      ['suspended', 'deactivated', 'suspended'],
+      ['suspended', 'compromised-decrypts', 'compromised'],
+      ['compromised', 'compromised-decrypts', 'compromised'],
+      ['destroy-scheduled', 'compromised', 'compromised'],
+      ['destroyed', 'compromised', 'destroyed'],
+    ])('restricts a version that is %s to %s, twice, and has it %s', async (state, wanted, after) => {
+      for (const row of [{ ...key('a'), state }, key('b')]) await store.insert(row);
+      for (const at of ['2026-12-01', '2026-12-02']) await store.restrict('a', 1, wanted, at);
+      const compromisedAt = wanted.startsWith('compromised') ? '2026-12-01' : '';
+      expect(await store.all('a')).toMatchObject([{ state: after, compromisedAt }]);
+    });
+
     it('does not take a version that is in a state again for one that still is', async () => {
       await store.insert(key('a'));
       const suspend = (since: string): Promise<boolean> =>

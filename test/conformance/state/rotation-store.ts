@@ -55,6 +55,15 @@ export function describeRotationStore(name: string, make: () => RotationStore): 
       expect(await store.all()).toMatchObject([row('a'), { step: 'deactivate' }]);
     });
 
+    it('changes and ends one only while it is what it was thought to be', async () => {
+      const [before, paused] = [row('a'), row('a', { isPaused: true })];
+      for (const one of [before, row('b')]) await store.begin(one);
+      expect(await store.change(paused, before)).toBe(true);
+      expect(await store.change(row('a', { step: 'activate' }), before)).toBe(false);
+      expect([await store.end('a', before), await store.all('a')]).toEqual([false, [paused]]);
+      expect([await store.end('a', paused), await store.all('a')]).toEqual([true, []]);
+    });
+
     it('begins one of two at once', async () => {
       const begun = await Promise.all(['x', 'y'].map((by) => store.begin(row('a', { by }))));
       expect(begun.toSorted()).toEqual([false, true]);

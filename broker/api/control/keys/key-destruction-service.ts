@@ -1,9 +1,10 @@
 /** Admin's methods on the end of a key: what would be lost with a version of it, and its destruction. */
 
 import { Failure } from '../../../failure/failure.ts';
+import { type LoggedUses, outstandingOf, unseenOf } from '../../../keys/consumers/outstanding.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
-import { type LoggedUses, outstandingOf, unseenOf } from '../../../keys/destruction/outstanding.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
+import type { SharedUses } from '../../../keys/shared/shared-uses.ts';
 import type { DestroyKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { GetOutstandingRequest__Output } from '../../../proto/gen/lastmile/v1/GetOutstandingRequest.ts';
 import { whileWanted } from '../../wire/while-wanted.ts';
@@ -15,6 +16,8 @@ export interface DestructionServices extends AgreementServices, DescribingServic
   readonly catalog: Pick<KeyCatalog, 'find'>;
   readonly destructions: Pick<Destructions, 'list' | 'check' | 'begin'>;
   readonly reader: LoggedUses;
+  /** Undefined: this broker is alone. */
+  readonly sharedUses?: SharedUses | undefined;
 }
 
 export function serveKeyDestruction(
@@ -29,8 +32,10 @@ export function serveKeyDestruction(
     if (version === undefined)
       throw new Failure('REQUEST_INVALID', `there is no version ${number} of such a key`);
     await look(permission, { key: bounded(key), version: number });
-    const { total, byWorkload } = await whileWanted(call, (signal) =>
-      outstandingOf(services.reader, version, signal),
+    const { total, byWorkload } = await whileWanted(
+      call,
+      (signal) =>
+        services.sharedUses?.outstanding(version, signal) ?? outstandingOf(services.reader, version, signal),
     );
     return { total, workloads: byWorkload, unseen: unseenOf(version) };
   });

@@ -2,8 +2,9 @@
 
 import { Failure } from '../../../failure/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
-import type { ImportKeyOptions, KeyAdministration } from '../../../keys/key-administration.ts';
+import type { KeyAdministration } from '../../../keys/key-administration.ts';
 import type { KeyVersion } from '../../../keys/key-catalog.ts';
+import type { ImportKeyOptions } from '../../../keys/new-key-request.ts';
 import type { CreateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
 import type { GetKeyRequest__Output } from '../../../proto/gen/lastmile/v1/GetKeyRequest.ts';
 import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';

@@ -32,6 +32,17 @@ export interface Outstanding {
   readonly total: number;
   /** The most first. */
   readonly byWorkload: readonly OutstandingOfWorkload[];
+  /** In a cluster: so many were encrypted anew at another broker than had made them, and are among `total` all the same. */
+  readonly movedElsewhere?: number;
+}
+
+/** What the log of one broker of a cluster says. A set of digests is told by its sum modulo 2^256, in hexadecimal. */
+interface OutstandingPart {
+  readonly byWorkload: OutstandingOfWorkload[];
+  readonly digests: string;
+  /** Were encrypted anew here, and made elsewhere. */
+  readonly moved: number;
+  readonly movedDigests: string;
 }
 
 interface OutstandingOfWorkload {
@@ -62,22 +73,76 @@ export async function outstandingOf(
   maxHeld: number = MAX_HELD,
 ): Promise<Outstanding> {
   if (version.purpose !== 'encrypt') return { total: 0, byWorkload: [] };
+  const count = await countAll(log, version, signal, maxHeld, () => new Count());
+  const pruned = log.prunedCiphertexts?.(version.name, version.version);
+  // Where all its ciphertexts were made here, one that was encrypted anew without an entry of its making is a pruned one.
+  const { spec, provenance } = version;
+  const isAllSeen =
+    spec !== undefined && provenance !== undefined && unseenOf({ ...version, spec, provenance }) === '';
+  if (pruned !== undefined)
+    count.addPruned(pruned.count - (isAllSeen ? count.movedOfUnknownMaking : 0), pruned.lastAt);
+  return count.result();
+}
+
+/** For `outstandingInAll`. @param named so many workloads; the others are one @throws as `outstandingOf` */
+export async function partOfOutstanding(
+  log: LoggedUses,
+  version: Pick<KeyVersion, 'name' | 'version'>,
+  signal: AbortSignal,
+  named: number = MAX_WORKLOADS,
+): Promise<OutstandingPart> {
+  const count = await countAll(log, version, signal, MAX_HELD, () => new SummingCount());
+  const pruned = log.prunedCiphertexts?.(version.name, version.version);
+  if (pruned !== undefined) count.addPruned(pruned.count, pruned.lastAt);
+  const rows = count.result().byWorkload.map((row, i) => (i < named ? row : { ...row, workload: '' }));
+  return {
+    byWorkload: [...joined(rows).byWorkload],
+    digests: sumOf([count.digests]),
+    moved: count.movedOfUnknownMaking,
+    movedDigests: sumOf([count.movedDigests]),
+  };
+}
+
+/**
+ * What one broker has made, another may have encrypted anew. Where these are the very same ciphertexts, nothing is outstanding.
+ * Otherwise none is taken off: one may have been encrypted anew at two brokers, and counts alone would then hide another.
+ */
+export function outstandingInAll(parts: readonly OutstandingPart[]): Outstanding {
+  const all = joined(parts.flatMap(({ byWorkload }) => byWorkload));
+  const moved = parts.reduce((sum, part) => sum + part.moved, 0);
+  const sum = (of: 'digests' | 'movedDigests') => sumOf(parts.map((part) => BigInt(`0x${part[of]}`)));
+  const isAllMoved = all.total === moved && sum('digests') === sum('movedDigests');
+  return isAllMoved || all.total === 0 ? { total: 0, byWorkload: [] } : { ...all, movedElsewhere: moved };
+}
+
+function sumOf(numbers: readonly bigint[]): string {
+  return BigInt.asUintN(
+    256,
+    numbers.reduce((sum, one) => sum + one, 0n),
+  ).toString(16);
+}
+
+function joined(rows: readonly OutstandingOfWorkload[]): Outstanding {
+  const count = new Count();
+  for (const { workload, ciphertexts, lastAt } of rows) count.addMany(workload, ciphertexts, lastAt);
+  return count.result();
+}
+
+async function countAll<C extends Count>(
+  log: LoggedUses,
+  version: Pick<KeyVersion, 'name' | 'version'>,
+  signal: AbortSignal,
+  maxHeld: number,
+  newCount: () => C,
+): Promise<C> {
   for (let shares = 1; ; shares *= 2) {
-    const count = new Count();
+    const count = newCount();
     let isWhole = true;
     for (let share = 0; share < shares && isWhole; share++)
       isWhole = await countShare(log, version, signal, count, maxHeld, (digest) => {
         return Buffer.from(digest, 'base64url').readUInt32BE() % shares === share;
       });
-    if (!isWhole) continue;
-    const pruned = log.prunedCiphertexts?.(version.name, version.version);
-    // Where all its ciphertexts were made here, one that was encrypted anew without an entry of its making is a pruned one.
-    const { spec, provenance } = version;
-    const isAllSeen =
-      spec !== undefined && provenance !== undefined && unseenOf({ ...version, spec, provenance }) === '';
-    if (pruned !== undefined)
-      count.addPruned(pruned.count - (isAllSeen ? count.movedOfUnknownMaking : 0), pruned.lastAt);
-    return count.result();
+    if (isWhole) return count;
   }
 }
 
@@ -109,7 +174,7 @@ async function countShare(
       const made = entry.output?.sha256;
       if (entry.version === version && made !== undefined && isInShare(made)) {
         if (moved.has(made)) moved.set(made, 'making seen');
-        else count.add(entry);
+        else count.add(entry, made);
       }
       const opened = entry.input?.sha256;
       const isAnew = entry.operation === 're-encrypt' && made !== undefined;
@@ -120,7 +185,7 @@ async function countShare(
     }
     before = page.continueBefore;
   } while (before !== undefined);
-  for (const making of moved.values()) if (making === 'making not seen') count.movedOfUnknownMaking++;
+  for (const [digest, making] of moved) if (making === 'making not seen') count.addMoved(digest);
   return true;
 }
 
@@ -128,10 +193,21 @@ class Count {
   movedOfUnknownMaking = 0;
   readonly #byWorkload = new Map<string, { ciphertexts: number; lastAt: string }>();
 
-  add({ subject, time }: Entry): void {
+  add({ subject, time }: Entry, _digest: string): void {
+    this.addMany(subject, 1, time);
+  }
+
+  addMoved(_digest: string): void {
+    this.movedOfUnknownMaking++;
+  }
+
+  addMany(subject: string, more: number, time: string): void {
     const workload = this.#byWorkload.has(subject) || this.#byWorkload.size < MAX_WORKLOADS ? subject : '';
     const { ciphertexts, lastAt } = this.#byWorkload.get(workload) ?? { ciphertexts: 0, lastAt: '' };
-    this.#byWorkload.set(workload, { ciphertexts: ciphertexts + 1, lastAt: time > lastAt ? time : lastAt });
+    this.#byWorkload.set(workload, {
+      ciphertexts: ciphertexts + more,
+      lastAt: time > lastAt ? time : lastAt,
+    });
   }
 
   addPruned(ciphertexts: number, lastAt: string): void {
@@ -146,6 +222,23 @@ class Count {
     };
   }
 }
+
+class SummingCount extends Count {
+  digests = 0n;
+  movedDigests = 0n;
+
+  override add(entry: Entry, digest: string): void {
+    super.add(entry, digest);
+    this.digests += asNumber(digest);
+  }
+
+  override addMoved(digest: string): void {
+    super.addMoved(digest);
+    this.movedDigests += asNumber(digest);
+  }
+}
+
+const asNumber = (digest: string): bigint => BigInt(`0x${Buffer.from(digest, 'base64url').toString('hex')}`);
 
 /** Why there may be more that this log does not know, in words; empty: all there is was made through this broker. */
 export function unseenOf({

@@ -1,0 +1,86 @@
+import { hash } from 'node:crypto';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
+import { once } from '../../../test/fakes/memory-cluster.ts';
+
+const asked = { key: 'k', version: 1, abandoned: 0, by: 'alice', reason: 'old' };
+const { signal } = new AbortController();
+
+let all: KeysCluster;
+/** The steward. */
+let a: KeysBroker;
+let b: KeysBroker;
+
+beforeEach(async () => {
+  all = new KeysCluster();
+  [a, b] = await all.two();
+  await a.create('k', 'A256GCM');
+  await a.lifecycle.change('deactivate', 'k', 1);
+  await b.cluster.catchUp();
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+const bytes = (text: string) =>
+  ({ kind: 'ciphertext', bytes: 1, sha256: hash('sha256', text, 'base64url') }) as const;
+const entry = { subject: 'api', time: '2030-01-01T00:00:00.000Z' };
+const made = ({ ownLog }: KeysBroker, text: string) =>
+  ownLog.entries.push({ ...entry, operation: 'encrypt', version: 1, output: bytes(text) });
+const moved = ({ ownLog }: KeysBroker, text: string) =>
+  ownLog.entries.push({
+    ...entry,
+    operation: 're-encrypt',
+    version: 2,
+    inputs: { pinned: 1 },
+    input: bytes(text),
+    output: bytes(`${text} anew`),
+  });
+
+it('counts the ciphertexts of all brokers, and none when each was encrypted anew somewhere', async () => {
+  made(a, 'x');
+  made(b, 'y');
+  await expect(a.destructions.check(asked, signal)).rejects.toThrow('2 ciphertexts would be lost with k@1:');
+  moved(b, 'x');
+  await expect(a.destructions.check(asked, signal)).rejects.toThrow('up to 1 of them');
+  moved(a, 'y');
+  await a.destructions.check(asked, signal);
+});
+
+it('lets no ciphertext that was encrypted anew at two brokers hide another', async () => {
+  made(a, 'x');
+  made(a, 'y');
+  moved(a, 'x');
+  moved(b, 'x');
+  await expect(b.destructions.check(asked, signal)).rejects.toThrow('1 ciphertexts would be lost');
+});
+
+it('is refused while a JWT of another broker lives, and while that broker is down', async () => {
+  const expiresAt = all.clock.now() + 60_000;
+  const use = { operation: 'sign-jwt', generation: 0, token: '', uses: 1, unexpiring: 0, pinnedAt: '' };
+  b.ownLog.uses.push({ ...use, key: 'k', version: 1, expiresAt });
+  await expect(a.destructions.check(asked, signal)).rejects.toThrow('is valid until');
+  await all.stop(b);
+  await expect(a.destructions.check(asked, signal)).rejects.toThrow('take it out of cluster.members');
+});
+
+it('is begun at any broker and done by the steward, also by one that comes back', async () => {
+  await b.destructions.begin(asked);
+  await once(a, () => a.destructions.list()[0]?.by === 'alice');
+  await all.stop(a);
+  all.clock.jump(8 * 86_400_000);
+  a = await all.start('a', { store: a.store });
+  await once(b, () => b.states('k')[0] === 'destroyed' && b.destructions.list().length === 0);
+  expect([all.token.objects, b.keys.bindings('k#1')]).toEqual([[], []]);
+});
+
+it('shows at any broker what the steward waits for', async () => {
+  await b.destructions.begin(asked);
+  made(b, 'late');
+  await all.stop(a);
+  all.clock.jump(8 * 86_400_000);
+  a = await all.start('a', { store: a.store });
+  await once(
+    b,
+    () => !b.cluster.isSteward && /1 ciphertexts would be lost/.test(b.destructions.list()[0]!.problem),
+  );
+  expect(all.token.objects).toHaveLength(1);
+});

@@ -1,0 +1,55 @@
+/** What would be lost with a version of a key, by the logs of all brokers. */
+
+import { lastmile } from '../../advice/command.ts';
+import type { VersionUses } from '../../audit/entry/version-use.ts';
+import { Failure } from '../../failure/failure.ts';
+import { type LoggedUses, type Outstanding, outstandingOf } from '../consumers/outstanding.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+import { madeWith } from '../rotation/made-with.ts';
+import type { SharedUses } from '../shared/shared-uses.ts';
+
+export interface LossSources {
+  readonly reader: LoggedUses & VersionUses;
+  /** Undefined: this broker is alone. */
+  readonly sharedUses?: Pick<SharedUses, 'usesElsewhere' | 'outstanding'> | undefined;
+  readonly clock: { readonly now: () => number };
+}
+
+/** @throws what the log throws; Failure when another broker does not say */
+export function outstandingIn(
+  { reader, sharedUses }: LossSources,
+  version: KeyVersion,
+  signal: AbortSignal,
+): Promise<Outstanding> {
+  return sharedUses?.outstanding(version, signal) ?? outstandingOf(reader, version, signal);
+}
+
+/** @throws Failure CONFLICT when something would be lost beside so many ciphertexts; as `outstandingIn` */
+export async function refuseLoss(
+  current: KeyVersion,
+  abandoned: number,
+  sources: LossSources,
+  signal: AbortSignal,
+): Promise<void> {
+  const { reader, sharedUses, clock } = sources;
+  const id = `${current.name}@${current.version}`;
+  const isBelieved = current.compromisedAt === '';
+  const elsewhere = isBelieved && sharedUses ? await sharedUses.usesElsewhere([current], 'listed') : [];
+  // Verifiers are told to forget it as soon as it is scheduled.
+  const { expiresAt } = madeWith(current, [...(await reader.versionUses(current.name)), ...elsewhere]);
+  if (isBelieved && expiresAt > clock.now())
+    throw new Failure(
+      'CONFLICT',
+      `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait for that, or withdraw it by ${lastmile`keys compromise ${id} --reason '…'`}`,
+    );
+  const { total, movedElsewhere = 0 } = await outstandingIn(sources, current, signal);
+  if (total === abandoned) return;
+  const atMost =
+    movedElsewhere === 0 ? '' : ` (up to ${movedElsewhere} of them were encrypted anew at another broker)`;
+  throw new Failure(
+    'CONFLICT',
+    total === 0
+      ? `nothing is lost with ${id}: abandon nothing`
+      : `${total} ciphertexts would be lost with ${id}${atMost}: see ${lastmile`keys outstanding ${id}`}, and encrypt them anew, or abandon exactly ${total}`,
+  );
+}

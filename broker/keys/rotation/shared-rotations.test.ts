@@ -1,0 +1,132 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { planOfKeys } from '../../../test/conformance/state/rotation-store.ts';
+import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
+import { once } from '../../../test/fakes/memory-cluster.ts';
+
+const HOUR = 3_600_000;
+const asked = { key: 'k', by: 'alice', reason: 'old' };
+const jwts = {
+  key: 'k',
+  version: 1,
+  operation: 'sign-jwt',
+  generation: 0,
+  token: '',
+  uses: 1,
+  unexpiring: 0,
+  pinnedAt: '',
+};
+
+let all: KeysCluster;
+/** The steward. */
+let a: KeysBroker;
+let b: KeysBroker;
+
+beforeEach(async () => {
+  all = new KeysCluster();
+  [a, b] = await all.two();
+  await a.create('k');
+  await b.cluster.catchUp();
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+const reached = (broker: KeysBroker, ...states: string[]) =>
+  once(broker, () => broker.states('k').join() === states.join());
+const waits = (broker: KeysBroker, words: string) =>
+  once(broker, () =>
+    `${broker.rotations.of('k')?.problem}${broker.rotations.of('k')?.awaited}`.includes(words),
+  );
+
+it('is begun at any broker, by one of two at once, and done by the steward', async () => {
+  const begun = await Promise.allSettled(
+    [a, b].map(({ rotations }) => rotations.begin({ ...asked, overlapMs: HOUR })),
+  );
+  expect(begun.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
+  await once(b, () => b.rotations.of('k')?.step === 'activate');
+  expect(b.states('k')).toEqual(['active', 'pre-activation']);
+  expect([b.token.count('generate'), all.token.objects.length]).toEqual([0, 2]);
+});
+
+it.each(['generate', 'sign'] as const)(
+  'goes on at the next steward when the first is lost during a %s',
+  async (call) => {
+    const held = a.token.hold(call);
+    const begun = b.rotations.begin({ ...asked, overlapMs: 0, keepMs: 0 });
+    await held.reached;
+    await all.members.stop(a);
+    await begun;
+    await reached(b, 'active', 'active');
+    held.release();
+    await all.stop(a);
+    expect(all.token.objects).toHaveLength(2);
+    // What the old version has made there, nobody else knows.
+    await waits(b, 'broker a has not said what the key has made there: it does not run');
+    a = await all.start('a', { store: a.store });
+    await reached(b, 'deactivated', 'active');
+    await once(b, () => b.rotations.of('k') === undefined);
+  },
+);
+
+it.each([
+  ['paused', () => b.rotations.pause('k', true)],
+  ['rolled back', () => b.rotations.rollBack('k')],
+])('activates nothing once it is %s at another broker, also in the middle of that step', async (_, stop) => {
+  await b.rotations.begin({ ...asked, overlapMs: HOUR });
+  await once(b, () => b.rotations.of('k')?.step === 'activate');
+  const held = a.token.hold('sign');
+  all.clock.jump(HOUR);
+  await b.rotations.pause('k', false);
+  await held.reached;
+  await stop();
+  held.release();
+  await a.rotations.close();
+  expect(a.audit.entries.at(-1)).toMatchObject({ operation: 'Admin.ActivateKeyVersion', reason: 'CONFLICT' });
+  expect(a.states('k')).toEqual(['active', 'pre-activation']);
+});
+
+it('waits for a workload of another broker, says so there, and goes on when that knows the version', async () => {
+  const connection = {};
+  b.consumers.looked('api', connection, 'k', 1);
+  await b.rotations.begin({ ...asked, overlapMs: 0 });
+  await waits(b, 'api does not know version 2');
+  b.consumers.looked('api', connection, 'k', 2);
+  all.clock.advance(5000);
+  await reached(b, 'active', 'active');
+  expect(a.consumers.of('k').consumers).toMatchObject([{ workload: 'api', knownVersion: 2 }]);
+});
+
+it('keeps the old version for as long as a JWT of any broker lives', async () => {
+  const now = all.clock.now();
+  a.ownLog.uses.push({ ...jwts, expiresAt: now - HOUR });
+  b.ownLog.uses.push({ ...jwts, expiresAt: now + HOUR });
+  await b.rotations.begin({ ...asked, overlapMs: 0 });
+  await waits(b, 'the last JWT or certificate of version 1');
+  expect(b.rotations.of('k')?.dueAt).toBe(now + HOUR);
+  expect(a.states('k')).toEqual(['active', 'active']);
+});
+
+it('replaces a version that is compromised at a broker that is not the steward', async () => {
+  await b.lifecycle.change('compromise', 'k', 1);
+  await b.rotations.replaceLost({ ...asked, version: 1, wasActive: true });
+  await reached(b, 'compromised', 'active');
+});
+
+it('has a plan of any broker run by the steward, from when it is resumed', async () => {
+  const [plan, [key]] = planOfKeys('p', ['k']);
+  const rotation = { ...key!.rotation, overlapMs: 0 };
+  await b.plans.add({ ...plan, algorithm: '', isPaused: true }, [{ ...key!, rotation }]);
+  await a.cluster.catchUp();
+  expect(a.plans.progress('p').keys).toMatchObject([{ state: 'waits' }]);
+  await b.plans.resume('p');
+  await once(b, () => b.plans.progress('p').open === 0);
+  expect([b.states('k'), b.token.count('generate')]).toEqual([['active', 'active'], 0]);
+});
+
+it('is refused without the database, and writes nothing while it waits', async () => {
+  await a.rotations.begin({ ...asked, overlapMs: HOUR });
+  const { version } = all.members.database.head;
+  await cutOff(a);
+  await expect(a.rotations.pause('k', true)).rejects.toMatchObject({ reason: 'STATE_UNAVAILABLE' });
+  await cutOff(a, false);
+  await a.cluster.catchUp();
+  expect(all.members.database.head.version).toBe(version);
+});

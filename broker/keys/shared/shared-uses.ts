@@ -1,0 +1,137 @@
+/** What all brokers together know of the uses of a key: each has its own log and its own connections, and is asked when it matters. */
+
+import { z } from 'zod';
+import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
+import type { KeyConsumers } from '../consumers/key-consumers.ts';
+import {
+  type LoggedUses,
+  type Outstanding,
+  outstandingInAll,
+  partOfOutstanding,
+} from '../consumers/outstanding.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+import type { Questions } from './questions.ts';
+
+const UNAWARE = {
+  name: 'unaware',
+  words: 'which of its workloads know the next version',
+  question: z.object({ key: z.string(), version: z.number(), since: z.number() }),
+  answer: z.object({ workloads: z.array(z.string()), hasOthers: z.boolean() }),
+};
+const USES = {
+  name: 'uses',
+  words: 'what the key has made there',
+  question: z.object({ key: z.string(), versions: z.array(z.number()) }),
+  answer: z.array(
+    z.object({
+      version: z.number(),
+      operation: z.string(),
+      uses: z.number(),
+      unexpiring: z.number(),
+      expiresAt: z.number(),
+      pinnedAt: z.string(),
+    }),
+  ),
+};
+const DIGESTS = z.string().regex(/^[0-9a-f]{1,64}$/);
+const OUTSTANDING = {
+  name: 'outstanding',
+  words: 'what the version has encrypted there',
+  question: z.object({ name: z.string(), version: z.number() }),
+  answer: z.object({
+    byWorkload: z.array(z.object({ workload: z.string(), ciphertexts: z.number(), lastAt: z.string() })),
+    digests: DIGESTS,
+    moved: z.number(),
+    movedDigests: DIGESTS,
+  }),
+};
+
+const ANSWER_MS = 8000;
+/** A whole log may have to be read. */
+const COUNT_MS = 3_600_000;
+/** In one answer. */
+const MOST_WORKLOADS = 20;
+
+type Sum = z.infer<typeof USES.answer>[number];
+
+export class SharedUses {
+  readonly #questions: Questions;
+  readonly #reader: LoggedUses;
+
+  constructor(
+    questions: Questions,
+    consumers: Pick<KeyConsumers, 'unawareOf'>,
+    reader: LoggedUses & VersionUses,
+  ) {
+    this.#questions = questions;
+    this.#reader = reader;
+    questions.answer(UNAWARE, ({ key, version, since }) => {
+      const { workloads, hasOthers } = consumers.unawareOf(key, version, since);
+      return { workloads: workloads.slice(0, MOST_WORKLOADS), hasOthers };
+    });
+    questions.answer(USES, async ({ key, versions }) =>
+      summed((await reader.versionUses(key)).filter(({ version }) => versions.includes(version))),
+    );
+    questions.answer(OUTSTANDING, (version, signal) =>
+      partOfOutstanding(reader, version, signal, MOST_WORKLOADS),
+    );
+  }
+
+  /**
+   * `KeyConsumers.unawareOf` of each other broker that runs. One that does not has no connections, and whom it knew is in the state.
+   *
+   * @throws as `Questions.ask`
+   */
+  async unawareOf(key: string, version: number, since: number) {
+    const asking = { of: 'live', limitMs: ANSWER_MS } as const;
+    return [...(await this.#questions.ask(UNAWARE, { key, version, since }, asking)).values()];
+  }
+
+  /**
+   * Of these versions, by the logs of the other brokers.
+   *
+   * @param of `live`: where too few do no harm
+   * @throws as `Questions.ask`
+   */
+  async usesElsewhere(
+    versions: readonly KeyVersion[],
+    of: 'listed' | 'live',
+  ): Promise<readonly VersionUse[]> {
+    const key = versions[0]?.name;
+    if (key === undefined) return [];
+    const question = { key, versions: versions.map(({ version }) => version) };
+    const answers = await this.#questions.ask(USES, question, { of, limitMs: ANSWER_MS });
+    // Generations are places in those logs, and mean nothing in this one.
+    return [...answers.values()].flat().map((sum) => ({ ...sum, key, generation: -1, token: '' }));
+  }
+
+  /** By the logs of all brokers, this one too. @throws as `Questions.ask` and `outstandingOf` */
+  async outstanding({ name, version, purpose }: KeyVersion, signal: AbortSignal): Promise<Outstanding> {
+    if (purpose !== 'encrypt') return outstandingInAll([]);
+    const others = await this.#questions.ask(
+      OUTSTANDING,
+      { name, version },
+      { of: 'listed', limitMs: COUNT_MS, signal },
+    );
+    return outstandingInAll([
+      await partOfOutstanding(this.#reader, { name, version }, signal),
+      ...others.values(),
+    ]);
+  }
+}
+
+/** One for each version and operation. */
+function summed(all: readonly VersionUse[]): Sum[] {
+  const groups = Map.groupBy(all, ({ version, operation }) => `${version} ${operation}`);
+  return [...groups.values()].map((alike) => ({
+    version: alike[0]!.version,
+    operation: alike[0]!.operation,
+    uses: alike.reduce((sum, { uses }) => sum + uses, 0),
+    unexpiring: alike.reduce((sum, { unexpiring }) => sum + unexpiring, 0),
+    expiresAt: alike.reduce((last, { expiresAt }) => Math.max(last, expiresAt), 0),
+    pinnedAt: alike
+      .map(({ pinnedAt }) => pinnedAt)
+      .sort()
+      .at(-1)!,
+  }));
+}

@@ -1,0 +1,150 @@
+/** The keys of several brokers as each joins them, over the same fake tokens and a database in memory. */
+
+import type { Entry } from '../../broker/audit/entry/entry-format.ts';
+import type { VersionUse } from '../../broker/audit/entry/version-use.ts';
+import { KeyConsumers } from '../../broker/keys/consumers/key-consumers.ts';
+import { Destructions } from '../../broker/keys/destruction/destructions.ts';
+import { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
+import { KeyAdministration } from '../../broker/keys/key-administration.ts';
+import { KeyCatalog } from '../../broker/keys/key-catalog.ts';
+import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';
+import { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
+import { SharedKeys } from '../../broker/keys/shared/shared-keys.ts';
+import { SharedUses } from '../../broker/keys/shared/shared-uses.ts';
+import { TokenKeys } from '../../broker/keys/token-keys.ts';
+import { openRotating } from '../../broker/start/keys/rotating.ts';
+import type { StateStore } from '../../broker/state/database.ts';
+import { EncryptionRows } from '../../broker/state/encryption-rows.ts';
+import { KeyRows } from '../../broker/state/key-rows.ts';
+import { portOf } from '../../broker/state/port.ts';
+import { ConsumerRows } from '../../broker/state/rotation/consumer-rows.ts';
+import { DestructionRows } from '../../broker/state/rotation/destruction-rows.ts';
+import { MinDecryptRows } from '../../broker/state/rotation/min-decrypt-rows.ts';
+import { FakeClock } from './fake-clock.ts';
+import { FakeLog } from './fake-log.ts';
+import { FakeToken } from './fake-token.ts';
+import { policyOf } from './key-use-fixture.ts';
+import { MemoryCluster, type MemoryMember, once } from './memory-cluster.ts';
+
+export type KeysBroker = Awaited<ReturnType<typeof openKeys>>;
+
+export class KeysCluster {
+  readonly members: MemoryCluster;
+  readonly token = new FakeToken('one');
+  /** Of all brokers. Timers of rotations and destructions are the real ones. */
+  readonly clock = new FakeClock(Date.now());
+  readonly #running = new Set<KeysBroker>();
+
+  constructor(origins: readonly string[] = ['a', 'b']) {
+    this.members = new MemoryCluster(origins);
+  }
+
+  /** Give the `store` of a stopped one for a restart. */
+  async start(origin: string, more: Parameters<MemoryCluster['start']>[1] = {}): Promise<KeysBroker> {
+    const broker = await openKeys(await this.members.start(origin, more), this);
+    this.#running.add(broker);
+    return broker;
+  }
+
+  /** The first two, once each can ask the other. The first is the steward. */
+  async two(): Promise<readonly [KeysBroker, KeysBroker]> {
+    const both = [await this.start('a'), await this.start('b')] as const;
+    for (const one of both)
+      await once(one, () => one.cluster.peers().some(({ reports }) => 'keyQuestions' in reports));
+    return both;
+  }
+
+  async stop(broker: KeysBroker): Promise<void> {
+    if (this.#running.delete(broker)) await broker.opened.disposeAsync();
+    await this.members.stop(broker);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const broker of this.#running) await this.stop(broker);
+    await this.members[Symbol.asyncDispose]();
+  }
+}
+
+/** Resolves when the broker has noticed. */
+export async function cutOff(broker: MemoryMember, isCut = true): Promise<void> {
+  broker.line.isCut = isCut;
+  await once(broker, () => (broker.cluster.obstacle !== undefined) === isCut);
+}
+
+async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | 'clock'>) {
+  const { cluster } = member;
+  const store: StateStore = member.store;
+  const opened = new AsyncDisposableStack();
+  const token = all.token.seenByAnother();
+  const audit = new FakeLog();
+  const log = (): void => undefined;
+  const clock = { now: () => all.clock.now(), doubtMs: () => 0 };
+  /** What its log says: the newest entry last. */
+  const ownLog = { uses: [] as VersionUse[], entries: [] as Partial<Entry>[] };
+  const reader = {
+    versionUses: async () => ownLog.uses,
+    queryPage: async ({ kind }: { readonly kind?: string | undefined }) => ({
+      entries: (kind === 'key-use' ? ownLog.entries : [])
+        .map((entry) => ({ entry: entry as Entry, leafIndex: 0, bytes: Buffer.of() }))
+        .reverse(),
+      continueBefore: undefined,
+    }),
+  };
+  const catalog = await KeyCatalog.open(portOf(KeyRows, store));
+  await catalog.share(cluster);
+  const encryptions = new EncryptionCounter(portOf(EncryptionRows, store), log);
+  const base = { cluster, catalog, audit, encryptions, clock, reader, log };
+  const keys = new TokenKeys({ ...base, tokens: [token], origin: cluster.origin, onChange: log });
+  opened.defer(() => keys.settled());
+  const sharedKeys = opened.use(
+    new SharedKeys({ ...base, keys, onProven: log, isReplacedAtOnce: () => true }),
+  );
+  const consumers = await KeyConsumers.open({
+    ...base,
+    store: portOf(ConsumerRows, store),
+    now: clock.now,
+    after: (milliseconds, run) => all.clock.after(milliseconds, run),
+  });
+  const policy = { current: policyOf('version: 1\nrules: []'), follow: log };
+  const parts = {
+    ...base,
+    keys,
+    sharedKeys,
+    consumers,
+    freezes: { isFrozen: () => false },
+    sharedUses: new SharedUses(sharedKeys.questions, consumers, reader),
+    lifecycle: new KeyLifecycle(catalog, keys, undefined, sharedKeys),
+    administration: new KeyAdministration(catalog, keys, encryptions, 'lastmile/log', undefined, sharedKeys),
+  };
+  const { rotations, plans } = opened.use(
+    await openRotating({ ...parts, store, policy, generation: () => 0, tell: log }),
+  );
+  const destructions = await Destructions.open({
+    ...parts,
+    store: portOf(DestructionRows, store),
+    terms: () => undefined,
+  });
+  opened.defer(() => destructions.close());
+  await keys.settled();
+  return {
+    ...parts,
+    ...member,
+    opened,
+    token,
+    ownLog,
+    rotations,
+    plans,
+    destructions,
+    minDecrypt: await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster),
+    states: (key: string) => catalog.versions(key).map(({ state }) => state),
+    create: (key: string, algorithm = 'ES256') =>
+      parts.administration.create({
+        key,
+        purpose: '',
+        algorithms: [algorithm],
+        tokens: [],
+        modulusBits: 0,
+        verify: '',
+      }),
+  };
+}
