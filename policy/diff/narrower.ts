@@ -1,0 +1,164 @@
+/**
+ * Proves that a policy gives nobody anything that the one before did not. By the shape of the change, and not by trying
+ * names as `diff-access.ts` does: what is not proven here counts as giving, whatever it comes to.
+ */
+
+import { TYPED_OPERATIONS } from '../decision.ts';
+import { rulesOverlap } from '../load/idle-rules.ts';
+import type { LoadedPolicy } from '../load/load.ts';
+import type { LoadedRule } from '../load/load-rule.ts';
+import type { PolicyDocument, PolicyText } from '../load/policy-text.ts';
+import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
+import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
+import { canonical, listOf } from './diff-parts.ts';
+
+/** Compared as names, or of no meaning for a decision. */
+const NAMES: ReadonlySet<string> = new Set([
+  'effect',
+  'workloads',
+  'keys',
+  'operations',
+  'algorithms',
+  'description',
+  'owner',
+]);
+/** An allow rule that had none of them holds less often with one. */
+const CONDITIONS: ReadonlySet<string> = new Set([
+  'windows',
+  'not-before',
+  'not-after',
+  'when',
+  'evidence',
+  'proof',
+  'limits',
+  'quorum',
+  'freshness',
+]);
+
+type LoadedRole = LoadedPolicy['roles'][number];
+
+interface Written {
+  readonly rule: LoadedRule;
+  readonly source: PolicyDocument;
+}
+
+/**
+ * @param before without issues, as `after`
+ * @returns the first change by which somebody may gain, in words; undefined: there is none
+ */
+export function possibleGain(before: PolicyText, after: PolicyText): string | undefined {
+  // As written and in their order: in some of these lists the first that matches holds.
+  const other = changedFields(before.document, after.document).find(
+    (part) => part !== 'rules' && part !== 'roles',
+  );
+  if (other !== undefined) return `\`${other}\` changes`;
+  // Without the administrators of lastmile.yaml, who are no part of the file.
+  const written = new Set(listOf(after.document['roles']).map(({ id }) => id));
+  const role = after.loaded.roles.find(
+    (one) =>
+      written.has(one.id) && !before.loaded.roles.some((old) => old.id === one.id && isRoleWithin(one, old)),
+  );
+  return role === undefined ? gainByRules(before, after) : `the role \`${role.id}\` is new or may do more`;
+}
+
+function gainByRules(before: PolicyText, after: PolicyText): string | undefined {
+  const [old, next] = [rulesOf(before), rulesOf(after)];
+  for (const [id, { rule }] of next)
+    if (rule.effect === 'allow' && old.get(id)?.rule.effect !== 'allow') return `the rule \`${id}\` is new`;
+  const allows = after.loaded.rules.filter(({ effect }) => effect === 'allow');
+  const [typed, raw] = [
+    allows.filter(isTyped),
+    allows.filter(({ operations }) => operations.includes('sign')),
+  ];
+  for (const [id, was] of old) {
+    const now = next.get(id);
+    const changed = now && changedFields(was.source, now.source).filter((field) => field !== 'description');
+    if (changed?.length === 0) continue;
+    const terms = changed?.filter((field) => !NAMES.has(field)) ?? [];
+    if (was.rule.effect === 'deny') {
+      if (now?.rule.effect !== 'deny' || terms.length > 0 || !isWithin(was.rule, now.rule))
+        return `the rule \`${id}\` may deny less`;
+      continue;
+    }
+    if (now?.rule.effect === 'allow') {
+      if (!isWithin(now.rule, was.rule)) return `the rule \`${id}\` names more`;
+      const loose = terms.find((field) => !isStricter(field, was.source[field], now.source[field]));
+      if (loose !== undefined) return `\`${loose}\` of the rule \`${id}\` changes`;
+    }
+    const behind = standsBehind(was.rule, allows);
+    if (behind) return `the rule \`${behind.id}\` may allow what \`${id}\` refused or asked others about`;
+    const bare = isTyped(was.rule) && signsBare(was.rule, typed, raw);
+    if (bare) return `the rule \`${bare.id}\` may sign bare bytes with a key that \`${id}\` kept from it`;
+  }
+  return undefined;
+}
+
+function rulesOf({ loaded, document }: PolicyText): ReadonlyMap<string, Written> {
+  const sources = listOf(document['rules']);
+  return new Map(loaded.rules.map((rule) => [rule.id, { rule, source: sources[rule.index]! }]));
+}
+
+function changedFields(before: PolicyDocument, after: PolicyDocument): string[] {
+  return [...new Set([...Object.keys(before), ...Object.keys(after)])].filter(
+    (field) => canonical(before[field]) !== canonical(after[field]),
+  );
+}
+
+function isStricter(field: string, before: unknown, after: unknown): boolean {
+  if (before === undefined) return CONDITIONS.has(field);
+  if (field !== 'limits') return false;
+  // A counter is named by all of its limit but `max`: with anything else changed, it begins at nothing.
+  const next = listOf(after);
+  return listOf(before).every(({ max, ...counter }, i) => {
+    const { max: lower, ...same } = next[i] ?? {};
+    return Number(lower) <= Number(max) && canonical(same) === canonical(counter);
+  });
+}
+
+function isWithin(narrow: LoadedRule, wide: LoadedRule): boolean {
+  return (
+    areCovered(narrow.workloads, wide.workloads) &&
+    areCovered(narrow.keys, wide.keys) &&
+    narrow.operations.every((operation) => wide.operations.includes(operation)) &&
+    (wide.algorithms === undefined ||
+      (narrow.algorithms?.every((algorithm) => wide.algorithms?.includes(algorithm)) ?? false))
+  );
+}
+
+function isRoleWithin(narrow: LoadedRole, wide: LoadedRole): boolean {
+  const allows = ({ methods }: LoadedRole, method: string): boolean =>
+    methods.some((pattern) => roleMethodMatches(pattern, method));
+  return (
+    areCovered(narrow.members, wide.members) &&
+    canonical(narrow.scope) === canonical(wide.scope) &&
+    ROLE_METHODS.every((method) => !allows(narrow, method) || allows(wide, method))
+  );
+}
+
+function areCovered(narrow: readonly Pattern[], wide: readonly Pattern[]): boolean {
+  return narrow.every((one) => wide.some((other) => patternCovers(other, one)));
+}
+
+/** A guard refuses without a look at the rules after its own, and people are asked under the first rule with a quorum alone. */
+function standsBehind(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRule | undefined {
+  const { guards = [], quorum } = was.dynamic ?? {};
+  if (guards.length === 0 && quorum === undefined) return undefined;
+  return allows.find(
+    (one) =>
+      one.id !== was.id && (guards.length > 0 || one.dynamic?.quorum !== undefined) && rulesOverlap(one, was),
+  );
+}
+
+function isTyped({ operations }: LoadedRule): boolean {
+  return TYPED_OPERATIONS.some((typed) => operations.includes(typed));
+}
+
+/** A rule that allows `sign` with a key that no rule of typed signing may name any more. */
+function signsBare(
+  was: LoadedRule,
+  typed: readonly LoadedRule[],
+  raw: readonly LoadedRule[],
+): LoadedRule | undefined {
+  const freed = was.keys.filter((key) => !typed.some(({ keys }) => areCovered([key], keys)));
+  return raw.find(({ keys }) => keys.some((key) => freed.some((other) => patternsOverlap(key, other))));
+}
