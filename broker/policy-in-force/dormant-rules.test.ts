@@ -5,6 +5,7 @@ import { freezesIn } from '../../test/fakes/stores.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { StateStore } from '../state/database.ts';
 import type { Freezes } from '../state/freezes.ts';
+import type { Peer } from '../state/shared/cluster.ts';
 import { DormantRules } from './dormant-rules.ts';
 
 const DAY = 86_400_000;
@@ -31,9 +32,17 @@ let freezes: Freezes;
 let rules: DormantRules;
 let doubtMs: number;
 
-function start(): DormantRules {
+function start(cluster?: ConstructorParameters<typeof DormantRules>[0]['cluster']): DormantRules {
   const clock = { now: () => fixture.clock.now(), doubtMs: () => doubtMs };
-  return new DormantRules({ policy, freezes, audit, reader: audit.reader, clock, log: () => undefined });
+  return new DormantRules({
+    policy,
+    freezes,
+    audit,
+    reader: audit.reader,
+    clock,
+    cluster,
+    log: () => undefined,
+  });
 }
 
 async function frozenAfter(days: number): Promise<string[]> {
@@ -91,6 +100,48 @@ it('the time of a rule does not run before its `not-before`', async () => {
   expect(await frozenAfter(20)).toEqual([]);
   expect(await frozenAfter(19)).toEqual([]);
   expect(await frozenAfter(1)).toEqual(['a']);
+});
+
+it('in a cluster a rule is frozen by the steward, once no broker can have used it', async () => {
+  const nothing = { [Symbol.dispose]: () => undefined };
+  const other: Peer = {
+    origin: 'b',
+    silentMs: 0,
+    hasStopped: false,
+    isLive: true,
+    version: 0,
+    skewMs: 0,
+    reports: {},
+  };
+  let peer = other;
+  let said = (): unknown => undefined;
+  let look = (): void => undefined;
+  const cluster = {
+    isSteward: true,
+    peers: () => [peer],
+    report: (_: string, value: () => unknown) => {
+      said = value;
+      return nothing;
+    },
+    watch: (listener: () => void) => {
+      look = listener;
+      return nothing;
+    },
+  };
+  await rules[Symbol.asyncDispose]();
+  rules = start(cluster);
+  expect([await frozenAfter(10), said()]).toEqual([[], ['a', 'b']]);
+  peer = { ...other, isLive: false, silentMs: 11 * DAY, reports: { dormantRules: ['a', 'b'] } };
+  expect(await frozenAfter(0)).toEqual([]);
+  peer = { ...other, reports: { dormantRules: ['b'] } };
+  cluster.isSteward = false;
+  expect(await frozenAfter(0)).toEqual([]);
+  cluster.isSteward = true;
+  expect(await frozenAfter(0)).toEqual(['b']);
+  look();
+  expect(said()).toEqual(['a']);
+  peer = { ...other, isLive: false, hasStopped: true, silentMs: 10 * DAY };
+  expect(await frozenAfter(0)).toEqual(['a', 'b']);
 });
 
 it('a clock in doubt freezes nothing', async () => {

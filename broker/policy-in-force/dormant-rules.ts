@@ -1,6 +1,7 @@
 /**
  * Freezes rules that have allowed nothing for their `dormant-after`. The log is the only record of that, so a restart or a
- * restored state does not begin the time anew.
+ * restored state does not begin the time anew. In a cluster each log knows of its own broker's uses alone: a rule is frozen when all
+ * brokers say that it is dormant.
  */
 
 import type { PolicySet } from '../../policy/decision.ts';
@@ -9,6 +10,7 @@ import type { AuditLog } from '../audit/entry/entry.ts';
 import { allEntries, firstEntries, type Questions } from '../audit/question/questions.ts';
 import { recordedChange } from '../failure/recorded-change.ts';
 import type { Freezes } from '../state/freezes.ts';
+import type { Cluster } from '../state/shared/cluster.ts';
 import type { Log } from '../telemetry/log.ts';
 
 interface DormantRulesOptions {
@@ -17,10 +19,14 @@ interface DormantRulesOptions {
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: { questions(options: { signal: AbortSignal }): Questions };
   readonly clock: { now(): number; doubtMs(): number };
+  readonly cluster?: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isSteward'> | undefined;
   readonly log: Log;
 }
 
 const LOOK_EVERY_MS = 60_000;
+/** The name of the ids in a heartbeat, and how many of them it has. */
+const REPORT = 'dormantRules';
+const MAX_REPORTED = 256;
 const DAY_MS = 86_400_000;
 const OWN = { subject: 'lastmile', decision: 'allow' } as const;
 /** Written daily for an unused rule. Its `since` carries the time of the last use beyond the retention of that use's entry. */
@@ -32,10 +38,22 @@ export class DormantRules implements AsyncDisposable {
   readonly #timer = setInterval(() => void this.look(), LOOK_EVERY_MS).unref();
   /** Nothing is due for a rule before this moment. By the rule of one policy: the next policy's are looked at anew. */
   readonly #restsUntil = new WeakMap<object, number>();
+  /** Ids of the rules that are dormant by this broker's log. */
+  readonly #dormant = new Set<string>();
+  readonly #inCluster = new DisposableStack();
   #looking: Promise<void> | undefined;
 
   constructor(options: DormantRulesOptions) {
     this.#options = options;
+    const { cluster, freezes, policy } = options;
+    this.#inCluster.use(cluster?.report(REPORT, () => [...this.#dormant].sort().slice(0, MAX_REPORTED)));
+    // Before the next look the rule may be unfrozen, which begins its time anew.
+    const forget = (): void => {
+      for (const id of this.#dormant)
+        if (freezes.rules.has(id) || policy.current.allowRules.get(id)?.dormantAfterMs === undefined)
+          this.#dormant.delete(id);
+    };
+    this.#inCluster.use(cluster?.watch(forget));
   }
 
   /** Never rejects: what fails is in the operator's log, and is tried again. */
@@ -49,6 +67,7 @@ export class DormantRules implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     clearInterval(this.#timer);
     this.#ended.abort();
+    this.#inCluster.dispose();
     await this.#looking;
   }
 
@@ -85,7 +104,10 @@ export class DormantRules implements AsyncDisposable {
     const now = clock.now();
     const idleSince = Math.max(signs.idleSince || now, notBefore);
     const since = new Date(idleSince).toISOString();
-    if (now - idleSince >= dormantAfterMs) {
+    const isDormant = now - idleSince >= dormantAfterMs;
+    if (isDormant) this.#dormant.add(id);
+    else this.#dormant.delete(id);
+    if (isDormant && this.#isDormantElsewhere(id, dormantAfterMs)) {
       const why = `dormant: not used since ${since}, and dormant-after is ${formatDuration(dormantAfterMs)}`;
       const detail = { what: 'rule', whom: id, why };
       await recordedChange(audit, { ...OWN, kind: 'freeze', operation: 'rule.dormant', detail }, () =>
@@ -103,6 +125,20 @@ export class DormantRules implements AsyncDisposable {
     } else {
       this.#restsUntil.set(rule, Math.min(idleSince + dormantAfterMs, signs.notedAt + DAY_MS));
     }
+  }
+
+  /** A broker that has ended so long ago has not used it either. One that is only silent may be serving. */
+  #isDormantElsewhere(id: string, dormantAfterMs: number): boolean {
+    const { cluster } = this.#options;
+    if (cluster === undefined) return true;
+    return (
+      cluster.isSteward &&
+      cluster
+        .peers()
+        .every(({ isLive, hasStopped, silentMs, reports: { [REPORT]: said } }) =>
+          isLive ? Array.isArray(said) && said.includes(id) : hasStopped && silentMs >= dormantAfterMs,
+        )
+    );
   }
 
   /** Since when the rule is unused, and when the log said so last: milliseconds of the Unix epoch, 0 where it says nothing. */
