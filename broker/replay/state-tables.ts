@@ -269,6 +269,13 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     at: harmless('somebody is not told, or told again'),
   },
   policy_known: { role: key, hash: held('policy'), governed: held('policy') },
+  policy_activated: { number: key, body: harmless('is what the journal of the cluster has made it') },
+  policy_text: {
+    hash: key,
+    packed: harmless('has to be what its hash says'),
+    proposed: harmless('bounds how long it is kept'),
+  },
+  policy_followed: { one: key, number: harmless('an older one has more activations checked again') },
   request: {
     subject: key,
     id: key,

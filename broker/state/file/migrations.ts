@@ -288,4 +288,10 @@ export const MIGRATIONS: readonly string[] = [
   `,
   // Certificates that a broker of a cluster has issued without waiting for the database.
   'CREATE TABLE certificate_unsent (place INTEGER PRIMARY KEY, certificate TEXT NOT NULL) STRICT;',
+  // The policy of a cluster: every change, the texts, and how far this broker has checked them.
+  `
+  CREATE TABLE policy_activated (number INTEGER PRIMARY KEY, body TEXT NOT NULL) STRICT;
+  CREATE TABLE policy_text (hash TEXT PRIMARY KEY, packed BLOB NOT NULL, proposed INTEGER) STRICT;
+  CREATE TABLE policy_followed (one INTEGER PRIMARY KEY CHECK (one = 1), number INTEGER NOT NULL) STRICT;
+  `,
 ];

@@ -18,6 +18,7 @@ import { GuardRows } from '../guard-rows.ts';
 import { BearerRows } from '../identity/bearer-rows.ts';
 import { KeyRows } from '../key-rows.ts';
 import { WindowRows } from '../limits/window-rows.ts';
+import { ActivatedRows } from '../policy/activated-rows.ts';
 import { RequestRows } from '../request-rows.ts';
 import { ConsumerRows } from '../rotation/consumer-rows.ts';
 import { DestructionRows } from '../rotation/destruction-rows.ts';
@@ -145,6 +146,17 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: 'change' }),
   pins: port(PinRows, { all: 'local', put: 'local' }),
   plans: port(PlanRows, { all: 'local', add: 'change', pause: 'change', cancel: 'change' }),
+  policy: port(ActivatedRows, {
+    number: 'local',
+    freshNumber: 'fresh',
+    from: 'local',
+    firstUnder: 'local',
+    text: 'local',
+    change: 'change',
+    propose: 'change',
+    // It may be run twice, and a cluster is founded also on a database that lacks its standby.
+    found: 'restrict',
+  }),
   // The secret is made before a cluster is founded, and only read from then on.
   requests: port(RequestRows, {
     secret: 'local',
@@ -218,6 +230,7 @@ export const OWN_TABLES: Readonly<Record<string, string>> = {
   token_known: 'what a module shows under a label is a matter of the machine that it runs on',
   signed_tree: 'each broker has a log of its own',
   log_progress: 'each broker has a log of its own',
+  policy_followed: 'each broker checks the activations of the others for itself',
   policy_known: 'it is held against the activations in the log of this broker',
   restore: 'which log a restore has begun in place of which is a matter of the broker that writes it',
   window_seen: 'each broker measures with its own clock how long it has known a row',

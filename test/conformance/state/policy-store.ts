@@ -9,6 +9,7 @@ import {
   type PolicyHistoryStore,
   policyHash,
 } from '../../../broker/policy-in-force/history.ts';
+import type { ActivatedStore, Activation } from '../../../broker/state/policy/activated-rows.ts';
 import type { KnownPolicy, PolicyStore } from '../../../broker/state/policy-rows.ts';
 
 const [one, two]: readonly KnownPolicy[] = [
@@ -47,6 +48,65 @@ export function describePolicyStore(name: string, make: () => PolicyStore): void
         { inForce: two, next: undefined },
       ];
       for (const known of seen) expect(steps).toContainEqual(known);
+    });
+  });
+}
+
+/** @param make an empty store */
+export function describeActivatedStore(name: string, make: () => ActivatedStore): void {
+  describe(`the policy of a cluster in ${name}`, () => {
+    const activation = (id: string): Activation => ({
+      id,
+      hash: id,
+      before: '',
+      way: 'at-once',
+      by: '',
+      why: '',
+      origin: 'a',
+      differences: [],
+      furtherDifferences: 0,
+    });
+    const text = (hash: string) => ({ hash, packed: new Uint8Array(Buffer.from(hash)) });
+    let store: ActivatedStore;
+    beforeEach(async () => {
+      store = make();
+      await store.found(activation('first'), text('first'));
+    });
+
+    it('is founded once', async () => {
+      await store.found(activation('second'), text('second'));
+      expect(await store.from(1)).toEqual([{ number: 1, inForce: activation('first') }]);
+      expect([await store.text('first'), await store.text('second')]).toEqual([
+        text('first').packed,
+        undefined,
+      ]);
+    });
+
+    it('is changed by one of those who have seen the same', async () => {
+      const ids = ['x', 'y', 'z'];
+      const done = await Promise.all(
+        ids.map((id) => store.change({ number: 2, inForce: activation(id) }, text(id))),
+      );
+      expect(done.filter(Boolean)).toHaveLength(1);
+      expect(await store.from(2)).toEqual([{ number: 2, inForce: activation(ids[done.indexOf(true)]!) }]);
+      expect(await store.change({ number: 4, inForce: activation('x') })).toBe(false);
+      expect([await store.number(), await store.freshNumber()]).toEqual([2, 2]);
+    });
+
+    it('knows what came into force first under an approval', async () => {
+      const agreement = { id: 'approval', act: '', votes: [] };
+      for (const [i, id] of ['x', 'y'].entries())
+        await store.change({ number: i + 2, inForce: { ...activation(id), agreement } });
+      expect([await store.firstUnder('approval'), await store.firstUnder('other')]).toEqual(['x', undefined]);
+    });
+
+    it('keeps what was activated for good, and the newest proposals', async () => {
+      await store.propose(text('activated'));
+      await store.change({ number: 2, inForce: activation('activated') }, text('activated'));
+      await store.propose(text('first'));
+      for (let i = 0; i <= 16; i++) await store.propose(text(`p${i}`));
+      const kept = await Promise.all(['first', 'activated', 'p0', 'p1'].map((hash) => store.text(hash)));
+      expect(kept.map((packed) => packed !== undefined)).toEqual([true, true, false, true]);
     });
   });
 }
