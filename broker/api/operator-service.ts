@@ -25,7 +25,7 @@ import { serveMinDecrypt } from './control/keys/min-decrypt-service.ts';
 import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
 import { serveReadmission } from './control/keys/readmission-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
-import { type PolicyVersions, servePolicies } from './control/policy-service.ts';
+import { type PolicyOfCluster, type PolicyVersions, servePolicies } from './control/policy-service.ts';
 import { serveTenants } from './control/tenant-service.ts';
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
 import { serveWorkers, type WorkerServices } from './control/worker-service.ts';
@@ -56,6 +56,8 @@ export interface OperatorServices
   readonly logKeyName: string;
   readonly plans: PlanServices['plans'];
   readonly policies: () => PolicyVersions;
+  /** Absent: this broker is alone. */
+  readonly clusterPolicy?: PolicyOfCluster | undefined;
   readonly configuration: () => OperatorConfiguration;
   readonly clock: OperatorClock;
   readonly snapshots?: StateSnapshots | undefined;

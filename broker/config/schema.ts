@@ -226,7 +226,9 @@ export const configSchema = z.strictObject({
       'SPIFFE IDs that may call all of Admin and Audit, so that there is somebody before there are roles. While the policy has `governance`, adding one needs a restart.',
     ),
   attestation: attestationSchema,
-  policy: path('policy').describe('The policy file. Watched, and reloaded whole when it changes.'),
+  policy: path('policy').describe(
+    'The policy file. Watched, and reloaded whole when it changes. In a cluster it [changes nothing](cluster/policy.md).',
+  ),
   state: path('state-directory').describe(
     'Directory for what the broker remembers: key catalog, freezes, counters, login attempts.',
   ),

@@ -55,8 +55,22 @@ export interface PolicyActivation {
   readonly differences: readonly string[];
   /** It has `governance`: from then on a changed file alone changed nothing. */
   readonly isGoverned: boolean;
+  /** In a cluster: `founded`, `narrower`, `at-once`, `staged` or `went-back`. */
+  readonly way?: string;
   /** It can be read and activated again. */
   readonly isKept: boolean;
+}
+
+/** What the entry of an activation says beside the two policies. */
+export interface ActivationNote {
+  /** SPIFFE ID; empty: the file was changed. */
+  readonly by: string;
+  readonly differences: readonly string[];
+  /** How many were left out of them already. */
+  readonly furtherDifferences?: number;
+  readonly approval?: Pick<ApprovalUse, 'record'> | undefined;
+  /** In a cluster: in which `way` it came, at which `origin` it was asked for, `why`, and under which approval. */
+  readonly cluster?: Readonly<Record<string, string>>;
 }
 
 const ACTIVATION = { kind: 'policy', operation: 'activate', decision: 'allow' } as const;
@@ -70,16 +84,14 @@ const FURTHER_BYTES = 64;
  *
  * @throws Error when it has no room for what has to be read from it again
  */
-export function activationEntry(activation: {
-  /** Hash of the policy that is replaced; empty: none. */
-  readonly before: string;
-  readonly policy: PolicySet;
-  readonly differences: readonly string[];
-  /** SPIFFE ID; empty: the file was changed. */
-  readonly by: string;
-  readonly approval?: ApprovalUse | undefined;
-}): EntryDraft {
-  const { before, policy, differences, by, approval } = activation;
+export function activationEntry(
+  activation: ActivationNote & {
+    /** Hash of the policy that is replaced; empty: none. */
+    readonly before: string;
+    readonly policy: PolicySet;
+  },
+): EntryDraft {
+  const { before, policy, differences, furtherDifferences = 0, by, approval, cluster } = activation;
   const detail = {
     before,
     after: policy.hash,
@@ -87,16 +99,23 @@ export function activationEntry(activation: {
     ...(by === '' ? {} : { by }),
     ...(policy.governance === undefined ? {} : { governed: true }),
     ...(approval === undefined ? {} : { approval: approval.record }),
+    ...cluster,
   };
   // An entry drops a `detail` beyond its bound as a whole, `governed` with it.
   const room = BOUNDS.detail - Buffer.byteLength(canonicalize(detail)) - FURTHER_BYTES;
   if (room < 0) throw new Error('the entry has no room for the approval of this policy');
+  const first = firstDifferences(differences, Math.min(room, MAX_DIFFERENCES_BYTES));
+  const left = first.furtherDifferences + furtherDifferences;
   return {
     ...ACTIVATION,
     subject: 'lastmile',
     performed: 'yes',
     policy: policy.hash,
-    detail: { ...detail, ...boundedDifferences(differences, Math.min(room, MAX_DIFFERENCES_BYTES)) },
+    detail: {
+      ...detail,
+      ...(differences.length + left === 0 ? {} : { differences: first.differences }),
+      ...(left === 0 ? {} : { furtherDifferences: left }),
+    },
   };
 }
 
@@ -116,6 +135,7 @@ export async function activationsIn(
     leafIndex,
     differences: Array.isArray(detail.differences) ? detail.differences.map(text) : [],
     isGoverned: detail.governed === true,
+    ...(typeof detail.way === 'string' ? { way: detail.way } : {}),
     isKept: hashes.has(text(detail.after)),
   }));
 }
@@ -208,11 +228,10 @@ export async function governedPolicy(
 }
 
 /** As much of them as has room in an entry. */
-function boundedDifferences(
+export function firstDifferences(
   lines: readonly string[],
-  maxBytes: number,
-): { readonly [name: string]: EntryValue } {
-  if (lines.length === 0) return {};
+  maxBytes: number = MAX_DIFFERENCES_BYTES,
+): { readonly differences: readonly string[]; readonly furtherDifferences: number } {
   const first: string[] = [];
   let bytes = 0;
   for (const line of lines) {
@@ -220,8 +239,7 @@ function boundedDifferences(
     if (first.length >= MAX_DIFFERENCES || bytes > maxBytes) break;
     first.push(line);
   }
-  const left = lines.length - first.length;
-  return { differences: first, ...(left === 0 ? {} : { furtherDifferences: left }) };
+  return { differences: first, furtherDifferences: lines.length - first.length };
 }
 
 function text(value: EntryValue | undefined): string {

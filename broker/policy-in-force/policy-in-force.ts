@@ -15,7 +15,7 @@ import type { KnownNames } from '../../policy/load/idle-rules.ts';
 import { type LoadedPolicy, loadPolicy, MAX_POLICY_BYTES } from '../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../policy/source/source-issue.ts';
 import { commandName } from '../advice/command.ts';
-import type { AskedApprovals, Petition } from '../approvals/act/petition.ts';
+import type { ApprovalUse, AskedApprovals, Petition } from '../approvals/act/petition.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { Failure } from '../failure/failure.ts';
 import { WatchedFiles } from '../files/watched-files.ts';
@@ -23,6 +23,7 @@ import type { SeveralKeys } from '../keys/public-keys.ts';
 import type { KnownPolicy, PolicyStore } from '../state/policy-rows.ts';
 import type { Log } from '../telemetry/log.ts';
 import {
+  type ActivationNote,
   activationEntry,
   activationsIn,
   governedPolicy,
@@ -32,12 +33,10 @@ import {
 } from './activations.ts';
 import { type PolicyHistoryStore, policyHash, requireWritable, writePolicyFile } from './history.ts';
 import { profileFindings } from './profile-check.ts';
-import { showPolicyChange } from './proposal.ts';
-import { compileInSlices, type PolicyReading, readPolicy } from './reader.ts';
+import { policyPetition } from './proposal.ts';
+import { compileInSlices, compileWhileServing, type PolicyReading, readPolicy } from './reader.ts';
 
 interface PolicyHolderOptions {
-  /** Among several brokers the state says what is in force: another's log may have the activation. */
-  readonly isShared?: boolean;
   readonly file: string;
   readonly history: PolicyHistoryStore;
   readonly administrators: readonly string[];
@@ -55,7 +54,15 @@ interface PolicyHolderOptions {
   readonly approvals?: (() => AskedApprovals | undefined) | undefined;
   /** Of the new broker of an upgrade. Saves the time of compiling, if it turns out to be the one in force. */
   readonly compiled?: CompiledPolicy | undefined;
+  /** Of a broker whose cluster has a policy. */
+  readonly shared?: SharedStart | undefined;
   readonly log: Log;
+}
+
+/** What a broker starts with in place of its file, and what its log says of that where it is another than before. */
+export interface SharedStart {
+  readonly bytes: Uint8Array;
+  readonly note: ActivationNote;
 }
 
 export interface CompiledPolicy {
@@ -73,13 +80,15 @@ export function compileInForce(
 }
 
 /** Another policy, as it was proposed. */
-interface PolicyProposal {
+export interface PolicyProposal {
   readonly policyHash: string;
   /** Id of the approval that it needs, or has. */
   readonly approval: string;
   /** People have agreed: it can be activated by who proposed it. */
   readonly isApproved: boolean;
   readonly differences: readonly string[];
+  /** In a cluster: why it goes in stages, in words; undefined: nobody gains by it. */
+  readonly possibleGain?: string | undefined;
 }
 
 const RETRY_MS = 1000;
@@ -92,7 +101,7 @@ const RETRY_MS = 1000;
  * were can be shown for every decision. One change at a time.
  *
  * Under `governance` the policy in force is the one that was activated last, whatever the file says, over restarts too:
- * another one is proposed, agreed to, and activated by its hash.
+ * another one is proposed, agreed to, and activated by its hash. In a cluster likewise: `cluster/` decides, and has it adopted.
  */
 export class PolicyHolder {
   #options: PolicyHolderOptions;
@@ -100,6 +109,10 @@ export class PolicyHolder {
   /** What the log says was activated last: another one where the file could not be written after it. */
   #recorded: KnownPolicy | undefined;
   #seenHash: string;
+  /** Hash of the policy that the cluster has activated for all; undefined: this broker is alone. */
+  #ofCluster: string | undefined;
+  /** What the file may hold and be written over, when the cluster goes on from it. */
+  #superseded: string | undefined;
   #refusal = '';
   /** Why the file is not what was activated last; empty when it is. */
   #unwritten = '';
@@ -129,25 +142,29 @@ export class PolicyHolder {
    * @throws StateError when log and state disagree about the policy in force, or a governed one is not kept
    */
   static async open(options: PolicyHolderOptions): Promise<PolicyHolder> {
-    const { administrators, trustDomain, file, history, compiled } = options;
+    const { administrators, trustDomain, file, history, compiled, shared } = options;
     const names = { file, administrators, trustDomain };
-    const known = await options.store.known();
-    const last = options.isShared === true ? known.inForce : await policyInForce(options.audit, known);
-    if (options.isShared !== true) await options.store.settle(last);
-    const governed = await governedPolicy(last, history);
+    const last = await policyInForce(options.audit, await options.store.known());
+    await options.store.settle(last);
+    const governed = shared === undefined ? await governedPolicy(last, history) : undefined;
     // An upgrade leaves the file to `startWatching`: a mistake that was saved meanwhile must not end the service.
     const handedOver = compiled && last && (await history.read(last.hash));
     // Nobody waits yet: no thread is needed.
-    const bytes = governed ?? handedOver ?? readFileSync(file);
+    const bytes = shared?.bytes ?? governed ?? handedOver ?? readFileSync(file);
     const { loaded, policy } =
       compiled?.policy.hash === policyHash(bytes) ? compiled : compileInForce(bytes, names);
     await history.keep(bytes);
     const holder = new PolicyHolder(options, policy);
     holder.#recorded = last;
+    holder.#superseded = last?.hash;
     holder.#tolerated = loaded.tolerated;
     if (governed !== undefined) await holder.#lookAtFile();
     if (last?.hash !== policy.hash) {
       const before = last?.hash ?? '';
+      if (shared !== undefined) {
+        await holder.#record({ ...shared.note, before, policy });
+        return holder;
+      }
       // What was in force before may stay; what is new is taken up now, and may be late for that.
       const { issues } = loadPolicy(bytes, {
         ...names,
@@ -228,8 +245,7 @@ export class PolicyHolder {
       try {
         const bytes = await readFile(this.#options.file);
         hash = policyHash(bytes);
-        if (governedChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED);
-        const policy = await this.#replaceBy(bytes, hash, '', async () => undefined);
+        const policy = await this.#takeUpFile(bytes, hash);
         this.#refusal = '';
         this.#seenHash = hash;
         return policy;
@@ -248,6 +264,63 @@ export class PolicyHolder {
         throw new Failure('REQUEST_INVALID', `policy refused, the old one stays in force: ${why}`, { cause });
       }
     });
+  }
+
+  async #takeUpFile(bytes: Uint8Array, hash: string): Promise<PolicySet> {
+    if (this.#ofCluster !== undefined) {
+      if (hash !== this.#ofCluster && hash !== this.#policy.hash) throw new Error(SHARED);
+      return this.#policy;
+    }
+    if (governedChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED);
+    return this.#replaceBy(bytes, hash, '', async () => undefined);
+  }
+
+  /** The policy file as it is now. */
+  readFile(): Promise<Uint8Array> {
+    return readFile(this.#options.file);
+  }
+
+  /** Reads a policy as one that is new here, and changes nothing. */
+  examine(bytes: Uint8Array, before?: Uint8Array): Promise<PolicyReading> {
+    return this.#readAgainst(bytes, before, true);
+  }
+
+  /**
+   * Puts into force what the cluster has activated, or staged here.
+   *
+   * @throws PolicyError, AuditError: then nothing has changed
+   */
+  adopt(bytes: Uint8Array, note: ActivationNote): Promise<void> {
+    return this.#inTurn(async () => {
+      const { file, administrators, trustDomain, history, log } = this.#options;
+      const { loaded, policy } = await compileWhileServing(bytes, { file, administrators, trustDomain });
+      await history.keep(bytes);
+      await this.#record({ ...note, before: this.#policy.hash, policy });
+      this.#enforce(policy, loaded.tolerated);
+      log('info', 'policy activated', { hash: policy.hash, rules: policy.ruleCount });
+    });
+  }
+
+  /**
+   * This is the policy of the cluster, and from now on the file changes nothing. A file that holds the policy before is brought up
+   * to date; what somebody has edited stays, and is told of.
+   */
+  async goWithCluster(hash: string): Promise<void> {
+    const { file, history, log } = this.#options;
+    const superseded = this.#ofCluster ?? this.#superseded;
+    // What the file holds may have been staged here until now.
+    if (hash === this.#ofCluster && this.#seenHash === hash) return;
+    this.#ofCluster = hash;
+    await this.#inTurn(async () => {
+      try {
+        const bytes = superseded === hash ? undefined : await history.read(hash);
+        if (bytes !== undefined && policyHash(await readFile(file)) === superseded)
+          await this.#writeFile(bytes);
+      } catch (error) {
+        log('warn', 'policy activated, but the policy file is another', { error: String(error) });
+      }
+    });
+    await this.#lookAtFile();
   }
 
   /** The bytes of a version that was in force; of the one in force for an empty hash. Undefined: not kept. */
@@ -436,6 +509,8 @@ export class PolicyHolder {
     by: string,
     write: () => Promise<void>,
   ): Promise<PolicySet> {
+    if (this.#ofCluster !== undefined)
+      throw new Failure('CONFLICT', 'no broker of a cluster changes its policy alone');
     const before = this.#policy.hash;
     this.#unwritten = '';
     if (hash === before) {
@@ -452,7 +527,7 @@ export class PolicyHolder {
     // Recorded first: what is not on record does not grant.
     try {
       await this.#options.history.keep(bytes);
-      await this.#record({ before, policy, differences, by, approval });
+      await this.#record({ before, policy, differences, by, approval }, approval);
       approval?.keep();
     } catch (error) {
       await approval?.giveBack();
@@ -481,20 +556,20 @@ export class PolicyHolder {
     return policy;
   }
 
-  #enforce(policy: PolicySet): void {
+  #enforce(policy: PolicySet, tolerated: readonly SourceIssue[] = []): void {
     this.#policy = policy;
-    this.#tolerated = [];
+    this.#tolerated = tolerated;
     this.#loadedAt = new Date().toISOString();
     for (const follower of this.#followers) follower();
   }
 
   /** Durable once it resolves, and remembered beside the log. */
-  async #record(activation: Parameters<typeof activationEntry>[0]): Promise<void> {
+  async #record(activation: Parameters<typeof activationEntry>[0], approval?: ApprovalUse): Promise<void> {
     const { audit, store, log } = this.#options;
     const next = { hash: activation.policy.hash, isGoverned: activation.policy.governance !== undefined };
     await store.begin(this.#recorded, next);
     // While the state answered, people may have rejected it: looked at in the turn in which the log gets the entry.
-    const objection = activation.approval?.objection();
+    const objection = approval?.objection();
     if (objection !== undefined) throw objection;
     await audit.append(activationEntry(activation));
     this.#recorded = next;
@@ -521,20 +596,17 @@ export class PolicyHolder {
     if (!isCompared) throw new Failure('REQUEST_INVALID', NOT_COMPARED);
     const approvals = this.#options.approvals?.();
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
-    const petition = {
-      requester: by,
-      operation: 'policy.activate',
-      key: '',
-      version: 0,
-      algorithm: '',
-      ...showPolicyChange(this.#policy.hash, policy.hash, differences),
+    const petition = policyPetition({
+      by,
+      before: this.#policy.hash,
+      after: policy.hash,
+      differences,
       allowance,
-      catalogEntry: '',
-    };
+    });
     return { petition, approvals };
   }
 
-  /** After a start under governance: a file that is not what is in force is told of, and changes nothing. */
+  /** After a start under governance, and in a cluster: a file that is not what is in force is told of, and changes nothing. */
   async #lookAtFile(): Promise<void> {
     try {
       await this.reload();
@@ -544,13 +616,22 @@ export class PolicyHolder {
   }
 
   async #read(bytes: Uint8Array, before: string): Promise<PolicyReading> {
+    return this.#readAgainst(bytes, await this.#options.history.read(before), false);
+  }
+
+  async #readAgainst(
+    bytes: Uint8Array,
+    before: Uint8Array | undefined,
+    asksForGain: boolean,
+  ): Promise<PolicyReading> {
     const { file, administrators, trustDomain, evidenceSources, names } = this.#options;
     if (bytes.length > MAX_POLICY_BYTES)
       return { loaded: tooLarge(file), isCompared: false, differences: [] };
     return readPolicy({
       bytes,
       options: { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() },
-      before: await this.#options.history.read(before),
+      before,
+      asksForGain,
       several: this.#options.severalKeys?.(),
     });
   }
@@ -603,9 +684,10 @@ const UNDER_WAY =
   'the policy file has a change that is not in force: try again when an operator has put it into force, or taken it back';
 const GOVERNED =
   'the policy file is not the policy in force, and `governance` lets no file change it: propose it, or put the file back';
+const SHARED = `the policy file is not the policy of the cluster, which no file changes: hand it in by ${commandName('policy propose')}, or put back what ${commandName('policy show')} prints`;
 
 /** A policy with mistakes, as who handed it in is told. */
-function asRequest(cause: unknown): never {
+export function asRequest(cause: unknown): never {
   if (!(cause instanceof PolicyError)) throw cause;
   throw new Failure('REQUEST_INVALID', `policy refused: ${cause.message}`, { cause });
 }

@@ -7,18 +7,46 @@ import type { Petition } from '../approvals/act/petition.ts';
 /** As JSON; above it, approvers get the text beside the act. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 const MAX_ATTACHED_BYTES = 1024 * 1024;
+export const POLICY_ACTIVATE = 'policy.activate';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
+
+/** What people are asked where `governance` wants them to agree. */
+export function policyPetition(change: {
+  /** SPIFFE ID of who proposes it. */
+  readonly by: string;
+  readonly before: string;
+  readonly after: string;
+  readonly differences: readonly string[];
+  readonly allowance: Petition['allowance'];
+}): Petition {
+  const { by, before, after, differences, allowance } = change;
+  return {
+    requester: by,
+    operation: POLICY_ACTIVATE,
+    key: '',
+    version: 0,
+    algorithm: '',
+    ...showPolicyChange(before, after, differences),
+    allowance,
+    catalogEntry: '',
+  };
+}
+
+/** The first lines of what they are shown. */
+export function changeHeading(before: string, after: string): string {
+  return `in force: ${before}\nproposed: ${after}\n`;
+}
 
 /**
  * What approvers of another policy are shown: both hashes and everything that differs. Made again when it is activated,
  * so that an approval is for this change of this policy: once another one is in force, it serves for nothing.
  */
-export function showPolicyChange(
+function showPolicyChange(
   before: string,
   after: string,
   differences: readonly string[],
 ): Pick<Petition, 'content' | 'attachment'> {
-  const text = `in force: ${before}\nproposed: ${after}\n${differences.join('\n')}\n`;
+  const text = `${changeHeading(before, after)}${differences.join('\n')}\n`;
   const content: ActContent = { kind: 'shown', type: 'policy', text, sha256: sha256(Buffer.from(text)) };
   if (Buffer.byteLength(JSON.stringify(content)) <= MAX_SHOWN_BYTES) return { content };
   let attachment = Buffer.from(text);

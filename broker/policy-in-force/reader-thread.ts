@@ -4,13 +4,14 @@ import { serialize } from 'node:v8';
 import { parentPort, workerData } from 'node:worker_threads';
 import { diffPolicyTexts } from '../../policy/diff/diff.ts';
 import { diffLines } from '../../policy/diff/diff-words.ts';
+import { possibleGain } from '../../policy/diff/narrower.ts';
 import { type PolicyText, readPolicyText } from '../../policy/load/policy-text.ts';
 import { profileFindings } from './profile-check.ts';
 import type { PackedReading, PolicyReading, PolicyToRead } from './reader.ts';
 
 const port = parentPort;
 if (port === null) throw new Error('policy-reader-thread.ts is the entry of a thread');
-const { bytes, options, before, several } = workerData as PolicyToRead;
+const { bytes, options, before, several, asksForGain } = workerData as PolicyToRead;
 // An entry has room for some lines only: not all combinations of a large policy are worth waiting for.
 const MAX_PAIRS = 1000;
 const RULES_IN_PIECE = 16;
@@ -38,8 +39,14 @@ const lengths = apart.map(({ length }) => length);
 port.postMessage({ reading, pieces, lengths } satisfies PackedReading, [pieces.buffer]);
 
 function compared(old: Uint8Array, next: PolicyText): Omit<PolicyReading, 'loaded'> {
-  const result = diffPolicyTexts(readPolicyText(old, { isInForce: true }), next, MAX_PAIRS);
-  return result.ok
-    ? { isCompared: true, differences: diffLines(result.diff) }
-    : { isCompared: false, differences: ['the policy before is not one that this version reads'] };
+  const inForce = readPolicyText(old, { isInForce: true });
+  const result = diffPolicyTexts(inForce, next, MAX_PAIRS);
+  if (!result.ok)
+    return { isCompared: false, differences: ['the policy before is not one that this version reads'] };
+  const gain = asksForGain === true ? possibleGain(inForce, next) : undefined;
+  return {
+    isCompared: true,
+    differences: diffLines(result.diff),
+    ...(gain === undefined ? {} : { possibleGain: gain }),
+  };
 }

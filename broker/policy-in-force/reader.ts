@@ -2,13 +2,14 @@
 
 import { deserialize } from 'node:v8';
 import { Worker } from 'node:worker_threads';
-import { policySetOf } from '../../policy/decide/compile.ts';
+import { compileLoadedPolicy, policySetOf } from '../../policy/decide/compile.ts';
 import { RuleTable } from '../../policy/decide/rule-table.ts';
 import type { PolicySet } from '../../policy/decision.ts';
 import { RuleCompactor } from '../../policy/load/compact-rules.ts';
-import type { LoadedPolicy, PolicyOptions } from '../../policy/load/load.ts';
+import { type LoadedPolicy, loadPolicy, type PolicyOptions } from '../../policy/load/load.ts';
 import type { LoadedRule } from '../../policy/load/load-rule.ts';
 import type { SeveralKeys } from '../keys/public-keys.ts';
+import { policyHash } from './history.ts';
 import { inSlices } from './in-slices.ts';
 
 export interface PolicyToRead {
@@ -18,6 +19,8 @@ export interface PolicyToRead {
   readonly before: Uint8Array | undefined;
   /** Keys that are another on each of their tokens. */
   readonly several?: readonly SeveralKeys[] | undefined;
+  /** Whether to look for `possibleGain`. */
+  readonly asksForGain?: boolean;
 }
 
 export interface PolicyReading {
@@ -26,6 +29,8 @@ export interface PolicyReading {
   readonly isCompared: boolean;
   /** Lines for people; empty without a policy before. */
   readonly differences: readonly string[];
+  /** Where it was asked for and `isCompared`: by what somebody may gain, in words; absent: it is proven that nobody does. */
+  readonly possibleGain?: string;
 }
 
 /** What the thread answers. A message is unpacked in one go, which of ten thousand rules takes a quarter of a second. */
@@ -47,6 +52,8 @@ const MAX_HEAP_MIB = 1024;
 /** Parsing makes a tree of short-lived objects many times the size of the text. */
 const YOUNG_HEAP_MIB = 192;
 const LIMIT_MS = 60_000;
+/** So much is read in less time than a thread takes to start. */
+const MAX_BYTES_IN_ONE_GO = 32 * 1024;
 const BYTES_IN_COPY = 64 * 1024;
 
 /**
@@ -74,6 +81,20 @@ export async function compileInSlices(loaded: LoadedPolicy, hash: string): Promi
   const table = new RuleTable(hash);
   await inSlices(loaded.rules, (rule) => table.add(rule));
   return policySetOf(loaded, table);
+}
+
+/** A policy that another broker has taken up, as soon as can be. @throws PolicyError */
+export async function compileWhileServing(
+  bytes: Uint8Array,
+  names: Pick<PolicyOptions, 'file' | 'administrators' | 'trustDomain'>,
+): Promise<{ readonly loaded: LoadedPolicy; readonly policy: PolicySet }> {
+  const options = { ...names, isInForce: true };
+  if (bytes.length <= MAX_BYTES_IN_ONE_GO) {
+    const loaded = loadPolicy(bytes, options);
+    return { loaded, policy: compileLoadedPolicy(loaded, policyHash(bytes)) };
+  }
+  const { loaded } = await readPolicy({ bytes, options, before: undefined });
+  return { loaded, policy: await compileInSlices(loaded, policyHash(bytes)) };
 }
 
 /** For the thread to keep. Left to `Worker`, megabytes are copied in one go. */

@@ -108,6 +108,8 @@ const ADMIN = [
   'ListPolicies',
   'ProposePolicy',
   'ActivatePolicy',
+  'GetPolicyStage',
+  'AbortPolicyStage',
 ] as const;
 const AUDIT = [
   'Query',

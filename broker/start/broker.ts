@@ -56,6 +56,7 @@ import type { Parts, Prepared } from './parts.ts';
 import { openPublishing } from './publication.ts';
 import { approvalService } from './rooms/approving.ts';
 import { openPolicy } from './rooms/deciding.ts';
+import { SameSoftware } from './rooms/same-software.ts';
 import { shareKeys } from './rooms/shared-keys.ts';
 import { noteViewInEntries, openClusterStatus, openFreezes } from './rooms/view.ts';
 import { openSignedLog } from './signed-log.ts';
@@ -113,13 +114,14 @@ export async function openCore(
     return approvals;
   };
   const base = { store, cluster, catalog, audit, log };
-  const policy = await openPolicy({
+  const { policy, clusterPolicy } = await openPolicy({
     ...base,
     config,
     tls,
     compiled: prepared?.policy,
     approvals: () => approvals,
   });
+  opened.use(clusterPolicy);
   const users = await processUsers(config);
   const freezes = await openFreezes(opened, base, writes);
   let isClosing = false;
@@ -303,6 +305,7 @@ export async function openCore(
     freezes,
     freshness,
     policy,
+    clusterPolicy,
     consumption,
     approvals,
     keyUse,
@@ -319,6 +322,9 @@ export async function openCore(
     publication,
     certificates,
     generation,
+    sameSoftware: opened.use(
+      cluster && new SameSoftware(cluster, { program: await describeProgram(), configuration, tls, tokens }),
+    ),
     refusedHandshakes,
     requests: new RequestCounter(),
     control,

@@ -20,6 +20,7 @@ import type { KeyCatalog } from '../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Rotations } from '../keys/rotation/rotations.ts';
 import type { SharedUses } from '../keys/shared/shared-uses.ts';
+import type { ClusterPolicy } from '../policy-in-force/cluster/cluster-policy.ts';
 import type { CompiledPolicy, PolicyHolder } from '../policy-in-force/policy-in-force.ts';
 import type { StateStore } from '../state/database.ts';
 import type { Freezes } from '../state/freezes.ts';
@@ -36,6 +37,7 @@ import type { Attesting } from './identity/attesting.ts';
 import type { KeysOnTokens, ProvenKeys } from './keys-on-tokens.ts';
 import type { PagesAndCourier } from './pages-and-courier.ts';
 import type { PublicationService } from './publication.ts';
+import type { SameSoftware } from './rooms/same-software.ts';
 import type { SignedLog } from './signed-log.ts';
 import type { SoftwareGeneration } from './software-generation.ts';
 import type { StateInStep } from './state-in-step.ts';
@@ -72,6 +74,8 @@ export interface Parts extends KeysOnTokens {
   /** Undefined: this broker is alone. */
   readonly freshness: Freshness | undefined;
   readonly policy: PolicyHolder;
+  /** Undefined: this broker is alone. Otherwise it alone changes `policy`. */
+  readonly clusterPolicy: ClusterPolicy | undefined;
   readonly consumption: OpenConsumption;
   readonly approvals: ApprovalService;
   readonly keyUse: KeyUse;
@@ -89,6 +93,8 @@ export interface Parts extends KeysOnTokens {
   readonly publication: PublicationService;
   readonly certificates: Certificates;
   readonly generation: SoftwareGeneration;
+  /** Undefined: this broker is alone. */
+  readonly sameSoftware: SameSoftware | undefined;
   readonly refusedHandshakes: RefusedHandshakes;
   readonly requests: RequestCounter;
   readonly control: BrokerControl | undefined;

@@ -85,6 +85,7 @@ export function routerOf(
         workers: () => tokens.workers,
         tokenLoad: (token) => pool.load(token),
         policies: () => policy,
+        clusterPolicy: parts.clusterPolicy,
         configuration: () => ({
           reload: (by) => reloadAll(parts, by),
           diff: (content, name) => parts.configuration.diff(content, name),
@@ -103,6 +104,7 @@ export function routerOf(
     notServing: parts.notServing,
     onEnd: ({ service, name }, reason, milliseconds) => {
       parts.requests.count(`${service}.${name}`, reason ?? 'OK');
+      if (service === 'KeyUse') parts.clusterPolicy?.count(name, reason, milliseconds);
       metrics.took(`${service}.${name}`, milliseconds);
     },
     onAuthenticated: (connection, spiffeId) => connections.attested(connection, spiffeId),

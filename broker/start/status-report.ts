@@ -57,8 +57,12 @@ export class StatusReport {
     found.push(...(this.cluster?.warnings() ?? []), ...this.#parts.sinks.warnings());
     const { obstacle } = audit.retention;
     if (obstacle !== undefined) found.push(`audit log: old entries are not archived: ${obstacle}`);
+    const { clusterPolicy, sameSoftware } = this.#parts;
     if (policy.refusal !== '')
-      found.push('the policy file is not in force: the policy before it is (see policyRefusal)');
+      found.push(
+        `the policy file is not in force: the policy ${clusterPolicy === undefined ? 'before it' : 'of the cluster'} is (see policyRefusal)`,
+      );
+    found.push(...(clusterPolicy?.warnings() ?? []), ...(sameSoftware?.warnings() ?? []));
     found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));
     found.push(...this.#parts.configuration.warnings(), ...pagesAndCourier.inForce.refusals());
     if (config.profile === 'development') found.push('development instance: its CA and PINs are files');

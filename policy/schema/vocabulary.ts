@@ -133,6 +133,8 @@ const ADMIN_METHODS = [
   'Admin.ListPolicies',
   'Admin.ProposePolicy',
   'Admin.ActivatePolicy',
+  'Admin.GetPolicyStage',
+  'Admin.AbortPolicyStage',
 ] as const;
 const AUDIT_METHODS = [
   'Audit.Query',

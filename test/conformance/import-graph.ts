@@ -251,6 +251,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/state/backup/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/tokens/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/approvals/': { local: ['broker/state/'], packages: [], builtins: [] },
+  'broker/state/policy/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/identity/': { local: ['broker/state/'], packages: [], builtins: [] },
   'broker/state/certificates/': { local: ['broker/state/'], packages: [], builtins: [] },
   // Holds what the state says against what the log has: it knows both, and nobody who goes by either.
@@ -476,6 +477,21 @@ export const RULES: Readonly<Record<string, Rule>> = {
       ...CONTRACT,
     ],
     packages: [],
+    builtins: any,
+  },
+  // It checks approvers' signatures as an auditor does, and reads what other brokers report.
+  'broker/policy-in-force/cluster/': {
+    local: [
+      'broker/policy-in-force/',
+      'policy/',
+      ACT,
+      'broker/approvals/logged/',
+      'broker/approvals/signatures/',
+      'broker/state/',
+      FAILURE,
+      ...CONTRACT,
+    ],
+    packages: ['zod'],
     builtins: any,
   },
 

@@ -18,11 +18,12 @@ import {
   type Permission,
   requireReason,
 } from './operator-methods.ts';
-import type { PolicyVersions } from './policy-service.ts';
+import type { PolicyOfCluster, PolicyVersions } from './policy-service.ts';
 
 interface TenantServices {
   readonly policy: () => PolicySet;
   readonly policies: () => PolicyVersions;
+  readonly clusterPolicy?: Pick<PolicyOfCluster, 'amend'> | undefined;
   readonly catalog: Pick<KeyCatalog, 'names'>;
 }
 
@@ -33,7 +34,7 @@ const WHOLE = 'policy';
 const ELSEWHERE = `the file is right by itself, and does not fit the rest of the policy: an operator finds out why with ${commandName('tenants compose')}`;
 
 export function serveTenants({ serve, change, position }: OperatorMethods, services: TenantServices): void {
-  const { policy, policies, catalog } = services;
+  const { policy, policies, clusterPolicy, catalog } = services;
 
   /** When the owners of each tenant changed its file of late, on the monotonic clock. */
   const changes = new Map<string, readonly number[]>();
@@ -84,7 +85,11 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     }
   }
 
-  async function apply(file: TenantFile, permission: Permission): Promise<string> {
+  async function apply(
+    file: TenantFile,
+    permission: Permission,
+    why: string,
+  ): Promise<{ readonly policyHash: string; readonly isStaged: boolean }> {
     const by = operatorOf(permission);
     const recent = (changes.get(file.tenant) ?? []).filter((at) => performance.now() - at < HOUR_MS);
     if (permission.decision.tenant !== undefined && recent.length >= MAX_CHANGES_AN_HOUR)
@@ -100,9 +105,9 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
       return withTenantFile(bytes, file);
     };
     try {
-      const next = await policies().amend(edit, by);
+      const next = await (clusterPolicy ?? policies()).amend(edit, by, why);
       changes.set(file.tenant, [...recent, performance.now()]);
-      return next.hash;
+      return { policyHash: next.hash, isStaged: 'isStaged' in next && next.isStaged === true };
     } catch (cause) {
       throw cause instanceof PolicyError ? new Failure('CONFLICT', ELSEWHERE, { cause }) : cause;
     }
@@ -148,7 +153,10 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     const { value, leafIndex } = await change(
       permission,
       { tenant, file: `sha256:${hash('sha256', content)}`, why: bounded(reason) },
-      async () => ({ warnings: await check(file, name), policyHash: await apply(file, permission) }),
+      async () => ({
+        warnings: await check(file, name),
+        ...(await apply(file, permission, bounded(reason))),
+      }),
     );
     return { tenant, ...value, log: position(leafIndex) };
   });

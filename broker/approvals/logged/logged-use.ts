@@ -376,7 +376,7 @@ function timeOf(entry: LoggedValue): number | undefined {
 }
 
 /** Where a passkey says that it was used. Who runs that page is for the reader to know. */
-function pageOf(signature: VoteSignature | undefined): URL | undefined {
+export function pageOf(signature: VoteSignature | undefined): URL | undefined {
   if (signature?.method !== 'webauthn') return undefined;
   try {
     const { origin } = JSON.parse(Buffer.from(signature.clientDataJson, 'base64url').toString('utf8')) as {

@@ -290,3 +290,44 @@ describe('versions', () => {
     expect(run.out).toBe(`policy:    ${HASH}\nlog entry: 9\n`);
   });
 });
+
+describe('policy in stages', () => {
+  const activate = ['policy', 'activate', '--hash', 'sha256:1', '--reason', 'CHG-7'];
+  const stage = { id: 'x', policyHash: 'sha256:1', steps: [1, 3], holdSeconds: 600, state: 'preparing' };
+
+  it.each([
+    [['--stage', '1']],
+    [['--stage', 'all']],
+    [['--stage', '0,all']],
+    [['--stage', '1,all', '--at-once']],
+    [['--hold', '10m']],
+  ])('are not asked for by %j', async (flags) => {
+    expect((await shell.run([...activate, ...flags])).code).toBe(2);
+  });
+
+  it('are begun with what was said, and left alone with --detach', async () => {
+    shell.answers('ActivatePolicy', { stage });
+    const run = await shell.run([...activate, '--stage', '1,3,all', '--expect-denials', '--detach']);
+    expect(shell.seen).toMatchObject({
+      stages: { steps: [1, 3], holdSeconds: 600, minRequests: 100, expectsDenials: true },
+    });
+    expect(run).toMatchObject({ code: 0, out: expect.stringContaining('1,3,all, 10m each') });
+  });
+
+  it.each([
+    [{ state: 'completed' }, 0, 'goes on without this command'],
+    [{ state: 'went-back', finding: 'too little traffic' }, 1, 'went-back, too little traffic'],
+    [{ id: 'y', state: 'completed' }, 1, 'another has begun'],
+  ])('are watched until %j', async (end, code, words) => {
+    shell.answers('ActivatePolicy', { stage });
+    shell.answers('GetPolicyStage', { stage: { ...stage, ...end } });
+    const run = await shell.run([...activate, '--stage', '1,3,all']);
+    expect(run).toMatchObject({ code, err: expect.stringContaining(words) });
+  });
+
+  it('are aborted with a reason', async () => {
+    shell.answers('AbortPolicyStage', { stage: { ...stage, state: 'aborted' } });
+    expect((await shell.run(['policy', 'abort', '--reason', 'off'])).out).toContain('aborted');
+    expect(shell.seen).toEqual({ reason: 'off' });
+  });
+});

@@ -7,6 +7,7 @@ import { readWhole, writeOutput } from '../input/files.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
+import { addPolicyStages, followStage, type RolloutFlags, rolloutOf, withRollout } from './policy-stages.ts';
 
 /** Less than a message of the protocol. A larger policy is proposed from the file of the broker. */
 const MAX_PROPOSAL_BYTES = 1_000_000;
@@ -21,10 +22,11 @@ interface ShowFlags extends ConnectionFlags {
 }
 
 interface ProposeFlags extends ConnectionFlags {
+  readonly atOnce?: boolean;
   readonly reason: string;
 }
 
-interface ActivateFlags extends ConnectionFlags {
+interface ActivateFlags extends ConnectionFlags, RolloutFlags {
   readonly hash: string;
   readonly reason: string;
 }
@@ -35,6 +37,7 @@ export function addPolicyVersions(policy: Command, context: CliContext): void {
   addShow(policy, context);
   addPropose(policy, context);
   addActivate(policy, context);
+  addPolicyStages(policy, context);
 }
 
 function addHistory(policy: Command, context: CliContext): void {
@@ -58,6 +61,7 @@ function addHistory(policy: Command, context: CliContext): void {
           ['policy', activation.policyHash],
           ['since', activation.at],
           ['by', activation.by === '' ? 'the policy file' : activation.by],
+          ['way', activation.way],
           ['rules', activation.rules],
           ['log entry', activation.leafIndex],
           ['kept', activation.isKept ? '' : 'no: its text cannot be shown any more'],
@@ -94,9 +98,10 @@ function addPropose(policy: Command, context: CliContext): void {
     .command('propose')
     .argument('[file]', 'a policy file of at most 1 MB; without it, the one of the broker as it is now')
     .description(
-      'Where the policy in force has `governance`: asks people to agree to another policy. For operators, who then activate it by its hash.',
+      'Where the policy in force has `governance`: asks people to agree to another policy. In a cluster also without: hands it to all brokers. For operators, who then activate it by its hash.',
     )
     .requiredOption('--reason <text>', 'why; it goes into the log')
+    .option('--at-once', 'in a cluster: people are to agree that it comes into force without stages')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile policy propose policy.yaml --reason "CHG-7: settlements need two people"\n',
@@ -105,20 +110,35 @@ function addPropose(policy: Command, context: CliContext): void {
       const content =
         file === undefined ? Buffer.alloc(0) : await readWhole(context, file, MAX_PROPOSAL_BYTES);
       if (file !== undefined && content.length === 0) throw new CliError(EXIT.usage, `\`${file}\` is empty`);
-      const { policyHash, approval, approved, differences, log } = await atControl(context, flags, (client) =>
-        client.admin('ProposePolicy', { content, reason: flags.reason }),
+      const atOnce = flags.atOnce === true;
+      const proposed = await atControl(context, flags, (client) =>
+        client.admin('ProposePolicy', { content, reason: flags.reason, ...(atOnce ? { atOnce } : {}) }),
       );
+      const { policyHash, approval, approved, differences, possibleGain, log } = proposed;
       if (flags.json === true) {
-        await write(context.stdout, json({ policyHash, approval, approved, differences, log }));
+        await write(
+          context.stdout,
+          json({
+            policyHash,
+            approval,
+            approved,
+            differences,
+            ...(possibleGain ? { possibleGain } : {}),
+            log,
+          }),
+        );
         return;
       }
+      const next = !possibleGain
+        ? lastmileLine`policy activate --hash ${policyHash} --reason '…'`
+        : atOnce
+          ? lastmileLine`policy activate --hash ${policyHash} --at-once --reason '…'`
+          : lastmileLine`policy activate --hash ${policyHash} --stage 1,all --hold 10m --reason '…'`;
       const text = fields([
         ['policy', policyHash],
         ['approval', approval],
-        [
-          'next',
-          `${approved ? '' : 'when it is approved: '}${lastmileLine`policy activate --hash ${policyHash} --reason '…'`}`,
-        ],
+        ['may give', possibleGain],
+        ['next', `${approved ? '' : 'when it is approved: '}${next}`],
         ['log entry', log?.leafIndex],
       ]);
       const lines = differences.map((line) => `  ${printable(line)}\n`).join('');
@@ -131,7 +151,7 @@ function addActivate(policy: Command, context: CliContext): void {
   const command = policy
     .command('activate')
     .description(
-      'Puts a policy that was in force before, or was proposed and agreed to, into force, and writes it to the policy file of the broker. For operators.',
+      'Puts a policy that was in force before, or was proposed and agreed to, into force, and writes it to the policy file of the broker. In a cluster: for all brokers; at once if nobody gains by it, otherwise in stages. For operators.',
     )
     .requiredOption('--hash <sha256:hex>', 'as `policy history` or `policy propose` has it')
     .requiredOption('--reason <text>', 'why; it goes into the log')
@@ -140,14 +160,18 @@ function addActivate(policy: Command, context: CliContext): void {
       '\nExample:\n  lastmile policy activate --hash sha256:HEX --reason "INC-12: the new rules refuse settlements"\n',
     )
     .action(async (flags: ActivateFlags) => {
-      const { policyHash, log } = await atControl(context, flags, (client) =>
-        client.admin('ActivatePolicy', { policyHash: flags.hash, reason: flags.reason }),
+      const request = { policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) };
+      // That a stage has begun puts nothing into force.
+      const hearing = request.stages ? { ...context, onConfirmation: () => undefined } : context;
+      const { policyHash, stage, log } = await atControl(hearing, flags, (client) =>
+        client.admin('ActivatePolicy', request),
       );
+      if (stage) return followStage(context, flags, stage, flags.detach !== true);
       const text = fields([
         ['policy', policyHash],
         ['log entry', log?.leafIndex],
       ]);
       await write(context.stdout, flags.json === true ? json({ policyHash, log }) : text);
     });
-  withConnection(command, context);
+  withConnection(withRollout(command), context);
 }

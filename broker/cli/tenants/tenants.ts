@@ -6,6 +6,8 @@ import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { TENANT_ID } from '../../../policy/schema/tenant-schema.ts';
 import { formatSourceIssue, PolicyError } from '../../../policy/source/source-issue.ts';
 import { MAX_TENANT_BYTES, withTenantFile } from '../../../policy/tenants/parts.ts';
+import { commandName } from '../../advice/command.ts';
+import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
@@ -131,6 +133,12 @@ function addApply(tenants: Command, context: CliContext): void {
       const text = fields([
         ['tenant', answer.tenant],
         ['policy', answer.policyHash],
+        [
+          'staged',
+          answer.isStaged
+            ? `at one broker for a minute; then ${commandName('tenants show')} prints what is in force`
+            : '',
+        ],
         ['log entry', answer.log?.leafIndex],
       ]);
       await write(context.stdout, flags.json === true ? json(answer) : text);
@@ -148,9 +156,12 @@ async function handIn(
   // More often a pipe that broke than a wish.
   if (content.length === 0)
     throw new CliError(EXIT.usage, `\`${file}\` is empty: a file without rules says \`version: 1\``);
-  const answer = await atControl(context, flags, (client) =>
+  const heard: Confirmation__Output[] = [];
+  const answer = await atControl({ ...context, onConfirmation: (one) => heard.push(one) }, flags, (client) =>
     client.admin('SetTenantPolicy', { tenant: flags.tenant ?? '', content, file, ...how }),
   );
+  // Neither a check nor the beginning of a stage puts anything into force.
+  if ('reason' in how && !answer.isStaged) for (const one of heard) context.onConfirmation?.(one);
   for (const { expected: _expected, nearest: _nearest, ...warning } of flags.json === true
     ? []
     : answer.warnings)

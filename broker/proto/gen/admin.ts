@@ -1,6 +1,8 @@
 import type * as grpc from '@grpc/grpc-js';
 import type { MessageTypeDefinition } from '@grpc/proto-loader';
 
+import type { AbortPolicyStageRequest as _lastmile_v1_AbortPolicyStageRequest, AbortPolicyStageRequest__Output as _lastmile_v1_AbortPolicyStageRequest__Output } from './lastmile/v1/AbortPolicyStageRequest.ts';
+import type { AbortPolicyStageResponse as _lastmile_v1_AbortPolicyStageResponse, AbortPolicyStageResponse__Output as _lastmile_v1_AbortPolicyStageResponse__Output } from './lastmile/v1/AbortPolicyStageResponse.ts';
 import type { AcceptClockRequest as _lastmile_v1_AcceptClockRequest, AcceptClockRequest__Output as _lastmile_v1_AcceptClockRequest__Output } from './lastmile/v1/AcceptClockRequest.ts';
 import type { AcceptClockResponse as _lastmile_v1_AcceptClockResponse, AcceptClockResponse__Output as _lastmile_v1_AcceptClockResponse__Output } from './lastmile/v1/AcceptClockResponse.ts';
 import type { AcceptTokenRequest as _lastmile_v1_AcceptTokenRequest, AcceptTokenRequest__Output as _lastmile_v1_AcceptTokenRequest__Output } from './lastmile/v1/AcceptTokenRequest.ts';
@@ -55,6 +57,8 @@ import type { GetOutstandingRequest as _lastmile_v1_GetOutstandingRequest, GetOu
 import type { GetOutstandingResponse as _lastmile_v1_GetOutstandingResponse, GetOutstandingResponse__Output as _lastmile_v1_GetOutstandingResponse__Output } from './lastmile/v1/GetOutstandingResponse.ts';
 import type { GetPolicyRequest as _lastmile_v1_GetPolicyRequest, GetPolicyRequest__Output as _lastmile_v1_GetPolicyRequest__Output } from './lastmile/v1/GetPolicyRequest.ts';
 import type { GetPolicyResponse as _lastmile_v1_GetPolicyResponse, GetPolicyResponse__Output as _lastmile_v1_GetPolicyResponse__Output } from './lastmile/v1/GetPolicyResponse.ts';
+import type { GetPolicyStageRequest as _lastmile_v1_GetPolicyStageRequest, GetPolicyStageRequest__Output as _lastmile_v1_GetPolicyStageRequest__Output } from './lastmile/v1/GetPolicyStageRequest.ts';
+import type { GetPolicyStageResponse as _lastmile_v1_GetPolicyStageResponse, GetPolicyStageResponse__Output as _lastmile_v1_GetPolicyStageResponse__Output } from './lastmile/v1/GetPolicyStageResponse.ts';
 import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetReadmissionRequest__Output as _lastmile_v1_GetReadmissionRequest__Output } from './lastmile/v1/GetReadmissionRequest.ts';
 import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from './lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from './lastmile/v1/GetStatusRequest.ts';
@@ -105,6 +109,9 @@ import type { PlanRotationsResponse as _lastmile_v1_PlanRotationsResponse, PlanR
 import type { PlannedKeys as _lastmile_v1_PlannedKeys, PlannedKeys__Output as _lastmile_v1_PlannedKeys__Output } from './lastmile/v1/PlannedKeys.ts';
 import type { PolicyActivation as _lastmile_v1_PolicyActivation, PolicyActivation__Output as _lastmile_v1_PolicyActivation__Output } from './lastmile/v1/PolicyActivation.ts';
 import type { PolicyFinding as _lastmile_v1_PolicyFinding, PolicyFinding__Output as _lastmile_v1_PolicyFinding__Output } from './lastmile/v1/PolicyFinding.ts';
+import type { PolicyStage as _lastmile_v1_PolicyStage, PolicyStage__Output as _lastmile_v1_PolicyStage__Output } from './lastmile/v1/PolicyStage.ts';
+import type { PolicyStageBroker as _lastmile_v1_PolicyStageBroker, PolicyStageBroker__Output as _lastmile_v1_PolicyStageBroker__Output } from './lastmile/v1/PolicyStageBroker.ts';
+import type { PolicyStagePlan as _lastmile_v1_PolicyStagePlan, PolicyStagePlan__Output as _lastmile_v1_PolicyStagePlan__Output } from './lastmile/v1/PolicyStagePlan.ts';
 import type { PrepareKeyVersionRequest as _lastmile_v1_PrepareKeyVersionRequest, PrepareKeyVersionRequest__Output as _lastmile_v1_PrepareKeyVersionRequest__Output } from './lastmile/v1/PrepareKeyVersionRequest.ts';
 import type { PrepareKeyVersionResponse as _lastmile_v1_PrepareKeyVersionResponse, PrepareKeyVersionResponse__Output as _lastmile_v1_PrepareKeyVersionResponse__Output } from './lastmile/v1/PrepareKeyVersionResponse.ts';
 import type { ProcessStatus as _lastmile_v1_ProcessStatus, ProcessStatus__Output as _lastmile_v1_ProcessStatus__Output } from './lastmile/v1/ProcessStatus.ts';
@@ -187,6 +194,8 @@ type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> 
 export interface ProtoGrpcType {
   lastmile: {
     v1: {
+      AbortPolicyStageRequest: MessageTypeDefinition<_lastmile_v1_AbortPolicyStageRequest, _lastmile_v1_AbortPolicyStageRequest__Output>
+      AbortPolicyStageResponse: MessageTypeDefinition<_lastmile_v1_AbortPolicyStageResponse, _lastmile_v1_AbortPolicyStageResponse__Output>
       AcceptClockRequest: MessageTypeDefinition<_lastmile_v1_AcceptClockRequest, _lastmile_v1_AcceptClockRequest__Output>
       AcceptClockResponse: MessageTypeDefinition<_lastmile_v1_AcceptClockResponse, _lastmile_v1_AcceptClockResponse__Output>
       AcceptTokenRequest: MessageTypeDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenRequest__Output>
@@ -241,6 +250,8 @@ export interface ProtoGrpcType {
       GetOutstandingResponse: MessageTypeDefinition<_lastmile_v1_GetOutstandingResponse, _lastmile_v1_GetOutstandingResponse__Output>
       GetPolicyRequest: MessageTypeDefinition<_lastmile_v1_GetPolicyRequest, _lastmile_v1_GetPolicyRequest__Output>
       GetPolicyResponse: MessageTypeDefinition<_lastmile_v1_GetPolicyResponse, _lastmile_v1_GetPolicyResponse__Output>
+      GetPolicyStageRequest: MessageTypeDefinition<_lastmile_v1_GetPolicyStageRequest, _lastmile_v1_GetPolicyStageRequest__Output>
+      GetPolicyStageResponse: MessageTypeDefinition<_lastmile_v1_GetPolicyStageResponse, _lastmile_v1_GetPolicyStageResponse__Output>
       GetReadmissionRequest: MessageTypeDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionRequest__Output>
       GetReadmissionResponse: MessageTypeDefinition<_lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionResponse__Output>
       GetStatusRequest: MessageTypeDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusRequest__Output>
@@ -291,6 +302,9 @@ export interface ProtoGrpcType {
       PlannedKeys: MessageTypeDefinition<_lastmile_v1_PlannedKeys, _lastmile_v1_PlannedKeys__Output>
       PolicyActivation: MessageTypeDefinition<_lastmile_v1_PolicyActivation, _lastmile_v1_PolicyActivation__Output>
       PolicyFinding: MessageTypeDefinition<_lastmile_v1_PolicyFinding, _lastmile_v1_PolicyFinding__Output>
+      PolicyStage: MessageTypeDefinition<_lastmile_v1_PolicyStage, _lastmile_v1_PolicyStage__Output>
+      PolicyStageBroker: MessageTypeDefinition<_lastmile_v1_PolicyStageBroker, _lastmile_v1_PolicyStageBroker__Output>
+      PolicyStagePlan: MessageTypeDefinition<_lastmile_v1_PolicyStagePlan, _lastmile_v1_PolicyStagePlan__Output>
       PrepareKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_PrepareKeyVersionRequest, _lastmile_v1_PrepareKeyVersionRequest__Output>
       PrepareKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_PrepareKeyVersionResponse, _lastmile_v1_PrepareKeyVersionResponse__Output>
       ProcessStatus: MessageTypeDefinition<_lastmile_v1_ProcessStatus, _lastmile_v1_ProcessStatus__Output>

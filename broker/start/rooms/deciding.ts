@@ -7,17 +7,27 @@ import type { LastmileConfig } from '../../config/config.ts';
 import type { TlsInForce } from '../../in-force/tls-in-force.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { severalKeysIn } from '../../keys/public-keys.ts';
+import { ClusterPolicy } from '../../policy-in-force/cluster/cluster-policy.ts';
 import { PolicyHistory } from '../../policy-in-force/history.ts';
-import { type CompiledPolicy, PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
+import {
+  type CompiledPolicy,
+  PolicyHolder,
+  type SharedStart,
+} from '../../policy-in-force/policy-in-force.ts';
+import { ApprovalRows } from '../../state/approval-rows.ts';
 import type { StateStore } from '../../state/database.ts';
+import { ActivatedRows } from '../../state/policy/activated-rows.ts';
+import { FollowedRows } from '../../state/policy/followed-rows.ts';
 import { PolicyRows } from '../../state/policy-rows.ts';
-import { asPort } from '../../state/port.ts';
+import { asPort, portOf } from '../../state/port.ts';
+import type { Cluster } from '../../state/shared/cluster.ts';
 import type { Log } from '../../telemetry/log.ts';
 import { evidenceSources } from '../config/evidence-sources.ts';
 
 interface PolicyParts {
   readonly config: LastmileConfig;
   readonly store: StateStore;
+  readonly cluster: Cluster | undefined;
   readonly audit: Sequencer;
   readonly catalog: KeyCatalog;
   readonly tls: TlsInForce;
@@ -28,12 +38,38 @@ interface PolicyParts {
   readonly log: Log;
 }
 
-export async function openPolicy(parts: PolicyParts): Promise<PolicyHolder> {
+/** @returns `clusterPolicy`, which the caller closes, where there is a cluster */
+export async function openPolicy(
+  parts: PolicyParts,
+): Promise<{ readonly policy: PolicyHolder; readonly clusterPolicy: ClusterPolicy | undefined }> {
+  const { config, store, cluster, audit, approvals, log } = parts;
+  const followed = new FollowedRows(store);
+  if (cluster === undefined) {
+    followed.forgetCluster();
+    return { policy: await openHolder(parts, undefined), clusterPolicy: undefined };
+  }
+  const clusterPolicy = await ClusterPolicy.open({
+    cluster,
+    store: portOf(ActivatedRows, store),
+    votes: portOf(ApprovalRows, store),
+    followed,
+    known: asPort(new PolicyRows(store)),
+    isFounder: config.cluster?.members[0]?.origin === cluster.origin,
+    openHolder: (shared) => openHolder(parts, shared),
+    audit,
+    approvals,
+    now: () => performance.now(),
+    log,
+  });
+  return { policy: clusterPolicy.holder, clusterPolicy };
+}
+
+async function openHolder(parts: PolicyParts, shared: SharedStart | undefined): Promise<PolicyHolder> {
   const { config, store, audit, catalog, tls, compiled, approvals, log } = parts;
   return PolicyHolder.open({
     file: config.policy,
     compiled,
-    isShared: config.cluster !== undefined,
+    shared,
     history: await PolicyHistory.open(join(config.state, 'policies')),
     administrators: config.administrators,
     trustDomain: config.trustDomain,

@@ -17,12 +17,14 @@ import { TlsInForce } from '../../in-force/tls-in-force.ts';
 import { KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
 import { isGivenUp } from '../../keys/key-state.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
+import { sharedText } from '../../policy-in-force/cluster/texts.ts';
 import { policyHash } from '../../policy-in-force/history.ts';
 import { type CompiledPolicy, compileInForce } from '../../policy-in-force/policy-in-force.ts';
 import { STATE_SCHEMA, StateStore } from '../../state/database.ts';
 import { EncryptionRows } from '../../state/encryption-rows.ts';
 import { KeyRows } from '../../state/key-rows.ts';
 import { SignedTreeMemory } from '../../state/log-rows.ts';
+import { ActivatedRows } from '../../state/policy/activated-rows.ts';
 import { portOf } from '../../state/port.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { Cluster } from '../../state/shared/cluster.ts';
@@ -75,7 +77,7 @@ export async function openStandby(
   store.makeReadOnly();
   const catalog = await KeyCatalog.open(portOf(KeyRows, store));
   await readLog(config, store, catalog);
-  const policy = await compilePolicy(config, offer);
+  const policy = await compilePolicy(config, store, offer);
   const index = opened.use(new NextIndex(offer, heartbeat(relay, link)));
   const catchUp = async (): Promise<void> => {
     if (index.isNeeded)
@@ -195,9 +197,15 @@ async function readLog(
   }
 }
 
-async function compilePolicy(config: LastmileConfig, inForce: Offer): Promise<CompiledPolicy> {
+async function compilePolicy(
+  config: LastmileConfig,
+  store: StateStore,
+  inForce: Offer,
+): Promise<CompiledPolicy> {
   const { policy: file, administrators, trustDomain } = config;
-  const bytes = await readFile(file);
+  // In a cluster the file decides nothing.
+  const bytes =
+    (await sharedText(portOf(ActivatedRows, store), inForce.policyHash)) ?? (await readFile(file));
   if (policyHash(bytes) !== inForce.policyHash)
     throw new Error(
       `${file} is not the policy in force: mend it, or put back what ${lastmile`policy show`} prints`,

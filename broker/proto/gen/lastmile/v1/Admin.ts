@@ -2,6 +2,8 @@
 
 import type * as grpc from '@grpc/grpc-js'
 import type { MethodDefinition } from '@grpc/proto-loader'
+import type { AbortPolicyStageRequest as _lastmile_v1_AbortPolicyStageRequest, AbortPolicyStageRequest__Output as _lastmile_v1_AbortPolicyStageRequest__Output } from '../../lastmile/v1/AbortPolicyStageRequest.ts';
+import type { AbortPolicyStageResponse as _lastmile_v1_AbortPolicyStageResponse, AbortPolicyStageResponse__Output as _lastmile_v1_AbortPolicyStageResponse__Output } from '../../lastmile/v1/AbortPolicyStageResponse.ts';
 import type { AcceptClockRequest as _lastmile_v1_AcceptClockRequest, AcceptClockRequest__Output as _lastmile_v1_AcceptClockRequest__Output } from '../../lastmile/v1/AcceptClockRequest.ts';
 import type { AcceptClockResponse as _lastmile_v1_AcceptClockResponse, AcceptClockResponse__Output as _lastmile_v1_AcceptClockResponse__Output } from '../../lastmile/v1/AcceptClockResponse.ts';
 import type { AcceptTokenRequest as _lastmile_v1_AcceptTokenRequest, AcceptTokenRequest__Output as _lastmile_v1_AcceptTokenRequest__Output } from '../../lastmile/v1/AcceptTokenRequest.ts';
@@ -46,6 +48,8 @@ import type { GetOutstandingRequest as _lastmile_v1_GetOutstandingRequest, GetOu
 import type { GetOutstandingResponse as _lastmile_v1_GetOutstandingResponse, GetOutstandingResponse__Output as _lastmile_v1_GetOutstandingResponse__Output } from '../../lastmile/v1/GetOutstandingResponse.ts';
 import type { GetPolicyRequest as _lastmile_v1_GetPolicyRequest, GetPolicyRequest__Output as _lastmile_v1_GetPolicyRequest__Output } from '../../lastmile/v1/GetPolicyRequest.ts';
 import type { GetPolicyResponse as _lastmile_v1_GetPolicyResponse, GetPolicyResponse__Output as _lastmile_v1_GetPolicyResponse__Output } from '../../lastmile/v1/GetPolicyResponse.ts';
+import type { GetPolicyStageRequest as _lastmile_v1_GetPolicyStageRequest, GetPolicyStageRequest__Output as _lastmile_v1_GetPolicyStageRequest__Output } from '../../lastmile/v1/GetPolicyStageRequest.ts';
+import type { GetPolicyStageResponse as _lastmile_v1_GetPolicyStageResponse, GetPolicyStageResponse__Output as _lastmile_v1_GetPolicyStageResponse__Output } from '../../lastmile/v1/GetPolicyStageResponse.ts';
 import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetReadmissionRequest__Output as _lastmile_v1_GetReadmissionRequest__Output } from '../../lastmile/v1/GetReadmissionRequest.ts';
 import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from '../../lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from '../../lastmile/v1/GetStatusRequest.ts';
@@ -142,6 +146,15 @@ import type { UpgradeBrokerRequest as _lastmile_v1_UpgradeBrokerRequest, Upgrade
 import type { UpgradeBrokerResponse as _lastmile_v1_UpgradeBrokerResponse, UpgradeBrokerResponse__Output as _lastmile_v1_UpgradeBrokerResponse__Output } from '../../lastmile/v1/UpgradeBrokerResponse.ts';
 
 export interface AdminClient extends grpc.Client {
+  AbortPolicyStage(argument: _lastmile_v1_AbortPolicyStageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AbortPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  AbortPolicyStage(argument: _lastmile_v1_AbortPolicyStageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AbortPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  AbortPolicyStage(argument: _lastmile_v1_AbortPolicyStageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AbortPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  AbortPolicyStage(argument: _lastmile_v1_AbortPolicyStageRequest, callback: grpc.requestCallback<_lastmile_v1_AbortPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  abortPolicyStage(argument: _lastmile_v1_AbortPolicyStageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AbortPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  abortPolicyStage(argument: _lastmile_v1_AbortPolicyStageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AbortPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  abortPolicyStage(argument: _lastmile_v1_AbortPolicyStageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AbortPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  abortPolicyStage(argument: _lastmile_v1_AbortPolicyStageRequest, callback: grpc.requestCallback<_lastmile_v1_AbortPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  
   AcceptClock(argument: _lastmile_v1_AcceptClockRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptClockResponse__Output>): grpc.ClientUnaryCall;
   AcceptClock(argument: _lastmile_v1_AcceptClockRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcceptClockResponse__Output>): grpc.ClientUnaryCall;
   AcceptClock(argument: _lastmile_v1_AcceptClockRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptClockResponse__Output>): grpc.ClientUnaryCall;
@@ -339,6 +352,15 @@ export interface AdminClient extends grpc.Client {
   getPolicy(argument: _lastmile_v1_GetPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetPolicyResponse__Output>): grpc.ClientUnaryCall;
   getPolicy(argument: _lastmile_v1_GetPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetPolicyResponse__Output>): grpc.ClientUnaryCall;
   getPolicy(argument: _lastmile_v1_GetPolicyRequest, callback: grpc.requestCallback<_lastmile_v1_GetPolicyResponse__Output>): grpc.ClientUnaryCall;
+  
+  GetPolicyStage(argument: _lastmile_v1_GetPolicyStageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  GetPolicyStage(argument: _lastmile_v1_GetPolicyStageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  GetPolicyStage(argument: _lastmile_v1_GetPolicyStageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  GetPolicyStage(argument: _lastmile_v1_GetPolicyStageRequest, callback: grpc.requestCallback<_lastmile_v1_GetPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  getPolicyStage(argument: _lastmile_v1_GetPolicyStageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  getPolicyStage(argument: _lastmile_v1_GetPolicyStageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  getPolicyStage(argument: _lastmile_v1_GetPolicyStageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetPolicyStageResponse__Output>): grpc.ClientUnaryCall;
+  getPolicyStage(argument: _lastmile_v1_GetPolicyStageRequest, callback: grpc.requestCallback<_lastmile_v1_GetPolicyStageResponse__Output>): grpc.ClientUnaryCall;
   
   GetReadmission(argument: _lastmile_v1_GetReadmissionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
   GetReadmission(argument: _lastmile_v1_GetReadmissionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GetReadmissionResponse__Output>): grpc.ClientUnaryCall;
@@ -766,6 +788,8 @@ export interface AdminClient extends grpc.Client {
 }
 
 export interface AdminHandlers extends grpc.UntypedServiceImplementation {
+  AbortPolicyStage: grpc.handleUnaryCall<_lastmile_v1_AbortPolicyStageRequest__Output, _lastmile_v1_AbortPolicyStageResponse>;
+  
   AcceptClock: grpc.handleUnaryCall<_lastmile_v1_AcceptClockRequest__Output, _lastmile_v1_AcceptClockResponse>;
   
   AcceptToken: grpc.handleUnaryCall<_lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse>;
@@ -809,6 +833,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   GetOutstanding: grpc.handleUnaryCall<_lastmile_v1_GetOutstandingRequest__Output, _lastmile_v1_GetOutstandingResponse>;
   
   GetPolicy: grpc.handleUnaryCall<_lastmile_v1_GetPolicyRequest__Output, _lastmile_v1_GetPolicyResponse>;
+  
+  GetPolicyStage: grpc.handleUnaryCall<_lastmile_v1_GetPolicyStageRequest__Output, _lastmile_v1_GetPolicyStageResponse>;
   
   GetReadmission: grpc.handleUnaryCall<_lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse>;
   
@@ -907,6 +933,7 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
 }
 
 export interface AdminDefinition extends grpc.ServiceDefinition {
+  AbortPolicyStage: MethodDefinition<_lastmile_v1_AbortPolicyStageRequest, _lastmile_v1_AbortPolicyStageResponse, _lastmile_v1_AbortPolicyStageRequest__Output, _lastmile_v1_AbortPolicyStageResponse__Output>
   AcceptClock: MethodDefinition<_lastmile_v1_AcceptClockRequest, _lastmile_v1_AcceptClockResponse, _lastmile_v1_AcceptClockRequest__Output, _lastmile_v1_AcceptClockResponse__Output>
   AcceptToken: MethodDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse__Output>
   AcknowledgeFindings: MethodDefinition<_lastmile_v1_AcknowledgeFindingsRequest, _lastmile_v1_AcknowledgeFindingsResponse, _lastmile_v1_AcknowledgeFindingsRequest__Output, _lastmile_v1_AcknowledgeFindingsResponse__Output>
@@ -929,6 +956,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   GetKey: MethodDefinition<_lastmile_v1_GetKeyRequest, _lastmile_v1_GetKeyResponse, _lastmile_v1_GetKeyRequest__Output, _lastmile_v1_GetKeyResponse__Output>
   GetOutstanding: MethodDefinition<_lastmile_v1_GetOutstandingRequest, _lastmile_v1_GetOutstandingResponse, _lastmile_v1_GetOutstandingRequest__Output, _lastmile_v1_GetOutstandingResponse__Output>
   GetPolicy: MethodDefinition<_lastmile_v1_GetPolicyRequest, _lastmile_v1_GetPolicyResponse, _lastmile_v1_GetPolicyRequest__Output, _lastmile_v1_GetPolicyResponse__Output>
+  GetPolicyStage: MethodDefinition<_lastmile_v1_GetPolicyStageRequest, _lastmile_v1_GetPolicyStageResponse, _lastmile_v1_GetPolicyStageRequest__Output, _lastmile_v1_GetPolicyStageResponse__Output>
   GetReadmission: MethodDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionRequest__Output, _lastmile_v1_GetReadmissionResponse__Output>
   GetStatus: MethodDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse__Output>
   GetTenantPolicy: MethodDefinition<_lastmile_v1_GetTenantPolicyRequest, _lastmile_v1_GetTenantPolicyResponse, _lastmile_v1_GetTenantPolicyRequest__Output, _lastmile_v1_GetTenantPolicyResponse__Output>

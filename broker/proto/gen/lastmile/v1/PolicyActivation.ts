@@ -11,6 +11,7 @@ export interface PolicyActivation {
   'leafIndex'?: (number | string | Long);
   'differences'?: (string)[];
   'isKept'?: (boolean);
+  'way'?: (string);
 }
 
 export interface PolicyActivation__Output {
@@ -22,4 +23,5 @@ export interface PolicyActivation__Output {
   'leafIndex': (number);
   'differences': (string)[];
   'isKept': (boolean);
+  'way': (string);
 }

@@ -4,9 +4,11 @@
 export interface ProposePolicyRequest {
   'content'?: (Buffer | Uint8Array | string);
   'reason'?: (string);
+  'atOnce'?: (boolean);
 }
 
 export interface ProposePolicyRequest__Output {
   'content': (Buffer);
   'reason': (string);
+  'atOnce': (boolean);
 }

@@ -8,6 +8,7 @@ export interface ProposePolicyResponse {
   'approved'?: (boolean);
   'differences'?: (string)[];
   'log'?: (_lastmile_v1_LogPosition | null);
+  'possibleGain'?: (string);
 }
 
 export interface ProposePolicyResponse__Output {
@@ -16,4 +17,5 @@ export interface ProposePolicyResponse__Output {
   'approved': (boolean);
   'differences': (string)[];
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'possibleGain': (string);
 }

@@ -8,6 +8,7 @@ export interface SetTenantPolicyResponse {
   'policyHash'?: (string);
   'warnings'?: (_lastmile_v1_PolicyFinding)[];
   'log'?: (_lastmile_v1_LogPosition | null);
+  'isStaged'?: (boolean);
 }
 
 export interface SetTenantPolicyResponse__Output {
@@ -15,4 +16,5 @@ export interface SetTenantPolicyResponse__Output {
   'policyHash': (string);
   'warnings': (_lastmile_v1_PolicyFinding__Output)[];
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'isStaged': (boolean);
 }

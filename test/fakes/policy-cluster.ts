@@ -1,0 +1,234 @@
+/** The policy rooms of three brokers over a database in memory, with approvers who really sign, and a clock that tests move. */
+
+import { randomUUID } from 'node:crypto';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { actDocument, approvalId } from '../../broker/approvals/act/act.ts';
+import type { ApprovalUse, AskedApprovals, Petition } from '../../broker/approvals/act/petition.ts';
+import { Failure } from '../../broker/failure/failure.ts';
+import type { Rollout } from '../../broker/policy-in-force/cluster/changing.ts';
+import { ClusterPolicy } from '../../broker/policy-in-force/cluster/cluster-policy.ts';
+import { PolicyHistory } from '../../broker/policy-in-force/history.ts';
+import { PolicyHolder } from '../../broker/policy-in-force/policy-in-force.ts';
+import type { ApprovalRow, ApprovalVoteRow } from '../../broker/state/approval-rows.ts';
+import { ActivatedRows, type Agreement } from '../../broker/state/policy/activated-rows.ts';
+import { FollowedRows } from '../../broker/state/policy/followed-rows.ts';
+import { PolicyRows } from '../../broker/state/policy-rows.ts';
+import { asPort, portOf } from '../../broker/state/port.ts';
+import { Person } from './approval-fixture.ts';
+import { FakePolicyLog } from './fake-policy-log.ts';
+import { MemoryCluster, type MemoryMember, once } from './memory-cluster.ts';
+
+export const OPERATOR = 'spiffe://example.org/human/operator';
+export const WORKLOAD = 'spiffe://example.org/w';
+export const APPROVERS: readonly Person[] = [new Person('anna'), new Person('ben')];
+
+/** `WORKLOAD` may sign with these keys. */
+export function signing(keys: readonly string[], isGoverned = false): string {
+  return JSON.stringify({
+    version: 1,
+    approvers: APPROVERS.map(({ id, key, spiffeId }) => ({ id, keys: [key], spiffeId })),
+    groups: { security: APPROVERS.map(({ id }) => id) },
+    ...(isGoverned ? { governance: { approvals: 2, of: 'security', within: '1d' } } : {}),
+    rules: keys.map((key) => ({ id: key, workloads: [WORKLOAD], keys: [key], operations: ['sign'] })),
+  });
+}
+
+/** An approval is found by what it shows, and can be used once. */
+class Signers implements AskedApprovals {
+  readonly acts = new Map<string, string>();
+  readonly #ids = new Map<string, string>();
+  readonly #votes = new Map<string, Agreement['votes']>();
+  readonly unused = new Set<string>();
+
+  async ask({ requester, operation, key, version, algorithm, content, allowance }: Petition) {
+    const shown = JSON.stringify(content);
+    if (!this.#ids.has(shown)) {
+      const act = actDocument({
+        ...{
+          v: 1,
+          origin: 'a',
+          requester,
+          operation,
+          key,
+          version,
+          algorithm,
+          content,
+          rule: allowance.rule,
+        },
+        ...{ authority: '', uses: 1, nonce: randomUUID() },
+        ...{ notBefore: '2026-11-21T07:00:00Z', notAfter: '2026-11-22T07:00:00Z' },
+      });
+      this.#ids.set(shown, approvalId(act));
+      this.acts.set(approvalId(act), act);
+    }
+    const id = this.#ids.get(shown)!;
+    return { id, isApproved: this.unused.has(id) };
+  }
+
+  async take(petition: Petition): Promise<ApprovalUse> {
+    const { id } = await this.ask(petition);
+    if (!this.unused.delete(id)) throw new Failure('APPROVAL_REQUIRED', 'approvals are missing');
+    const giveBack = async () => void this.unused.add(id);
+    const nothing = () => undefined;
+    return {
+      id,
+      use: 1,
+      votes: [],
+      isEmergency: false,
+      record: { id },
+      objection: nothing,
+      keep: nothing,
+      giveBack,
+    };
+  }
+
+  async approve(id: string, people: readonly Person[] = APPROVERS): Promise<Agreement> {
+    const act = this.acts.get(id)!;
+    const votes = await Promise.all(
+      people.map(async (one) => ({
+        approver: one.id,
+        key: JSON.stringify(one.key),
+        signature: JSON.stringify(await one.sign(act)),
+      })),
+    );
+    this.#votes.set(id, votes);
+    this.unused.add(id);
+    return { id, act, votes };
+  }
+
+  async find(id: string) {
+    return { act: this.acts.get(id) } as ApprovalRow;
+  }
+
+  async votes([id]: readonly string[]) {
+    return (this.#votes.get(id!) ?? []) as readonly ApprovalVoteRow[];
+  }
+}
+
+class CountedLog extends FakePolicyLog {
+  get size(): number {
+    return this.entries.length;
+  }
+}
+
+export class PolicyBroker {
+  readonly origin: string;
+  readonly file: string;
+  readonly log = new CountedLog();
+  administrators: readonly string[] = [OPERATOR];
+  /** Added to the age of its view. */
+  awayMs = 0;
+  member!: MemoryMember;
+  policy!: ClusterPolicy;
+  readonly #all: PolicyCluster;
+  #isRunning = false;
+
+  constructor(all: PolicyCluster, origin: string, text: string) {
+    this.#all = all;
+    this.origin = origin;
+    mkdirSync(join(all.directory, origin));
+    this.file = join(all.directory, origin, 'policy.yaml');
+    writeFileSync(this.file, text);
+  }
+
+  get hash(): string {
+    return this.policy.holder.current.hash;
+  }
+
+  /** `detail` of its entries of this operation. */
+  recorded(operation: 'activate' | 'stage'): readonly Readonly<Record<string, unknown>>[] {
+    return this.log.entries.flatMap((entry) =>
+      entry.operation === operation && entry.decision === 'allow' ? [entry.detail!] : [],
+    );
+  }
+
+  async start(more: Parameters<MemoryCluster['start']>[1] = {}): Promise<void> {
+    const all = this.#all;
+    this.member = await all.members.start(this.origin, {
+      ...(this.member && { store: this.member.store }),
+      ...more,
+    });
+    const { store, cluster } = this.member;
+    const viewAgeMs = cluster.viewAgeMs.bind(cluster);
+    cluster.viewAgeMs = () => viewAgeMs() + this.awayMs;
+    // So that nobody waits a second for a report.
+    const beating = setInterval(() => cluster.announce(), 200);
+    all.closing.defer(() => clearInterval(beating));
+    const known = asPort(new PolicyRows(store));
+    const common = { audit: this.log, approvals: () => all.signers, log: () => undefined };
+    const history = await PolicyHistory.open(join(all.directory, this.origin, 'policies'));
+    const { file, administrators } = this;
+    this.policy = await ClusterPolicy.open({
+      ...common,
+      cluster,
+      store: portOf(ActivatedRows, store),
+      votes: all.signers,
+      followed: new FollowedRows(store),
+      known,
+      isFounder: this.origin === 'a',
+      now: () => all.now,
+      openHolder: (shared) =>
+        PolicyHolder.open({
+          ...common,
+          file,
+          history,
+          administrators,
+          trustDomain: 'example.org',
+          store: known,
+          shared,
+        }),
+    });
+    this.#isRunning = true;
+  }
+
+  async stop(): Promise<void> {
+    if (!this.#isRunning) return;
+    this.#isRunning = false;
+    await this.policy[Symbol.asyncDispose]();
+    await this.#all.members.stop(this.member);
+  }
+
+  /** Without a proposal, which would be read once more. */
+  async activate(text: string, rollout?: Rollout): ReturnType<ClusterPolicy['activate']> {
+    const history = await PolicyHistory.open(join(this.#all.directory, this.origin, 'policies'));
+    return this.policy.activate(await history.keep(Buffer.from(text)), OPERATOR, 'CHG-1', rollout);
+  }
+
+  until(holds: () => boolean): Promise<void> {
+    return once(this.member, holds);
+  }
+}
+
+export class PolicyCluster implements AsyncDisposable {
+  readonly directory: string = mkdtempSync(join(tmpdir(), 'policy-cluster-'));
+  readonly closing = new AsyncDisposableStack();
+  readonly members: MemoryCluster = this.closing.use(new MemoryCluster());
+  readonly signers = new Signers();
+  readonly brokers: readonly [PolicyBroker, PolicyBroker, PolicyBroker];
+  /** Monotonic milliseconds. */
+  now = 0;
+
+  /** @param text in the file of each */
+  constructor(text: string) {
+    this.brokers = [
+      new PolicyBroker(this, 'a', text),
+      new PolicyBroker(this, 'b', text),
+      new PolicyBroker(this, 'c', text),
+    ];
+  }
+
+  /** Resolves when each has heard of the others. */
+  async start(brokers: readonly PolicyBroker[] = this.brokers): Promise<void> {
+    for (const broker of brokers) await broker.start();
+    const heard = ({ member }: PolicyBroker) => member.cluster.peers().filter(({ isLive }) => isLive).length;
+    await Promise.all(brokers.map((one) => one.until(() => heard(one) >= brokers.length - 1)));
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const broker of this.brokers) await broker.stop();
+    await this.closing.disposeAsync();
+    rmSync(this.directory, { recursive: true });
+  }
+}

@@ -1,0 +1,93 @@
+/** Real brokers on a real database, under `governance`. The tests go on from each other. */
+
+import { appendFile, readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import { hashOf } from '../../fakes/governance-fixture.ts';
+import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
+
+let cluster: RunningCluster;
+let one: ClusterBroker;
+let two: ClusterBroker;
+let alice: InstancePerson;
+let first: string;
+beforeAll(async () => {
+  cluster = await startCluster({
+    brokers: 2,
+    prepare: async (directory) => {
+      alice = await makePerson(directory, 'alice');
+      const governance =
+        'groups: { security: [alice] }\ngovernance: { approvals: 1, of: security, within: 1h }\n';
+      await appendFile(join(directory, 'policy.yaml'), `\napprovers:\n${alice.block}${governance}`);
+    },
+  });
+  [one, two] = cluster.brokers as [ClusterBroker, ClusterBroker];
+  first = await readFile(join(one.directory, 'policy.yaml'), 'utf8');
+});
+afterAll(() => cluster?.[Symbol.asyncDispose]());
+
+const PATIENTLY = { timeout: 60_000, interval: 100 };
+const withRule = (rule: string): string =>
+  first.replace('\nrules:\n', `\nrules:\n  - { ${rule}, workloads: ["${PAYMENTS}"], operations: [sign] }\n`);
+const denying = (): string => withRule('id: stop, effect: deny, keys: [payments/jwt]');
+const wider = (): string => withRule('id: more, keys: [more]');
+const signs = async (broker: ClusterBroker) =>
+  (await broker.type('sign payments/jwt', 'payments', 'text')).code;
+const json = async (broker: ClusterBroker, line: string) =>
+  JSON.parse((await broker.type(`${line} --json`)).out);
+const inForce = (text: string) =>
+  vi.waitFor(async () => {
+    for (const broker of [one, two])
+      expect((await json(broker, 'policy history')).policyHash).toBe(hashOf(text));
+  }, PATIENTLY);
+
+/** Proposed at the first broker, and agreed to at the second. @returns the command that activates it */
+async function agreed(text: string, flags = ''): Promise<string> {
+  await writeFile(join(one.directory, 'next.yaml'), text);
+  const { approval, policyHash } = await json(one, `policy propose next.yaml --reason CHG-1 ${flags}`);
+  await vi.waitFor(async () => {
+    const vote = await two.type(`approvals approve ${approval} --jws-key ${alice.keyFile} --yes`, 'alice');
+    expect(vote).toMatchObject({ code: 0 });
+  }, PATIENTLY);
+  return `policy activate --hash ${policyHash} --reason CHG-1`;
+}
+
+test('a stage that would refuse what is served goes back before any broker has it', async () => {
+  expect(await signs(two)).toBe(0);
+  const ended = await one.type(`${await agreed(denying())} --stage 1,all`);
+  expect(ended).toMatchObject({
+    code: 1,
+    err: expect.stringContaining(`a simulation at ${two.origin} refuses 1 of`),
+  });
+  await inForce(first);
+});
+
+test('what gives goes in stages, and on to all without the command', async () => {
+  const activate = await agreed(wider(), '--at-once');
+  const refused = await two.type(activate);
+  expect(refused).toMatchObject({ code: 1, err: expect.stringContaining('it goes in stages') });
+  const begun = await two.type(`${activate} --stage 1,all --hold 1s --min-requests 0 --detach`);
+  expect(begun).toMatchObject({ code: 0 });
+  await inForce(wider());
+  const watched = await one.type('policy stage --watch');
+  expect(watched).toMatchObject({ code: 0, out: expect.stringContaining('completed') });
+  const [{ leafIndex, way }] = (await json(two, 'policy history')).activations;
+  expect(way).toBe('staged');
+  const shown = await two.type(`audit show ${leafIndex}`);
+  expect(shown).toMatchObject({ code: 0 });
+});
+
+test('what takes away holds at all, and neither a file nor a restart brings it back', async () => {
+  // With 5 where the other has taken long to confirm.
+  expect([0, 5]).toContain((await one.type(await agreed(denying()))).code);
+  await inForce(denying());
+  await two.kill();
+  await writeFile(join(two.directory, 'policy.yaml'), first);
+  await two.start();
+  expect([await signs(one), await signs(two)]).toEqual([1, 1]);
+  const { warnings, policyRefusal } = await json(two, 'status');
+  expect(policyRefusal).toContain('not the policy of the cluster');
+  expect(warnings.join()).not.toContain('differs from this broker');
+});
