@@ -1,11 +1,20 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { GovernanceFixture } from '../../../test/fakes/governance-fixture.ts';
-import { callerOf, failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import {
+  callerOf,
+  callFor,
+  failureOf,
+  KeyUseFixture,
+  policyOf,
+} from '../../../test/fakes/key-use-fixture.ts';
 import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
 import { ANNA, BEN, file, person } from '../../../test/fakes/quorum-policy.ts';
 import { id, ruleOf, tenant, withTenants } from '../../../test/fakes/tenant-policy.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
+import { codec } from '../../proto/codec.ts';
+import { operatorHandlers } from '../operator-service.ts';
+import type { PolicyOfCluster, PolicyVersions } from './policy-service.ts';
 import { Confinement } from './tenants/confinement.ts';
 
 let keys: KeyUseFixture;
@@ -68,6 +77,30 @@ describe("a tenant's file", () => {
 });
 
 describe('an owner', () => {
+  it.each([
+    [false, 60],
+    [true, 6],
+  ])('changes its file a bounded number of times; staged: %s, %i', async (isStaged, times) => {
+    const bytes = withTenants({});
+    keys.policy = policyOf(new TextDecoder().decode(bytes));
+    const policies: Partial<PolicyVersions> = {
+      read: async () => bytes,
+      check: async () => ({ issues: [], warnings: [], summary: undefined }),
+    };
+    const cluster: Partial<PolicyOfCluster> = { amend: async () => ({ hash: 'next', isStaged }) };
+    const handler = operatorHandlers(
+      operatorServicesOf(keys, {
+        policies: () => policies as PolicyVersions,
+        clusterPolicy: cluster as PolicyOfCluster,
+      }),
+    ).get('/lastmile.v1.Admin/SetTenantPolicy')!;
+    const request = codec('lastmile.v1.SetTenantPolicyRequest').encode({ content: file({}), reason: 'test' });
+    const change = (name: string) => handler(callerOf(id(`owner/${name}`)), callFor(), request);
+    for (let i = 0; i < times; i++) await change('shop');
+    expect((await failureOf(change('shop'))).reason).toBe('BUSY');
+    await change('bank');
+  });
+
   it('creates keys up to its limit', async () => {
     await open({ platform: { tenants: [tenant('shop', { limits: { keys: 1 } }), tenant('bank')] } });
     await keys.create('bank/k', 'ES256');

@@ -29,6 +29,8 @@ interface TenantServices {
 
 /** Each is a whole policy, kept for good. */
 const MAX_CHANGES_AN_HOUR = 60;
+/** Nobody else changes the policy during a stage: a tenant must not have one running all the time. */
+const CHANGES_OF_A_STAGE = 10;
 const HOUR_MS = 3_600_000;
 const WHOLE = 'policy';
 const ELSEWHERE = `the file is right by itself, and does not fit the rest of the policy: an operator finds out why with ${commandName('tenants compose')}`;
@@ -95,7 +97,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     if (permission.decision.tenant !== undefined && recent.length >= MAX_CHANGES_AN_HOUR)
       throw new Failure(
         'BUSY',
-        `a tenant changes its file ${MAX_CHANGES_AN_HOUR} times an hour at most: freezes work meanwhile`,
+        `a tenant changes its file ${MAX_CHANGES_AN_HOUR} times an hour at most, and a stage counts as ${CHANGES_OF_A_STAGE}: freezes work meanwhile`,
       );
     const edit = (bytes: Uint8Array): Uint8Array => {
       // It has waited for its turn, perhaps behind the policy that takes the tenant from this owner.
@@ -106,8 +108,10 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     };
     try {
       const next = await (clusterPolicy ?? policies()).amend(edit, by, why);
-      changes.set(file.tenant, [...recent, performance.now()]);
-      return { policyHash: next.hash, isStaged: 'isStaged' in next && next.isStaged === true };
+      const isStaged = 'isStaged' in next && next.isStaged === true;
+      const counted = new Array<number>(isStaged ? CHANGES_OF_A_STAGE : 1).fill(performance.now());
+      changes.set(file.tenant, [...recent, ...counted]);
+      return { policyHash: next.hash, isStaged };
     } catch (cause) {
       throw cause instanceof PolicyError ? new Failure('CONFLICT', ELSEWHERE, { cause }) : cause;
     }
