@@ -6,10 +6,10 @@ import type { Differences, Replayer } from './differences.ts';
 import { Restrictions } from './restrictions.ts';
 
 export class FreezeReplay implements Replayer {
-  readonly #rows: FreezeRows;
+  readonly #rows: Pick<FreezeRows, 'all' | 'put'>;
   readonly #frozen = new Restrictions<FreezeRow>();
 
-  constructor(rows: FreezeRows) {
+  constructor(rows: Pick<FreezeRows, 'all' | 'put'>) {
     this.#rows = rows;
   }
 

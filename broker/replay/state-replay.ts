@@ -40,6 +40,7 @@ import {
   RestoredReplicaReplay,
   TokenReplay,
 } from './tokens.ts';
+import { UnsentFreezeReplay } from './unsent-freezes.ts';
 
 /** By which the state's own mark of the log is found. */
 const PROGRESS = 'state';
@@ -97,7 +98,9 @@ export async function replayState(options: ReplayOptions): Promise<void> {
     requireSeen(progress, end);
     differences.unreadBefore = end;
   };
-  const replayers = (isShared ? ownReplayersOf : replayersOf)(store, labels);
+  const replayers = isShared
+    ? [...ownReplayersOf(store, labels), new UnsentFreezeReplay(store)]
+    : replayersOf(store, labels);
   for await (const { entry } of reader.read(isOther ? 0 : progress, onGap)) {
     if (entry.leaf >= target) break;
     for (const replayer of replayers) replayer.look(entry);

@@ -123,7 +123,7 @@ export async function openCore(
   });
   opened.use(clusterPolicy);
   const users = await processUsers(config);
-  const freezes = await openFreezes(opened, base, writes);
+  const freezes = await openFreezes(opened, base, writes, state.hadUnsent);
   let isClosing = false;
   const firstLeaf = audit.size;
   const adopted = await prepared?.adoptTokens(audit, cluster);

@@ -12,6 +12,7 @@ import { EncryptionRows } from '../state/encryption-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { Cluster, ClusterRepair } from '../state/shared/cluster.ts';
 import { isOfCluster } from '../state/shared/of-cluster.ts';
+import { Replica } from '../state/shared/replica.ts';
 import type { Log } from '../telemetry/log.ts';
 import { goOnFromRestore, restoreWarnings } from './backup/in-broker/restored.ts';
 import { stateSnapshots } from './backup/in-broker/snapshots.ts';
@@ -47,6 +48,8 @@ export class StateInStep {
   /** What differed; others that hold rows of theirs against the log add to it. */
   readonly differences = new Differences();
   readonly snapshots: StateSnapshots;
+  /** Restrictions were waiting to be sent when the cluster was opened, which sends them at once if it can. */
+  hadUnsent = false;
   readonly #options: StateInStepOptions;
   #membership: Membership | undefined;
   #mark: StateMark | undefined;
@@ -77,6 +80,7 @@ export class StateInStep {
     const isShared = isOfCluster(store) || seenVersion !== undefined;
     await replayState({ store, audit, differences: state.differences, labels: labelsOf(config), isShared });
     if (cluster !== undefined) {
+      state.hadUnsent = new Replica(store).unsent().length > 0;
       const { openMembership } = await import('./cluster/membership.ts');
       state.#membership = await openMembership({
         config,

@@ -100,6 +100,11 @@ export class Freezes {
     );
   }
 
+  /** Whether it holds at this broker of a cluster alone so far. */
+  isUnsent(_row: FreezeRow): boolean {
+    return false;
+  }
+
   get(kind: FreezeKind, subject: string): FreezeRow | undefined {
     return this.#rows.get(`${kind} ${subject}`);
   }

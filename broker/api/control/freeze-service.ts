@@ -36,7 +36,10 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     const { leafIndex } = await change(
       permission,
       { what: row.kind, whom: row.subject, why: row.reason },
-      () => services.freezes.put(row),
+      async (note) => {
+        await services.freezes.put(row);
+        if (services.freezes.isUnsent(row)) note({ sent: 'no' });
+      },
       {
         kind: 'freeze',
       },

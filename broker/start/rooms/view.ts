@@ -4,6 +4,8 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import { amongBrokers } from '../../api/control/in-cluster/among-brokers.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Standing } from '../../identity/standing.ts';
+import { FREEZES_SENT } from '../../replay/unsent-freezes.ts';
+import type { Log } from '../../telemetry/log.ts';
 import type { StateStore } from '../../state/database.ts';
 import { FreezeRows } from '../../state/freeze-rows.ts';
 import { Freezes } from '../../state/freezes.ts';
@@ -13,6 +15,13 @@ import type { Cluster } from '../../state/shared/cluster.ts';
 import type { Freshness } from '../../state/shared/freshness.ts';
 import { SharedFreezes } from '../../state/shared/shared-freezes.ts';
 import { ClusterStatus } from '../../status/cluster-status.ts';
+
+interface Base {
+  readonly store: StateStore;
+  readonly cluster: Cluster | undefined;
+  readonly audit: Pick<Sequencer, 'append'>;
+  readonly log: Log;
+}
 
 interface Parts {
   readonly cluster: Cluster | undefined;
@@ -28,11 +37,16 @@ export function noteViewInEntries(audit: Sequencer, cluster: Cluster | undefined
 
 export async function openFreezes(
   opened: AsyncDisposableStack,
-  { store, cluster }: { readonly store: StateStore; readonly cluster: Cluster | undefined },
+  { store, cluster, audit, log }: Base,
   writes: RestrictionWrites,
+  wasHeldUp: boolean,
 ): Promise<Freezes> {
   if (cluster === undefined) return await Freezes.open(portOf(FreezeRows, store), writes);
-  return opened.use(new SharedFreezes(store, cluster, writes));
+  const onSent = (): void =>
+    void audit
+      .append({ kind: 'log', subject: 'lastmile', operation: FREEZES_SENT, decision: 'allow' })
+      .catch((error: unknown) => log('warn', 'that freezes were sent is not on record', { error: String(error) }));
+  return opened.use(new SharedFreezes(store, cluster, writes, { wasHeldUp, onSent }));
 }
 
 export function openClusterStatus({

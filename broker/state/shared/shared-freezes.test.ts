@@ -6,7 +6,9 @@ import { SharedFreezes } from './shared-freezes.ts';
 
 function brokerOf(member: MemoryMember) {
   const writes = new RestrictionWrites();
-  return { ...member, writes, freezes: new SharedFreezes(member.store, member.cluster, writes) };
+  const sent = { times: 0 };
+  const sending = { wasHeldUp: member.cluster.unsentCount > 0, onSent: () => void sent.times++ };
+  return { ...member, writes, sent, freezes: new SharedFreezes(member.store, member.cluster, writes, sending) };
 }
 type Broker = ReturnType<typeof brokerOf>;
 
@@ -33,7 +35,7 @@ test('holds here before the journal has it, at the other once that has confirmed
   expect(await b.freezes.lift(b.freezes.get('rule', 'r')!)).toBe(true);
   await a.cluster.catchUp();
   expect([a, b].map(holds)).toEqual([false, false]);
-  expect(a.freezes.rules.size).toBe(0);
+  expect([a.freezes.rules.size, a.sent.times]).toEqual([0, 0]);
 });
 
 test.each([true, false])(
@@ -58,9 +60,10 @@ test('without the database it holds here, over a restart too, cannot be lifted, 
   await all.stop(a);
   const journal = Object.assign(all.database.connect(), { isCut: true });
   a = brokerOf(await all.start('a', { store: a.store, journal }));
-  expect(holds(a)).toBe(true);
+  expect([holds(a), a.freezes.isUnsent(row()), a.sent.times]).toEqual([true, true, 0]);
   journal.isCut = false;
   await once(b, () => holds(b));
+  await once(a, () => a.sent.times === 1);
   expect(holds(a)).toBe(true);
 });
 

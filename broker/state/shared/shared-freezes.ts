@@ -8,6 +8,13 @@ import { portOf } from '../port.ts';
 import type { RestrictionWrites } from '../restriction-writes.ts';
 import type { Cluster } from './cluster.ts';
 
+interface Sending {
+  /** Before this start, a freeze could not be sent; it may have been since. */
+  readonly wasHeldUp: boolean;
+  /** The journal has all that it lacked. */
+  readonly onSent: () => void;
+}
+
 /**
  * The journal's order decides between a freeze and its lifting. A freeze that cannot be sent is the cluster's to keep and to send
  * once: written again from here, it would undo what another broker has lifted since.
@@ -20,24 +27,38 @@ export class SharedFreezes extends Freezes implements Disposable {
   /** Not known to be on this broker's disk, by subject. */
   readonly #unkept = new Map<string, FreezeRow>();
   readonly #following: Disposable;
+  readonly #onSent: () => void;
+  /** A freeze could not be sent at once, and `onSent` has not been called since. */
+  #wasHeldUp: boolean;
 
-  constructor(store: StateStore, cluster: Pick<Cluster, 'follow' | 'unsent'>, writes: RestrictionWrites) {
+  constructor(store: StateStore, cluster: Pick<Cluster, 'follow' | 'unsent'>, writes: RestrictionWrites, { wasHeldUp, onSent }: Sending) {
     const port = portOf(FreezeRows, store);
     super(port, writes, []);
     this.#copy = new FreezeRows(store);
     this.#port = port;
     this.#cluster = cluster;
     this.#writes = writes;
+    this.#onSent = onSent;
+    this.#wasHeldUp = wasHeldUp;
     this.#read();
     this.#following = cluster.follow(FreezeRows, () => this.#read());
   }
 
   /** In one turn of the event loop: between two, a freeze may move from the unsent into the copy. */
   #read(): void {
-    const unsent = this.#cluster
-      .unsent(FreezeRows)
-      .flatMap((call) => (call.method === 'put' ? call.parameters : []));
-    this.holdOnly([...this.#copy.all(), ...unsent, ...this.#unkept.values()]);
+    const own = [...this.#unsent(), ...this.#unkept.values()];
+    this.holdOnly([...this.#copy.all(), ...own]);
+    if (!this.#wasHeldUp || own.length > 0) return;
+    this.#wasHeldUp = false;
+    this.#onSent();
+  }
+
+  #unsent(): readonly FreezeRow[] {
+    return this.#cluster.unsent(FreezeRows).flatMap((call) => (call.method === 'put' ? call.parameters : []));
+  }
+
+  override isUnsent(row: FreezeRow): boolean {
+    return this.#wasHeldUp && this.#unsent().some((unsent) => subjectOf(unsent) === subjectOf(row));
   }
 
   /** Other brokers may call it otherwise, and another token by its name. */
@@ -55,6 +76,7 @@ export class SharedFreezes extends Freezes implements Disposable {
         try {
           await this.#port.put(row);
         } catch (error) {
+          this.#wasHeldUp = true;
           if (!(error instanceof Failure && error.reason === 'STATE_UNAVAILABLE')) throw error;
         }
         if (this.#unkept.get(subject) === row) this.#unkept.delete(subject);
