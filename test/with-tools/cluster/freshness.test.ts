@@ -1,0 +1,113 @@
+/** Two real brokers: who confirms a freeze, and what one does whose way to the database is cut. The tests run in order. */
+
+import { appendFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+import { ALERTS } from '../../fakes/alert-rules.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import { BILLING, entries, refusal } from '../../fakes/instance-clients.ts';
+import { editYaml, reload } from '../../fakes/instance-config.ts';
+import { probe } from '../../fakes/scraper.ts';
+
+const STRICT = `
+  - id: strict
+    workloads: ["${BILLING}"]
+    keys: [payments/jwt]
+    operations: [sign]
+    freshness: 2s
+`;
+
+let cluster: RunningCluster;
+let a: ClusterBroker;
+let b: ClusterBroker;
+beforeAll(async () => {
+  cluster = await startCluster({
+    brokers: 2,
+    prepare: (directory) => appendFile(join(directory, 'policy.yaml'), STRICT),
+    configure: (yaml, i) => i === 1 && yaml.setIn(['listen', 'metrics'], '127.0.0.1:0'),
+  });
+  [a, b] = cluster.brokers as [ClusterBroker, ClusterBroker];
+});
+afterAll(() => cluster?.[Symbol.asyncDispose]());
+
+const soon = <T>(ask: () => Promise<T>) => expect.poll(ask, { timeout: 45_000, interval: 100 });
+const sign = (client: LastmileClient) =>
+  client.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.of(1) });
+
+async function outcome(at: ClusterBroker, name: 'payments' | 'billing' = 'payments'): Promise<string> {
+  await using client = await at.workload(name, { maxAttempts: 1 });
+  return await sign(client).then(
+    () => 'signed',
+    (error: { readonly reason: string }) => error.reason,
+  );
+}
+
+test('a freeze holds at every broker that its command names', async () => {
+  await soon(async () => (await a.type('status --all')).code).toBe(0);
+  const frozen = await a.type('freeze key payments/jwt --reason drill');
+  expect(frozen).toMatchObject({ code: 0, err: `in force at ${a.origin}, ${b.origin}\n` });
+  expect(await outcome(b)).toBe('KEY_UNUSABLE');
+  const lifted = await b.type('unfreeze key payments/jwt --reason over --json');
+  expect(JSON.parse(lifted.err)).toEqual({
+    cluster: { confirmed: [b.origin, a.origin], unconfirmed: [], unsent: '' },
+  });
+  expect(await outcome(a)).toBe('signed');
+  await soon(() => outcome(b, 'billing')).toBe('signed');
+});
+
+test('cut off, a broker refuses by its strict rule and goes on by the others; a freeze elsewhere says so', async () => {
+  b.path.cut();
+  await soon(() => outcome(b, 'billing')).toBe('STATE_UNAVAILABLE');
+  expect(await outcome(b)).toBe('signed');
+  await using auditor = await b.operator('auditor');
+  const [entry] = await entries(auditor, { operation: 'sign', decision: 'allow', limit: 1 });
+  expect((entry as { view?: { ageMs: number } }).view?.ageMs).toBeGreaterThan(2000);
+
+  const { code, err } = await a.type('freeze key payments/data --reason drill');
+  expect(err).toMatch(new RegExp(`not confirmed by ${b.origin}: .* for about \\d+ min\\n`));
+  expect(code).toBe(5);
+  expect((await b.type('status')).out).toMatch(/warning: cluster: the view is \d+ s old/);
+  await soon(async () => (await a.type('status --all')).err).toContain(`${b.origin} is silent`);
+});
+
+test('beyond its grace it serves nobody and grants nothing, and is frozen all the same, over a restart', async () => {
+  await editYaml(b, (yaml) => yaml.setIn(['cluster', 'grace'], '2s'));
+  {
+    await using admin = await b.operator();
+    await reload(admin);
+    await using payments = await b.workload('payments', { maxAttempts: 1 });
+    expect(await refusal(sign(payments))).toMatchObject({
+      reason: 'STATE_UNAVAILABLE',
+      performed: 'no',
+      message: expect.not.stringContaining('database'),
+    });
+  }
+  await soon(async () => (await probe(b.instance, '/readyz'))[0]).toBe(503);
+  const named = ALERTS.flatMap(({ expr }) => expr.match(/lastmile_cluster_\w+/g) ?? []);
+  expect((await probe(b.instance, '/metrics'))[1].match(/^\w+/gm)).toEqual(expect.arrayContaining(named));
+
+  const frozen = await b.type('freeze key payments/jwt --reason "at its own listener"');
+  expect(frozen).toMatchObject({
+    code: 5,
+    err: expect.stringContaining('holds at this broker, over a restart too'),
+  });
+  expect((await b.type('unfreeze key payments/jwt --reason no')).err).toMatch(
+    /STATE_UNAVAILABLE: .*database/,
+  );
+  expect(await outcome(a)).toBe('signed');
+
+  await editYaml(b, (yaml) => yaml.setIn(['cluster', 'grace'], '1h'));
+  await b.kill();
+  await b.start();
+  expect(await outcome(b)).toBe('KEY_UNUSABLE');
+});
+
+test('when it is back, each has the freeze of the other', async () => {
+  b.path.mend();
+  await soon(() => outcome(a)).toBe('KEY_UNUSABLE');
+  await soon(async () => (await b.type('freezes')).out).toContain('payments/data');
+  await using auditor = await b.operator('auditor');
+  await soon(() => entries(auditor, { operation: 'freezes.sent' })).toHaveLength(1);
+  await soon(async () => (await b.type('status --all')).code).toBe(0);
+});
