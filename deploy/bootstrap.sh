@@ -3,10 +3,11 @@
 # Idempotent and silent when nothing is missing. Changes the machine in two places only: node_modules/ here, and
 # packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
 #
-# Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--fresh] [-- COMMAND ...]
+# Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--postgresql] [--fresh] [-- COMMAND ...]
 #   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose, PostgreSQL; rsyslog, syslog-ng, Prometheus and Docker (only unpacked),
 #             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
 #   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
+#   --postgresql  what `npm run demo:cluster` needs besides: PostgreSQL
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
 #   COMMAND   becomes this process when all is there, so that whoever signals it signals the command; the Node 26 of
 #             our packages is then first on its PATH
@@ -17,15 +18,17 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 all=false
 pyjwt=false
+postgresql=false
 fresh=false
 command=()
 while [ "$#" -gt 0 ]; do
   case "$1" in
     --all) all=true ;;
     --pyjwt) pyjwt=true ;;
+    --postgresql) postgresql=true ;;
     --fresh) fresh=true ;;
     --) shift; command=("$@"); break ;;
-    -h | --help) sed -n '2,14p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
+    -h | --help) sed -n '2,15p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
     *) echo "bootstrap: unknown argument $1 (try --help)" >&2; exit 2 ;;
   esac
   shift
@@ -126,6 +129,10 @@ missing_packages() {
     if ! debian_python_has jwt; then echo python3-jwt; fi
     if ! debian_python_has cryptography; then echo python3-cryptography; fi
   fi
+  if $all || $postgresql; then
+    # The database of several brokers. Tests start servers of their own, by its programs.
+    if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then echo postgresql; fi
+  fi
   if $all; then
     if ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
     if ! command -v curl >/dev/null; then echo curl; fi
@@ -141,8 +148,6 @@ missing_packages() {
     if ! command -v grpc_python_plugin >/dev/null; then echo protobuf-compiler-grpc; fi
     # Passkeys on the approvers' pages, with its virtual authenticator; the same places as in test/with-tools/console.
     if ! has_chromium; then echo chromium; fi
-    # The database of several brokers. Tests start servers of their own, by its programs.
-    if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then echo postgresql; fi
     # For deploy/: the JSON Schemas of Kubernetes and CycloneDX, kustomize, and networks of a test's own.
     if ! debian_python_has jsonschema; then echo python3-jsonschema; fi
     if ! command -v kubectl >/dev/null; then echo kubernetes-client; fi

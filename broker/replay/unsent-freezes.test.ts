@@ -6,7 +6,17 @@ import { Replica } from '../state/shared/replica.ts';
 import { Differences } from './differences.ts';
 import { FREEZES_SENT, UnsentFreezeReplay } from './unsent-freezes.ts';
 
-const common = { v: 1, leaf: 0, time: 'now', salt: '', seq: 0, prev: '', subject: 'alice', decision: 'allow', performed: 'yes' } as const;
+const common = {
+  v: 1,
+  leaf: 0,
+  time: 'now',
+  salt: '',
+  seq: 0,
+  prev: '',
+  subject: 'alice',
+  decision: 'allow',
+  performed: 'yes',
+} as const;
 const freeze = (whom: string, more: object = {}, kind: Entry['kind'] = 'freeze'): Entry => ({
   ...common,
   kind,
@@ -32,7 +42,11 @@ test('a lost state gets back the freezes that the journal never had, once, and n
     replay.settle(differences);
   }
   expect(new Replica(store).unsent().map(decodeCall)).toMatchObject(
-    ['unsent', 'on no disk'].map((subject) => ({ port: 'freezes', method: 'put', parameters: [{ subject }] })),
+    ['unsent', 'on no disk'].map((subject) => ({
+      port: 'freezes',
+      method: 'put',
+      parameters: [{ subject }],
+    })),
   );
   expect(found.map(({ isEmpty }) => isEmpty)).toEqual([false, true]);
   store.close();

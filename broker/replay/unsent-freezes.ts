@@ -35,7 +35,8 @@ export class UnsentFreezeReplay implements Replayer {
   look(entry: Entry): void {
     const { kind, operation, detail = {} } = entry;
     if (kind === 'log' && operation === FREEZES_SENT) this.#unsent = this.#anew();
-    else if (kind === 'unfreeze' || detail['sent'] === 'no' || detail['durable'] === 'no') this.#unsent.look(entry);
+    else if (kind === 'unfreeze' || detail['sent'] === 'no' || detail['durable'] === 'no')
+      this.#unsent.look(entry);
   }
 
   settle(differences: Differences): void {

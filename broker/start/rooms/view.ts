@@ -5,7 +5,6 @@ import { amongBrokers } from '../../api/control/in-cluster/among-brokers.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Standing } from '../../identity/standing.ts';
 import { FREEZES_SENT } from '../../replay/unsent-freezes.ts';
-import type { Log } from '../../telemetry/log.ts';
 import type { StateStore } from '../../state/database.ts';
 import { FreezeRows } from '../../state/freeze-rows.ts';
 import { Freezes } from '../../state/freezes.ts';
@@ -15,6 +14,7 @@ import type { Cluster } from '../../state/shared/cluster.ts';
 import type { Freshness } from '../../state/shared/freshness.ts';
 import { SharedFreezes } from '../../state/shared/shared-freezes.ts';
 import { ClusterStatus } from '../../status/cluster-status.ts';
+import type { Log } from '../../telemetry/log.ts';
 
 interface Base {
   readonly store: StateStore;
@@ -45,7 +45,9 @@ export async function openFreezes(
   const onSent = (): void =>
     void audit
       .append({ kind: 'log', subject: 'lastmile', operation: FREEZES_SENT, decision: 'allow' })
-      .catch((error: unknown) => log('warn', 'that freezes were sent is not on record', { error: String(error) }));
+      .catch((error: unknown) =>
+        log('warn', 'that freezes were sent is not on record', { error: String(error) }),
+      );
   return opened.use(new SharedFreezes(store, cluster, writes, { wasHeldUp, onSent }));
 }
 

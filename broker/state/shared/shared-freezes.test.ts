@@ -8,7 +8,12 @@ function brokerOf(member: MemoryMember) {
   const writes = new RestrictionWrites();
   const sent = { times: 0 };
   const sending = { wasHeldUp: member.cluster.unsentCount > 0, onSent: () => void sent.times++ };
-  return { ...member, writes, sent, freezes: new SharedFreezes(member.store, member.cluster, writes, sending) };
+  return {
+    ...member,
+    writes,
+    sent,
+    freezes: new SharedFreezes(member.store, member.cluster, writes, sending),
+  };
 }
 type Broker = ReturnType<typeof brokerOf>;
 

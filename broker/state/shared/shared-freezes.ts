@@ -31,7 +31,12 @@ export class SharedFreezes extends Freezes implements Disposable {
   /** A freeze could not be sent at once, and `onSent` has not been called since. */
   #wasHeldUp: boolean;
 
-  constructor(store: StateStore, cluster: Pick<Cluster, 'follow' | 'unsent'>, writes: RestrictionWrites, { wasHeldUp, onSent }: Sending) {
+  constructor(
+    store: StateStore,
+    cluster: Pick<Cluster, 'follow' | 'unsent'>,
+    writes: RestrictionWrites,
+    { wasHeldUp, onSent }: Sending,
+  ) {
     const port = portOf(FreezeRows, store);
     super(port, writes, []);
     this.#copy = new FreezeRows(store);

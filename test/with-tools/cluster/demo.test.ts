@@ -1,0 +1,12 @@
+import { expect, it } from 'vitest';
+import { ROOT, run } from '../../counterparts/support.ts';
+
+it('`npm run demo:cluster -- --short`: no request fails, no freeze is late, no login is wasted', async () => {
+  const { code, stdout, stderr } = await run(process.execPath, [
+    `${ROOT}test/cluster-demo/main.ts`,
+    '--short',
+  ]);
+  expect(code, stdout + stderr).toBe(0);
+  expect(stdout).toContain('3 confirm and 3 refuse');
+  expect(stdout).toContain('wrong PINs that reached a token: 0');
+}, 400_000);
