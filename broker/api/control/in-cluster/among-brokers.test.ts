@@ -9,6 +9,7 @@ import { freshnessOf } from '../../../state/shared/freshness.ts';
 import { amongBrokers } from './among-brokers.ts';
 
 const OPERATOR = 'spiffe://example.org/human/operator';
+const FROZEN = 'spiffe://example.org/human/dismissed';
 const AWAY = 'db.example.org:5432 refuses connections';
 const response = codec<object, { log: { leafIndex: number } }>('lastmile.v1.FreezeResponse');
 const confirmed = codec<object, Confirmed__Output>('lastmile.v1.Confirmed');
@@ -40,12 +41,14 @@ function ask(name: string, who = OPERATOR, failure?: Failure): Promise<Uint8Arra
     freshness: freshnessOf({ viewAgeMs: () => state.ageMs }, () => 60_000),
     graceOf: () => 60_000,
     standing: {
+      objection: ({ identity }) =>
+        identity.spiffeId.id === FROZEN ? new Failure('CREDENTIAL_FROZEN', 'frozen') : undefined,
       refuse: async (_caller, _call, operation, told) => {
         refused.push(operation);
         return told;
       },
     },
-    hasRole: (id) => id === OPERATOR,
+    hasRole: (id) => id === OPERATOR || id === FROZEN,
   });
   const handler = async () => {
     if (failure !== undefined) throw failure;
@@ -99,7 +102,7 @@ test('what is wrong with the database is told to those who have a role alone', a
     message: `not now: ${AWAY}`,
     performed: 'unknown',
   });
-  await expect(ask('Withdraw', workload, failure)).rejects.toBe(failure);
+  for (const who of [workload, FROZEN]) await expect(ask('Withdraw', who, failure)).rejects.toBe(failure);
 });
 
 test('beyond the grace nothing is granted, on record; freezing, looking and mending go on', async () => {

@@ -18,7 +18,7 @@ interface AmongBrokersOptions {
   readonly freshness: Freshness;
   /** Of another broker, in milliseconds. */
   readonly graceOf: (peer: Peer) => number;
-  readonly standing: Pick<Standing, 'refuse'>;
+  readonly standing: Pick<Standing, 'refuse' | 'objection'>;
   /** Workloads reach this listener too, to withdraw what they asked for: where the database is, is not for them. */
   readonly hasRole: (spiffeId: string, method: string) => boolean;
 }
@@ -58,7 +58,8 @@ export function amongBrokers(options: AmongBrokersOptions): (method: Method, han
   return (method, handler) => async (caller: Caller, call, payload) => {
     const name = `${method.service}.${method.name}`;
     const { isShared, takesAway, grants } = effectOf(method);
-    const isOperator = (): boolean => options.hasRole(caller.identity.spiffeId.id, name);
+    const isOperator = (): boolean =>
+      options.hasRole(caller.identity.spiffeId.id, name) && standing.objection(caller) === undefined;
     try {
       if (grants && freshness.isBeyondGrace()) throw await standing.refuse(caller, call, name, staleView());
       const answer = await handler(caller, call, payload);
