@@ -1,7 +1,8 @@
 /** What every store of guarded values does, however many contents are to be signed with one value at once. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { GuardClaim, GuardStore } from '../../../broker/state/guard-rows.ts';
+import type { GuardClaim, GuardRows } from '../../../broker/state/guard-rows.ts';
+import type { Port } from '../../../broker/state/port.ts';
 import type { ReservationStore } from '../../../broker/state/writes.ts';
 import { AnswerLost, awkward } from '../../fakes/awkward-store.ts';
 
@@ -26,7 +27,7 @@ const thing = (name: number, content = 1): GuardClaim => ({
 /** @param make an empty store */
 export function describeGuardStore(
   name: string,
-  make: () => { readonly rows: GuardStore; readonly state: ReservationStore },
+  make: () => { readonly rows: Port<GuardRows>; readonly state: ReservationStore },
 ): void {
   describe(`guarded values in ${name}`, () => {
     let { rows, state } = make();
@@ -85,7 +86,9 @@ export function describeGuardStore(
         { kind: 'monotonic', guard: 'seq', value: 7n },
         { kind: 'unique', guard: 'subject', hash: contentOf(1) },
       ] as const;
-      expect(await rows.absorb([{ key: 'k', guards }], 12)).toEqual([1]);
+      expect(await rows.lacking([{ key: 'k', guards }])).toEqual([1]);
+      await rows.add([{ key: 'k', guards }]);
+      await rows.absorb([], 12);
       expect(await rows.progress()).toBe(12);
       expect(await reserve(thing(1))).toEqual({ claim: 0, why: 'other-content' });
       expect(await rows.heads()).toEqual([

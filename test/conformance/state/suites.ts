@@ -1,12 +1,11 @@
-/** Each store of the broker's state against the suite of its port: its own file, and the same behind a bad network. */
+/** The suite of each port of the broker's state, for whichever way there is to a store. */
 
-import { expect, test } from 'vitest';
 import { ApprovalRows } from '../../../broker/state/approval-rows.ts';
 import { SharedApprovalRows } from '../../../broker/state/approvals/shared-approval-rows.ts';
 import { BudgetRows } from '../../../broker/state/budget-rows.ts';
 import { CertificateRows } from '../../../broker/state/certificates/certificate-rows.ts';
 import { CrlRows } from '../../../broker/state/certificates/crl-rows.ts';
-import { StateStore } from '../../../broker/state/database.ts';
+import type { StateStore } from '../../../broker/state/database.ts';
 import { EncryptionRows } from '../../../broker/state/encryption-rows.ts';
 import { FreezeRows } from '../../../broker/state/freeze-rows.ts';
 import { GuardRows } from '../../../broker/state/guard-rows.ts';
@@ -15,7 +14,7 @@ import { KeyRows } from '../../../broker/state/key-rows.ts';
 import { WindowRows } from '../../../broker/state/limits/window-rows.ts';
 import { ActivatedRows } from '../../../broker/state/policy/activated-rows.ts';
 import { PolicyRows } from '../../../broker/state/policy-rows.ts';
-import { asPort, type Port } from '../../../broker/state/port.ts';
+import { asPort, type Port, portOf } from '../../../broker/state/port.ts';
 import { RequestRows } from '../../../broker/state/request-rows.ts';
 import { ConsumerRows } from '../../../broker/state/rotation/consumer-rows.ts';
 import { DestructionRows } from '../../../broker/state/rotation/destruction-rows.ts';
@@ -24,11 +23,9 @@ import { MinDecryptRows } from '../../../broker/state/rotation/min-decrypt-rows.
 import { PinRows } from '../../../broker/state/rotation/pin-rows.ts';
 import { PlanRows } from '../../../broker/state/rotation/plan-rows.ts';
 import { RotationRows } from '../../../broker/state/rotation/rotation-rows.ts';
-import { OWN_TABLES } from '../../../broker/state/shared/ports.ts';
 import { TokenRows } from '../../../broker/state/token-rows.ts';
 import { SerialRows } from '../../../broker/state/tokens/serial-rows.ts';
 import { SqliteWriter } from '../../../broker/state/writes.ts';
-import { awkward } from '../../fakes/awkward-store.ts';
 import { describeApprovalStore, describeSharedApprovalStore } from './approval-store.ts';
 import { describeBearerStore } from './bearer-store.ts';
 import { describeBudgetStore, type TakenStore } from './budget-store.ts';
@@ -48,12 +45,16 @@ import { describeSerialStore, describeTokenStore } from './token-store.ts';
 import { describeWindowStore } from './window-store.ts';
 
 /** How a port is reached. */
-const WAYS: Readonly<Record<string, <T extends object>(port: Port<T>) => Port<T>>> = {
-  'the broker’s own file': (port) => port,
-  'the same, late and out of order': (port) => awkward(port),
-};
+export interface Way {
+  readonly name: string;
+  /** An empty state, for one test. */
+  readonly open: () => StateStore;
+  readonly reach: <T extends object>(port: Port<T>) => Port<T>;
+}
 
-const behindPorts: string[] = [];
+/** The source of each class of tables that has a suite. */
+export const behindPorts: string[] = [];
+const suites: ((way: Way) => void)[] = [];
 
 /** @param Rows the tables behind the port, in the broker's own file */
 function hold<T extends object>(
@@ -61,8 +62,7 @@ function hold<T extends object>(
   describeStore: (name: string, make: () => Port<T>) => void,
 ): void {
   behindPorts.push(String(Rows));
-  for (const [name, reach] of Object.entries(WAYS))
-    describeStore(name, () => reach(asPort(new Rows(new StateStore(':memory:')))));
+  suites.push(({ name, open, reach }) => describeStore(name, () => reach(portOf(Rows, open()))));
 }
 
 /** The same for what is taken and written by one step over several tables: with the store of that. */
@@ -71,11 +71,12 @@ function holdTaken<T extends object>(
   describeStore: (name: string, make: () => TakenStore<T>) => void,
 ): void {
   behindPorts.push(String(Rows));
-  for (const [name, reach] of Object.entries(WAYS))
+  suites.push(({ name, open, reach }) =>
     describeStore(name, () => {
-      const store = new StateStore(':memory:');
-      return { rows: reach(asPort(new Rows(store))), state: reach(asPort(new SqliteWriter(store))) };
-    });
+      const store = open();
+      return { rows: reach(portOf(Rows, store)), state: reach(asPort(new SqliteWriter(store))) };
+    }),
+  );
 }
 
 hold(ApprovalRows, describeApprovalStore);
@@ -100,21 +101,13 @@ holdTaken(BudgetRows, describeBudgetStore);
 holdTaken(GuardRows, describeGuardStore);
 holdTaken(RequestRows, describeRequestStore);
 holdTaken(WindowRows, describeWindowStore);
-// One broker's own, and behind ports all the same.
-for (const [name, reach] of Object.entries(WAYS)) {
-  describePolicyStore(name, () => reach(asPort(new PolicyRows(new StateStore(':memory:')))));
-  describePolicyHistory(name, reach);
+
+export function describeSharedStores(way: Way): void {
+  for (const describeOne of suites) describeOne(way);
 }
 
-test('every table is behind a port that has a suite, or it is said why it is one broker’s own', () => {
-  const tables = new StateStore(':memory:')
-    .sql("SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
-    .all()
-    .map(({ name }) => String(name));
-  const isWritten = (table: string) =>
-    behindPorts.some((source) => new RegExp(`(INTO|UPDATE|FROM) ${table}\\b`).test(source));
-  expect(tables.filter((table) => !isWritten(table) || Object.hasOwn(OWN_TABLES, table)).sort()).toEqual(
-    // The last is shared, and written with every record.
-    [...Object.keys(OWN_TABLES), 'cluster_origin'].sort(),
-  );
-});
+/** One broker's own, and behind ports all the same. */
+export function describeOwnStores({ name, open, reach }: Way): void {
+  describePolicyStore(name, () => reach(asPort(new PolicyRows(open()))));
+  describePolicyHistory(name, reach);
+}

@@ -1,0 +1,54 @@
+/** The way to a port in a cluster: each step is encoded, signed, appended, read back and run. */
+
+import { generateKeyPairSync } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach } from 'vitest';
+import { Member } from '../../../broker/cluster/member.ts';
+import { StateStore } from '../../../broker/state/database.ts';
+import type { Journal } from '../../../broker/state/shared/journal.ts';
+import type { Way } from './suites.ts';
+
+/** To be called at the top of a test file. @param empty a journal without anything in it, for a cluster of one */
+export function throughJournal(name: string, empty: () => Promise<Journal>): Way {
+  const { privateKey, publicKey } = generateKeyPairSync('ed25519');
+  const members = new Map([['a', publicKey]]);
+  let opened = new AsyncDisposableStack();
+  afterEach(async () => {
+    await opened.disposeAsync();
+    opened = new AsyncDisposableStack();
+  });
+
+  async function memberOf(store: StateStore): Promise<Member> {
+    opened.defer(() => store.close());
+    const directory = mkdtempSync(join(tmpdir(), 'lastmile-ports-'));
+    opened.defer(() => rmSync(directory, { recursive: true }));
+    const member = await Member.open({
+      store,
+      journal: await empty(),
+      name: 'test',
+      origin: 'a',
+      privateKey,
+      members: () => members,
+      acceptsLoss: () => false,
+      scratchFile: join(directory, 'snapshot.db'),
+      log: () => undefined,
+    });
+    return opened.adopt(member, () => member.close());
+  }
+
+  // Suites have their ports at once, and some before any test runs: the cluster is founded by the first step.
+  const open = (): StateStore => {
+    const store = new StateStore(':memory:');
+    let opening: Promise<Member> | undefined;
+    store.sharing = {
+      call: async (...step) => {
+        opening ??= memberOf(store);
+        return (await opening).call(...step);
+      },
+    };
+    return store;
+  };
+  return { name, open, reach: (port) => port };
+}

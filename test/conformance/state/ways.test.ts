@@ -1,0 +1,34 @@
+/** Each store of the broker's state against the suite of its port: its own file, the same behind a bad network, and a cluster's journal. */
+
+import { expect, test } from 'vitest';
+import { StateStore } from '../../../broker/state/database.ts';
+import { OWN_TABLES } from '../../../broker/state/shared/ports.ts';
+import { awkward } from '../../fakes/awkward-store.ts';
+import { MemoryDatabase } from '../../fakes/memory-journal.ts';
+import { behindPorts, describeOwnStores, describeSharedStores, type Way } from './suites.ts';
+import { throughJournal } from './through-journal.ts';
+
+const open = () => new StateStore(':memory:');
+const OWN_FILE: readonly Way[] = [
+  { name: 'the broker’s own file', open, reach: (port) => port },
+  { name: 'the same, late and out of order', open, reach: (port) => awkward(port) },
+];
+
+for (const way of OWN_FILE) {
+  describeSharedStores(way);
+  describeOwnStores(way);
+}
+describeSharedStores(throughJournal('a journal in memory', async () => new MemoryDatabase().connect()));
+
+test('every table is behind a port that has a suite, or it is said why it is one broker’s own', () => {
+  const tables = new StateStore(':memory:')
+    .sql("SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
+    .all()
+    .map(({ name }) => String(name));
+  const isWritten = (table: string) =>
+    behindPorts.some((source) => new RegExp(`(INTO|UPDATE|FROM) ${table}\\b`).test(source));
+  expect(tables.filter((table) => !isWritten(table) || Object.hasOwn(OWN_TABLES, table)).sort()).toEqual(
+    // The last is shared, and written with every record.
+    [...Object.keys(OWN_TABLES), 'cluster_origin'].sort(),
+  );
+});

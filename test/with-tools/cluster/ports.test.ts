@@ -1,0 +1,24 @@
+/** The suites that a broker's own file is held to, through a member and PostgreSQL. */
+
+import { afterAll, beforeAll } from 'vitest';
+import { PostgresJournal } from '../../../broker/state/postgres/postgres-journal.ts';
+import { describeSharedStores } from '../../conformance/state/suites.ts';
+import { throughJournal } from '../../conformance/state/through-journal.ts';
+import { Postgres } from '../../fakes/postgres.ts';
+
+let postgres: Postgres;
+beforeAll(async () => {
+  postgres = await Postgres.start();
+  const { settings } = postgres;
+  const migrating = new PostgresJournal(() => settings);
+  await migrating.look(0).finally(() => migrating.close());
+});
+afterAll(() => postgres?.[Symbol.asyncDispose]());
+
+describeSharedStores(
+  throughJournal('PostgreSQL', async () => {
+    const { settings, primary } = postgres;
+    await primary.query('TRUNCATE lastmile.journal, lastmile.record, lastmile.heartbeat, lastmile.snapshot');
+    return new PostgresJournal(() => settings);
+  }),
+);
