@@ -66,6 +66,14 @@ const context: CliContext = {
       restore: (options) => explained(() => restore(options)),
     };
   },
+  memberKey: async (file) => {
+    const { memberKey } = await import('./start/cluster/member-key.ts');
+    return explained(() => memberKey(file));
+  },
+  leaveCluster: async (options) => {
+    const { leaveCluster } = await import('./start/backup/leaving.ts');
+    return explained(() => leaveCluster(options));
+  },
   demo: async (options) => {
     const { demonstrate } = await import('./start/demo/demo.ts');
     await explained(() => demonstrate(options, process.stdout));

@@ -26,6 +26,7 @@ import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
 import { serveReadmission } from './control/keys/readmission-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
 import { type PolicyOfCluster, type PolicyVersions, servePolicies } from './control/policy-service.ts';
+import { type Repairs, serveRepairs } from './control/repair-service.ts';
 import { serveTenants } from './control/tenant-service.ts';
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
 import { serveWorkers, type WorkerServices } from './control/worker-service.ts';
@@ -61,6 +62,8 @@ export interface OperatorServices
   readonly configuration: () => OperatorConfiguration;
   readonly clock: OperatorClock;
   readonly snapshots?: StateSnapshots | undefined;
+  /** Absent: this broker is alone. */
+  readonly repairs?: Repairs | undefined;
   readonly reconciler?: Reconciler | undefined;
   /** Absent where no service runs, as in `lastmile init`. */
   readonly control?: BrokerControl | undefined;
@@ -100,6 +103,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   if (services.control !== undefined) serveBroker(methods, services.control);
   if (services.snapshots !== undefined) serveSnapshots(methods, services.snapshots);
   serveQuestions(methods, services.reader, services.audit.origin, services.otherOrigins);
+  serveRepairs(methods, services.repairs);
   serveExport(methods, services);
   serveAudit(methods, services);
   return handlers;

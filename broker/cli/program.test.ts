@@ -175,6 +175,10 @@ describe('help', async () => {
       'backup create',
       'backup verify',
       'restore',
+      'cluster key',
+      'cluster go-on',
+      'cluster rewrite-journal',
+      'cluster leave',
       'demo',
       'doctor',
     ]);
@@ -250,6 +254,7 @@ describe('help', async () => {
         drain [options]                         take the broker out of service, and end it
         backup                                  copy state and log, or verify such a copy
         restore [options] <backup>              go on from a backup
+        cluster                                 make a member's key, repair or leave a cluster
         demo [options]                          see it work
         doctor [options]                        find out what a PKCS#11 module can do
 

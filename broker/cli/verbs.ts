@@ -59,6 +59,7 @@ export const VERBS: readonly Verbs[] = [
   broker('upgrade drain', async () => (await import('./local/upgrade.ts')).addUpgrade),
   broker('backup', async () => (await import('./backup/backup.ts')).addBackup),
   broker('restore', async () => (await import('./backup/restore.ts')).addRestore),
+  broker('cluster', async () => (await import('./cluster/cluster.ts')).addCluster),
   broker('demo', async () => (await import('./local/demo.ts')).addDemo),
   broker('doctor', async () => (await import('./local/doctor.ts')).addDoctor),
 ];

@@ -92,7 +92,7 @@ export const clusterSchema = z
       ),
   })
   .optional()
-  .describe('Makes this broker one of several. Without it the broker is alone.');
+  .describe('Makes this broker one of several ([cluster.md](cluster.md)). Without it the broker is alone.');
 
 export interface ClusterConfig {
   readonly name: string;

@@ -96,6 +96,8 @@ const ADMIN = [
   'GetUpgrade',
   'DrainBroker',
   'SnapshotState',
+  'GoOnWithout',
+  'RewriteJournal',
   'DiffConfiguration',
   'ReloadConfiguration',
   'ListOwners',

@@ -96,6 +96,7 @@ export function routerOf(
         clock: consumption.clock,
         control: parts.control,
         snapshots: parts.state.snapshots,
+        repairs: parts.state.repairs?.(() => policy.read(policy.current.hash)),
       }),
     ]),
     audit,

@@ -1,5 +1,6 @@
 /** The state, held against the log when the broker starts, and marked as agreeing with it while it runs. */
 
+import { lastmile } from '../advice/command.ts';
 import type { StateSnapshots } from '../api/control/broker-service.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -11,7 +12,7 @@ import { StateError, type StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import type { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { Cluster, ClusterRepair } from '../state/shared/cluster.ts';
-import { isOfCluster } from '../state/shared/of-cluster.ts';
+import { isOfCluster, LEAVE_OPERATION } from '../state/shared/of-cluster.ts';
 import { Replica } from '../state/shared/replica.ts';
 import type { Log } from '../telemetry/log.ts';
 import { goOnFromRestore, restoreWarnings } from './backup/in-broker/restored.ts';
@@ -39,8 +40,10 @@ export function labelsOf({ tokens }: Pick<LastmileConfig, 'tokens'>): ReadonlyMa
 /** Of what a cluster shares, by the last entry that says so. Undefined: the log is that of a broker that was alone. */
 async function versionSeenBy({ reader, size }: Sequencer): Promise<number | undefined> {
   let version: number | undefined;
-  for await (const { entry } of reader.read(Math.max(0, size - LAST_ENTRIES), () => undefined))
-    version = (entry as { readonly view?: { readonly version: number } }).view?.version ?? version;
+  for await (const { entry } of reader.read(Math.max(0, size - LAST_ENTRIES), () => undefined)) {
+    const hasLeft = entry.operation === LEAVE_OPERATION && entry.performed === 'yes';
+    version = hasLeft ? undefined : (entry.view?.version ?? version);
+  }
   return version;
 }
 
@@ -73,7 +76,7 @@ export class StateInStep {
     await goOnFromRestore(store, audit);
     if (cluster === undefined && isOfCluster(store))
       throw new StateError(
-        'this state is of a cluster, and alone it would spend again what the other brokers spend: put `cluster` back into lastmile.yaml',
+        `this state is of a cluster, and alone it would spend again what the other brokers spend: put \`cluster\` back into lastmile.yaml, or run ${lastmile`cluster leave --reason '…'`}`,
       );
     const seenVersion = cluster && (await versionSeenBy(audit));
     // The state that a cluster is founded with is held against the whole log once more.
@@ -96,6 +99,11 @@ export class StateInStep {
   /** Undefined: this broker is alone. */
   get cluster(): (Cluster & ClusterRepair) | undefined {
     return this.#membership?.member;
+  }
+
+  /** Undefined: this broker is alone. */
+  get repairs(): Membership['repairs'] | undefined {
+    return this.#membership?.repairs;
   }
 
   /** What goes by `cluster` of lastmile.yaml. */

@@ -121,6 +121,8 @@ const ADMIN_METHODS = [
   'Admin.GetUpgrade',
   'Admin.DrainBroker',
   'Admin.SnapshotState',
+  'Admin.GoOnWithout',
+  'Admin.RewriteJournal',
   'Admin.DiffConfiguration',
   'Admin.ReloadConfiguration',
   'Admin.ListOwners',

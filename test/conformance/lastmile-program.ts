@@ -22,6 +22,8 @@ function program(): Promise<Command> {
     doctor: none,
     acceptLog: none,
     backups: none,
+    memberKey: none,
+    leaveCluster: none,
     checkConfig: none,
   });
 }

@@ -10,7 +10,7 @@ import { rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Document } from 'yaml';
-import { makeMemberKey } from '../../broker/start/cluster/member-key.ts';
+import { memberKey } from '../../broker/start/cluster/member-key.ts';
 import { words } from '../conformance/lastmile-program.ts';
 import { type RunningInstance, serveInstance, startInstance } from './instance.ts';
 import { operator, type ProfileName, workload } from './instance-clients.ts';
@@ -23,6 +23,8 @@ export interface ClusterSettings {
   /** Default: 3. Each takes some seconds. */
   readonly brokers?: number;
   readonly standby?: 'synchronous' | 'asynchronous';
+  /** In place of one that is started for them. The caller ends it. */
+  readonly postgres?: Postgres;
   /** Edits the first broker's files before they are copied for the others: policy, identities, tokens. */
   readonly prepare?: (directory: string) => Promise<unknown>;
   /**
@@ -93,7 +95,7 @@ export interface RunningCluster extends AsyncDisposable {
 /** Resolves when all serve. */
 export async function startCluster(settings: ClusterSettings = {}): Promise<RunningCluster> {
   await using opened = new AsyncDisposableStack();
-  const postgres = opened.use(await Postgres.start(settings.standby));
+  const postgres = settings.postgres ?? opened.use(await Postgres.start(settings.standby));
   const paths: NetworkPath[] = [];
   while (paths.length < (settings.brokers ?? 3))
     paths.push(opened.use(await NetworkPath.to(postgres.servers.map(({ port }) => port))));
@@ -142,7 +144,7 @@ async function layOut(
   }
   const members: object[] = [];
   for (const { directory, origin } of brokers)
-    members.push({ origin, public_key: await makeMemberKey(join(directory, 'secrets/cluster.key')) });
+    members.push({ origin, public_key: await memberKey(join(directory, 'secrets/cluster.key')) });
   for (const [i, broker] of brokers.entries())
     await editYaml(broker, (yaml) => {
       const hosts = broker.path.ports.map((port) => `127.0.0.1:${port}`);

@@ -97,6 +97,8 @@ export class CommandLine {
       serve: async (config) => void this.calls.push({ serve: config }),
       init: async (given) => void this.calls.push({ init: given }),
       checkConfig: () => Promise.reject(new Error('not run here')),
+      memberKey: () => Promise.reject(new Error('not run here')),
+      leaveCluster: () => Promise.reject(new Error('not run here')),
       backups: () => Promise.reject(new Error('not run here')),
       acceptLog: async (config, reason) => {
         this.calls.push({ acceptLog: config, reason });

@@ -201,7 +201,7 @@ export class Postgres {
     const { primary, standby } = this;
     await primary.stop();
     await standby.start();
-    await standby.query('SELECT pg_promote(false)');
+    await standby.query('SELECT pg_promote(false) WHERE pg_is_in_recovery()');
     await standby.until('SELECT WHERE NOT pg_is_in_recovery()');
     this.#primary++;
   }

@@ -5,6 +5,7 @@ import { runCli } from '../../broker/cli/program.ts';
 import type { CliContext } from '../../broker/cli/shared/context.ts';
 import { profileFindingsOf } from '../../broker/policy-in-force/profile-check.ts';
 import { addClientTo } from '../../broker/start/client-files.ts';
+import { memberKey } from '../../broker/start/cluster/member-key.ts';
 import { checkConfig } from '../../broker/start/config/check-config.ts';
 
 export interface Ended {
@@ -42,6 +43,9 @@ async function run(
     doctor: none,
     acceptLog: none,
     backups: async () => (await import('../../broker/start/backup/backups.ts')).BACKUPS,
+    memberKey,
+    leaveCluster: async (options) =>
+      (await import('../../broker/start/backup/leaving.ts')).leaveCluster(options),
     checkConfig,
     demo: none,
   };

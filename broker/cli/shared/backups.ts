@@ -61,13 +61,17 @@ export interface RestoreReport {
   } & Restricted;
 }
 
-/** What a restore has taken away, or could not bring back. */
-export interface Restricted {
+/** What counts as used up, because nobody knows. */
+export interface UsedUp {
   readonly voidApprovals: number;
   /** Ids of the rules whose limits for life are used up. */
   readonly spentRules: readonly string[];
   /** Ids of the rules with guards, which are frozen. */
   readonly frozenRules: readonly string[];
+}
+
+/** What a restore has taken away, or could not bring back. */
+export interface Restricted extends UsedUp {
   /** All that are in force, those included. */
   readonly freezes: number;
   /** Keys that do not encrypt until they are rotated. */

@@ -3,7 +3,7 @@
 import type { Readable, Writable } from 'node:stream';
 import type { PolicyCheck } from '../../../policy/load/check.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
-import type { Backups } from './backups.ts';
+import type { Backups, UsedUp } from './backups.ts';
 import type { DoctorOptions, DoctorReport } from './doctor-report.ts';
 
 /** What `lastmile` commands may touch: handed in by main.ts, and by tests. */
@@ -31,6 +31,10 @@ export interface CliContext {
   }>;
   /** Loads what makes, verifies and restores backups. */
   backups(): Promise<Backups>;
+  /** Makes the key of a cluster's broker unless the file is there. Resolves to its `public_key`. */
+  memberKey(file: string): Promise<string>;
+  /** The broker must not run. */
+  leaveCluster(options: LeaveOptions): Promise<UsedUp & { readonly leafIndex: number }>;
   /** Checks a lastmile.yaml and the files that it names. `sha256` is hex. */
   checkConfig(file: string): Promise<{ readonly sha256: string; readonly warnings: readonly string[] }>;
   /** Makes a development instance. */
@@ -47,6 +51,13 @@ export interface CliContext {
   doctor(options: DoctorOptions): Promise<DoctorReport>;
   /** Shows the product through a real client, on a development instance that it makes if need be. */
   demo(options: DemoOptions): Promise<void>;
+}
+
+export interface LeaveOptions {
+  readonly configPath: string;
+  readonly reason: string;
+  /** No other broker has used anything that this one has not seen, and none will. */
+  readonly isNothingLost: boolean;
 }
 
 interface InitOptions {

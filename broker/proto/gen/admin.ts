@@ -67,6 +67,8 @@ import type { GetTenantPolicyRequest as _lastmile_v1_GetTenantPolicyRequest, Get
 import type { GetTenantPolicyResponse as _lastmile_v1_GetTenantPolicyResponse, GetTenantPolicyResponse__Output as _lastmile_v1_GetTenantPolicyResponse__Output } from './lastmile/v1/GetTenantPolicyResponse.ts';
 import type { GetUpgradeRequest as _lastmile_v1_GetUpgradeRequest, GetUpgradeRequest__Output as _lastmile_v1_GetUpgradeRequest__Output } from './lastmile/v1/GetUpgradeRequest.ts';
 import type { GetUpgradeResponse as _lastmile_v1_GetUpgradeResponse, GetUpgradeResponse__Output as _lastmile_v1_GetUpgradeResponse__Output } from './lastmile/v1/GetUpgradeResponse.ts';
+import type { GoOnWithoutRequest as _lastmile_v1_GoOnWithoutRequest, GoOnWithoutRequest__Output as _lastmile_v1_GoOnWithoutRequest__Output } from './lastmile/v1/GoOnWithoutRequest.ts';
+import type { GoOnWithoutResponse as _lastmile_v1_GoOnWithoutResponse, GoOnWithoutResponse__Output as _lastmile_v1_GoOnWithoutResponse__Output } from './lastmile/v1/GoOnWithoutResponse.ts';
 import type { HoldLoginsRequest as _lastmile_v1_HoldLoginsRequest, HoldLoginsRequest__Output as _lastmile_v1_HoldLoginsRequest__Output } from './lastmile/v1/HoldLoginsRequest.ts';
 import type { HoldLoginsResponse as _lastmile_v1_HoldLoginsResponse, HoldLoginsResponse__Output as _lastmile_v1_HoldLoginsResponse__Output } from './lastmile/v1/HoldLoginsResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from './lastmile/v1/ImportKeyRequest.ts';
@@ -144,6 +146,8 @@ import type { ResumeRotationRequest as _lastmile_v1_ResumeRotationRequest, Resum
 import type { ResumeRotationResponse as _lastmile_v1_ResumeRotationResponse, ResumeRotationResponse__Output as _lastmile_v1_ResumeRotationResponse__Output } from './lastmile/v1/ResumeRotationResponse.ts';
 import type { RevokeCertificatesRequest as _lastmile_v1_RevokeCertificatesRequest, RevokeCertificatesRequest__Output as _lastmile_v1_RevokeCertificatesRequest__Output } from './lastmile/v1/RevokeCertificatesRequest.ts';
 import type { RevokeCertificatesResponse as _lastmile_v1_RevokeCertificatesResponse, RevokeCertificatesResponse__Output as _lastmile_v1_RevokeCertificatesResponse__Output } from './lastmile/v1/RevokeCertificatesResponse.ts';
+import type { RewriteJournalRequest as _lastmile_v1_RewriteJournalRequest, RewriteJournalRequest__Output as _lastmile_v1_RewriteJournalRequest__Output } from './lastmile/v1/RewriteJournalRequest.ts';
+import type { RewriteJournalResponse as _lastmile_v1_RewriteJournalResponse, RewriteJournalResponse__Output as _lastmile_v1_RewriteJournalResponse__Output } from './lastmile/v1/RewriteJournalResponse.ts';
 import type { RollBackBrokerRequest as _lastmile_v1_RollBackBrokerRequest, RollBackBrokerRequest__Output as _lastmile_v1_RollBackBrokerRequest__Output } from './lastmile/v1/RollBackBrokerRequest.ts';
 import type { RollBackBrokerResponse as _lastmile_v1_RollBackBrokerResponse, RollBackBrokerResponse__Output as _lastmile_v1_RollBackBrokerResponse__Output } from './lastmile/v1/RollBackBrokerResponse.ts';
 import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, RollBackRotationRequest__Output as _lastmile_v1_RollBackRotationRequest__Output } from './lastmile/v1/RollBackRotationRequest.ts';
@@ -260,6 +264,8 @@ export interface ProtoGrpcType {
       GetTenantPolicyResponse: MessageTypeDefinition<_lastmile_v1_GetTenantPolicyResponse, _lastmile_v1_GetTenantPolicyResponse__Output>
       GetUpgradeRequest: MessageTypeDefinition<_lastmile_v1_GetUpgradeRequest, _lastmile_v1_GetUpgradeRequest__Output>
       GetUpgradeResponse: MessageTypeDefinition<_lastmile_v1_GetUpgradeResponse, _lastmile_v1_GetUpgradeResponse__Output>
+      GoOnWithoutRequest: MessageTypeDefinition<_lastmile_v1_GoOnWithoutRequest, _lastmile_v1_GoOnWithoutRequest__Output>
+      GoOnWithoutResponse: MessageTypeDefinition<_lastmile_v1_GoOnWithoutResponse, _lastmile_v1_GoOnWithoutResponse__Output>
       HoldLoginsRequest: MessageTypeDefinition<_lastmile_v1_HoldLoginsRequest, _lastmile_v1_HoldLoginsRequest__Output>
       HoldLoginsResponse: MessageTypeDefinition<_lastmile_v1_HoldLoginsResponse, _lastmile_v1_HoldLoginsResponse__Output>
       ImportKeyRequest: MessageTypeDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyRequest__Output>
@@ -337,6 +343,8 @@ export interface ProtoGrpcType {
       ResumeRotationResponse: MessageTypeDefinition<_lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationResponse__Output>
       RevokeCertificatesRequest: MessageTypeDefinition<_lastmile_v1_RevokeCertificatesRequest, _lastmile_v1_RevokeCertificatesRequest__Output>
       RevokeCertificatesResponse: MessageTypeDefinition<_lastmile_v1_RevokeCertificatesResponse, _lastmile_v1_RevokeCertificatesResponse__Output>
+      RewriteJournalRequest: MessageTypeDefinition<_lastmile_v1_RewriteJournalRequest, _lastmile_v1_RewriteJournalRequest__Output>
+      RewriteJournalResponse: MessageTypeDefinition<_lastmile_v1_RewriteJournalResponse, _lastmile_v1_RewriteJournalResponse__Output>
       RollBackBrokerRequest: MessageTypeDefinition<_lastmile_v1_RollBackBrokerRequest, _lastmile_v1_RollBackBrokerRequest__Output>
       RollBackBrokerResponse: MessageTypeDefinition<_lastmile_v1_RollBackBrokerResponse, _lastmile_v1_RollBackBrokerResponse__Output>
       RollBackRotationRequest: MessageTypeDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationRequest__Output>

@@ -28,6 +28,9 @@ import { FreezeRows } from '../../state/freeze-rows.ts';
 import { KeyRows } from '../../state/key-rows.ts';
 import { LogRows } from '../../state/log-rows.ts';
 import { portOf } from '../../state/port.ts';
+import { decodeCall } from '../../state/shared/call.ts';
+import { isOfCluster } from '../../state/shared/of-cluster.ts';
+import { Replica } from '../../state/shared/replica.ts';
 import { configureRetention } from '../audit/retaining.ts';
 import { verifierKeysIn } from '../signed-log.ts';
 import { checkLogFormat, claimLogFormat } from '../upgrade/log-format.ts';
@@ -123,6 +126,19 @@ async function placeState(
 
 async function beginLog(restoring: Restoring, origin: string): Promise<RestoreReport> {
   const { options, config, store } = restoring;
+  if (isOfCluster(store)) {
+    if (config.cluster !== undefined)
+      throw new CliError(
+        EXIT.usage,
+        'this backup is of a broker of a cluster, whose other brokers may know more',
+        {
+          advice:
+            'while one of them has its state, let a new broker join (deploy/runbooks/broker-lost.md); when none has, take `cluster` out of lastmile.yaml, and restore one broker that is alone',
+        },
+      );
+    const replica = new Replica(store);
+    replica.leave(replica.unsent().map(decodeCall));
+  }
   const old = await openOldLog(restoring);
   const at = new Date().toISOString();
   const succession = await succeed(config, store, old, { origin, at });

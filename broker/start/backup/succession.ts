@@ -5,10 +5,6 @@
 
 import { readFile, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
-import type { LoadedRule } from '../../../policy/load/load-rule.ts';
-import { PolicyError } from '../../../policy/source/source-issue.ts';
-import { OPEN_STATES } from '../../approvals/open-approvals.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { joinSums, sumsOf } from '../../audit/publish/pruned-sums.ts';
 import { Remains } from '../../audit/retention/remains.ts';
@@ -24,9 +20,7 @@ import { BUNDLE_ENTRY } from '../../in-force/bundle-record.ts';
 import { PolicyHistory, policyHash } from '../../policy-in-force/history.ts';
 import { Differences } from '../../replay/differences.ts';
 import { replayersOf } from '../../replay/state-replay.ts';
-import { ApprovalRows } from '../../state/approval-rows.ts';
-import { RestoreRows } from '../../state/backup/restore-rows.ts';
-import { BudgetRows } from '../../state/budget-rows.ts';
+import { numberFloorAt, RestoreRows } from '../../state/backup/restore-rows.ts';
 import type { StateStore } from '../../state/database.ts';
 import { FreezeRows } from '../../state/freeze-rows.ts';
 import { GuardRows } from '../../state/guard-rows.ts';
@@ -37,7 +31,9 @@ import { portOf } from '../../state/port.ts';
 import { DestructionRows } from '../../state/rotation/destruction-rows.ts';
 import { PlanRows } from '../../state/rotation/plan-rows.ts';
 import { RotationRows } from '../../state/rotation/rotation-rows.ts';
+import { Replica } from '../../state/shared/replica.ts';
 import { labelsOf } from '../state-in-step.ts';
+import { type Counting, countingOf, loaded, ruleOf, usingUp } from './in-broker/used-up.ts';
 import { type OldEntry, type OldLog, oldEntries } from './old-log.ts';
 
 export interface Succession {
@@ -49,14 +45,6 @@ export interface Succession {
   readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
   /** `detail` of the last entry about each fetched trust bundle, by its `credential`: every start holds the bundles against them. */
   readonly bundles: ReadonlyMap<string, NonNullable<Entry['detail']>>;
-}
-
-/** What rules use up for good. */
-interface Counting {
-  /** Counters of limits for life. */
-  readonly budgets: Set<string>;
-  /** Ids of rules with guards. */
-  readonly guarded: Set<string>;
 }
 
 interface Activation extends KnownPolicy {
@@ -93,8 +81,7 @@ export async function succeed(
     restores.put({
       ...next,
       predecessor: old.origin,
-      // Microseconds since 1970: no log has grown by an entry in each. The other term is for a clock that is behind.
-      numberFloor: Math.max(Date.parse(next.at) * 1000, (before?.numberFloor ?? 0) + 2 ** 40),
+      numberFloor: numberFloorAt(next.at, before),
       sums: JSON.stringify(
         joinSums(before === undefined ? sumsOf(undefined) : JSON.parse(before.sums), { ...sums, uses }),
       ),
@@ -190,9 +177,6 @@ function keepingDestructionsBack(keys: KeyRows, replay: () => void): void {
   }
 }
 
-/** Ids of limits and guards begin with that of their rule, and a slash. */
-const ruleOf = (id: string): string => id.split('/')[0] ?? '';
-
 function noteUse({ kind, subject, key = '', rule = '', inputs, attested }: Entry, used: Counting): void {
   if (kind !== 'key-use') return;
   const { charges = [], guards = [] } = inputs ?? {};
@@ -200,18 +184,6 @@ function noteUse({ kind, subject, key = '', rule = '', inputs, attested }: Entry
     if (perMs === undefined) used.budgets.add(counter);
   // A long name is cut short.
   for (const { guard } of decodeGuards(guards)) used.guarded.add(guard.includes('/') ? ruleOf(guard) : rule);
-}
-
-function countingOf(rules: readonly LoadedRule[], used: Counting): Counting {
-  const limits = rules.flatMap(({ dynamic }) => dynamic?.limits ?? []);
-  const guarded = rules.filter(({ dynamic }) => (dynamic?.guards.length ?? 0) > 0);
-  return {
-    budgets: new Set([
-      ...limits.flatMap(({ id, perMs }) => (perMs === undefined ? [id] : [])),
-      ...used.budgets,
-    ]),
-    guarded: new Set([...guarded.map(({ id }) => id), ...used.guarded]),
-  };
 }
 
 function activatedBy({ kind, operation, decision, detail }: Entry): readonly KnownPolicy[] {
@@ -256,40 +228,15 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
   return { policy, rules, lostPolicy: last?.hash ?? '' };
 }
 
-/** @throws PolicyError: a policy with a mistake has no rules, and none of its budgets would be spent */
-function loaded(bytes: Uint8Array, file: string): LoadedPolicy {
-  const policy = loadPolicy(bytes, { file, isInForce: true });
-  if (policy.issues.length > 0) throw new PolicyError(policy.issues);
-  return policy;
-}
-
-function closeWhatCounts(store: StateStore, { budgets: spent, guarded }: Counting, at: string) {
-  const approvals = new ApprovalRows(store);
-  const ending = {
-    state: 'expired',
-    reason: 'the state was restored from a backup',
-    by: 'lastmile',
-    at: Date.parse(at),
-  } as const;
-  const open = approvals.inStates(OPEN_STATES);
-  approvals.close(open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined })));
-
-  const budgets = new BudgetRows(store);
-  const freezes = new FreezeRows(store);
-  const frozen = new Set(freezes.all().flatMap(({ kind, subject }) => (kind === 'rule' ? [subject] : [])));
-  // Those of rules that are gone, too: they may come back.
-  for (const { counter } of budgets.all()) budgets.spend(counter);
-  for (const counter of spent) budgets.spend(counter);
-  const reason = 'restored from a backup: its guards do not know what was signed since';
-  // One that is frozen for another reason is named all the same: whoever thaws it has to know.
-  for (const subject of guarded)
-    if (!frozen.has(subject)) freezes.put({ kind: 'rule', subject, reason, by: 'lastmile', since: at });
-  return {
-    voidApprovals: open.length,
-    spentRules: [...new Set([...spent].map(ruleOf))],
-    frozenRules: [...guarded],
-    freezes: freezes.all().length,
-  };
+function closeWhatCounts(store: StateStore, counting: Counting, at: string) {
+  const { calls, usedUp } = usingUp(store, counting, {
+    ofApprovals: 'the state was restored from a backup',
+    ofFreezes: 'restored from a backup: its guards do not know what was signed since',
+    at,
+  });
+  const replica = new Replica(store);
+  for (const call of calls) replica.run(call);
+  return { ...usedUp, freezes: new FreezeRows(store).all().length };
 }
 
 /** What the broker would go on with by itself, and an operator may have stopped since. */

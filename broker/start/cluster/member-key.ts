@@ -4,15 +4,16 @@ import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject 
 import { readFile, writeFile } from 'node:fs/promises';
 import { StateError } from '../../state/database.ts';
 
-/** Never in the place of a file that is there. @returns its `public_key` */
-export async function makeMemberKey(file: string): Promise<string> {
-  const { privateKey } = generateKeyPairSync('ed25519');
-  await writeFile(file, privateKey.export({ type: 'pkcs8', format: 'pem' }), {
-    mode: 0o600,
-    flag: 'wx',
-    flush: true,
-  });
-  return publicKeyText(privateKey);
+/** Makes it unless the file is there. @returns its `public_key` @throws StateError */
+export async function memberKey(file: string): Promise<string> {
+  const pem = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
+  await writeFile(file, pem, { mode: 0o600, flag: 'wx', flush: true }).catch(
+    (cause: NodeJS.ErrnoException) => {
+      if (cause.code !== 'EEXIST')
+        throw new StateError(`the key cannot be written: ${cause.message}`, { cause });
+    },
+  );
+  return publicKeyText(await readMemberKey(file));
 }
 
 /** @throws StateError */

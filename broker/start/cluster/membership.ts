@@ -1,7 +1,10 @@
 /** A broker's place in its cluster, by `cluster` of lastmile.yaml as it is in force. Loaded only where there is one. */
 
+import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { lastmile } from '../../advice/command.ts';
+import type { Repairs } from '../../api/control/repair-service.ts';
 import { Member } from '../../cluster/member.ts';
 import type { ClusterConfig } from '../../config/cluster.ts';
 import type { LastmileConfig } from '../../config/config.ts';
@@ -10,6 +13,7 @@ import { StateError, type StateStore } from '../../state/database.ts';
 import { PostgresJournal } from '../../state/postgres/postgres-journal.ts';
 import type { Log } from '../../telemetry/log.ts';
 import { publicKeyOf, publicKeyText, readMemberKey } from './member-key.ts';
+import { repairsOf } from './repairs.ts';
 
 interface MembershipOptions {
   readonly config: Pick<LastmileConfig, 'state' | 'audit'>;
@@ -22,20 +26,31 @@ interface MembershipOptions {
 
 export interface Membership extends ConfigPart {
   readonly member: Member;
+  readonly repairs: (policyText: () => Promise<Uint8Array | undefined>) => Repairs;
+}
+
+type Keys = Pick<ClusterConfig, 'key' | 'members'>;
+
+function otherKeys({ members }: Keys, origin: string, privateKey: KeyObject): readonly string[] {
+  const own = publicKeyText(privateKey);
+  return members.some((one) => one.origin === origin && one.publicKey !== own)
+    ? [`cluster.members has another key for ${origin} than this broker's, whose public_key is ${own}`]
+    : [];
+}
+
+/** @returns that of `cluster.key` @throws StateError unless it is the one that the others know */
+export async function requireOwnKey(cluster: Keys, origin: string): Promise<KeyObject> {
+  const privateKey = await readMemberKey(cluster.key);
+  const [objection] = otherKeys(cluster, origin, privateKey);
+  if (objection !== undefined) throw new StateError(objection);
+  return privateKey;
 }
 
 /** @throws StateError */
 export async function openMembership(options: MembershipOptions): Promise<Membership> {
   const { config, cluster, store, seenVersion, log } = options;
   const { origin } = config.audit;
-  const privateKey = await readMemberKey(cluster.key);
-  const ownKey = publicKeyText(privateKey);
-  const objections = ({ members }: ClusterConfig): readonly string[] =>
-    members.some((one) => one.origin === origin && one.publicKey !== ownKey)
-      ? [`cluster.members has another key for ${origin} than this broker's, whose public_key is ${ownKey}`]
-      : [];
-  for (const objection of objections(cluster)) throw new StateError(objection);
-
+  const privateKey = await requireOwnKey(cluster, origin);
   const keysOf = ({ members }: ClusterConfig) =>
     new Map(members.map((one) => [one.origin, publicKeyOf(one.publicKey)]));
   let { database, acceptsLoss } = cluster;
@@ -54,8 +69,19 @@ export async function openMembership(options: MembershipOptions): Promise<Member
   });
   return {
     member,
-    objections: async (next) => (next.cluster === undefined ? [] : objections(next.cluster)),
+    repairs: (policyText) => repairsOf({ cluster: member, store, policyText }),
     // To come and go, `cluster` needs a restart.
+    objections: async ({ cluster: next = cluster }) => [
+      ...otherKeys(next, origin, privateKey),
+      // The wait would end as if that broker had said that nothing is lost.
+      ...member
+        .awaited()
+        .filter((awaited) => !next.members.some((one) => one.origin === awaited))
+        .map(
+          (awaited) =>
+            `${awaited} is waited for, and stays in cluster.members until it has answered, or until ${lastmile`cluster go-on --without ${awaited} --reason '…'`}`,
+        ),
+    ],
     prepare: async ({ cluster: next = cluster }) => {
       const keys = keysOf(next);
       return {

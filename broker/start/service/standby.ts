@@ -28,6 +28,7 @@ import { ActivatedRows } from '../../state/policy/activated-rows.ts';
 import { portOf } from '../../state/port.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { Cluster } from '../../state/shared/cluster.ts';
+import { isOfCluster } from '../../state/shared/of-cluster.ts';
 import { loadMetricsSdk } from '../../telemetry/metrics.ts';
 import { ConfiguredTokens } from '../../tokens/configured-tokens.ts';
 import { SignatureVerifier } from '../../verify/signature-verifier.ts';
@@ -75,6 +76,11 @@ export async function openStandby(
   // Opening it rehearses the migrations.
   const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
   store.makeReadOnly();
+  if (isOfCluster(store) !== (config.cluster !== undefined))
+    throw new Error('`cluster` has come or gone in lastmile.yaml: that takes a restart');
+  // Also loads its code, which would take its time while requests are held.
+  if (config.cluster !== undefined)
+    await (await import('../cluster/membership.ts')).requireOwnKey(config.cluster, config.audit.origin);
   const catalog = await KeyCatalog.open(portOf(KeyRows, store));
   await readLog(config, store, catalog);
   const policy = await compilePolicy(config, store, offer);

@@ -5,7 +5,7 @@ import type { StateStore } from '../database.ts';
 interface RestoreRow {
   /** Of the log that it began. */
   readonly origin: string;
-  /** Origin of the log that the backup was of. */
+  /** Origin of the log that the backup was of. Empty: the log goes on, and its broker has left a cluster. */
   readonly predecessor: string;
   /** RFC 3339. */
   readonly at: string;
@@ -13,6 +13,11 @@ interface RestoreRow {
   readonly numberFloor: number;
   /** Totals of the uses in all earlier logs, as JSON. */
   readonly sums: string;
+}
+
+/** Microseconds since 1970: no log has grown by an entry in each. The other term is for a clock that is behind. */
+export function numberFloorAt(at: string, before: RestoreRow | undefined): number {
+  return Math.max(Date.parse(at) * 1000, (before?.numberFloor ?? 0) + 2 ** 40);
 }
 
 export class RestoreRows {

@@ -2,6 +2,9 @@
 
 import type { StateStore } from '../database.ts';
 
+/** Of the entries that say that a broker has left: what its log has seen before is of another cluster than any later one. */
+export const LEAVE_OPERATION = 'cluster.leave';
+
 /** Also of a state that was opened as it is, with an earlier schema. */
 export function isOfCluster(store: StateStore): boolean {
   return (

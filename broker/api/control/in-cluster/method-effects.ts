@@ -20,6 +20,8 @@ const MENDS: Names = [
   'UpgradeBroker',
   'RollBackBroker',
   'SnapshotState',
+  'GoOnWithout',
+  'RewriteJournal',
   'RebuildAuditIndex',
 ];
 const OF_ONE_BROKER: Names = ['AcceptClock', 'AcknowledgeFindings', 'CreateCsr', 'SwapModule'];

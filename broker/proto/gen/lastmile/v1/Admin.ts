@@ -58,6 +58,8 @@ import type { GetTenantPolicyRequest as _lastmile_v1_GetTenantPolicyRequest, Get
 import type { GetTenantPolicyResponse as _lastmile_v1_GetTenantPolicyResponse, GetTenantPolicyResponse__Output as _lastmile_v1_GetTenantPolicyResponse__Output } from '../../lastmile/v1/GetTenantPolicyResponse.ts';
 import type { GetUpgradeRequest as _lastmile_v1_GetUpgradeRequest, GetUpgradeRequest__Output as _lastmile_v1_GetUpgradeRequest__Output } from '../../lastmile/v1/GetUpgradeRequest.ts';
 import type { GetUpgradeResponse as _lastmile_v1_GetUpgradeResponse, GetUpgradeResponse__Output as _lastmile_v1_GetUpgradeResponse__Output } from '../../lastmile/v1/GetUpgradeResponse.ts';
+import type { GoOnWithoutRequest as _lastmile_v1_GoOnWithoutRequest, GoOnWithoutRequest__Output as _lastmile_v1_GoOnWithoutRequest__Output } from '../../lastmile/v1/GoOnWithoutRequest.ts';
+import type { GoOnWithoutResponse as _lastmile_v1_GoOnWithoutResponse, GoOnWithoutResponse__Output as _lastmile_v1_GoOnWithoutResponse__Output } from '../../lastmile/v1/GoOnWithoutResponse.ts';
 import type { HoldLoginsRequest as _lastmile_v1_HoldLoginsRequest, HoldLoginsRequest__Output as _lastmile_v1_HoldLoginsRequest__Output } from '../../lastmile/v1/HoldLoginsRequest.ts';
 import type { HoldLoginsResponse as _lastmile_v1_HoldLoginsResponse, HoldLoginsResponse__Output as _lastmile_v1_HoldLoginsResponse__Output } from '../../lastmile/v1/HoldLoginsResponse.ts';
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from '../../lastmile/v1/ImportKeyRequest.ts';
@@ -116,6 +118,8 @@ import type { ResumeRotationRequest as _lastmile_v1_ResumeRotationRequest, Resum
 import type { ResumeRotationResponse as _lastmile_v1_ResumeRotationResponse, ResumeRotationResponse__Output as _lastmile_v1_ResumeRotationResponse__Output } from '../../lastmile/v1/ResumeRotationResponse.ts';
 import type { RevokeCertificatesRequest as _lastmile_v1_RevokeCertificatesRequest, RevokeCertificatesRequest__Output as _lastmile_v1_RevokeCertificatesRequest__Output } from '../../lastmile/v1/RevokeCertificatesRequest.ts';
 import type { RevokeCertificatesResponse as _lastmile_v1_RevokeCertificatesResponse, RevokeCertificatesResponse__Output as _lastmile_v1_RevokeCertificatesResponse__Output } from '../../lastmile/v1/RevokeCertificatesResponse.ts';
+import type { RewriteJournalRequest as _lastmile_v1_RewriteJournalRequest, RewriteJournalRequest__Output as _lastmile_v1_RewriteJournalRequest__Output } from '../../lastmile/v1/RewriteJournalRequest.ts';
+import type { RewriteJournalResponse as _lastmile_v1_RewriteJournalResponse, RewriteJournalResponse__Output as _lastmile_v1_RewriteJournalResponse__Output } from '../../lastmile/v1/RewriteJournalResponse.ts';
 import type { RollBackBrokerRequest as _lastmile_v1_RollBackBrokerRequest, RollBackBrokerRequest__Output as _lastmile_v1_RollBackBrokerRequest__Output } from '../../lastmile/v1/RollBackBrokerRequest.ts';
 import type { RollBackBrokerResponse as _lastmile_v1_RollBackBrokerResponse, RollBackBrokerResponse__Output as _lastmile_v1_RollBackBrokerResponse__Output } from '../../lastmile/v1/RollBackBrokerResponse.ts';
 import type { RollBackRotationRequest as _lastmile_v1_RollBackRotationRequest, RollBackRotationRequest__Output as _lastmile_v1_RollBackRotationRequest__Output } from '../../lastmile/v1/RollBackRotationRequest.ts';
@@ -398,6 +402,15 @@ export interface AdminClient extends grpc.Client {
   getUpgrade(argument: _lastmile_v1_GetUpgradeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
   getUpgrade(argument: _lastmile_v1_GetUpgradeRequest, callback: grpc.requestCallback<_lastmile_v1_GetUpgradeResponse__Output>): grpc.ClientUnaryCall;
   
+  GoOnWithout(argument: _lastmile_v1_GoOnWithoutRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GoOnWithoutResponse__Output>): grpc.ClientUnaryCall;
+  GoOnWithout(argument: _lastmile_v1_GoOnWithoutRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GoOnWithoutResponse__Output>): grpc.ClientUnaryCall;
+  GoOnWithout(argument: _lastmile_v1_GoOnWithoutRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GoOnWithoutResponse__Output>): grpc.ClientUnaryCall;
+  GoOnWithout(argument: _lastmile_v1_GoOnWithoutRequest, callback: grpc.requestCallback<_lastmile_v1_GoOnWithoutResponse__Output>): grpc.ClientUnaryCall;
+  goOnWithout(argument: _lastmile_v1_GoOnWithoutRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GoOnWithoutResponse__Output>): grpc.ClientUnaryCall;
+  goOnWithout(argument: _lastmile_v1_GoOnWithoutRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_GoOnWithoutResponse__Output>): grpc.ClientUnaryCall;
+  goOnWithout(argument: _lastmile_v1_GoOnWithoutRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GoOnWithoutResponse__Output>): grpc.ClientUnaryCall;
+  goOnWithout(argument: _lastmile_v1_GoOnWithoutRequest, callback: grpc.requestCallback<_lastmile_v1_GoOnWithoutResponse__Output>): grpc.ClientUnaryCall;
+  
   HoldLogins(argument: _lastmile_v1_HoldLoginsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
   HoldLogins(argument: _lastmile_v1_HoldLoginsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
   HoldLogins(argument: _lastmile_v1_HoldLoginsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_HoldLoginsResponse__Output>): grpc.ClientUnaryCall;
@@ -659,6 +672,15 @@ export interface AdminClient extends grpc.Client {
   revokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
   revokeCertificates(argument: _lastmile_v1_RevokeCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_RevokeCertificatesResponse__Output>): grpc.ClientUnaryCall;
   
+  RewriteJournal(argument: _lastmile_v1_RewriteJournalRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RewriteJournalResponse__Output>): grpc.ClientUnaryCall;
+  RewriteJournal(argument: _lastmile_v1_RewriteJournalRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RewriteJournalResponse__Output>): grpc.ClientUnaryCall;
+  RewriteJournal(argument: _lastmile_v1_RewriteJournalRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RewriteJournalResponse__Output>): grpc.ClientUnaryCall;
+  RewriteJournal(argument: _lastmile_v1_RewriteJournalRequest, callback: grpc.requestCallback<_lastmile_v1_RewriteJournalResponse__Output>): grpc.ClientUnaryCall;
+  rewriteJournal(argument: _lastmile_v1_RewriteJournalRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RewriteJournalResponse__Output>): grpc.ClientUnaryCall;
+  rewriteJournal(argument: _lastmile_v1_RewriteJournalRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RewriteJournalResponse__Output>): grpc.ClientUnaryCall;
+  rewriteJournal(argument: _lastmile_v1_RewriteJournalRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RewriteJournalResponse__Output>): grpc.ClientUnaryCall;
+  rewriteJournal(argument: _lastmile_v1_RewriteJournalRequest, callback: grpc.requestCallback<_lastmile_v1_RewriteJournalResponse__Output>): grpc.ClientUnaryCall;
+  
   RollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
   RollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
   RollBackBroker(argument: _lastmile_v1_RollBackBrokerRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RollBackBrokerResponse__Output>): grpc.ClientUnaryCall;
@@ -844,6 +866,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   GetUpgrade: grpc.handleUnaryCall<_lastmile_v1_GetUpgradeRequest__Output, _lastmile_v1_GetUpgradeResponse>;
   
+  GoOnWithout: grpc.handleUnaryCall<_lastmile_v1_GoOnWithoutRequest__Output, _lastmile_v1_GoOnWithoutResponse>;
+  
   HoldLogins: grpc.handleUnaryCall<_lastmile_v1_HoldLoginsRequest__Output, _lastmile_v1_HoldLoginsResponse>;
   
   ImportKey: grpc.handleUnaryCall<_lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse>;
@@ -901,6 +925,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   ResumeRotationPlan: grpc.handleUnaryCall<_lastmile_v1_ResumeRotationPlanRequest__Output, _lastmile_v1_ResumeRotationPlanResponse>;
   
   RevokeCertificates: grpc.handleUnaryCall<_lastmile_v1_RevokeCertificatesRequest__Output, _lastmile_v1_RevokeCertificatesResponse>;
+  
+  RewriteJournal: grpc.handleUnaryCall<_lastmile_v1_RewriteJournalRequest__Output, _lastmile_v1_RewriteJournalResponse>;
   
   RollBackBroker: grpc.handleUnaryCall<_lastmile_v1_RollBackBrokerRequest__Output, _lastmile_v1_RollBackBrokerResponse>;
   
@@ -961,6 +987,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   GetStatus: MethodDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusResponse, _lastmile_v1_GetStatusRequest__Output, _lastmile_v1_GetStatusResponse__Output>
   GetTenantPolicy: MethodDefinition<_lastmile_v1_GetTenantPolicyRequest, _lastmile_v1_GetTenantPolicyResponse, _lastmile_v1_GetTenantPolicyRequest__Output, _lastmile_v1_GetTenantPolicyResponse__Output>
   GetUpgrade: MethodDefinition<_lastmile_v1_GetUpgradeRequest, _lastmile_v1_GetUpgradeResponse, _lastmile_v1_GetUpgradeRequest__Output, _lastmile_v1_GetUpgradeResponse__Output>
+  GoOnWithout: MethodDefinition<_lastmile_v1_GoOnWithoutRequest, _lastmile_v1_GoOnWithoutResponse, _lastmile_v1_GoOnWithoutRequest__Output, _lastmile_v1_GoOnWithoutResponse__Output>
   HoldLogins: MethodDefinition<_lastmile_v1_HoldLoginsRequest, _lastmile_v1_HoldLoginsResponse, _lastmile_v1_HoldLoginsRequest__Output, _lastmile_v1_HoldLoginsResponse__Output>
   ImportKey: MethodDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse__Output>
   ListCertificates: MethodDefinition<_lastmile_v1_ListCertificatesRequest, _lastmile_v1_ListCertificatesResponse, _lastmile_v1_ListCertificatesRequest__Output, _lastmile_v1_ListCertificatesResponse__Output>
@@ -990,6 +1017,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ResumeRotation: MethodDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse__Output>
   ResumeRotationPlan: MethodDefinition<_lastmile_v1_ResumeRotationPlanRequest, _lastmile_v1_ResumeRotationPlanResponse, _lastmile_v1_ResumeRotationPlanRequest__Output, _lastmile_v1_ResumeRotationPlanResponse__Output>
   RevokeCertificates: MethodDefinition<_lastmile_v1_RevokeCertificatesRequest, _lastmile_v1_RevokeCertificatesResponse, _lastmile_v1_RevokeCertificatesRequest__Output, _lastmile_v1_RevokeCertificatesResponse__Output>
+  RewriteJournal: MethodDefinition<_lastmile_v1_RewriteJournalRequest, _lastmile_v1_RewriteJournalResponse, _lastmile_v1_RewriteJournalRequest__Output, _lastmile_v1_RewriteJournalResponse__Output>
   RollBackBroker: MethodDefinition<_lastmile_v1_RollBackBrokerRequest, _lastmile_v1_RollBackBrokerResponse, _lastmile_v1_RollBackBrokerRequest__Output, _lastmile_v1_RollBackBrokerResponse__Output>
   RollBackRotation: MethodDefinition<_lastmile_v1_RollBackRotationRequest, _lastmile_v1_RollBackRotationResponse, _lastmile_v1_RollBackRotationRequest__Output, _lastmile_v1_RollBackRotationResponse__Output>
   RotateKey: MethodDefinition<_lastmile_v1_RotateKeyRequest, _lastmile_v1_RotateKeyResponse, _lastmile_v1_RotateKeyRequest__Output, _lastmile_v1_RotateKeyResponse__Output>
