@@ -1,0 +1,179 @@
+/** Keys, rotations, the log's key and certificates on two real brokers with one PostgreSQL and the same tokens. */
+
+import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { StateStore } from '../../../broker/state/database.ts';
+import { KeyRows } from '../../../broker/state/key-rows.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import { crlUrlOf, ParentCa, webProfile } from '../../fakes/parent-ca.ts';
+import { trustInstance } from '../../fakes/publishing-instance.ts';
+import { until } from '../../fault/broker/harness.ts';
+
+const PATIENCE_MS = 60_000;
+const TEST_MS = 180_000;
+const BALANCER = 'http://pki.example.org';
+
+const parent = await ParentCa.make();
+/** PEM. */
+let issuer: string;
+let cluster: RunningCluster;
+/** The steward, while it runs. */
+let one: ClusterBroker;
+let two: ClusterBroker;
+let trustAsUsual: () => void;
+
+/** Puts `payments/ca` below the parent, with CRLs. */
+async function addProfile(directory: string): Promise<void> {
+  const store = new StateStore(join(directory, 'state/state.db'));
+  const { publicKey } = new KeyRows(store).all('payments/ca')[0]!.objects[0]!;
+  store.close();
+  issuer = await parent.certifyKey(publicKey);
+  const file = join(directory, 'policy.yaml');
+  const profiles = `certificateProfiles:\n  - ${JSON.stringify(webProfile(issuer, BALANCER))}\n`;
+  await writeFile(
+    file,
+    (await readFile(file, 'utf8')).replace(/^certificateProfiles:\n(?: .*\n)+/m, profiles),
+  );
+}
+
+beforeAll(async () => {
+  cluster = await startCluster({
+    brokers: 2,
+    prepare: addProfile,
+    configure: (yaml, i) => {
+      const tls = { certificate: 'pki/broker.crt', key: 'pki/broker.key' };
+      yaml.setIn(
+        ['listen', 'publication'],
+        yaml.createNode({ address: '127.0.0.1:0', name: 'localhost', ...tls }),
+      );
+      const counts = [{ name: 'a', counter: 0x8000_0101 }];
+      if (i === 1) yaml.set('reconciliation', yaml.createNode({ tokens: counts }));
+    },
+  });
+  [one, two] = cluster.brokers as [ClusterBroker, ClusterBroker];
+  trustAsUsual = trustInstance(one.directory);
+});
+afterAll(async () => {
+  trustAsUsual?.();
+  parent[Symbol.dispose]();
+  await cluster?.[Symbol.asyncDispose]();
+});
+
+/** @param codes 5 too where it takes away: on a busy machine the other may confirm late */
+async function run(broker: ClusterBroker, line: string, codes = [0]): Promise<string> {
+  const ended = await broker.type(`${line} --timeout 60`);
+  expect(codes, `${line}\n${ended.out}${ended.err}`).toContain(ended.code);
+  return ended.out + ended.err;
+}
+
+const signs = async (broker: ClusterBroker, key: string, as = 'billing') =>
+  (await broker.type(`sign ${key}`, as, 'a message')).code === 0;
+
+/** Of OpenSSL, with the CRL as this broker serves it. */
+async function verdict({ instance }: ClusterBroker, leaf: X509Certificate): Promise<string> {
+  const response = await fetch(
+    crlUrlOf(leaf).replace(BALANCER, `https://localhost:${instance.publicationPort}`),
+  );
+  const body = new Uint8Array(await response.arrayBuffer());
+  return response.ok ? parent.verdict(leaf, issuer, body) : String(response.status);
+}
+
+async function states(broker: ClusterBroker, key: string): Promise<string> {
+  await using admin = await broker.operator();
+  return (await admin.admin('GetKey', { key })).versions.map(({ state }) => state).join();
+}
+
+test(
+  'of two that make a key at once one wins, and it is used and suspended at both',
+  async () => {
+    const line = 'keys create billing/k --purpose sign --algorithm ES256';
+    const made = await Promise.all([one, two].map((broker) => broker.type(`${line} --timeout 60`)));
+    expect(made.filter(({ code }) => code === 0)).toHaveLength(1);
+    for (const broker of [one, two]) await until('it signs', () => signs(broker, 'billing/k'), PATIENCE_MS);
+    await run(two, 'keys suspend billing/k@1 --reason test', [0, 5]);
+    await until('it is suspended', async () => !(await signs(one, 'billing/k')), PATIENCE_MS);
+    await run(one, 'keys resume billing/k@1 --reason test');
+    expect(await run(two, 'status')).toContain('the count of token a is not compared');
+  },
+  TEST_MS,
+);
+
+test(
+  'without the database a broker encrypts, issues and suspends, and the other learns of it later',
+  async () => {
+    await using client = await two.workload();
+    const publicKey = generateKeyPairSync('ed25519').publicKey.export({ format: 'der', type: 'spki' });
+    const request = {
+      key: 'payments/ca',
+      profile: 'web',
+      publicKey,
+      dnsNames: ['api.example'],
+      lifetimeSeconds: 3600,
+    };
+    const issue = async () => new X509Certificate((await client.signCertificate(request)).pem);
+    const kept = await issue();
+    await until('a CRL is served', async () => (await verdict(two, kept)) === 'good', PATIENCE_MS);
+    await until('it is resumed', () => signs(two, 'billing/k'), PATIENCE_MS);
+    two.path.cut();
+    await until(
+      'it is cut off',
+      () => two.instance.output().includes('the shared database is away'),
+      PATIENCE_MS,
+    );
+    const leaf = await issue();
+    expect(await two.type('encrypt payments/data', 'payments', 'a secret')).toMatchObject({ code: 0 });
+    await run(two, 'keys suspend billing/k@1 --reason test', [5]);
+    expect([await signs(one, 'billing/k'), await signs(two, 'billing/k')]).toEqual([true, false]);
+    two.path.mend();
+    await until('it is suspended', async () => !(await signs(one, 'billing/k')), PATIENCE_MS);
+    const serial = leaf.serialNumber.toLowerCase();
+    await until(
+      'it is listed',
+      async () => (await run(one, 'certificates list')).toLowerCase().includes(serial),
+      PATIENCE_MS,
+    );
+    await run(one, `certificates revoke --serial ${serial} --reason test`, [0, 5]);
+    for (const broker of [one, two])
+      await until('it is on the CRL', async () => (await verdict(broker, leaf)) === 'revoked', PATIENCE_MS);
+    expect(await verdict(two, kept)).toBe('good');
+    await run(one, 'keys resume billing/k@1 --reason test');
+  },
+  TEST_MS,
+);
+
+test(
+  'a rotation is finished without its steward, whose log is handed over when it is back',
+  async () => {
+    const pinned = new Map<ClusterBroker, string>();
+    for (const broker of [one, two]) pinned.set(broker, (await broker.type('audit verifier-key')).out.trim());
+    await until('it is resumed', () => signs(two, 'billing/k'), PATIENCE_MS);
+    await run(two, 'keys rotate billing/k --overlap 2s --keep 0 --no-wait --reason test');
+    await one.stop();
+    await run(two, 'audit rotate-key --overlap 0 --no-wait --reason test');
+    await until(
+      'the next version is in use',
+      async () => (await states(two, 'billing/k')).endsWith(',active'),
+      PATIENCE_MS,
+    );
+    await until(
+      "the log's key is replaced",
+      async () => (await states(two, 'lastmile/log')) === 'deactivated,active',
+      PATIENCE_MS,
+    );
+    await one.start();
+    await until(
+      'the old one has ended',
+      async () => (await states(two, 'billing/k')) === 'deactivated,active',
+      PATIENCE_MS,
+    );
+    expect(await signs(one, 'billing/k')).toBe(true);
+    for (const [broker, key] of pinned) {
+      const current = (await broker.type('audit verifier-key')).out.trim();
+      expect(current).not.toBe(key);
+      expect(await run(broker, `audit verify --verifier-key ${key}`)).toContain(current);
+    }
+  },
+  TEST_MS,
+);
