@@ -9,7 +9,12 @@ import { UnsentCertificateRows } from '../state/certificates/unsent-certificate-
 import { portOf } from '../state/port.ts';
 import { Certificates } from './certificates.ts';
 
-type Broker = MemoryMember & { readonly certificates: Certificates };
+type Broker = MemoryMember & {
+  readonly certificates: Certificates;
+  readonly audit: { size: number };
+  /** Its next signature waits for `first`. */
+  readonly signing: { first: (() => Promise<unknown>) | undefined };
+};
 
 const parent = await ParentCa.make();
 /** Signs for both brokers. */
@@ -21,6 +26,9 @@ let b: Broker;
 
 async function open(member: MemoryMember, logSize: number): Promise<Broker> {
   const { store, cluster } = member;
+  const audit = { size: logSize };
+  const signing: Broker['signing'] = { first: undefined };
+  const { ownSigning } = ca.keyUse;
   const certificates = new Certificates({
     cluster,
     store: portOf(CertificateRows, store),
@@ -28,14 +36,22 @@ async function open(member: MemoryMember, logSize: number): Promise<Broker> {
     unsent: new UnsentCertificateRows(store),
     catalog: ca.catalog,
     profiles: () => ca.policy.certificateProfiles,
-    signing: ca.keyUse.ownSigning,
-    audit: { size: logSize },
+    signing: {
+      objection: (asked) => ownSigning.objection(asked),
+      sign: async (asked) => {
+        const { first } = signing;
+        signing.first = undefined;
+        await first?.();
+        return ownSigning.sign(asked);
+      },
+    },
+    audit,
     clock: { now: () => ca.clock.now(), doubtMs: () => 0 },
     after: (milliseconds, run) => ca.clock.after(milliseconds, run),
     log: () => undefined,
   });
   await certificates.publishTo({ origin: 'http://pki.example.org', outlet: () => undefined });
-  return { ...member, certificates };
+  return { ...member, certificates, audit, signing };
 }
 
 function at({ certificates }: Broker): IssuingFixture {
@@ -74,19 +90,11 @@ it('revokes at one broker what another has issued, on one CRL whose number rises
 
 it('keeps no CRL that lacks a revocation which the one before it has', async () => {
   const [one, other] = [await at(a).issue(), await at(a).issue()];
-  const signing = ca.log.hold();
-  const revoke = ({ certificates }: Broker, serial: string) => {
-    const serials = { [crlAt(a)!.authorityKeyId]: [serial.toLowerCase()] };
-    return certificates.store.revoke({ at: ca.clock.now(), reasonCode: 0, serials, adopted: [] });
-  };
   await a.certificates.settled();
-  await revoke(a, one.serialNumber);
-  const late = a.certificates.refresh(true);
-  await signing.reached;
-  await revoke(b, other.serialNumber);
-  const early = b.certificates.refresh(true);
-  signing.release();
-  await Promise.all([late, early]);
+  a.audit.size = 5000;
+  a.signing.first = () => at(b).revoke({ serials: [other.serialNumber] });
+  const { crls } = await at(a).revoke({ serials: [one.serialNumber] });
+  expect(crls).toMatchObject([{ revoked: 2 }]);
   for (const broker of [a, b]) await broker.cluster.catchUp();
   expect([crlAt(a), crlAt(b)]).toMatchObject([{ revoked: 2, problem: '' }, crlAt(a)]);
 });

@@ -111,15 +111,17 @@ describe('a version that is taken out of use', () => {
     expect(a.states('k')).toEqual(['compromised']);
   });
 
-  it('is not active again for a resumption whose answer comes with a later compromise', async () => {
+  it('is not active again for a resumption whose answer comes after a later compromise', async () => {
     await a.lifecycle.change('suspend', 'k', 1);
-    const { append } = a.line;
-    a.line.append = async (appending) => {
-      a.line.append = append;
-      await append(appending);
-      await b.cluster.catchUp();
-      await b.lifecycle.change('compromise', 'k', 1);
-      return append(appending);
+    a.store.sharing = {
+      call: async (Rows, method, parameters) => {
+        const outcome = await a.cluster.call(Rows, method, parameters);
+        if (method !== 'changeStates') return outcome;
+        await b.cluster.catchUp();
+        await b.lifecycle.change('compromise', 'k', 1);
+        await a.cluster.catchUp();
+        return outcome;
+      },
     };
     await a.lifecycle.change('resume', 'k', 1);
     await a.cluster.catchUp();
