@@ -9,6 +9,9 @@ const shared = {
   hookTimeout: 120_000,
 };
 
+/** The history checker needs PostgreSQL, and minutes. */
+const CLUSTER_FAULTS = 'test/fault/cluster/**/*.test.ts';
+
 export default defineConfig({
   test: {
     globalSetup: 'test/fakes/run-cache.ts',
@@ -32,6 +35,7 @@ export default defineConfig({
           ...shared,
           name: 'integration',
           include: ['test/{integration,fault}/**/*.test.ts'],
+          exclude: [CLUSTER_FAULTS],
           // One file alone leaves a processor idle for half of its time. Each has its own directories and ports.
           maxWorkers: 2,
           sequence: { groupOrder: 1 },
@@ -39,7 +43,12 @@ export default defineConfig({
       },
       {
         extends: true,
-        test: { ...shared, name: 'all', include: ['test/with-tools/**/*.test.ts'], fileParallelism: false },
+        test: {
+          ...shared,
+          name: 'all',
+          include: ['test/with-tools/**/*.test.ts', CLUSTER_FAULTS],
+          fileParallelism: false,
+        },
       },
       {
         extends: true,

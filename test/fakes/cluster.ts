@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 import type { Document } from 'yaml';
 import { memberKey } from '../../broker/start/cluster/member-key.ts';
 import { words } from '../conformance/lastmile-program.ts';
-import { type RunningInstance, serveInstance, startInstance } from './instance.ts';
+import { MAIN, type RunningInstance, serveInstance, startInstance } from './instance.ts';
 import { operator, type ProfileName, workload } from './instance-clients.ts';
 import { editYaml } from './instance-config.ts';
 import { NetworkPath } from './network-path.ts';
@@ -25,6 +25,8 @@ export interface ClusterSettings {
   readonly standby?: 'synchronous' | 'asynchronous';
   /** In place of one that is started for them. The caller ends it. */
   readonly postgres?: Postgres;
+  /** Brokers connect to the database itself: their `path` cuts nothing, and adds no delay. */
+  readonly isDirect?: boolean;
   /** Edits the first broker's files before they are copied for the others: policy, identities, tokens. */
   readonly prepare?: (directory: string) => Promise<unknown>;
   /**
@@ -57,14 +59,23 @@ export class ClusterBroker {
     return this.instance.end();
   }
 
-  /** After `kill` or `stop`, on the ports that it had: its clients find it again. @throws with what it said */
-  async start(): Promise<void> {
+  /**
+   * After `kill` or `stop`, on the ports that it had: its clients find it again.
+   *
+   * @param preload URL of a module that Node loads before the broker
+   * @throws with what it said
+   */
+  async start(preload?: string): Promise<void> {
     const { workloadsPort, controlPort } = this.instance;
     await editYaml(this, (yaml) => {
       yaml.setIn(['listen', 'workloads'], `127.0.0.1:${workloadsPort}`);
       yaml.setIn(['listen', 'control'], `127.0.0.1:${controlPort}`);
     });
-    this.instance = await this.instance.serveAgain();
+    const { directory } = this;
+    const args = [MAIN, 'serve', '--instance', directory];
+    this.instance = await (preload === undefined
+      ? this.instance.serveAgain()
+      : serveInstance({ parent: directory, directory, program: `--import=${preload}`, args }));
   }
 
   /** The caller closes it. */
@@ -103,7 +114,8 @@ export async function startCluster(settings: ClusterSettings = {}): Promise<Runn
   const founder = await startInstance({
     prepare: async (directory) => {
       await settings.prepare?.(directory);
-      brokers = await layOut(directory, paths, settings);
+      const direct = settings.isDirect === true ? postgres.servers.map(({ port }) => port) : undefined;
+      brokers = await layOut(directory, paths, settings, direct);
     },
   });
   // With the directories of all.
@@ -124,6 +136,7 @@ async function layOut(
   first: string,
   paths: readonly NetworkPath[],
   { configure }: ClusterSettings,
+  directPorts: readonly number[] | undefined,
 ): Promise<readonly ClusterBroker[]> {
   await writeFile(join(first, 'secrets/database.password'), `${PASSWORD}\n`, { mode: 0o600 });
   let origin = '';
@@ -147,7 +160,7 @@ async function layOut(
     members.push({ origin, public_key: await memberKey(join(directory, 'secrets/cluster.key')) });
   for (const [i, broker] of brokers.entries())
     await editYaml(broker, (yaml) => {
-      const hosts = broker.path.ports.map((port) => `127.0.0.1:${port}`);
+      const hosts = (directPorts ?? broker.path.ports).map((port) => `127.0.0.1:${port}`);
       const database = {
         hosts,
         password: { file: 'secrets/database.password' },

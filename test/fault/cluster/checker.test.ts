@@ -1,0 +1,36 @@
+/** Real brokers and a real pair of databases under load and random faults: README.md says what is checked, and how to run it longer. */
+
+import { randomInt } from 'node:crypto';
+import { expect, test } from 'vitest';
+import { runRound } from './round.ts';
+
+const MINUTE = 60_000;
+const LONGEST_ROUND_MINUTES = 5;
+
+function whole(name: string): number | undefined {
+  const text = process.env[name];
+  if (text !== undefined && !/^[1-9]\d*$/.test(text))
+    throw new Error(`${name} is a whole number above 0, not \`${text}\``);
+  return text === undefined ? undefined : Number(text);
+}
+
+const asked = whole('CLUSTER_MINUTES');
+const minutes = Math.max(2, asked ?? 2);
+// The suite has the same faults every time; whoever asks for a length is looking for something new.
+const seed = whole('CLUSTER_SEED') ?? (asked === undefined ? 1 : randomInt(1, 2 ** 31));
+const count = 2 * Math.ceil(minutes / LONGEST_ROUND_MINUTES / 2);
+const lengthMs = (minutes * MINUTE) / count;
+const rounds = Array.from({ length: count }, (_, i) => ({
+  seed: seed + i,
+  lengthMs,
+  standby: i % 2 === 0 ? ('synchronous' as const) : ('asynchronous' as const),
+}));
+process.stdout.write(`to repeat: CLUSTER_MINUTES=${minutes} CLUSTER_SEED=${seed}\n`);
+
+test.for(rounds)(
+  'nothing is used twice, and work goes on: seed $seed, $standby standby',
+  { timeout: 5 * lengthMs + 10 * MINUTE },
+  async (round) => {
+    expect(await runRound({ ...round, say: (text) => process.stdout.write(`${text}\n`) })).toEqual([]);
+  },
+);

@@ -1,0 +1,70 @@
+/** The checker can fail: each thing that must not happen is named, and what only looks like it is not. */
+
+import { expect, test } from 'vitest';
+import { emptyHistory, type History, type Kind, RULES, type Try, violations } from './history.ts';
+import { schedule } from './schedule.ts';
+
+let requests = 0;
+function signed(kind: Kind, more: Partial<Try> = {}): Try {
+  const request = `r${requests++}`;
+  return { kind, request, value: 1, origin: 'a', asked: 0, answered: 1, signed: request, ...more };
+}
+const times = (count: number, kind: Kind, more?: Partial<Try>) =>
+  Array.from({ length: count }, () => signed(kind, more));
+const use = (number: number, request: string) => ({ approval: 'x', use: number, request });
+const voted = new Set(['x']);
+const freezes = [{ confirmed: ['a'], from: 10, until: 20 }];
+
+test.each<[RegExp, Partial<History>]>([
+  [/budget 1 of 12 was used 13 times/, { tries: times(RULES.budget + 1, 'budget') }],
+  [/unique value 1/, { tries: times(2, 'unique') }],
+  [/monotonic value 1/, { tries: times(2, 'monotonic') }],
+  [
+    /1 was signed after 2/,
+    { tries: [signed('monotonic', { value: 2 }), signed('monotonic', { asked: 2, answered: 3 })] },
+  ],
+  [/more than one content/, { tries: times(2, 'budget', { request: 'same' }) }],
+  [/served more than one request/, { voted, approvalUses: [use(1, 'one'), use(1, 'other')] }],
+  [/took more than one use/, { voted, approvalUses: [use(1, 'one'), use(2, 'one')] }],
+  [/more than was agreed/, { voted, approvalUses: [use(RULES.uses + 1, 'one')] }],
+  [/had no vote/, { approvalUses: [use(1, 'one')] }],
+  [/no log cites/, { tries: [signed('approved')] }],
+  [
+    /small limit .* admitted 7/,
+    {
+      tries: [
+        ...times(3, 'small', { asked: 1500, answered: 1501 }),
+        ...times(4, 'small', { asked: 3400, answered: 3401 }),
+      ],
+    },
+  ],
+  [/leased limit/, { tries: times(RULES.leased.max + 1, 'leased') }],
+  [/freeze it had confirmed/, { freezes, tries: [signed('plain', { asked: 11, answered: 12 })] }],
+])('is found: %s', (what, history) => {
+  expect(violations({ ...emptyHistory(), ...history })).toEqual([expect.stringMatching(what)]);
+});
+
+test('repeats, refusals, and what may have come in either order are no violation', () => {
+  const tries = [
+    ...times(RULES.budget - 1, 'budget'),
+    ...times(3, 'budget', { request: 'same', signed: 'same' }),
+    ...times(3, 'budget', { signed: undefined }),
+    signed('monotonic', { value: 2 }),
+    signed('monotonic', { answered: 3 }),
+    ...times(RULES.small.max, 'small'),
+    signed('small', { answered: RULES.small.perMs }),
+    signed('plain', { asked: 9, answered: 12 }),
+    signed('plain', { asked: 11, answered: 12, origin: 'b' }),
+  ];
+  expect(violations({ tries, freezes, voted, approvalUses: [use(1, 'one'), use(1, 'one')] })).toEqual([]);
+});
+
+test('a seed has its schedule, with every fault in a minute', () => {
+  const of = (seed: number) => schedule(seed, 60_000, 3);
+  expect(of(7)).toEqual(of(7));
+  expect(of(7)).not.toEqual(of(8));
+  const { brokers, database } = of(7);
+  expect(new Set([...brokers, ...database].map(({ what }) => what))).toEqual(
+    new Set(['kill', 'skew', 'cut', 'black hole', 'fail-over', 'restore']),
+  );
+});

@@ -1,0 +1,263 @@
+/** Clients that ask all brokers for everything at once, make requests again, vote and freeze, and write down what they see. */
+
+import { randomBytes } from 'node:crypto';
+import { appendFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { type LastmileClient, LastmileError } from '../../../broker/client/client.ts';
+import { type ControlClient, connectControl } from '../../../broker/client/control-client.ts';
+import { Person } from '../../fakes/approval-fixture.ts';
+import type { ClusterBroker } from '../../fakes/cluster.ts';
+import { connectOptions, entries, issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { emptyHistory, type History, KINDS, type Kind, RULES, type Try } from './history.ts';
+import { dice } from './schedule.ts';
+
+const BUDGETS = 40;
+/** Between the requests of one client. */
+const PAUSE_MS = 100;
+/** For what has to come about once all is mended, on a slow machine. */
+export const PATIENCE_MS = 90_000;
+const APPROVALS_MS = 1500;
+const keyOf = (kind: Kind): string => `checked/${kind}`;
+const alice = new Person('alice');
+
+export async function addRules(directory: string): Promise<void> {
+  const rule = (kind: Kind, terms: object, id: string = kind): string => {
+    const operations = [kind === 'approved' ? 'sign' : 'sign-jwt'];
+    return `  - ${JSON.stringify({ id, workloads: [PAYMENTS], keys: [keyOf(kind)], operations, ...terms })}`;
+  };
+  const window = ({ max, perMs }: { max: number; perMs: number }) => ({
+    limits: [{ max, per: `${perMs / 1000}s`, by: 'key' }],
+  });
+  const lines = [
+    rule('plain', {}),
+    rule('monotonic', { guards: [{ monotonic: 'request.jwt.value' }] }),
+    rule('unique', { guards: [{ unique: 'request.jwt.sub' }] }),
+    rule('approved', { quorum: { approvals: 1, of: 'people', within: '4h', uses: RULES.uses } }),
+    rule('leased', window(RULES.leased)),
+    rule('small', window(RULES.small)),
+    ...Array.from({ length: BUDGETS + 1 }, (_, i) =>
+      rule(
+        'budget',
+        { when: `request.jwt.sub == "${i}"`, limits: [{ max: RULES.budget, per: 'life', by: 'key' }] },
+        `budget-${i}`,
+      ),
+    ),
+    `approvers: ${JSON.stringify([{ id: alice.id, spiffeId: alice.spiffeId, keys: [alice.key] }])}`,
+    'groups: { people: [alice] }',
+    // A broker that comes back with an earlier clock than its log has would use no approval for ten minutes.
+    'clock: { maxDoubt: 5m }',
+  ];
+  await appendFile(join(directory, 'policy.yaml'), `\n${lines.join('\n')}\n`);
+}
+
+interface Clients {
+  readonly origin: string;
+  readonly workload: LastmileClient;
+  readonly operator: ControlClient;
+  readonly approver: ControlClient;
+  readonly auditor: ControlClient;
+}
+
+/** Undefined: it was refused, or not answered. */
+async function attempt<T>(call: Promise<T>): Promise<T | undefined> {
+  try {
+    return await call;
+  } catch (error) {
+    if (error instanceof LastmileError) return undefined;
+    throw error;
+  }
+}
+
+export class Load {
+  readonly history: History = emptyHistory();
+  readonly #clients: readonly Clients[];
+  readonly #roll: (below: number) => number;
+  readonly #began = performance.now();
+  readonly #values = { monotonic: 0, unique: 0 };
+  /** The approval that was named last. */
+  #asked: string | undefined;
+  #stoppedAt = Number.POSITIVE_INFINITY;
+
+  private constructor(clients: readonly Clients[], seed: number) {
+    this.#clients = clients;
+    this.#roll = dice(`load ${seed}`);
+  }
+
+  static async open(brokers: readonly ClusterBroker[], seed: number): Promise<Load> {
+    const clients: Clients[] = [];
+    for (const broker of brokers) {
+      await issueSvid(broker, alice.id, { spiffeId: alice.spiffeId });
+      const pki = (name: string): string => join(broker.directory, 'pki', name);
+      const svid = {
+        certificateFile: pki('alice.crt'),
+        keyFile: pki('alice.key'),
+        trustBundleFile: pki('ca.crt'),
+      };
+      // Whoever finds a broker down goes on at another.
+      const control = { ...connectOptions(broker, 'operator', 'control'), maxAttempts: 1 };
+      clients.push({
+        origin: broker.origin,
+        workload: await broker.workload('payments', { maxAttempts: 1 }),
+        operator: await connectControl(control),
+        approver: await connectControl({ ...control, svid }),
+        auditor: await broker.operator('auditor'),
+      });
+    }
+    for (const kind of KINDS)
+      await clients[0]!.operator.admin(
+        'CreateKey',
+        { key: keyOf(kind), purpose: 'sign', algorithms: ['ES256'] },
+        { deadlineMs: 60_000 },
+      );
+    return new Load(clients, seed);
+  }
+
+  get now(): number {
+    return performance.now() - this.#began;
+  }
+
+  /** Resolves after `stop`, with no key frozen. @param lengthMs over which the budgets are opened, one after the other */
+  async run(lengthMs: number): Promise<void> {
+    const from = this.now;
+    const budget = (): number => {
+      const newest = Math.min(BUDGETS - 1, Math.floor(((this.now - from) / lengthMs) * BUDGETS));
+      // What was used up long ago is what a restore would bring back.
+      return this.#roll(4) === 0 ? this.#roll(newest + 1) : newest;
+    };
+    const guarded = (kind: 'monotonic' | 'unique'): number => {
+      const next = ++this.#values[kind];
+      return this.#roll(4) === 0 ? this.#roll(Math.ceil(next / 2)) : Math.ceil(next / 2);
+    };
+    const turns = [
+      () => this.#request('plain', 0),
+      () => this.#request('small', 0),
+      ...Array.from({ length: 2 }, () => () => this.#request('leased', 0)),
+      ...Array.from({ length: 3 }, () => () => this.#request('budget', budget())),
+      ...Array.from({ length: 2 }, () => () => this.#request('monotonic', guarded('monotonic'))),
+      ...Array.from({ length: 2 }, () => () => this.#request('unique', guarded('unique'))),
+      () => this.#approve().then(() => pause(APPROVALS_MS)),
+      () => this.#freeze(),
+    ];
+    await Promise.all(
+      turns.map(async (turn) => {
+        while (this.now < this.#stoppedAt) await Promise.all([turn(), pause(PAUSE_MS)]);
+      }),
+    );
+  }
+
+  stop(): void {
+    this.#stoppedAt = Math.min(this.#stoppedAt, this.now);
+  }
+
+  /** One more of everything at each broker, with values that nobody has used. @returns what was not signed, in words */
+  async probe(): Promise<string[]> {
+    const missing: string[] = [];
+    const fresh = { plain: 0, small: 0, leased: 0, budget: BUDGETS };
+    for (const clients of this.#clients)
+      for (const kind of ['plain', 'small', 'leased', 'budget', 'monotonic', 'unique'] as const) {
+        const isDone = this.history.tries.some(
+          (one) =>
+            one.kind === kind &&
+            one.origin === clients.origin &&
+            one.signed !== undefined &&
+            one.asked >= this.#stoppedAt,
+        );
+        if (isDone) continue;
+        const value = kind === 'monotonic' || kind === 'unique' ? ++this.#values[kind] : fresh[kind];
+        const { refusal } = await this.#try(kind, value, randomBytes(16), clients);
+        if (refusal !== undefined) missing.push(`${kind} at ${clients.origin}: ${refusal}`);
+      }
+    return missing;
+  }
+
+  /** Adds what the brokers' logs say of approvals to the history. */
+  async readLogs(): Promise<void> {
+    for (const { auditor } of this.#clients)
+      for (let before = 0; ; ) {
+        const found = await entries(auditor, { key: keyOf('approved'), kind: 'key-use', before });
+        for (const { inputs, performed, request = '' } of found) {
+          const cited = inputs?.['approval'] as { id: string; use: number } | undefined;
+          if (cited !== undefined && performed !== 'no')
+            this.history.approvalUses.push({ approval: cited.id, use: cited.use, request });
+        }
+        if (found.length === 0) break;
+        before = found.at(-1)!.leaf;
+      }
+  }
+
+  [Symbol.dispose](): void {
+    for (const { workload, operator, approver, auditor } of this.#clients)
+      for (const client of [workload, operator, approver, auditor]) client.close();
+  }
+
+  #anyBroker(): Clients {
+    return this.#clients[this.#roll(this.#clients.length)]!;
+  }
+
+  /** Some go to two brokers at once, some are made again though they were answered, and all that may have been lost are. */
+  async #request(kind: Kind, value: number): Promise<void> {
+    const id = randomBytes(16);
+    const once = () => this.#try(kind, value, id, this.#anyBroker());
+    const [{ refusal = '' }] = await Promise.all(this.#roll(6) === 0 ? [once(), once()] : [once()]);
+    if (/UNREACHABLE|LOST|UNAVAILABLE|DEADLINE|BUSY/.test(refusal) || this.#roll(8) === 0) await once();
+  }
+
+  async #try(kind: Kind, value: number, requestId: Buffer, { origin, workload }: Clients): Promise<Try> {
+    const key = keyOf(kind);
+    const request = requestId.toString('base64url');
+    const asked = this.now;
+    let outcome: Pick<Try, 'signed' | 'refusal'>;
+    try {
+      if (kind === 'approved') {
+        await workload.sign({ key, algorithm: 'ES256', message: Buffer.from('pay') }, { requestId });
+        outcome = { signed: 'pay' };
+      } else {
+        const claims = { sub: String(value), value };
+        const { jwt } = await workload.signJwt({ key, claims, lifetimeSeconds: 600 }, { requestId });
+        outcome = { signed: jwt.slice(0, jwt.lastIndexOf('.')) };
+      }
+    } catch (error) {
+      if (!(error instanceof LastmileError)) throw error;
+      this.#asked = error.metadata['approval'] ?? this.#asked;
+      outcome = { refusal: error.reason };
+    }
+    const done = { kind, request, value, origin, asked, answered: this.now, ...outcome };
+    this.history.tries.push(done);
+    return done;
+  }
+
+  /** A vote at one broker, and then more requests than it is good for, at all. */
+  async #approve(): Promise<void> {
+    const id = this.#asked;
+    const { approver } = this.#anyBroker();
+    const shown = id === undefined ? undefined : await attempt(approver.approvals('Get', { id }));
+    if (id !== undefined && shown?.approval) {
+      const { signature: jws } = (await alice.sign(shown.approval.act)) as { signature: string };
+      this.history.voted.add(id);
+      await attempt(approver.approvals('Approve', { id, jws }));
+    }
+    await Promise.all(Array.from({ length: RULES.uses + 1 }, () => this.#request('approved', 0)));
+  }
+
+  /** Lifted at the broker that was asked: nothing that it has under way can then lift the next one. */
+  async #freeze(): Promise<void> {
+    const { operator } = this.#anyBroker();
+    const request = { kind: 'key', subject: keyOf('plain'), reason: 'drill' };
+    let confirmed: readonly string[] = [];
+    operator.onConfirmation = (confirmation) => {
+      confirmed = confirmation.confirmed;
+    };
+    await attempt(operator.admin('Freeze', request));
+    operator.onConfirmation = undefined;
+    const from = this.now;
+    await pause(1000);
+    this.history.freezes.push({ confirmed, from, until: this.now });
+    for (let isLifted = false; !isLifted; ) {
+      await attempt(operator.admin('Unfreeze', request));
+      isLifted = (await attempt(operator.admin('ListFreezes', {})))?.freezes.length === 0;
+      await pause(isLifted ? 1500 : 250);
+      if (!isLifted && this.now > this.#stoppedAt + PATIENCE_MS) throw new Error('a freeze cannot be lifted');
+    }
+  }
+}

@@ -1,0 +1,189 @@
+/** One cluster under load while the faults of a schedule befall it, and the report of what came of that. */
+
+import { setTimeout as pause } from 'node:timers/promises';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import { fullestWindow, KINDS, RULES, usesOf, violations } from './history.ts';
+import { addRules, Load, PATIENCE_MS } from './load.ts';
+import { type BrokerFault, type DatabaseFault, schedule } from './schedule.ts';
+
+const BROKERS = 3;
+const SKEWED_CLOCK = new URL('./skewed-clock.ts', import.meta.url);
+/** No fault is a reason for these. */
+const NEVER = /^(INTERNAL|AUDIT_INCONSISTENT|REQUEST_INVALID)$/;
+const NOTICED = /the shared database may have lost records/g;
+
+interface RoundSettings {
+  readonly seed: number;
+  readonly lengthMs: number;
+  readonly standby: 'synchronous' | 'asynchronous';
+  /** Takes the lines of the report as they come. */
+  readonly say: (text: string) => void;
+}
+
+/** @returns what should not have happened, or has not and should have */
+export async function runRound(settings: RoundSettings): Promise<string[]> {
+  settings.say(`seed ${settings.seed}, ${BROKERS} brokers, ${settings.standby} standby`);
+  await using cluster = await startCluster({
+    brokers: BROKERS,
+    standby: settings.standby,
+    prepare: addRules,
+  });
+  using load = await Load.open(cluster.brokers, settings.seed);
+  return await new Round(settings, cluster, load).run();
+}
+
+class Round {
+  readonly #settings: RoundSettings;
+  readonly #cluster: RunningCluster;
+  readonly #load: Load;
+  readonly #wrong: string[] = [];
+  /** What each broker has said, in each of its lives. */
+  readonly #said: Map<ClusterBroker, (() => string)[]>;
+  readonly #skews = new Map<ClusterBroker, number>();
+
+  constructor(settings: RoundSettings, cluster: RunningCluster, load: Load) {
+    this.#settings = settings;
+    this.#cluster = cluster;
+    this.#load = load;
+    this.#said = new Map(cluster.brokers.map((broker) => [broker, [broker.instance.output]]));
+  }
+
+  async run(): Promise<string[]> {
+    const { seed, lengthMs } = this.#settings;
+    const load = this.#load;
+    const { brokers, database } = schedule(seed, lengthMs, BROKERS);
+    const faults = Promise.all([
+      this.#inTurn(brokers, (fault) => this.#befallBrokers(fault)),
+      this.#inTurn(database, (fault) => this.#befallDatabase(fault)),
+      pause(lengthMs),
+    ]).finally(() => load.stop());
+    await Promise.all([faults, load.run(lengthMs).catch((error) => this.#wrong.push(String(error)))]);
+    let missing: readonly string[] = [];
+    const isAllSigned = async (): Promise<boolean> => {
+      missing = await load.probe();
+      return missing.length === 0;
+    };
+    if (!(await this.#until(isAllSigned)))
+      this.#wrong.push(`when all was mended, this was refused: ${missing.join('; ')}`);
+    await load.readLogs().catch((error) => this.#wrong.push(`the logs cannot be read: ${error}`));
+    const wrong = [...violations(load.history), ...this.#wrong, ...this.#lacking()];
+    this.#settings.say(this.#report(wrong));
+    return wrong;
+  }
+
+  async #inTurn<T extends { atMs: number }>(
+    faults: readonly T[],
+    befall: (fault: T) => Promise<void>,
+  ): Promise<void> {
+    for (const fault of faults) {
+      await pause(Math.max(0, fault.atMs - this.#load.now));
+      if (this.#wrong.length > 0) return;
+      try {
+        await befall(fault);
+      } catch (error) {
+        this.#wrong.push(String(error));
+      }
+    }
+  }
+
+  /** Nobody tells of these. What is wrong already is not waited for. */
+  async #until(holds: () => boolean | Promise<boolean>): Promise<boolean> {
+    for (const end = this.#load.now + PATIENCE_MS; this.#load.now < end; await pause(200)) {
+      if (await holds()) return true;
+      if (this.#wrong.length > 0) break;
+    }
+    return false;
+  }
+
+  #note(what: string): void {
+    this.#settings.say(`${(this.#load.now / 1000).toFixed(1).padStart(7)} s  ${what}`);
+  }
+
+  async #befallBrokers({ what, brokers, forMs, skewMs }: BrokerFault): Promise<void> {
+    this.#note(
+      `${what}${what === 'skew' ? ` by ${skewMs / 1000} s` : ''}: broker ${brokers.map((i) => i + 1).join(' and ')}, for ${forMs} ms`,
+    );
+    const befall = async (broker: ClusterBroker): Promise<void> => {
+      if (what === 'cut') broker.path.cut();
+      else if (what === 'black hole') broker.path.blackHole();
+      else await broker.kill();
+      await pause(forMs);
+      if (what === 'cut' || what === 'black hole') return broker.path.mend();
+      if (what === 'skew') this.#skews.set(broker, skewMs);
+      await broker.start(`${SKEWED_CLOCK}?ms=${this.#skews.get(broker) ?? 0}`);
+      this.#said.get(broker)!.push(broker.instance.output);
+    };
+    const ended = await Promise.allSettled(brokers.map((i) => befall(this.#cluster.brokers[i]!)));
+    for (const one of ended) if (one.status === 'rejected') throw one.reason;
+  }
+
+  async #befallDatabase({ what, forMs }: DatabaseFault): Promise<void> {
+    const { postgres } = this.#cluster;
+    const head = async (): Promise<number> =>
+      Number((await postgres.primary.query('SELECT version FROM lastmile.head()'))[0]?.['version']);
+    const isLosing = what === 'restore' || this.#settings.standby === 'asynchronous';
+    const backup = what === 'restore' ? await postgres.backup() : undefined;
+    // With a synchronous one nothing would be spent meanwhile.
+    if (what === 'fail-over' && isLosing) await postgres.standby.stop();
+    const kept = await head();
+    await pause(forMs);
+    if (!(await this.#until(async () => (await head()) > kept)))
+      throw new Error(`nothing is spent before the ${what}`);
+    const before = this.#noticed();
+    this.#note(isLosing ? `${what}, which loses ${(await head()) - kept} records or more` : what);
+    await (backup === undefined ? postgres.promote() : postgres.restore(backup));
+    const from = this.#load.now;
+    const isNoticed = (): boolean => this.#noticed().every((count, i) => count > before[i]!);
+    if (!(await this.#until(isNoticed))) throw new Error(`not every broker has noticed the ${what}`);
+    // Nor is the next sign told by a broker that is still in doubt.
+    const spendsAgain = ({ origin }: ClusterBroker): boolean =>
+      this.#load.history.tries.some(
+        (one) =>
+          one.origin === origin && one.kind === 'unique' && one.signed !== undefined && one.asked > from,
+      );
+    if (!(await this.#until(() => this.#cluster.brokers.every(spendsAgain))))
+      throw new Error(`not every broker spends again after the ${what}`);
+    this.#note(`all have noticed the ${what}, and spend again`);
+  }
+
+  #noticed(): number[] {
+    return [...this.#said.values()].map(
+      (lives) => lives.flatMap((said) => said().match(NOTICED) ?? []).length,
+    );
+  }
+
+  /** A history in which little was signed, or no limit was reached, shows nothing. */
+  *#lacking(): Iterable<string> {
+    const { history } = this.#load;
+    for (const kind of KINDS)
+      if (usesOf(history, kind).length === 0) yield `nothing of kind ${kind} was signed`;
+    if (!history.tries.some(({ kind, refusal }) => kind === 'budget' && refusal === 'RATE_LIMITED'))
+      yield 'no budget was used up';
+    if (!history.freezes.some(({ confirmed }) => confirmed.length > 1)) yield 'no freeze was confirmed';
+    for (const reason of new Set(history.tries.flatMap(({ refusal }) => refusal ?? [])))
+      if (NEVER.test(reason)) yield `a request was refused with ${reason}`;
+  }
+
+  #report(wrong: readonly string[]): string {
+    const { history } = this.#load;
+    const kinds = KINDS.map((kind) => {
+      const refusals = Map.groupBy(
+        history.tries.flatMap((one) => (one.kind === kind ? (one.refusal ?? []) : [])),
+        (reason) => reason,
+      );
+      const refused = [...refusals].map(([reason, { length }]) => `${length} ${reason}`).sort();
+      return `  ${kind.padEnd(10)}${String(usesOf(history, kind).length).padStart(6)} signed; ${refused.join(', ')}`;
+    });
+    const windows = (['leased', 'small'] as const).map(
+      (kind) => `${fullestWindow(usesOf(history, kind), RULES[kind].perMs)} of ${RULES[kind].max} (${kind})`,
+    );
+    const lastWords = [...this.#said].map(
+      ([{ origin }, lives]) => `${origin} said last:\n${lives.at(-1)!().split('\n').slice(-12).join('\n')}`,
+    );
+    return [
+      ...kinds,
+      `  ${history.tries.length} tries, ${history.voted.size} approvals, ${history.freezes.length} freezes; fullest windows: ${windows.join(', ')}`,
+      ...(wrong.length === 0 ? ['  all holds'] : [...wrong.map((what) => `  WRONG: ${what}`), ...lastWords]),
+    ].join('\n');
+  }
+}

@@ -1,0 +1,9 @@
+/** Loaded before a broker (`--import=…/skewed-clock.ts?ms=90000`): its wall clock is wrong by so much. Its children's are not. */
+
+const skewMs = Number(new URL(import.meta.url).searchParams.get('ms'));
+const trueNow = Date.now;
+Date.now = () => trueNow() + skewMs;
+globalThis.Date = new Proxy(Date, {
+  construct: (target, parameters, made) =>
+    Reflect.construct(target, parameters.length === 0 ? [Date.now()] : parameters, made),
+});

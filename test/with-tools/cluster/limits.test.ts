@@ -1,0 +1,73 @@
+/** Limits, budgets and guards of one policy at two real brokers. */
+
+import { randomBytes } from 'node:crypto';
+import { appendFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+import { type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import { PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
+
+const KEY = 'payments/statements';
+const rule = (id: string, terms: string): string => `
+  - { id: ${id}, workloads: ["${PAYMENTS}"], keys: [${KEY}], operations: [sign-jwt], when: 'request.jwt.sub == "${id}"', ${terms} }`;
+const RULES = [
+  rule('daily', 'limits: [{ max: 80, per: 1d, by: workload }]'),
+  rule('large', 'limits: [{ max: 5000, per: 1d, by: workload }]'),
+  rule('once', 'limits: [{ max: 1, per: life, by: key }]'),
+  rule('rising', 'guards: [{ monotonic: request.jwt.seq }]'),
+].join('');
+
+let cluster: RunningCluster;
+let one: LastmileClient;
+let two: LastmileClient;
+beforeAll(async () => {
+  const prepare = (directory: string) => appendFile(join(directory, 'policy.yaml'), RULES);
+  cluster = await startCluster({ brokers: 2, prepare });
+  const connect = (i: number) =>
+    cluster.brokers[i]!.workload('payments', { maxAttempts: 1, deadlineMs: 30_000 });
+  [one, two] = [await connect(0), await connect(1)];
+});
+afterAll(async () => {
+  one?.close();
+  two?.close();
+  await cluster?.[Symbol.asyncDispose]();
+});
+
+/** For longer than the hour that the instance's own rule allows. */
+const mint = (client: LastmileClient, sub: string, seq = 0, requestId = randomBytes(16)) =>
+  client.signJwt({ key: KEY, claims: { sub, seq }, lifetimeSeconds: 7200 }, { requestId });
+
+test('a limit is of both brokers together', async () => {
+  const answers = await Promise.allSettled(
+    Array.from({ length: 100 }, (_, i) => mint(i % 2 ? one : two, 'daily')),
+  );
+  const refusals = answers.flatMap((answer) => (answer.status === 'rejected' ? [answer.reason.reason] : []));
+  expect(new Set(refusals)).toEqual(new Set(['RATE_LIMITED']));
+  expect(refusals.length).toBeGreaterThanOrEqual(20);
+  // Less than 80 only by what the other held when it was asked too late.
+  expect(refusals.length).toBeLessThanOrEqual(30);
+});
+
+test('one request at both at once takes the last unit once, and has one content', async () => {
+  const id = randomBytes(16);
+  const both = await Promise.all([one, two].map((client) => mint(client, 'once', 0, id)));
+  const [first, second] = both.map(({ jwt }) => jwt.slice(0, jwt.lastIndexOf('.')));
+  expect(second).toBe(first);
+  expect(await refusal(mint(two, 'once'))).toMatchObject({ reason: 'RATE_LIMITED' });
+});
+
+test('without the database a guard refuses, and a leased limit goes on with what is held', async () => {
+  await mint(one, 'rising', 7);
+  expect(await refusal(mint(two, 'rising', 6))).toMatchObject({ reason: 'POLICY_DENIED' });
+  await mint(two, 'large');
+  const { path, instance } = cluster.brokers[1]!;
+  path.cut();
+  await instance.says(/the shared database is away/);
+  const unavailable = { reason: 'STATE_UNAVAILABLE', performed: 'no' };
+  expect(await refusal(mint(two, 'rising', 8))).toMatchObject(unavailable);
+  // A thousandth of the limit.
+  for (let i = 0; i < 4; i++) await mint(two, 'large');
+  expect(await refusal(mint(two, 'large'))).toMatchObject(unavailable);
+  await mint(one, 'rising', 8);
+});
