@@ -13,6 +13,7 @@ import {
 } from './bench-instance.ts';
 import { type BenchToken, makeBenchTokens, removeBenchTokens } from './bench-tokens.ts';
 import type { Sample } from './closed-loop.ts';
+import { clusterRows } from './cluster/cluster.ts';
 import { configReloadRows } from './config-reload.ts';
 import { containerRows } from './container.ts';
 import { decisionRows } from './decisions.ts';
@@ -48,7 +49,7 @@ const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds
 
   --json FILE   save the numbers as an array of {measure, value, unit}
   --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
-                \`container\` runs only when it is named, as root, after \`bash deploy/bootstrap.sh --all\`
+                \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`
   --seconds N   of each sample, default 1
   --rounds N    samples of each scenario, default 3
   --long        go on to a million operations before memory is looked at, and give audit logs their full size
@@ -110,6 +111,7 @@ const STANDALONE_PARTS: Readonly<
   rotation: rotationRows,
   upgrade: upgradeRows,
   container: containerRows,
+  cluster: clusterRows,
   traces: traceRows,
   handshake: handshakeRows,
   exchange: exchangeRows,
@@ -134,8 +136,8 @@ function progress(text: string): void {
 }
 
 function isWanted(name: string): boolean {
-  // It needs root and a container engine, and builds for minutes.
-  if (flags.only === undefined) return name !== 'container';
+  // One needs PostgreSQL; the other root and a container engine, and it builds for minutes.
+  if (flags.only === undefined) return name !== 'cluster' && name !== 'container';
   return flags.only.some((wanted) => name.includes(wanted));
 }
 

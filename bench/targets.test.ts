@@ -67,6 +67,10 @@ const APART = [
   'load_10k_rules_longest_stop_ms',
   'bundle_verify_s_1m',
   'simulate_1m_s',
+  'cpu_per_op_3_vs_1',
+  'freeze_everywhere_ms',
+  'shared_limit_error',
+  'guard_pg_vs_pgbench',
 ];
 
 describe('targets', () => {

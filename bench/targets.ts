@@ -66,6 +66,10 @@ export const TARGETS: readonly Target[] = [
   { measure: 'load_10k_rules_longest_stop_ms', relation: 'at most', bound: 20 },
   { measure: 'bundle_verify_s_1m', relation: 'at most', bound: 60 },
   { measure: 'simulate_1m_s', relation: 'at most', bound: 60 },
+  { measure: 'cpu_per_op_3_vs_1', relation: 'at most', bound: 1.15 },
+  { measure: 'freeze_everywhere_ms', relation: 'at most', bound: 1000 },
+  { measure: 'shared_limit_error', relation: 'at most', bound: 0 },
+  { measure: 'guard_pg_vs_pgbench', relation: 'at most', bound: 2 },
 ];
 
 export type Verdict = 'met' | 'missed' | 'not measured';
