@@ -123,7 +123,9 @@ export class TypedSigning {
           await this.#onIssued({ ...certificate, ...holder, key: version.name, version: version.version });
           await again?.keep({ bytes: result, input, output, detail });
         } catch (cause) {
-          const failure = new Failure('BUSY', 'the certificate cannot be kept, so it is not released', {
+          const reason =
+            cause instanceof Failure && cause.reason === 'STATE_UNAVAILABLE' ? cause.reason : 'BUSY';
+          const failure = new Failure(reason, 'the certificate cannot be kept, so it is not released', {
             performed: 'yes',
             cause,
           });
