@@ -18,7 +18,7 @@ export function loadTenants(documents: readonly TenantDocument[], report: Report
       report.refuse(
         ['tenants', i, 'prefix'],
         `${quoteSource(prefix)} cannot be the prefix of a tenant`,
-        'a key name outside `lastmile`, without wildcards and without a slash at its end',
+        'a key name that is not the broker’s own, without wildcards and without a slash at its end',
       );
     const [owners, workloads, approvers] = [patterns('owners'), patterns('workloads'), patterns('approvers')];
     return { id, prefix, owners, workloads, approvers, limits };
