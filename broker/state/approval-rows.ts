@@ -343,7 +343,7 @@ export class ApprovalRows {
   /** Forgets what was closed before; how many. */
   prune(closedBefore: number): number {
     return this.#store.transaction(() => {
-      const rows = this.#rows('closed_at > 0 AND closed_at < ? LIMIT 1000', closedBefore);
+      const rows = this.#rows('closed_at > 0 AND closed_at < ? ORDER BY change LIMIT 1000', closedBefore);
       for (const { id } of rows) this.#remove(id);
       return rows.length;
     });

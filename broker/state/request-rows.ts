@@ -104,7 +104,7 @@ export class RequestRows {
         const { changes } = this.#store
           .sql(
             `DELETE FROM request WHERE subject = ?1 AND id IN
-             (SELECT id FROM request WHERE subject = ?1 ORDER BY at LIMIT ?2)`,
+             (SELECT id FROM request WHERE subject = ?1 ORDER BY at, id LIMIT ?2)`,
           )
           .run(subject, rows - MAX_ROWS_PER_SUBJECT);
         gone += Number(changes);
@@ -113,7 +113,7 @@ export class RequestRows {
       if (rows <= MAX_ROWS) return gone;
       const { changes } = this.#store
         .sql(
-          'DELETE FROM request WHERE (subject, id) IN (SELECT subject, id FROM request ORDER BY at LIMIT ?)',
+          'DELETE FROM request WHERE (subject, id) IN (SELECT subject, id FROM request ORDER BY at, subject, id LIMIT ?)',
         )
         .run(rows - MAX_ROWS);
       return gone + Number(changes);

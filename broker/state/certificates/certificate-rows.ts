@@ -166,7 +166,7 @@ export class CertificateRows {
     this.#store
       .sql(
         `DELETE FROM certificate WHERE change IN
-         (SELECT change FROM certificate WHERE revoked_at = 0 AND not_after < ? LIMIT ?)`,
+         (SELECT change FROM certificate WHERE revoked_at = 0 AND not_after < ? ORDER BY not_after, change LIMIT ?)`,
       )
       .run(expiredBefore, limit);
   }

@@ -47,7 +47,8 @@ export class BearerRows {
       // An hour late: rebinds are counted for so long, and clocks differ. More go than can come, and never many at once.
       this.#store
         .sql(
-          'DELETE FROM bearer WHERE (digest, number) IN (SELECT digest, number FROM bearer WHERE expires < ? LIMIT ?)',
+          `DELETE FROM bearer WHERE (digest, number) IN
+           (SELECT digest, number FROM bearer WHERE expires < ? ORDER BY expires, digest, number LIMIT ?)`,
         )
         .run(now - HOUR_MS, 16 * attestations.length);
       return attestations.map((claims) => this.#bindAll(claims));
