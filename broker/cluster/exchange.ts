@@ -74,7 +74,7 @@ export class Exchange {
     this.view = new View({
       ...options,
       peers: this.peers,
-      signedHere: (id) => (this.sender.outgoing?.id === id ? this.sender.outgoing.statement : undefined),
+      signedHere: (id, signature) => this.sender.signedHere(id, signature),
       onApplied: (applied) => this.#applied(applied),
     });
     this.#inForce = replica.position.version;
@@ -202,10 +202,12 @@ export class Exchange {
     const { view } = this;
     const began = now();
     this.#due.look = began + this.#options.lookEveryMs;
-    const said = [view.asks, ...view.answers].join();
+    const saying = (): string => [view.isBehindLog, view.asks, ...view.answers].join();
+    const said = saying();
     const look = await view.look((seen) => {
       const own = this.heart.readBack(view.cluster, seen);
       if (own === 'lost') view.beginDoubt('it lacks a heartbeat that it had taken');
+      if (this.#away !== undefined) view.takeOverDoubt(seen);
       if (own === 'twin') this.#twinUntil = now() + TWIN_MS;
     });
     if (this.#away !== undefined && this.durability !== undefined)
@@ -213,7 +215,7 @@ export class Exchange {
     this.#away = undefined;
     this.durability = look.durability;
     this.#conclude();
-    if (said !== [view.asks, ...view.answers].join()) this.announce();
+    if (said !== saying()) this.announce();
     this.#owesConfirmation ||= this.peers.heartbeats.some(
       ({ awaits = 0 }) => awaits > this.#saidInForce && awaits <= view.version,
     );
@@ -319,6 +321,8 @@ export class Exchange {
       isInTouch: this.obstacle === undefined,
       hasStopped,
       hasParted: view.fault !== undefined,
+      epoch: view.epoch,
+      isBehindLog: view.isBehindLog,
       asks: view.asks,
       answers: [...view.answers],
     };

@@ -3,7 +3,7 @@
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../failure/failure.ts';
 import type { RowsClass, Sharing, StateStore } from '../state/database.ts';
-import { type Call, type CallOf, decodeCall } from '../state/shared/call.ts';
+import { type Call, type CallOf, decodeCall, encodeCall } from '../state/shared/call.ts';
 import type { Cluster, ClusterRepair, Peer } from '../state/shared/cluster.ts';
 import { type Durability, type Journal, JournalError } from '../state/shared/journal.ts';
 import { nameOfPort, stepOf } from '../state/shared/ports.ts';
@@ -83,10 +83,12 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     if (step === 'fresh') await this.#read();
     if (step === 'fresh' || step === 'local') return this.#replica.run(call);
     const exchange = this.#exchange;
-    if (step === 'restrict') exchange.sender.keep(call);
+    // Once: a parameter may be an iterator.
+    const text = encodeCall(call);
+    if (step === 'restrict') exchange.sender.keep(text);
     const obstacle = step === 'restrict' ? exchange.cutOff : exchange.obstacle;
     if (obstacle !== undefined) throw unavailable(obstacle);
-    const outcome = exchange.sender.add(call, step);
+    const outcome = exchange.sender.add(text, step);
     exchange.wake();
     return outcome;
   }
@@ -100,7 +102,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
   }
 
   get version(): number {
-    return this.#exchange.view.version;
+    return this.#exchange.view.seenVersion;
   }
 
   viewAgeMs(): number {
@@ -161,7 +163,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     const { promise, resolve } = Promise.withResolvers<void>();
     const look = (): void => {
       if (version === undefined && !this.#replica.unsent().some((call) => owed.has(call)))
-        version = this.version;
+        version = exchange.view.version;
       if (exchange.cutOff !== undefined || this.peers().every((peer) => has(peer) || !peer.isLive)) resolve();
       else if (version !== undefined) exchange.askToConfirm(version);
     };

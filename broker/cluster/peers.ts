@@ -57,6 +57,10 @@ export class Peers {
     return this.origins.flatMap((origin) => this.heartbeatOf(origin) ?? []);
   }
 
+  isLive(origin: string): boolean {
+    return this.#peer(origin).isLive;
+  }
+
   list(): readonly Peer[] {
     return this.origins.map((origin) => this.#peer(origin));
   }
@@ -65,7 +69,7 @@ export class Peers {
   get isFirst(): boolean {
     for (const origin of this.#statements.members().keys()) {
       if (origin === this.#statements.origin) return true;
-      if (this.#peer(origin).isLive && this.heartbeatOf(origin)?.isInTouch === true) return false;
+      if (this.isLive(origin) && this.heartbeatOf(origin)?.isInTouch === true) return false;
     }
     return false;
   }

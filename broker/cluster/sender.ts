@@ -42,7 +42,8 @@ export class Sender {
   readonly #replica: Replica;
   readonly #statements: Statements;
   #waiting: Waiting[] = [];
-  #number = 0;
+  /** By the clock at first: above those that the broker before this one has given up, of which the state knows nothing. */
+  #number = Date.now();
   /** A record of this origin may still be on its way: at first that of the broker before this one. */
   #owesRecord = true;
   #hasUnsent = true;
@@ -53,15 +54,15 @@ export class Sender {
     this.#statements = statements;
   }
 
-  /** A restriction, before it is tried. @throws when the state cannot be written */
-  keep(call: Call): void {
-    this.#replica.keepUnsent(encodeCall(call));
+  /** A restriction as `encodeCall` writes it, before it is tried. @throws when the state cannot be written */
+  keep(text: string): void {
+    this.#replica.keepUnsent(text);
     this.#hasUnsent = true;
   }
 
-  add(call: Call, step: Written): Promise<unknown> {
+  add(text: string, step: Written): Promise<unknown> {
     const caller = Promise.withResolvers<unknown>();
-    this.#waiting.push({ text: encodeCall(call), step, caller });
+    this.#waiting.push({ text, step, caller });
     return caller.promise;
   }
 
@@ -124,6 +125,13 @@ export class Sender {
       wasSent: false,
     };
     return this.outgoing;
+  }
+
+  /** With another signature it would be kept here, put back from here, and count nowhere else. */
+  signedHere(id: string, signature: Uint8Array): Statement<'record'> | undefined {
+    const { outgoing } = this;
+    const isIt = outgoing?.id === id && Buffer.compare(outgoing.signed.signature, signature) === 0;
+    return isIt ? outgoing.statement : undefined;
   }
 
   /** Answers its callers where it is the record under way. @returns the calls that were done and that nobody here has heard of */

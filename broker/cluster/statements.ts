@@ -40,6 +40,10 @@ const FORMS = {
     hasStopped: z.boolean(),
     /** It cannot follow the journal, and puts nothing back. */
     hasParted: z.boolean(),
+    /** Of the database that it goes by. */
+    epoch: z.string().optional(),
+    /** Its log has gone by records that it does not have. */
+    isBehindLog: z.boolean().optional(),
     /** Random: it doubts the database, and wants to hear from everybody. */
     asks: z.string().optional(),
     /** What others ask: the database had all that this broker has after it read these. */

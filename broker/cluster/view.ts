@@ -38,8 +38,8 @@ interface ViewOptions {
   readonly peers: Peers;
   /** The highest version that this broker's log says it has gone by. */
   readonly seenVersion: number;
-  /** What this broker has just signed, by id: that is not verified again. */
-  readonly signedHere: (id: string) => Statement<'record'> | undefined;
+  /** What this broker has just signed: that is not verified again. */
+  readonly signedHere: (id: string, signature: Uint8Array) => Statement<'record'> | undefined;
   readonly onApplied: (applied: Applied) => void;
   readonly log: Log;
 }
@@ -59,7 +59,7 @@ export class View {
   fault: string | undefined;
   /** The database is that of another cluster. */
   isElsewhere = false;
-  /** Of the copy: every entry of the log asks for it. */
+  /** Of the copy. */
   version: number;
   /** Heartbeats that the cluster has gone on without, by origin. */
   readonly #givenUp = new Map<string, number>();
@@ -92,12 +92,25 @@ export class View {
     return this.version < this.#seenVersion;
   }
 
+  /** For every entry of the log: the next start learns from the last one what was gone by. */
+  get seenVersion(): number {
+    return Math.max(this.version, this.#seenVersion);
+  }
+
   /** Why what this broker has may not be all, in words; undefined: it is. */
   get doubt(): string | undefined {
     if (this.isBehindLog)
       return `this broker's log has seen version ${this.#seenVersion} of what is shared, and its state and the database end before that: see ${RESTORED}`;
     if (this.asks === undefined) return undefined;
+    const behind = this.#behindItsLog();
+    if (behind !== undefined && this.awaited().length === 0)
+      return `the log of ${behind} has seen more than the database and any broker's state: see ${RESTORED}`;
     return `the database has failed over or was restored, and ${this.awaited().join(', ') || 'this broker'} has not said yet what it had seen: see ${RESTORED}`;
+  }
+
+  /** Another broker that knows of records which it cannot put back. */
+  #behindItsLog(): string | undefined {
+    return this.#options.peers.heartbeats.find(({ isBehindLog }) => isBehindLog === true)?.origin;
   }
 
   /** Brokers that have never taken part cannot have seen anything. */
@@ -125,6 +138,19 @@ export class View {
     if (!this.#remembered.isInDoubt) this.remember({ isInDoubt: true });
   }
 
+  /** For a broker that was away, or is new: what went back meanwhile may have left it no sign of its own. */
+  takeOverDoubt({ epoch }: Look): void {
+    const { peers } = this.#options;
+    if (this.asks !== undefined) return;
+    // One that has parted asks for ever, and answers nobody.
+    const heartbeats = peers.heartbeats.filter(({ hasParted }) => !hasParted);
+    const asking = heartbeats.find(({ origin, asks }) => asks !== undefined && peers.isLive(origin));
+    const isVouchedFor = heartbeats.some((one) => one.epoch === epoch && one.asks === undefined);
+    if (asking !== undefined) this.beginDoubt(`${asking.origin} doubts it`);
+    else if (this.epoch === '' && peers.heartbeats.length > 0 && !isVouchedFor)
+      this.beginDoubt('no other broker has gone by its timeline');
+  }
+
   #endDoubt(): void {
     if (this.asks !== undefined) this.#options.log('info', 'the shared database is trusted again');
     this.remember({ isInDoubt: false });
@@ -145,6 +171,7 @@ export class View {
     for (;;) {
       const look = await journal.look(replica.position.version);
       this.isElsewhere = look.cluster !== undefined && look.cluster !== this.cluster;
+      peers.hear(this.cluster, look.heartbeats);
       if (!this.isElsewhere) onLook(look);
       if (
         mended === `${look.epoch} ${look.head.version}` &&
@@ -152,7 +179,6 @@ export class View {
       )
         throw new JournalError('away', 'the shared database does not take the records that it lacks');
       mended = `${look.epoch} ${look.head.version}`;
-      peers.hear(this.cluster, look.heartbeats);
       const before = replica.position.version;
       if (await this.#mend(look)) continue;
       if (this.fault === undefined) this.take(look);
@@ -171,16 +197,22 @@ export class View {
   #conclude(): void {
     const { peers } = this.#options;
     this.answers = peers.heartbeats.flatMap(({ asks }) => asks ?? []);
-    if (this.asks !== undefined && this.awaited().length === 0) this.#endDoubt();
+    if (this.asks !== undefined && this.awaited().length === 0 && this.#behindItsLog() === undefined)
+      this.#endDoubt();
   }
 
   /**
-   * Brokers that have said that they have more than the database shows: that is held back, or lost. One that has parted from the
-   * database says so itself, and stops nobody.
+   * Brokers that have said that they have records which the database does not show: they are held back or lost, or it shows a broker
+   * that runs another history. One that has parted from the database says so itself, and stops nobody.
    */
   ahead(): readonly string[] {
-    return this.#options.peers.heartbeats
-      .filter(({ position, hasParted }) => position.version > this.version && !hasParted)
+    const { peers } = this.#options;
+    return peers.heartbeats
+      .filter(({ hasParted }) => !hasParted)
+      .filter(
+        ({ origin, position }) =>
+          position.version > this.version || (peers.isLive(origin) && !this.#has(position)),
+      )
       .filter(({ origin, beat }) => beat > (this.#givenUp.get(origin) ?? -1))
       .map(({ origin }) => origin);
   }
@@ -279,7 +311,7 @@ export class View {
     const { replica, statements, signedHere } = this.#options;
     const version = replica.position.version + 1;
     if (record.version !== version) return this.#tampered(`record ${version} is missing`);
-    const own = record.origin === statements.origin ? signedHere(id) : undefined;
+    const own = record.origin === statements.origin ? signedHere(id, record.signature) : undefined;
     const statement = own ?? statements.read('record', this.cluster, record);
     if (typeof statement === 'string') return this.#tampered(`record ${version} ${statement}`);
     if (!this.#has(statement.basis))

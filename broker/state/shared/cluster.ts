@@ -24,7 +24,7 @@ export interface Peer {
 export interface Cluster {
   /** Of this broker's log. */
   readonly origin: string;
-  /** Of the last record that this broker's copy has. */
+  /** Of the last record that this broker has gone by: its copy has that, unless it was put back. */
   readonly version: number;
   /** Milliseconds since the rooms were known to go by all that the journal has. Up to half a second while all is well; may be infinite. */
   viewAgeMs(): number;

@@ -25,8 +25,8 @@ export interface Remembered {
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
 const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
-/** sqlite.org/rescode.html */
-const SQLITE_CONSTRAINT = 19;
+/** What comes of a step's parameters and the rows: TOOBIG, CONSTRAINT, MISMATCH and RANGE of sqlite.org/rescode.html. */
+const OF_THE_STEP = [18, 19, 20, 25];
 
 export class Replica {
   readonly store: StateStore;
@@ -200,5 +200,5 @@ export class Replica {
 function isOfThisMachine(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const { errcode } = error as { readonly errcode?: number };
-  return errcode === undefined ? isOfThisMachine(error.cause) : (errcode & 0xff) !== SQLITE_CONSTRAINT;
+  return errcode === undefined ? isOfThisMachine(error.cause) : !OF_THE_STEP.includes(errcode & 0xff);
 }
