@@ -43,12 +43,18 @@ const SNAPSHOT = z.object({
 
 /** Times `timeoutMs`, for a statement that carries all shared tables or removes thousands of records. */
 const UPKEEP_PATIENCE = 10;
+/** Between two looks for a server that has taken over. */
+const SUCCESSOR_MS = 5000;
 
 export class PostgresJournal implements Journal {
   readonly #settings: () => DatabaseSettings;
   readonly #migrations: readonly Migration[];
   #open: { readonly session: Session; readonly settings: DatabaseSettings } | undefined;
   #notice: (() => void) | undefined;
+  /** Monotonic milliseconds. */
+  #seeksAt = 0;
+  /** Another server has taken over from its own. */
+  #deposed: Session | undefined;
 
   /** Connects when it is first asked, and again after a failure and whenever `settings` returns another object. */
   constructor(settings: () => DatabaseSettings, migrations: readonly Migration[] = MIGRATIONS) {
@@ -58,7 +64,25 @@ export class PostgresJournal implements Journal {
 
   async look(fromVersion: number): Promise<Look> {
     const { page, ...more } = read(LOOK, await this.#call('reads', 'look', [fromVersion]));
+    if (more.durability !== 'synchronous') this.#seekSuccessor();
     return { ...this.#served(page), ...more };
+  }
+
+  /**
+   * A primary without its standby may have been replaced by it, and goes on answering: a broker that stayed there would hear of
+   * nothing, and be waited for. Nobody waits for this, and when it fails all stays as it is.
+   */
+  #seekSuccessor(): void {
+    const { session, settings } = this.#open!;
+    if (settings.hosts.length === 1 || performance.now() < this.#seeksAt) return;
+    this.#seeksAt = performance.now() + settings.timeoutMs + SUCCESSOR_MS;
+    const seeking = Session.open(settings, settings.timeoutMs).then((primary) => {
+      if (primary.succeeds(session)) this.#deposed = session;
+      primary.close();
+    });
+    void Promise.allSettled([seeking]).then(() => {
+      this.#seeksAt = performance.now() + SUCCESSOR_MS;
+    });
   }
 
   async append(appending: Parameters<Journal['append']>[0]): Promise<Page> {
@@ -123,7 +147,11 @@ export class PostgresJournal implements Journal {
 
   async #call(effect: 'reads' | 'writes', name: string, values: unknown[]): Promise<unknown> {
     const settings = this.#settings();
-    if (this.#open?.settings !== settings || !this.#open.session.isOpen) {
+    if (
+      this.#open?.settings !== settings ||
+      !this.#open.session.isOpen ||
+      this.#open.session === this.#deposed
+    ) {
       this.#open?.session.close();
       const session = await this.#connect(settings, settings.timeoutMs);
       this.#open = { session, settings };

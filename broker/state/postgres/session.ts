@@ -93,6 +93,11 @@ export class Session {
     this.#timeline = Number.parseInt(rows[0]!.timeline, 16);
   }
 
+  /** Whether its server was promoted later than that of the other. */
+  succeeds(other: Session): boolean {
+    return this.#timeline > other.#timeline;
+  }
+
   get isOpen(): boolean {
     return !this.#socket.destroyed;
   }

@@ -190,6 +190,15 @@ describe('with a standby', () => {
     expect((await journalOn(pair).look(0)).epoch).toBe(after.epoch);
   });
 
+  test('a primary that goes on running is left for the standby that was promoted beside it', async () => {
+    await using pair = await Postgres.start('synchronous');
+    const journal = journalOn(pair);
+    const { epoch } = await journal.look(0);
+    await pair.standby.query('SELECT pg_promote(false)');
+    await pair.standby.until('SELECT WHERE NOT pg_is_in_recovery()');
+    await expect.poll(async () => (await journal.look(0)).epoch, { timeout: 30_000 }).not.toBe(epoch);
+  });
+
   test('an asynchronous one is noticed without any grant, and by its slot while it is away', async () => {
     await using pair = await Postgres.start('asynchronous');
     const journal = journalOn(pair);
