@@ -98,7 +98,8 @@ export class PublicationService {
       audit: signedLog.audit,
       numberFloor: options.numberFloor,
       isStale: () => options.freshness?.isBeyondGrace() === true,
-      sharedNumber: options.cluster && (() => lastChangeOf(catalog.all())),
+      // In microseconds, as `numberFloor` is: a broker that was restored may found a cluster.
+      sharedNumber: options.cluster && (() => lastChangeOf(catalog.all()) * 1000),
       now: () => clock.now(),
       after: (milliseconds, body) => systemClock.after(milliseconds, body),
       log,

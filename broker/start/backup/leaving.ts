@@ -15,7 +15,6 @@ import { StateStore } from '../../state/database.ts';
 import { KeyRows } from '../../state/key-rows.ts';
 import { PolicyRows } from '../../state/policy-rows.ts';
 import { portOf } from '../../state/port.ts';
-import { decodeCall } from '../../state/shared/call.ts';
 import { isOfCluster, LEAVE_OPERATION } from '../../state/shared/of-cluster.ts';
 import { Replica } from '../../state/shared/replica.ts';
 import { createLog } from '../../telemetry/log.ts';
@@ -47,7 +46,7 @@ export async function leaveCluster(options: LeaveOptions): Promise<UsedUp & { re
   const restores = new RestoreRows(store);
   const at = new Date().toISOString();
   const leave = (): UsedUp => {
-    replica.leave(replica.unsent().map(decodeCall));
+    replica.leave();
     // Lists of key states are numbered by this log from now on, and have to stay above those of the cluster.
     const before = restores.last();
     const sums = before?.sums ?? JSON.stringify(sumsOf(undefined));

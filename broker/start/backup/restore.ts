@@ -28,7 +28,6 @@ import { FreezeRows } from '../../state/freeze-rows.ts';
 import { KeyRows } from '../../state/key-rows.ts';
 import { LogRows } from '../../state/log-rows.ts';
 import { portOf } from '../../state/port.ts';
-import { decodeCall } from '../../state/shared/call.ts';
 import { isOfCluster } from '../../state/shared/of-cluster.ts';
 import { Replica } from '../../state/shared/replica.ts';
 import { configureRetention } from '../audit/retaining.ts';
@@ -136,8 +135,7 @@ async function beginLog(restoring: Restoring, origin: string): Promise<RestoreRe
             'while one of them has its state, let a new broker join (deploy/runbooks/broker-lost.md); when none has, take `cluster` out of lastmile.yaml, and restore one broker that is alone',
         },
       );
-    const replica = new Replica(store);
-    replica.leave(replica.unsent().map(decodeCall));
+    new Replica(store).leave();
   }
   const old = await openOldLog(restoring);
   const at = new Date().toISOString();

@@ -76,8 +76,7 @@ CREATE FUNCTION lastmile.page(after bigint) RETURNS json LANGUAGE plpgsql STABLE
 END $$;
 
 CREATE VIEW lastmile.waiting_commit AS
-  SELECT pid, clock_timestamp() - query_start AS waited FROM pg_stat_get_activity(NULL) activity
-  JOIN pg_database ON pg_database.oid = datid
+  SELECT pid, clock_timestamp() - query_start AS waited FROM pg_stat_activity
   WHERE wait_event = 'SyncRep' AND datname = current_database() AND application_name = 'lastmile';
 
 -- A role without pg_read_all_stats sees that a standby is connected, and not how. It then counts as asynchronous unless the

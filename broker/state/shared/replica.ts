@@ -1,9 +1,11 @@
 /** A broker's copy of what its cluster shares: the shared tables of its own file, and the records that made them what they are. */
 
 import { randomBytes } from 'node:crypto';
+import { CertificateRows } from '../certificates/certificate-rows.ts';
+import { UnsentCertificateRows } from '../certificates/unsent-certificate-rows.ts';
 import { StateError, type StateStore } from '../database.ts';
 import { RequestRows } from '../request-rows.ts';
-import type { Call } from './call.ts';
+import { type Call, decodeCall } from './call.ts';
 import { nextRoot, type Position, recordId, type StoredRecord } from './journal.ts';
 import { OWN_TABLES, SHARED_PORTS } from './ports.ts';
 
@@ -85,11 +87,17 @@ export class Replica {
   }
 
   /** The state goes on by itself with what it has. What was not sent is done here. */
-  leave(unsent: readonly Call[]): void {
+  leave(): void {
     this.store.transaction(() => {
       for (const table of this.sharedTables())
         for (const event of EVENTS) this.store.sql(`DROP TRIGGER IF EXISTS shared_${event}_${table}`).run();
-      for (const call of unsent) this.run(call);
+      // First: one of the calls may revoke them.
+      const issued = new UnsentCertificateRows(this.store);
+      new CertificateRows(this.store).add(
+        issued.first(Number.MAX_SAFE_INTEGER).map(({ certificate }) => certificate),
+      );
+      issued.dropUpTo(Number.MAX_SAFE_INTEGER);
+      for (const call of this.unsent()) this.run(decodeCall(call));
       for (const table of ['copy', 'record', 'origin', 'unsent'])
         this.store.sql(`DELETE FROM cluster_${table}`).run();
     });
