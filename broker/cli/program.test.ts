@@ -125,6 +125,8 @@ describe('help', async () => {
       'policy show',
       'policy propose',
       'policy activate',
+      'policy stage',
+      'policy abort',
       'policy reload',
       'tenants list',
       'tenants owners',
