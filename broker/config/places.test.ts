@@ -19,6 +19,7 @@ const NO_PATHS = [
   'listen.publication.address',
   'listen.publication.name',
   'listen.metrics',
+  'listen.balancers[]',
   'administrators[]',
   'attestation.audience',
   'attestation.credential_lifetime',
