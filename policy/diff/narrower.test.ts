@@ -73,6 +73,12 @@ it.each<[string, object, object, string]>([
     [rule({ id: 'b', ...asks })],
     '`b` may allow',
   ],
+  [
+    'another rule deciding, which allows other regions',
+    [rule(), rule({ id: 'b', 'other-regions': ['us'] })],
+    [rule({ when: 'request.bytes < 9' }), rule({ id: 'b', 'other-regions': ['us'] })],
+    '`b` may allow',
+  ],
   ['a counter that begins anew', [limit(9)], [limit(8, '2h')], '`limits`'],
   [
     'another condition',

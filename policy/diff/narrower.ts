@@ -70,6 +70,7 @@ function gainByRules(before: PolicyText, after: PolicyText): string | undefined 
     allows.filter(isTyped),
     allows.filter(({ operations }) => operations.includes('sign')),
   ];
+  const roaming = allows.filter(({ otherRegions }) => otherRegions !== undefined);
   for (const [id, was] of old) {
     const now = next.get(id);
     const changed = now && changedFields(was.source, now.source).filter((field) => field !== 'description');
@@ -87,6 +88,8 @@ function gainByRules(before: PolicyText, after: PolicyText): string | undefined 
     }
     const behind = standsBehind(was.rule, allows);
     if (behind) return `the rule \`${behind.id}\` may allow what \`${id}\` refused or asked others about`;
+    const far = reachesFurther(was.rule, roaming);
+    if (far) return `the rule \`${far.id}\` may allow other regions where \`${id}\` decided`;
     const bare = isTyped(was.rule) && signsBare(was.rule, typed, raw);
     if (bare) return `the rule \`${bare.id}\` may sign bare bytes with a key that \`${id}\` kept from it`;
   }
@@ -146,6 +149,14 @@ function standsBehind(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRul
   return allows.find(
     (one) =>
       one.id !== was.id && (guards.length > 0 || one.dynamic?.quorum !== undefined) && rulesOverlap(one, was),
+  );
+}
+
+/** Only the rule that decides says which regions may be used. */
+function reachesFurther(was: LoadedRule, roaming: readonly LoadedRule[]): LoadedRule | undefined {
+  return roaming.find(
+    (one) =>
+      one.otherRegions?.some((region) => !was.otherRegions?.includes(region)) && rulesOverlap(one, was),
   );
 }
 
