@@ -64,7 +64,7 @@ export class Chain {
     let objection: string | undefined;
     for (const { number, inForce: next } of rows) {
       // One that is refused is passed over: an operator can lead the cluster back from it.
-      objection = next.id === inForce.id ? undefined : await this.objection(inForce, next);
+      objection = await this.objection(inForce, next, number);
       if (objection !== undefined) continue;
       inForce = next;
       if (number <= this.#number) continue;
@@ -74,12 +74,16 @@ export class Chain {
     return { latest: rows.at(-1)!, inForce, objection };
   }
 
-  /** Why `next` may not replace `inForce`, in words; undefined: it may. */
-  async objection(inForce: Activation, next: Activation): Promise<string | undefined> {
+  /**
+   * Why `next` may not replace `inForce`, in words; undefined: it may. Ids prove nothing: whoever sends a change chooses them.
+   *
+   * @param number of the change that names `next`
+   */
+  async objection(inForce: Activation, next: Activation, number: number): Promise<string | undefined> {
     if (next.hash === inForce.hash) return undefined;
     const first = next.agreement && (await this.#store.firstUnder(next.agreement.id));
     const lack =
-      first !== undefined && first !== next.id
+      first !== undefined && first < number
         ? 'has an approval that was used before'
         : await lackOfAgreement(await this.policy(inForce.hash), next);
     return lack && `the activation of ${next.hash} at ${next.origin} ${lack}`;

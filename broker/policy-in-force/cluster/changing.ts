@@ -125,7 +125,7 @@ export class Changing {
       const agreement = approval && (await this.#agreement(approval.id, governed!.petition));
       activation = { ...asked, ...firstDifferences(differences), agreement };
       // What the others would refuse is not sent to them.
-      const lack = await this.#options.chain.objection(inForce, activation);
+      const lack = await this.#options.chain.objection(inForce, activation, latest.number + 1);
       if (lack !== undefined) throw new Failure('CONFLICT', lack);
       if (approval !== undefined) this.#following.approvals.set(activation.id, approval);
       await this.#commit(latest.inForce, activation, { plan, overtakes, bytes, approval });

@@ -193,6 +193,27 @@ describe('under governance', () => {
     expect([a.hash, b.hash, a.policy.warnings()]).toEqual([hashOf(ONE), hashOf(ONE), []]);
   });
 
+  it.each([
+    ['of the activation in force', 'has no approval'],
+    ['and the approval of an earlier activation', 'was used before'],
+  ])('a broker is not taken in by the id %s', async (_what, words) => {
+    await using all = new PolicyCluster(ONE);
+    const [a, , c] = all.brokers;
+    await all.start([a]);
+    for (const text of [TWO, ONE]) {
+      await all.signers.approve((await a.policy.propose(Buffer.from(text), OPERATOR, '', true)).approval);
+      await a.activate(text, 'at-once');
+    }
+    const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
+    const number = (await rogue.freshNumber()) + 1;
+    const [earlier, last] = await rogue.from(2);
+    const inForce =
+      words === 'was used before' ? earlier!.inForce : { ...forged(TWO, undefined), id: last!.inForce.id };
+    await rogue.change({ number, inForce });
+    await a.until(() => isTroubled(a) || a.hash === hashOf(TWO));
+    expect([a.hash, a.policy.warnings()]).toEqual([hashOf(ONE), [expect.stringContaining(words)]]);
+  });
+
   it('a broker does not get rid of its policy by joining a cluster', async () => {
     await using all = new PolicyCluster(signing(['k']));
     const [a, b] = all.brokers;

@@ -165,10 +165,10 @@ export class Following {
     const believed = await chain.read();
     const { latest, inForce, objection } = believed;
     const stage = objection === undefined ? underWay(latest) : undefined;
-    const trial = stage && this.#trialOf(stage, inForce);
+    const trial = stage && this.#trialOf(stage, believed);
     if (trial === undefined) this.trial = undefined;
     const isStaged = stage?.brokers.includes(cluster.origin) === true;
-    if (isStaged && trial !== undefined) trial.fault ??= await this.#refusal(inForce, stage);
+    if (isStaged && trial !== undefined) trial.fault ??= await this.#refusal(inForce, stage, latest);
     const wanted = isStaged && trial?.fault === undefined ? stage.activation : inForce;
     try {
       if (wanted.hash !== holder.current.hash) {
@@ -189,26 +189,30 @@ export class Following {
     if (objection !== undefined) throw new Error(objection);
   }
 
-  async #refusal(inForce: Activation, { activation }: Stage): Promise<string | undefined> {
-    const objection = await this.#options.chain.objection(inForce, activation);
+  async #refusal(
+    inForce: Activation,
+    { activation }: Stage,
+    { number }: Activated,
+  ): Promise<string | undefined> {
+    const objection = await this.#options.chain.objection(inForce, activation, number);
     return objection && `refuses it: ${objection}`;
   }
 
-  #trialOf(stage: Stage, inForce: Activation = this.believed.inForce): Trial {
+  #trialOf(stage: Stage, believed: Believed = this.believed): Trial {
     if (this.trial?.id === stage.activation.id) return this.trial;
     const trial = new Trial(stage.activation.id, this.#options.now);
     this.trial = trial;
     this.#preparing = this.#preparing
-      .then(() => this.#prepare(trial, stage, inForce))
+      .then(() => this.#prepare(trial, stage, believed))
       .catch((error) => this.giveUp(trial, `cannot take it up: ${String(error).slice(0, 512)}`));
     return trial;
   }
 
   /** Reads it as a policy that is new here, with this broker's own issuers and administrators. */
-  async #prepare(trial: Trial, stage: Stage, before: Activation): Promise<void> {
+  async #prepare(trial: Trial, stage: Stage, { inForce: before, latest }: Believed): Promise<void> {
     const { cluster, store, holder, audit } = this.#options;
     if (trial !== this.trial || trial.fault !== undefined) return;
-    const refusal = await this.#refusal(before, stage);
+    const refusal = await this.#refusal(before, stage, latest);
     if (refusal !== undefined) return this.giveUp(trial, refusal);
     const { hash } = stage.activation;
     const { loaded } = await holder.examine(await activatedText(store, hash));

@@ -106,15 +106,15 @@ export class ActivatedRows {
       .map(({ body }) => JSON.parse(String(body)) as Activated);
   }
 
-  /** The id of the first activation that came into force for all under this approval. */
-  firstUnder(approval: string): string | undefined {
+  /** The number of the first change that put an activation into force for all under this approval. */
+  firstUnder(approval: string): number | undefined {
     const row = this.#store
       .sql(
-        `SELECT body ->> '$.inForce.id' AS id FROM policy_activated
+        `SELECT number FROM policy_activated
          WHERE body ->> '$.inForce.agreement.id' = ? ORDER BY number LIMIT 1`,
       )
       .get(approval);
-    return row && String(row['id']);
+    return row && Number(row['number']);
   }
 
   text(hash: string): Uint8Array | undefined {

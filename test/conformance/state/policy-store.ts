@@ -97,7 +97,7 @@ export function describeActivatedStore(name: string, make: () => ActivatedStore)
       const agreement = { id: 'approval', act: '', votes: [] };
       for (const [i, id] of ['x', 'y'].entries())
         await store.change({ number: i + 2, inForce: { ...activation(id), agreement } });
-      expect([await store.firstUnder('approval'), await store.firstUnder('other')]).toEqual(['x', undefined]);
+      expect([await store.firstUnder('approval'), await store.firstUnder('other')]).toEqual([2, undefined]);
     });
 
     it('keeps what was activated for good, and the newest proposals', async () => {
