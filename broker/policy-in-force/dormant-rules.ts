@@ -117,6 +117,7 @@ export class DormantRules implements AsyncDisposable {
           reason: why,
           by: OWN.subject,
           since: new Date(now).toISOString(),
+          replacesOnly: OWN.subject,
         }),
       );
       log('warn', 'a dormant rule is frozen', { rule: id, since });

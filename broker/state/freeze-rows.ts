@@ -9,6 +9,11 @@ export interface FreezeRow {
   readonly reason: string;
   readonly by: string;
   readonly since: string;
+  /**
+   * Of a freeze that a tenant's owners can lift: it takes the place of one by this name alone. Its broker may not have heard
+   * of an operator's yet. Not kept.
+   */
+  readonly replacesOnly?: string;
 }
 
 /** The kill switch is everybody's: whoever is frozen at one broker is frozen at all. */
@@ -31,9 +36,10 @@ export class FreezeRows {
     this.#store
       .sql(
         `INSERT INTO freeze (kind, subject, reason, by, since) VALUES (?, ?, ?, ?, ?)
-       ON CONFLICT DO UPDATE SET reason = excluded.reason, by = excluded.by, since = excluded.since`,
+       ON CONFLICT DO UPDATE SET reason = excluded.reason, by = excluded.by, since = excluded.since
+       WHERE by = coalesce(?, by)`,
       )
-      .run(row.kind, row.subject, row.reason, row.by, row.since);
+      .run(row.kind, row.subject, row.reason, row.by, row.since, row.replacesOnly ?? null);
   }
 
   /**

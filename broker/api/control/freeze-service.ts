@@ -25,12 +25,14 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
   serve<FreezeRequest__Output>('Admin', 'Freeze', async ({ kind, subject, reason }, permission) => {
     requireReason(reason);
     const what = freezeKind(kind);
+    const by = permission.caller.identity.spiffeId.id;
     const row = {
       kind: what,
       subject: freezeSubject(services, what, subject),
       reason: bounded(reason),
-      by: permission.caller.identity.spiffeId.id,
+      by,
       since: new Date().toISOString(),
+      ...(permission.decision.tenant && { replacesOnly: services.freezes.get(what, subject)?.by ?? by }),
     };
     // Frozen first, recorded second: a freeze that can be neither stored nor logged still holds.
     const { leafIndex } = await change(

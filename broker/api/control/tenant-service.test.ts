@@ -8,11 +8,14 @@ import {
   KeyUseFixture,
   policyOf,
 } from '../../../test/fakes/key-use-fixture.ts';
+import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
 import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
 import { ANNA, BEN, file, person } from '../../../test/fakes/quorum-policy.ts';
 import { id, ruleOf, tenant, withTenants } from '../../../test/fakes/tenant-policy.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
 import { codec } from '../../proto/codec.ts';
+import { RestrictionWrites } from '../../state/restriction-writes.ts';
+import { SharedFreezes } from '../../state/shared/shared-freezes.ts';
 import { operatorHandlers } from '../operator-service.ts';
 import type { PolicyOfCluster, PolicyVersions } from './policy-service.ts';
 import { Confinement } from './tenants/confinement.ts';
@@ -130,4 +133,32 @@ describe('an owner', () => {
     await Promise.all(open);
     await call('Admin.CreateKey');
   });
+});
+
+it("an owner's freeze does not replace an operator's that its broker has not heard of", async () => {
+  await open({ shop: { rules: [ruleOf('shop')] } });
+  await using all = new MemoryCluster(['a', 'b']);
+  const members = await all.startAll();
+  const [theirs, freezes] = members.map(
+    ({ store, cluster }) =>
+      new SharedFreezes(store, cluster, new RestrictionWrites(), {
+        wasHeldUp: false,
+        onSent: () => undefined,
+      }),
+  );
+  const b = members[1]!;
+  const asked = { kind: 'rule', subject: [...held.current.allowRules.keys()][0]!, reason: 'test' };
+  const call = (method: string) =>
+    callAdmin(operatorServicesOf(keys, { policy: () => held.current, freezes: freezes! }), method, asked, {
+      caller: callerOf(id('owner/shop')),
+    });
+  b.line.isCut = true;
+  const operators = { ...asked, by: id('operator'), since: 'now' };
+  await theirs!.put(operators);
+  await call('Freeze');
+  b.line.isCut = false;
+  await once(b, () => b.cluster.obstacle === undefined && b.cluster.unsentCount === 0);
+  await b.cluster.catchUp();
+  expect(freezes!.list()).toEqual([operators]);
+  expect((await failureOf(call('Unfreeze'))).reason).toBe('POLICY_DENIED');
 });

@@ -29,6 +29,14 @@ export function describeFreezeStore(name: string, make: () => FreezeStore): void
       expect(await store.all()).toEqual([freeze('b')]);
     });
 
+    it("puts one that may replace only somebody's in the place of no other", async () => {
+      await store.put(freeze('a', { replacesOnly: 'alice' }));
+      await store.put(freeze('a', { by: 'bob', replacesOnly: 'bob' }));
+      expect(await store.all()).toEqual([freeze('a')]);
+      await store.put(freeze('a', { by: 'bob', replacesOnly: 'alice' }));
+      expect(await store.all()).toEqual([freeze('a', { by: 'bob' })]);
+    });
+
     it('is lifted as often as somebody asks, also where there is none', async () => {
       await store.put(freeze('a'));
       for (let i = 0; i < 2; i++) expect(await store.remove(freeze('a'))).toBeUndefined();
