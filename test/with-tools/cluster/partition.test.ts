@@ -1,0 +1,63 @@
+/** A broker whose packets to the database are dropped by the kernel, and delivered late. */
+
+import { appendFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+import { startCluster } from '../../fakes/cluster.ts';
+import { PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
+import { namespaceLink } from '../../fakes/namespace-link.ts';
+import { Postgres } from '../../fakes/postgres.ts';
+
+const KEY = 'payments/statements';
+const rule = (id: string, terms = ''): string => `
+  - { id: ${id}, workloads: ["${PAYMENTS}"], keys: [${KEY}], operations: [sign-jwt], when: 'request.jwt.sub == "${id}"'${terms} }`;
+const RULES =
+  rule('plain') +
+  rule('strict', ', freshness: 2s') +
+  rule('once', ', limits: [{ max: 1, per: life, by: key }]');
+const PATIENT = { timeout: 90_000, interval: 200 };
+
+/** For longer than the hour that the instance's own rule allows. */
+const mint = (client: LastmileClient, sub: string) =>
+  client.signJwt({ key: KEY, claims: { sub }, lifetimeSeconds: 7200 });
+const outcome = (client: LastmileClient, sub: string): Promise<string> =>
+  mint(client, sub).then(
+    () => 'signed',
+    (error) => error.reason,
+  );
+
+test('it goes on within its grace, spends nothing twice, and takes up a freeze when the link is back', async () => {
+  await using postgres = await Postgres.start();
+  await using link = await namespaceLink(postgres.primary.port);
+  await using cluster = await startCluster({
+    brokers: 2,
+    postgres,
+    prepare: (directory) => appendFile(join(directory, 'policy.yaml'), RULES),
+    configure: (yaml, i) => {
+      if (i === 0) return;
+      yaml.setIn(['cluster', 'database', 'hosts'], [link.target]);
+      yaml.setIn(['cluster', 'database', 'timeout'], '5s');
+    },
+  });
+  const [near, far] = cluster.brokers;
+  const options = { maxAttempts: 1, deadlineMs: 30_000 };
+  await using inTouch = await near!.workload('payments', options);
+  await using cutOff = await far!.workload('payments', options);
+  await expect.poll(() => outcome(cutOff, 'strict'), PATIENT).toBe('signed');
+
+  await link.set('down');
+  // Its record is on the way, and may arrive when the link is back.
+  expect(await refusal(mint(cutOff, 'once'))).toMatchObject({ reason: 'STATE_UNAVAILABLE', performed: 'no' });
+  expect(await outcome(inTouch, 'once')).toBe('signed');
+  await expect.poll(() => outcome(cutOff, 'strict'), PATIENT).toBe('STATE_UNAVAILABLE');
+  const frozen = await near!.type(`freeze key ${KEY} --reason drill`);
+  expect(frozen).toMatchObject({ code: 5, err: expect.stringContaining(`not confirmed by ${far!.origin}`) });
+  expect(await outcome(cutOff, 'plain')).toBe('signed');
+
+  await link.set('up');
+  await expect.poll(() => outcome(cutOff, 'plain'), PATIENT).toBe('KEY_UNUSABLE');
+  expect(await near!.type(`unfreeze key ${KEY} --reason drill`)).toMatchObject({ code: 0 });
+  await expect.poll(() => outcome(cutOff, 'strict'), PATIENT).toBe('signed');
+  await expect.poll(() => outcome(cutOff, 'once'), PATIENT).toBe('RATE_LIMITED');
+}, 240_000);
