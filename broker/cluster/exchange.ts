@@ -219,7 +219,9 @@ export class Exchange {
     this.#owesConfirmation ||= this.peers.heartbeats.some(
       ({ awaits = 0 }) => awaits > this.#saidInForce && awaits <= view.version,
     );
-    this.#tell(this.#unsound === undefined ? began : undefined);
+    // Its standby may have been promoted, and the others have gone there.
+    const mayBeDeposed = look.durability === 'standby-away' && !this.peers.isMajority;
+    this.#tell(this.#unsound === undefined && !mayBeDeposed ? began : undefined);
     if (this.#unsound === undefined) this.upkeep.after(look, view.cluster, this.peers.isFirst);
     return look;
   }

@@ -180,6 +180,26 @@ describe('without the database', () => {
   );
 });
 
+test('a broker that is alone with a primary which has lost its standby may be on the old one: its view grows old', async () => {
+  all.database.durability = 'standby-away';
+  await refusing(c, /standby/);
+  const freshAt = async (): Promise<number> => {
+    await c.cluster.catchUp();
+    return performance.now() - c.cluster.viewAgeMs();
+  };
+  const before = performance.now();
+  expect(await freshAt()).toBeGreaterThan(before);
+  for (const one of [a, b]) one.line.isCut = true;
+  await once(c, () => c.cluster.peers().every(({ isLive }) => !isLive));
+  await c.cluster.catchUp();
+  await once(c, () => c.cluster.viewAgeMs() > 200);
+  const alone = performance.now();
+  expect(await freshAt()).toBeLessThan(alone);
+  b.line.isCut = false;
+  await once(c, () => c.cluster.peers().some(({ isLive }) => isLive));
+  expect(await freshAt()).toBeGreaterThan(alone);
+});
+
 describe('when the database has lost records', () => {
   /** `a` spends the only unit and freezes, unseen by the others; then it is cut off, and the database goes back. */
   async function lose(how: 'new timeline' | 'same timeline' | 'all is lost'): Promise<void> {

@@ -74,6 +74,12 @@ export class Peers {
     return false;
   }
 
+  /** Whether more than half of the brokers that may be running are heard, this one included. */
+  get isMajority(): boolean {
+    const others = this.list().filter(({ hasStopped }) => !hasStopped);
+    return 2 * (1 + others.filter(({ isLive }) => isLive).length) > 1 + others.length;
+  }
+
   #peer(origin: string): Peer {
     const heard = this.#heard.get(origin);
     const silentMs = heard === undefined ? Number.POSITIVE_INFINITY : this.#now() - heard.at;

@@ -82,7 +82,8 @@ function secondsOf(broker: UnconfirmedBroker__Output): number | null {
 function goesOn(broker: UnconfirmedBroker__Output): string {
   const seconds = secondsOf(broker);
   if (seconds === null) return 'it goes on as before';
-  if (seconds === 0) return 'its grace is over, so it uses no key';
+  if (seconds === 0)
+    return 'its grace is over: unless it reaches another database than this one, it uses no key';
   const time = seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
   return `without the database it may go on as before for about ${time}`;
 }
