@@ -6,7 +6,7 @@ import type { CertificateProfile } from '../../policy/decision.ts';
 import { isProfileFor } from '../../policy/tenant.ts';
 import { lastmile } from '../advice/command.ts';
 import { Failure } from '../failure/failure.ts';
-import { type KeyVersion, publishKey } from '../keys/key-catalog.ts';
+import { type KeyVersion, kidOf } from '../keys/key-catalog.ts';
 import { distinct, distinctPublicKeys } from '../keys/public-keys.ts';
 import type { OwnSigning } from '../keyuse/operations/own-signing.ts';
 import { encoded, integer, sequence, signed, tagged } from '../typed/der.ts';
@@ -69,7 +69,7 @@ export async function issuerCsrs(
       const message = requestInfo(template, publicKey);
       const detail = {
         subject: template.x509.subject.replaceAll('\n', ', '),
-        kid: publishKey(publicKey, []).kid,
+        kid: kidOf(publicKey),
       };
       const signature = await signing.sign({
         operation: 'sign-csr',

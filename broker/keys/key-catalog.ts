@@ -390,3 +390,10 @@ export function publishKey(spki: Uint8Array, algorithms: readonly Algorithm[]): 
     kid,
   };
 }
+
+const KIDS = new WeakMap<Uint8Array, string>();
+
+/** For every JWT: reading a public key costs more than signing. Kept as long as `spki`, which is never changed. */
+export function kidOf(spki: Uint8Array): string {
+  return KIDS.get(spki) ?? KIDS.set(spki, publishKey(spki, []).kid).get(spki)!;
+}

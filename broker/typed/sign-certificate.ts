@@ -4,7 +4,7 @@ import { createPublicKey, hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Facts } from '../../policy/decision.ts';
 import { Failure } from '../failure/failure.ts';
-import { publishKey } from '../keys/key-catalog.ts';
+import { kidOf } from '../keys/key-catalog.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../keyuse/typed-request.ts';
 import { certificateShape, checkProfile } from './certificate-lint.ts';
 import { namesFor, subjectFor } from './certificate-names.ts';
@@ -183,10 +183,6 @@ export function isSameFor(
     return { ...profile, issuer: own.map(({ x509 }) => x509.fingerprint256) };
   });
   return isDeepStrictEqual(first, second);
-}
-
-function kidOf(spki: Uint8Array): string {
-  return publishKey(spki, []).kid;
 }
 
 /** A self-signed certificate is of one key. */

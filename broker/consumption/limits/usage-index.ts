@@ -1,6 +1,6 @@
 /** `limits.db`: what entries of the log consumed and which requests they tell of, so that a start need not read them all. */
 
-import type { DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import type { UsageSpan } from '../../../policy/counting/smooth-window.ts';
 import { clearDamaged, type OwnDatabase } from '../../files/own-database.ts';
 import { openPrivateDatabase } from '../../files/private-database.ts';
@@ -102,7 +102,8 @@ const MOST_REQUESTS = 120_000;
  * may be older, never torn, and older is read from the log as well.
  */
 export class UsageIndex implements UsageHistory {
-  #db: DatabaseSync;
+  readonly #db: DatabaseSync;
+  #finding: StatementSync | undefined;
   #size = 0;
   #damage: string | undefined;
   /** Recorded and not written; in the order of `record`, which is not that of the log. */
@@ -199,9 +200,10 @@ export class UsageIndex implements UsageHistory {
   find(subject: string, id: string): (LoggedRequest & { readonly leafIndex: number }) | undefined {
     const pending = this.#pendingRequests.get(nameOf({ subject, id }));
     if (pending?.request !== undefined) return { ...pending.request, leafIndex: pending.leafIndex };
-    const row = this.#db
-      .prepare('SELECT leaf, digest, rule, lasting FROM request WHERE subject = ? AND id = ?')
-      .get(subject, id);
+    this.#finding ??= this.#db.prepare(
+      'SELECT leaf, digest, rule, lasting FROM request WHERE subject = ? AND id = ?',
+    );
+    const row = this.#finding.get(subject, id);
     return row === undefined
       ? undefined
       : {

@@ -16,7 +16,7 @@ import type { Caller } from '../../identity/caller.ts';
 import { actsFor, callerFields } from '../../identity/caller-facts.ts';
 import type { Standing } from '../../identity/standing.ts';
 import { FACTS } from '../../keys/algorithms.ts';
-import { publishKey } from '../../keys/key-catalog.ts';
+import { kidOf } from '../../keys/key-catalog.ts';
 import { distinct } from '../../keys/public-keys.ts';
 import type { IssuedCertificate } from '../../state/certificates/certificate-rows.ts';
 import { sameBytes } from '../../verify/same-bytes.ts';
@@ -91,7 +91,7 @@ export class TypedSigning {
             const key: SigningKey = {
               algorithm: jose,
               publicKey,
-              kid: publishKey(publicKey, version.algorithms).kid,
+              kid: kidOf(publicKey),
               random: async (length) => {
                 const place = drawn++;
                 randoms[place] ??= await token.random(length, context);
