@@ -24,7 +24,7 @@ function advised(details: Status__Output['details']): number | undefined {
 
 describe('C5: advice to try again', () => {
   // README.md, "Errors": the rest has to change first, the request, the rights, the key or the time that it is given.
-  const LATER = new Set(['BUSY', 'TOKEN_UNREACHABLE', 'AUDIT_UNAVAILABLE']);
+  const LATER = new Set(['BUSY', 'TOKEN_UNREACHABLE', 'AUDIT_UNAVAILABLE', 'STATE_UNAVAILABLE']);
 
   test.each(REASONS)(
     'of %s: for stock clients and ours alike, and only where nothing was performed',
