@@ -91,3 +91,26 @@ test('what takes away holds at all, and neither a file nor a restart brings it b
   expect(policyRefusal).toContain('not the policy of the cluster');
   expect(warnings.join()).not.toContain('differs from this broker');
 });
+
+test('a stage is called off at another broker', async () => {
+  expect(await one.type(`${await agreed(first)} --stage 1,all --hold 10m --detach`)).toMatchObject({
+    code: 0,
+  });
+  await vi.waitFor(async () => {
+    expect([0, 5]).toContain((await two.type('policy abort --reason off')).code);
+  }, PATIENTLY);
+  await inForce(denying());
+});
+
+test('all that is in the logs of both, and one alone gives no all-clear', async () => {
+  const also = `--also 127.0.0.1:${two.instance.controlPort}`;
+  const alone = await one.type(`audit impact --workload ${PAYMENTS}`);
+  expect(alone).toMatchObject({
+    code: 5,
+    out: expect.stringContaining(`INCOMPLETE: the logs of ${two.origin}`),
+  });
+  const both = await one.type(`audit impact --workload ${PAYMENTS} ${also}`);
+  expect(both).toMatchObject({ code: 0, out: expect.stringMatching(/^all +1 /m) });
+  const { entries } = await json(one, `audit query --kind key-use --decision allow ${also}`);
+  expect(entries).toMatchObject([{ origin: two.origin }]);
+});
