@@ -28,11 +28,12 @@ export async function impactRows(signal: AbortSignal, sized: Sized): Promise<rea
   const rows: Row[] = [];
   for (const [name, question] of Object.entries(cases)) {
     const begun = performance.now();
-    const { report } = await assessImpact(
-      questions,
+    const [assessed] = await assessImpact(
+      [{ origin: '', log: questions }],
       { ...question, since: new Date(generated.from).toISOString(), limit: 50 },
       generated.to,
     );
+    const { report } = assessed!;
     if (report.uses === 0 || report.gaps.length > 0)
       throw new Error(`the report on ${name} is empty or incomplete: ${report.gaps}`);
     rows.push({

@@ -49,7 +49,13 @@ async function impact(
   const suspects = things
     .split(', ')
     .map((thing) => ({ kind: thing.split(' ')[0] as SuspectKind, name: thing.split(' ')[1]! }));
-  return (await assessImpact(questions, { suspects, limit: 50, ...more }, fixture.clock.now())).report;
+  return (
+    await assessImpact(
+      [{ origin: '', log: questions }],
+      { suspects, limit: 50, ...more },
+      fixture.clock.now(),
+    )
+  )[0]!.report;
 }
 
 function prunedBefore(leaf: number): Questions {

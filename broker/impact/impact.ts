@@ -5,7 +5,6 @@
 
 import type { Entry } from '../audit/entry/entry-format.ts';
 import type { Filter } from '../audit/question/filter.ts';
-import type { Questions } from '../audit/question/questions.ts';
 import { leftOut, type NamedLog } from '../audit/question/several.ts';
 import { tally } from './activity.ts';
 import { affectedKeys } from './affected-keys.ts';
@@ -26,15 +25,12 @@ interface Assessed {
 }
 
 /**
+ * A report for each log, in which freezes, key states, revocations and the making of data keys are those of all.
+ *
  * @param now milliseconds of the Unix epoch, for what has expired
- * @throws what `log` throws
+ * @throws what a log throws
  */
-export async function assessImpact(log: Questions, question: ImpactQuestion, now: number): Promise<Assessed> {
-  return (await assessEverywhere([{ origin: '', log }], question, now))[0]!;
-}
-
-/** A report for each log, in which freezes, key states, revocations and the making of data keys are those of all. */
-export async function assessEverywhere(
+export async function assessImpact(
   logs: readonly NamedLog[],
   question: ImpactQuestion,
   now: number,

@@ -36,9 +36,9 @@ Examples:
       if (flags.entries === '-')
         throw new CliError(EXIT.usage, '--entries takes a file: standard output has the report');
       const question = await questionOf(context, flags);
-      const { assessEverywhere } = await import('../../../impact/impact.ts');
+      const { assessImpact } = await import('../../../impact/impact.ts');
       const assess = async (logs: readonly NamedLog[]): Promise<readonly string[]> => {
-        const assessed = await assessEverywhere(logs, question, Date.now());
+        const assessed = await assessImpact(logs, question, Date.now());
         const reports = assessed.map(({ report }) => report);
         const gaps = gapsOf(reports);
         const alone = reports.length === 1 ? reports[0] : undefined;

@@ -85,15 +85,9 @@ export async function printCountsOfAll(
   { countBy: by = [], format, ...flags }: ShownFlags,
 ): Promise<void> {
   const { groups: bySize, each } = await countEverywhere(logs, filter, by);
-  const groups =
-    by[0] === 'day' || by[0] === 'hour'
-      ? bySize.toSorted((a, b) => a.values[0]!.localeCompare(b.values[0]!))
-      : bySize;
+  const groups = inOrderShown(bySize, by);
   const total = each.reduce((sum, counts) => sum + counts.total, 0);
-  const named = groups.map(({ values, ...numbers }) => ({
-    ...Object.fromEntries(by.map((name, i) => [name, values[i]])),
-    ...numbers,
-  }));
+  const named = namedGroups(groups, by);
   if (flags.json === true)
     return await write(stdout, json({ groups: named, total, ...coverageJson(logs, each) }));
   const rows = groups.map(({ values, count, firstAt, lastAt }) => [...values, count, firstAt, lastAt]);
@@ -111,6 +105,25 @@ export async function printCountsOfAll(
   await write(stdout, texts[format]());
   const parts = logs.map(({ origin }, i) => `${each[i]!.total} in ${printable(origin)}`);
   await write(stderr, `${total} in ${logs.length} logs: ${parts.join(', ')}\n${coveragesText(logs, each)}`);
+}
+
+type Valued = { readonly values: readonly string[] };
+
+/** Days and hours in their own order; others stay, the largest first. */
+export function inOrderShown<G extends Valued>(
+  groups: readonly G[],
+  [first]: readonly Dimension[],
+): readonly G[] {
+  return first === 'day' || first === 'hour'
+    ? groups.toSorted((a, b) => a.values[0]!.localeCompare(b.values[0]!))
+    : groups;
+}
+
+export function namedGroups(groups: readonly Valued[], by: readonly Dimension[]): object[] {
+  return groups.map(({ values, ...numbers }) => ({
+    ...Object.fromEntries(by.map((name, i) => [name, values[i]])),
+    ...numbers,
+  }));
 }
 
 export function headingOf(name: Dimension): string {

@@ -22,7 +22,14 @@ import { askLog, coverageText, withLogOptions } from './asked-log.ts';
 import { CSV_HEADER, entryRecords, type Format, formatOption } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
 import { dimensionList, givenFilter, withFilterOptions } from './filter-options.ts';
-import { headingOf, printCountsOfAll, printEntriesOfAll, type ShownFlags } from './query-several.ts';
+import {
+  headingOf,
+  inOrderShown,
+  namedGroups,
+  printCountsOfAll,
+  printEntriesOfAll,
+  type ShownFlags,
+} from './query-several.ts';
 import { alsoOption, askLogs, type SeveralFlags } from './several-logs.ts';
 
 interface Flags extends SeveralFlags, ShownFlags {
@@ -145,13 +152,10 @@ async function printCounts(
   flags: Flags,
 ): Promise<void> {
   const { countBy: by = [], format } = flags;
-  let counts = await countAll(log, filter, by, { from: flags.fromLeaf, before: flags.before });
-  if (by[0] === 'day' || by[0] === 'hour')
-    counts = {
-      ...counts,
-      groups: counts.groups.toSorted((a, b) => a.values[0]!.localeCompare(b.values[0]!)),
-    };
-  if (flags.json === true) return await write(stdout, json({ ...counts, groups: namedGroups(counts, by) }));
+  const found = await countAll(log, filter, by, { from: flags.fromLeaf, before: flags.before });
+  const counts = { ...found, groups: inOrderShown(found.groups, by) };
+  if (flags.json === true)
+    return await write(stdout, json({ ...counts, groups: namedGroups(counts.groups, by) }));
   await write(stdout, countsText(counts, by, format));
   const isOverlapping = counts.groups.reduce((sum, group) => sum + group.count, 0) > counts.total;
   const overlap = isOverlapping ? '; one with several values counts under each' : '';
@@ -161,16 +165,9 @@ async function printCounts(
   );
 }
 
-function namedGroups({ groups }: Counts, by: readonly Dimension[]): object[] {
-  return groups.map(({ values, ...numbers }) => ({
-    ...Object.fromEntries(by.map((name, i) => [name, values[i]])),
-    ...numbers,
-  }));
-}
-
 function countsText(counts: Counts, by: readonly Dimension[], format: Format): string {
   if (format === 'jsonl')
-    return namedGroups(counts, by)
+    return namedGroups(counts.groups, by)
       .map((group) => json(group, 0))
       .join('');
   const rows = counts.groups.map(({ values, count, firstAt, lastAt, lastLeaf }) => [
