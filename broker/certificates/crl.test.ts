@@ -1,8 +1,9 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { formatEntry } from '../../test/fakes/entry-text.ts';
 import { IssuingFixture, issuingPolicy } from '../../test/fakes/issuing-fixture.ts';
 import { API, callerOf, failureOf, OTHER, policyOf } from '../../test/fakes/key-use-fixture.ts';
 import { ParentCa, webProfile } from '../../test/fakes/parent-ca.ts';
-import { formatEntry, parseEntry } from '../audit/entry/entry-format.ts';
+import { parseEntry } from '../audit/entry/entry-format.ts';
 import { profileFindingsOf } from '../policy-in-force/profile-check.ts';
 import { CertificateReplay } from '../replay/certificates.ts';
 import { Differences } from '../replay/differences.ts';

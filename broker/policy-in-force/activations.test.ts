@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 import type { PolicySet } from '../../policy/decision.ts';
+import { formatEntry } from '../../test/fakes/entry-text.ts';
 import type { ApprovalUse } from '../approvals/act/petition.ts';
-import { formatEntry, parseEntry } from '../audit/entry/entry-format.ts';
+import { parseEntry } from '../audit/entry/entry-format.ts';
 import { activationEntry } from './activations.ts';
 
 const HASH = `sha256:${'ab'.repeat(32)}`;

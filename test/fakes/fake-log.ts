@@ -1,5 +1,5 @@
 import type { Appended, AuditError, AuditLog, EntryDraft } from '../../broker/audit/entry/entry.ts';
-import { formatEntry } from '../../broker/audit/entry/entry-format.ts';
+import { formatEntry } from './entry-text.ts';
 
 /** A log in memory. `hold` makes appends wait as for a disk; `rejection` makes them fail. */
 export class FakeLog implements AuditLog {

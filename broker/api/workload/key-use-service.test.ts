@@ -2,6 +2,7 @@ import { createPublicKey, verify } from 'node:crypto';
 import { calculateJwkThumbprint } from 'jose';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ANNA, actingFor, BEN, withCredential } from '../../../test/fakes/attested.ts';
+import { formatEntry } from '../../../test/fakes/entry-text.ts';
 import {
   API,
   callerOf,
@@ -10,7 +11,6 @@ import {
   KeyUseFixture,
   OTHER,
 } from '../../../test/fakes/key-use-fixture.ts';
-import { formatEntry } from '../../audit/entry/entry-format.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
 import type { Failure } from '../../failure/failure.ts';
 import { codec } from '../../proto/codec.ts';

@@ -1,8 +1,9 @@
 import { CompactSign } from 'jose';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ApprovalFixture, failureOf, petition, SETTLE } from '../../../test/fakes/approval-fixture.ts';
+import { formatEntry } from '../../../test/fakes/entry-text.ts';
 import { policyOf, refusals } from '../../../test/fakes/quorum-policy.ts';
-import { formatEntry, parseEntry } from '../../audit/entry/entry-format.ts';
+import { parseEntry } from '../../audit/entry/entry-format.ts';
 import { MAX_GUARDS_BYTES } from '../../consumption/guards/guard-entries.ts';
 import { MAX_CHARGES_BYTES } from '../../consumption/limits/charges.ts';
 import { JWS_TYPE } from '../act/act.ts';

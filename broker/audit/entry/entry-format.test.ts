@@ -1,9 +1,10 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { formatEntry } from '../../../test/fakes/entry-text.ts';
 import { canonicalize } from './canonical.ts';
 import type { EntryDraft } from './entry.ts';
-import { BOUNDS, boundString, type EntryPlace, formatEntry, parseEntry } from './entry-format.ts';
+import { BOUNDS, boundString, type EntryPlace, parseEntry } from './entry-format.ts';
 
 const place: EntryPlace = {
   leaf: 7,

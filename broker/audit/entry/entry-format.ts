@@ -10,7 +10,7 @@ import {
   type EntryDraft,
   type EntryKind,
 } from './entry.ts';
-import { JsonBytes } from './json-bytes.ts';
+import type { JsonBytes } from './json-bytes.ts';
 
 /** What the sequencer adds to a draft. */
 export interface EntryPlace {
@@ -206,13 +206,6 @@ export function writeEntry(out: JsonBytes, draft: EntryDraft, place: EntryPlace)
   if (draft.version !== undefined) count(out, ',"version":', draft.version);
   if (place.view !== undefined) view(out, ',"view":', place.view);
   enclose(out, start);
-}
-
-/** The same as a text of its own. */
-export function formatEntry(draft: EntryDraft, place: EntryPlace): string {
-  const out = new JsonBytes(1024);
-  writeEntry(out, draft, place);
-  return out.buffer.toString('utf8', 0, out.length);
 }
 
 export const ENTRY_KINDS: ReadonlySet<string> = new Set<EntryKind>([

@@ -3,8 +3,8 @@ import { DatabaseSync } from 'node:sqlite';
 import fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { formatEntry } from '../../../test/fakes/entry-text.ts';
 import type { EntryDraft } from '../entry/entry.ts';
-import { formatEntry } from '../entry/entry-format.ts';
 import type { Dimension } from '../question/dimensions.ts';
 import { conditionsOf, type Filter } from '../question/filter.ts';
 import {
