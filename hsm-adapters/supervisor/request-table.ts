@@ -126,8 +126,9 @@ export class RequestTable {
       this.#operations += 1;
       metered?.asked(calls, context.isOwn === true);
       if (signal !== undefined) {
-        pending.onAbort = () => this.#abort(id, pending);
-        signal.addEventListener('abort', pending.onAbort, { once: true });
+        const onAbort = (): void => this.#abort(id, pending);
+        pending.onAbort = onAbort;
+        signal.addEventListener('abort', onAbort, { once: true });
       }
       this.#wakeBy(Math.min(deadline, pending.hangsAt));
     });
@@ -209,7 +210,7 @@ export class RequestTable {
 
   /** The worker is gone: nothing of what it was asked will be answered, and any of it may have happened. */
   failAll(message: string): void {
-    const all = [...this.#pending].map(([id]) => this.#pending.take(id)!);
+    const all = this.#pending.takeAll();
     this.#operations = 0;
     this.#administrations = 0;
     this.#isHanging = false;

@@ -513,6 +513,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/verify/',
       'broker/state/freezes.ts',
       'broker/state/certificates/',
+      `${PROCESSES}transient-map.ts`,
       FAILURE,
       'policy/',
       ...CALLER,

@@ -1,5 +1,6 @@
 /** Requests of all connections, from their bytes to their status. */
 
+import { TransientMap } from '../../../hsm-adapters/processes/transient-map.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { Call } from '../../consumption/repeat/call.ts';
 import { asFailure, brokerEnding, Failure } from '../../failure/failure.ts';
@@ -72,8 +73,12 @@ interface Asking {
   readonly refusal?: Failure;
 }
 
-/** A request whose turn has come. */
-interface Begun {
+/** A request that is not answered yet. */
+interface Open {
+  /** `performance.now()`. */
+  readonly since: number;
+  /** Its turn has come. */
+  isBegun: boolean;
   readonly calls: Call[];
   isCancelled: boolean;
   /** While its answer is held back. */
@@ -85,8 +90,7 @@ export class Router {
   readonly #options: RouterOptions;
   readonly #callers = new Map<number, Connected>();
   readonly #leases = new Leases();
-  /** Undefined: it waits for its turn. */
-  readonly #open = new Map<Reply, Begun | undefined>();
+  readonly #open = new TransientMap<Reply, Open>();
   readonly #workloads = new OpenRequests();
   readonly #turns = new Turns();
   #isHurried = false;
@@ -118,9 +122,9 @@ export class Router {
   /** The broker is ending: calls stop waiting for approvals and the like. Resolves when no request is open. */
   hurry(): Promise<void> {
     this.#isHurried = true;
-    for (const begun of this.#open.values()) {
-      for (const call of begun?.calls ?? []) call.hurry();
-      begun?.answerNow?.();
+    for (const [, open] of this.#open) {
+      for (const call of open.calls) call.hurry();
+      open.answerNow?.();
     }
     return this.#open.size === 0 ? Promise.resolve() : new Promise((resolve) => this.#whenIdle.push(resolve));
   }
@@ -128,8 +132,8 @@ export class Router {
   /** The same, and every request that has not been begun is answered BUSY, `performed: no`. */
   close(): Promise<void> {
     this.#isClosed = true;
-    for (const [reply, begun] of this.#open) {
-      if (begun !== undefined) continue;
+    for (const [reply, { isBegun }] of this.#open) {
+      if (isBegun) continue;
       refuse(reply, brokerEnding());
       this.#forget(reply);
     }
@@ -138,7 +142,7 @@ export class Router {
 
   /** After `close`: answers what is still open with `performed: unknown`, and cancels it. */
   abandon(): void {
-    for (const reply of this.#open.keys()) {
+    for (const [reply] of this.#open) {
       refuse(
         reply,
         new Failure(
@@ -152,19 +156,19 @@ export class Router {
   }
 
   #forget(reply: Reply): void {
-    this.#open.delete(reply);
+    this.#open.take(reply);
     if (this.#isHurried && this.#open.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
   }
 
   cancel(reply: Reply): void {
-    const begun = this.#open.get(reply);
-    if (begun === undefined) {
+    const open = this.#open.get(reply);
+    if (open?.isBegun !== true) {
       this.#forget(reply);
       return;
     }
-    begun.isCancelled = true;
-    for (const call of begun.calls) call.cancel();
-    begun.answerNow?.();
+    open.isCancelled = true;
+    for (const call of open.calls) call.cancel();
+    open.answerNow?.();
   }
 
   handle(request: IncomingRequest, reply: Reply): void {
@@ -190,16 +194,16 @@ export class Router {
       if (method.service !== 'Health') this.#options.onEnd?.(method, 'BUSY', 0);
       return;
     }
-    const begun = performance.now();
-    this.#open.set(reply, undefined);
+    const own: Open = { since: performance.now(), isBegun: false, calls: [], isCancelled: false };
+    this.#open.set(reply, own);
     this.#turns.add(id, () => {
       // Cancelled before its turn came.
       if (!this.#open.has(reply)) {
         this.#workloads.give(id, size, method);
-        this.#options.onEnd?.(method, 'CANCELLED', performance.now() - begun);
+        this.#options.onEnd?.(method, 'CANCELLED', performance.now() - own.since);
         return false;
       }
-      this.#begin(id, method, asking ?? this.#whoAsks(connected, request, method), request, reply, begun);
+      this.#begin(id, method, asking ?? this.#whoAsks(connected, request, method), request, reply, own);
       return true;
     });
   }
@@ -226,11 +230,10 @@ export class Router {
     asking: Asking,
     request: IncomingRequest,
     reply: Reply,
-    begun: number,
+    own: Open,
   ): void {
     const asker = asking.caller ?? asking.connected;
-    const own: Begun = { calls: [], isCancelled: false };
-    this.#open.set(reply, own);
+    own.isBegun = true;
     const newCall = (deadline: number, traceparent?: string): Call => {
       const call = new Call(deadline, reply.trace?.ifSampled(traceparent));
       if (this.#isHurried) call.hurry();
@@ -240,17 +243,15 @@ export class Router {
     // Not before the work is over: what was cancelled may still be waiting with all its bytes.
     const over = (): void => {
       this.#forget(reply);
-      // The Map's earlier tables still have it, and would take the whole request into the old generation (see UnderWay).
-      own.calls.length = 0;
       this.#workloads.give(id, bytesOf(request), method);
       // Refusals of a stream's messages are answers, too. Strangers share one quota: a flood must not shut out who comes to attest.
       if (asker.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(asker, Date.now()))
         this.#options.onOverQuota(request.connection);
     };
     const end = (reason: Reason | undefined, answer: () => void): void => {
-      if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - begun);
+      if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - own.since);
       if (reply.trace !== undefined) reply.trace.reason = reason;
-      const isPatient = method.isWatch && performance.now() - begun >= PATIENT_MS;
+      const isPatient = method.isWatch && performance.now() - own.since >= PATIENT_MS;
       const isPaid = reason === undefined && (isPatient || !FREE.has(method.name));
       // Nobody waits for what was cancelled: held back, it would be held for as long as its caller likes.
       const waitMs = isPaid || own.isCancelled || this.#isHurried ? 0 : this.#refusalWaits(id, method);
@@ -266,12 +267,13 @@ export class Router {
         own.answerNow = undefined;
         answered();
       }, waitMs);
-      own.answerNow = () => {
+      const answerNow = (): void => {
         clearTimeout(timer);
         own.answerNow = undefined;
         this.#turns.refusalForgone(id);
         answered();
       };
+      own.answerNow = answerNow;
     };
     if (method.service === 'Health' && asking.caller !== undefined) {
       end(undefined, () => this.#health(request.payload, reply));

@@ -2,6 +2,7 @@
 
 import { subscribe } from 'node:diagnostics_channel';
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
+import { Duplex } from 'node:stream';
 import { LOG_PREFIX } from '../protocol.ts';
 
 /** A client that has been answered and has not ended its request by then gets no more time for it. */
@@ -54,7 +55,7 @@ export class Arrivals {
       // One before grpc-js, one after it.
       session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
         if (isBeyond(headers['grpc-timeout'], this.maxDeadlineMs)) delete headers['grpc-timeout'];
-        keepNoNeighbours(stream);
+        stream.push = pushWithoutNeighbours;
         stream.on('close', forgetCall);
         this.#current = {
           stream,
@@ -116,20 +117,17 @@ function divertLogFiles(session: ServerHttp2Session, take: (arrival: Arrival, pa
  * Node hands the data of a stream on as slices of all that it read from the connection at once, which is kept for as long
  * as the slice is: one byte of a message that is waited for would hold 16 KiB. What is a small part is copied out of it.
  */
-function keepNoNeighbours(stream: ServerHttp2Stream): void {
-  const push = stream.push.bind(stream);
-  stream.push = (piece: unknown, encoding) => {
-    if (!(piece instanceof Uint8Array) || piece.length * 2 > piece.buffer.byteLength)
-      return push(piece, encoding);
-    // Not from the pool, whose buffers are shared as well.
-    const own = Buffer.allocUnsafeSlow(piece.length);
-    own.set(piece);
-    return push(own, encoding);
-  };
+function pushWithoutNeighbours(this: ServerHttp2Stream, piece: unknown, encoding?: BufferEncoding): boolean {
+  if (!(piece instanceof Uint8Array) || piece.length * 2 > piece.buffer.byteLength)
+    return Duplex.prototype.push.call(this, piece, encoding);
+  // Not from the pool, whose buffers are shared as well.
+  const own = Buffer.allocUnsafeSlow(piece.length);
+  own.set(piece);
+  return Duplex.prototype.push.call(this, own, encoding);
 }
 
 /**
- * Node keeps a session's streams in a Map, whose old tables carry closed ones into the old generation (see `UnderWay`). By
+ * Node keeps a session's streams in a Map, whose old tables carry closed ones into the old generation (see `TransientMap`). By
  * these listeners of grpc-js, the call would go with its stream: metadata, buffers and all that is kept for it here.
  */
 function forgetCall(this: ServerHttp2Stream): void {

@@ -5,6 +5,7 @@
 
 import { TIMED } from '../../../hsm-adapters/processes/frame-channel.ts';
 import { gatewayFlags } from '../../../hsm-adapters/processes/isolation.ts';
+import { TransientMap } from '../../../hsm-adapters/processes/transient-map.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { RequestTrace } from '../../telemetry/traces/request-trace.ts';
 import {
@@ -57,7 +58,7 @@ export class GatewayProcess {
   readonly #open = new Set<number>();
   /** Of those, the ones that an Attested frame was sent for. */
   readonly #attested = new Set<number>();
-  readonly #waiting = new Map<number, Reply>();
+  readonly #waiting = new TransientMap<number, Reply>();
   readonly #departures = new Departures();
   readonly #pages: PageInlet | undefined;
   #instance = 0;
@@ -220,13 +221,12 @@ export class GatewayProcess {
   }
 
   #cancelled(id: number): void {
-    const reply = this.#waiting.get(id);
+    const reply = this.#waiting.take(id);
     // The answer may be on its way already.
     if (reply === undefined) {
       this.#departures.end(id);
       return;
     }
-    this.#waiting.delete(id);
     this.#giveUp(reply);
   }
 
@@ -277,9 +277,8 @@ export class GatewayProcess {
   }
 
   #exited(): void {
-    const waiting = [...this.#waiting.values()];
+    const waiting = this.#waiting.takeAll();
     const open = [...this.#open];
-    this.#waiting.clear();
     this.#open.clear();
     this.#attested.clear();
     if (this.#pages !== undefined) {
@@ -298,13 +297,13 @@ export class GatewayProcess {
 
 class Reply implements Responder {
   readonly trace: RequestTrace | undefined;
-  readonly #waiting: Map<number, Reply>;
+  readonly #waiting: TransientMap<number, Reply>;
   readonly #id: number;
   readonly #process: ListenerProcess;
   readonly #departures: Departures;
 
   constructor(
-    waiting: Map<number, Reply>,
+    waiting: TransientMap<number, Reply>,
     id: number,
     process: ListenerProcess,
     departures: Departures,
@@ -335,6 +334,7 @@ class Reply implements Responder {
   #isFirst(): boolean {
     if (this.#waiting.get(this.#id) !== this) return false;
     if (this.trace !== undefined) this.#departures.await(this.#id, this.trace);
-    return this.#waiting.delete(this.#id);
+    this.#waiting.take(this.#id);
+    return true;
   }
 }
