@@ -93,7 +93,7 @@ function text(out: JsonBytes, name: string, value: string, max: number): void {
 function count(out: JsonBytes, name: string, value: number): void {
   if (!Number.isSafeInteger(value) || value < 0)
     throw new TypeError(`${name.slice(2, -2)} is not a whole number`);
-  out.ascii(name).ascii(String(value));
+  out.ascii(name).integer(value);
 }
 
 /** Durations come from clocks that have fractions; entries have none. */

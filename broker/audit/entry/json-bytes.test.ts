@@ -25,6 +25,14 @@ test.each(['binary', 'binary-ascii'] as const)(
   },
 );
 
+test('writes the digits of every safe integer', () => {
+  const edges = Array.from({ length: 16 }, (_, power) => [10 ** power - 1, 10 ** power]).flat();
+  fc.assert(
+    fc.property(fc.maxSafeInteger(), (value) => written(value) === String(value)),
+    { examples: [...edges, Number.MAX_SAFE_INTEGER, Number.MIN_SAFE_INTEGER].map((value) => [value]) },
+  );
+});
+
 test('orders names by their code units, also those that look like numbers, and leaves out what is undefined', () => {
   expect(written({ a: undefined, b: -0, 10: 1, 9: [], B: {} })).toBe('{"10":1,"9":[],"B":{},"b":0}');
 });

@@ -3,6 +3,7 @@
 import { canonicalize } from './canonical.ts';
 
 const QUOTE = 0x22;
+const ZERO = 0x30;
 const BACKSLASH = 0x5c;
 
 /** UTF-8 in a buffer that grows. Its owner takes the bytes, or goes back to an earlier length. */
@@ -32,6 +33,21 @@ export class JsonBytes {
     return this;
   }
 
+  /** A safe integer. Not by `String`: V8 makes the texts of numbers in its old generation, for its cache of them. */
+  integer(value: number): this {
+    if (value < 0) return this.ascii('-').integer(-value);
+    let digits = 1;
+    for (let power = 10; power <= value; power *= 10) digits++;
+    const buffer = this.#reserve(digits);
+    this.length += digits;
+    for (let at = this.length, rest = value; digits > 0; digits--) {
+      const digit = rest % 10;
+      buffer[--at] = ZERO + digit;
+      rest = (rest - digit) / 10;
+    }
+    return this;
+  }
+
   /** What is JSON already. */
   json(text: string): this {
     this.length += this.#reserve(3 * text.length).write(text, this.length);
@@ -56,7 +72,7 @@ export class JsonBytes {
   /** The bytes of `canonicalize(value)`. @throws TypeError as that does; some of them may have been written then */
   value(value: unknown): this {
     if (typeof value === 'string' && this.plain(value)) return this;
-    if (Number.isSafeInteger(value)) return this.ascii(String(value));
+    if (typeof value === 'number' && Number.isSafeInteger(value)) return this.integer(value);
     if (typeof value !== 'object' || value === null) return this.json(canonicalize(value));
     if (Array.isArray(value)) {
       this.ascii('[');
