@@ -12,10 +12,9 @@ import { PublishSchedule } from './publish/publish-schedule.ts';
 import { Publisher } from './publish/publisher.ts';
 import type { CheckpointSigner } from './publish/signers.ts';
 import { Retention } from './retention/retention.ts';
-import { type Batch, BatchBuilder, durableOf, type Waiter } from './write/batch.ts';
+import { type Batch, BatchBuilder, type Waiter } from './write/batch.ts';
 import { type Clock, sleep, systemClock } from './write/clock.ts';
 import { RefusalCounter } from './write/refusals.ts';
-import { rescuedSegment } from './write/rescued.ts';
 import { SegmentWriter } from './write/segment-writer.ts';
 
 /** Who speaks in the entries that the log writes about itself. */
@@ -237,7 +236,7 @@ export class Sequencer implements AuditLog {
     this.#inconsistency = failure;
     for (const { waiters } of this.#writer.pending) this.#sendAway(waiters.splice(0), failure);
     this.#sendAway(this.#builder.takeWaiters(), failure);
-    const rescued = rescuedSegment(this.#publisher.treeSize, this.#publisher.waiting);
+    const rescued = this.#publisher.unpublishedSegment();
     this.#halting = Promise.all([this.#stop(), this.#onHalted?.(failure, rescued)]).catch((error: unknown) =>
       this.#warn('the newest entries of the audit log cannot be saved', error),
     );
@@ -326,7 +325,7 @@ export class Sequencer implements AuditLog {
     this.#failure = undefined;
     this.#hasGivenUp = false;
     for (const batch of batches) {
-      this.#publisher.add(durableOf(batch));
+      this.#publisher.add(batch);
       this.#index.take(batch.rows);
       for (const { leafIndex, resolve } of batch.waiters.splice(0)) resolve({ leafIndex });
     }

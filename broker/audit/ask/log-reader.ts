@@ -106,7 +106,8 @@ export class LogReader implements VersionUses {
   async getEntry(leafIndex: number): Promise<Uint8Array | undefined> {
     if (!this.#has(leafIndex)) return undefined;
     const inMemory =
-      this.#publisher.unpublishedEntry(leafIndex) ?? this.#publisher.pruned.current?.entries.get(leafIndex);
+      this.#publisher.unpublishedEntries(leafIndex, leafIndex + 1)[0] ??
+      this.#publisher.pruned.current?.entries.get(leafIndex);
     if (inMemory !== undefined) return inMemory;
     const bundle = await reading(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
     return bundle[leafIndex % TILE_WIDTH];
@@ -219,10 +220,7 @@ export class LogReader implements VersionUses {
 
   /** The exact bytes of durable entries from this one on, as many as one read gives: for copying, which need not parse them. */
   async entryBytesFrom(leafIndex: number): Promise<readonly Uint8Array[]> {
-    if (leafIndex >= this.#publisher.treeSize) {
-      const { firstLeaf, entries } = this.#publisher.unpublishedEntries();
-      return entries.slice(leafIndex - firstLeaf);
-    }
+    if (leafIndex >= this.#publisher.treeSize) return this.#publisher.unpublishedEntries(leafIndex);
     const bundle = await reading(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
     return bundle.slice(leafIndex % TILE_WIDTH);
   }

@@ -34,9 +34,9 @@ export function durableEntries(publisher: Publisher): EntrySource {
       const first = index * TILE_WIDTH;
       if (first + TILE_WIDTH <= publisher.treeSize) return await publisher.readEntries(index);
       // Both parts are taken in one turn of the event loop: publishing moves entries from one to the other.
-      const { firstLeaf, entries } = publisher.unpublishedEntries();
+      const unpublished = publisher.unpublishedEntries(first, first + TILE_WIDTH);
       const published = await publisher.readEntries(index);
-      return [...published, ...entries.slice(Math.max(0, first - firstLeaf), first + TILE_WIDTH - firstLeaf)];
+      return [...published, ...unpublished];
     },
   };
 }
@@ -47,7 +47,10 @@ export async function* readEntriesFrom(
   fromLeaf: number,
   onGap?: (end: number) => void,
 ): AsyncGenerator<LoggedEntry> {
-  const tail = publisher.unpublishedEntries();
+  const tail = {
+    firstLeaf: Math.max(fromLeaf, publisher.treeSize),
+    entries: publisher.unpublishedEntries(fromLeaf),
+  };
   for (let leaf = fromLeaf; leaf < tail.firstLeaf; ) {
     const bundle = Math.floor(leaf / TILE_WIDTH);
     const entries = await publisher.readEntries(bundle).catch((error: unknown) => {
@@ -62,8 +65,6 @@ export async function* readEntriesFrom(
     if (leaf < tail.firstLeaf && leaf < (bundle + 1) * TILE_WIDTH)
       throw new Error(`entry ${leaf} is missing from its bundle`);
   }
-  for (const [i, bytes] of tail.entries.entries()) {
-    const leafIndex = tail.firstLeaf + i;
-    if (leafIndex >= fromLeaf) yield { leafIndex, bytes, entry: parseEntry(bytes) };
-  }
+  for (const [i, bytes] of tail.entries.entries())
+    yield { leafIndex: tail.firstLeaf + i, bytes, entry: parseEntry(bytes) };
 }

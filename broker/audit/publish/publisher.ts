@@ -1,7 +1,7 @@
 /** Makes tiles, entry bundles, tree head and checkpoint out of durable entries, and reads them back. */
 
 import { formatTreeHead, type TreeHead } from '../tlog/checkpoint.ts';
-import { HASH_BYTES, TlogError } from '../tlog/hash.ts';
+import { TlogError } from '../tlog/hash.ts';
 import { parseVerifierKey } from '../tlog/note.ts';
 import { PRUNED, type Pruned } from '../tlog/pruned.ts';
 import { requireTile } from '../tlog/published.ts';
@@ -15,9 +15,11 @@ import {
   tileWidth,
 } from '../tlog/tile.ts';
 import type { HashTile, TreeEdge } from '../tlog/tree-edge.ts';
-import type { DurableBatch } from '../write/batch.ts';
+import type { Batch } from '../write/batch.ts';
+import { encodeBatch } from '../write/segment.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
 import { type WholeFile, WholeFiles } from '../write/whole-files.ts';
+import { Backlog } from './backlog.ts';
 import { PrunedPrefix } from './pruned-prefix.ts';
 import { type CheckpointSigner, signNote } from './signers.ts';
 
@@ -74,8 +76,10 @@ export class Publisher {
   #bundle: Uint8Array;
   #checkpoint: SignedCheckpoint | undefined;
   #signers: readonly CheckpointSigner[] = [];
-  #waiting: DurableBatch[] = [];
-  #waitingBytes = 0;
+  /** From leaf index `treeSize` on. */
+  readonly #backlog = new Backlog();
+  /** Leaf index of an entry that was added at another place than its own: nothing is published any more. */
+  #misplaced: number | undefined;
   #taken = Promise.withResolvers<void>();
   #partials: Set<string>;
   #checkpointPartials: ReadonlySet<string> = new Set();
@@ -108,18 +112,13 @@ export class Publisher {
     return this.pruned.size;
   }
 
-  /** Durable and not published, from leaf index `treeSize` on. */
-  get waiting(): readonly DurableBatch[] {
-    return this.#waiting;
-  }
-
   get checkpoint(): SignedCheckpoint | undefined {
     return this.#checkpoint;
   }
 
   /** Bytes of entries that are durable and not published. They are kept in memory. */
   get waitingBytes(): number {
-    return this.#waitingBytes;
+    return this.#backlog.bytes;
   }
 
   /** Resolves when some of them have been published. */
@@ -129,12 +128,11 @@ export class Publisher {
 
   /** Entries that are durable, published or not. */
   get durableSize(): number {
-    const last = this.#waiting.at(-1);
-    return last === undefined ? this.treeSize : last.firstLeaf + last.entries;
+    return this.treeSize + this.#backlog.size;
   }
 
   get hasWork(): boolean {
-    return this.#waiting.length > 0 || this.#lacksCheckpoint;
+    return this.#backlog.size > 0 || this.#lacksCheckpoint;
   }
 
   get #lacksCheckpoint(): boolean {
@@ -151,15 +149,15 @@ export class Publisher {
   /** Root hash that the tree will have at a size between `treeSize` and `durableSize`. */
   rootAhead(size: number): Uint8Array {
     const edge = this.#edge.clone();
-    for (const { entries, hashes } of this.#waiting)
-      for (let i = 0; i < entries && edge.size < size; i++) edge.append(hashAt(hashes, i), () => undefined);
+    for (let i = 0; i < this.#backlog.size && edge.size < size; i++)
+      edge.append(this.#backlog.hash(i), () => undefined);
     return edge.root();
   }
 
   /** Durable entries, in order. */
-  add(batch: DurableBatch): void {
-    this.#waiting.push(batch);
-    this.#waitingBytes += batch.body.length;
+  add(batch: Batch): void {
+    if (batch.firstLeaf !== this.durableSize) this.#misplaced ??= batch.firstLeaf;
+    this.#backlog.add(batch);
   }
 
   /** Publishes and signs everything that was added before the call. Rejects when it could not be written or signed. */
@@ -194,8 +192,10 @@ export class Publisher {
   }
 
   async #extend(): Promise<void> {
-    const batches = [...this.#waiting];
-    if (batches.length === 0) return;
+    const backlog = this.#backlog;
+    const count = backlog.size;
+    if (count === 0) return;
+    if (this.#misplaced !== undefined) throw new TlogError(`entry ${this.#misplaced} is out of order`);
     this.#options.onPublishing();
     await this.#options.checkDirectory?.();
     const edge = this.#edge.clone();
@@ -203,29 +203,21 @@ export class Publisher {
     const addTile = (tile: HashTile): void => {
       files.push({ path: tilePath(tile), bytes: tile.bytes });
     };
-    let bundle: Uint8Array[] = [this.#bundle];
-    for (const { firstLeaf, body, entries, hashes } of batches) {
-      if (firstLeaf !== edge.size) throw new TlogError(`entry ${firstLeaf} is out of order`);
-      let from = 0;
-      let at = 0;
-      for (let i = 0; i < entries; i++) {
-        at += 2 + body.readUInt16BE(at);
-        edge.append(hashAt(hashes, i), addTile);
-        if (edge.size % TILE_WIDTH === 0) {
-          bundle.push(body.subarray(from, at));
-          from = at;
-          const index = edge.size / TILE_WIDTH - 1;
-          files.push({
-            path: tilePath({ level: 'entries', index, width: TILE_WIDTH }),
-            bytes: Buffer.concat(bundle),
-          });
-          bundle = [];
-        }
-        if (edge.size % ENTRIES_PER_TURN === 0) await new Promise((resolve) => setImmediate(resolve));
-      }
-      bundle.push(body.subarray(from));
+    let begun = this.#bundle;
+    let from = 0;
+    for (let i = 0; i < count; i++) {
+      edge.append(backlog.hash(i), addTile);
+      if (edge.size % TILE_WIDTH !== 0) continue;
+      const lent = backlog.bundled(from, i + 1);
+      files.push({
+        path: tilePath({ level: 'entries', index: edge.size / TILE_WIDTH - 1, width: TILE_WIDTH }),
+        bytes: begun.length === 0 ? lent : Buffer.concat([begun, lent]),
+      });
+      begun = new Uint8Array(0);
+      from = i + 1;
+      if (edge.size % ENTRIES_PER_TURN === 0) await new Promise((resolve) => setImmediate(resolve));
     }
-    const rest = Buffer.concat(bundle);
+    const rest = Buffer.concat([begun, backlog.bundled(from, count)]);
     const width = edge.size % TILE_WIDTH;
     if (width > 0) {
       files.push({
@@ -243,8 +235,8 @@ export class Publisher {
 
     this.#edge = edge;
     this.#bundle = rest;
-    this.#waiting = this.#waiting.slice(batches.length);
-    for (const { body } of batches) this.#waitingBytes -= body.length;
+    // Nothing that was lent is being written any more: `write` ends only when all its files have.
+    backlog.drop(count);
     this.#taken.resolve();
     this.#taken = Promise.withResolvers();
     await this.#removeOldPartials();
@@ -311,14 +303,14 @@ export class Publisher {
     return await requireTile({ read: (path) => readIfPresent(storage, path) }, name);
   }
 
-  /** Durable entries that are not published yet, from leaf index `treeSize` on. */
-  unpublishedEntries(): { readonly firstLeaf: number; readonly entries: Uint8Array[] } {
-    return { firstLeaf: this.treeSize, entries: this.#waiting.flatMap(entriesOf) };
+  /** Of the entries with leaf indexes `from` up to `to`, those that are durable and not published yet. */
+  unpublishedEntries(from: number, to: number = this.durableSize): Uint8Array[] {
+    return this.#backlog.entries(from - this.treeSize, to - this.treeSize);
   }
 
-  unpublishedEntry(leafIndex: number): Uint8Array | undefined {
-    const batch = this.#waiting.findLast(({ firstLeaf }) => firstLeaf <= leafIndex);
-    return batch === undefined ? undefined : entriesOf(batch)[leafIndex - batch.firstLeaf];
+  /** All of them as one segment (`write/rescued.ts`). Without any it still says how long the log has to be. */
+  unpublishedSegment(): Uint8Array {
+    return encodeBatch(this.treeSize, this.#backlog.size, [this.#backlog.bundled()]);
   }
 
   /**
@@ -341,20 +333,6 @@ export class Publisher {
     if (name.level === 'entries') return bundlePrefix(await this.#readBundle(name.index), name.width);
     return (await this.readTile(name.level, name.index)).subarray(0, name.width * 32);
   }
-}
-
-function hashAt(hashes: Buffer, index: number): Uint8Array {
-  return hashes.subarray(index * HASH_BYTES, (index + 1) * HASH_BYTES);
-}
-
-function entriesOf({ body, entries }: DurableBatch): Uint8Array[] {
-  let at = 0;
-  return Array.from({ length: entries }, () => {
-    const end = at + 2 + body.readUInt16BE(at);
-    const entry = body.subarray(at + 2, end);
-    at = end;
-    return entry;
-  });
 }
 
 /** Paths of the partial tiles of a tree. */

@@ -4,7 +4,6 @@ import { hash, randomFillSync } from 'node:crypto';
 import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.ts';
 import { BOUNDS, boundString, type Entry, type EntryPlace, writeEntry } from '../entry/entry-format.ts';
 import { JsonBytes } from '../entry/json-bytes.ts';
-import { HASH_BYTES } from '../tlog/hash.ts';
 import type { SubjectHeads } from '../tlog/heads/subject-heads.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
 
@@ -50,19 +49,6 @@ export interface Batch {
   readonly rows: readonly EntryRow[];
   /** Those who wait for it; emptied when they were answered. */
   readonly waiters: Waiter[];
-}
-
-/** What is kept of a batch until it is published: bytes alone, so that no object of a request outlives it by a second. */
-export interface DurableBatch extends Pick<Batch, 'firstLeaf' | 'body'> {
-  readonly entries: number;
-  /** Their leaf hashes, one after the other. */
-  readonly hashes: Buffer;
-}
-
-export function durableOf({ firstLeaf, body, rows }: Batch): DurableBatch {
-  const hashes = Buffer.allocUnsafe(rows.length * HASH_BYTES);
-  for (const row of rows) hashes.write(row.hash, (row.leaf - firstLeaf) * HASH_BYTES, 'base64url');
-  return { firstLeaf, body, entries: rows.length, hashes };
 }
 
 const SALT_BYTES = 16;
