@@ -35,13 +35,14 @@ import { RawPkcs11 } from './raw-pkcs11.ts';
 import { fsyncMs, realFileSystem } from './real-file-system.ts';
 import { machineLine, otherTable, rowsOf, scenarioTable, targetTable, threadTable } from './report.ts';
 import { rotationRows } from './rotation.ts';
-import { type Load, SCENARIOS, type Scenario } from './scenarios.ts';
+import { SCENARIOS, type Scenario } from './scenarios.ts';
 import { simulationRows } from './simulate.ts';
 import { slowTokenRows } from './slow-token.ts';
 import type { Row } from './targets.ts';
 import { traceRows } from './traces.ts';
 import { twoTokensRows } from './two-tokens.ts';
 import { upgradeRows } from './upgrade.ts';
+import { BUSY_LOADS, warmCompilers } from './warm-up.ts';
 import { WorkerPath } from './worker-path.ts';
 
 /** `npm run bench`: what is measured, and how, is described in README.md. */
@@ -282,7 +283,9 @@ async function takeRounds(
   rounds: number,
 ): Promise<ReadonlyMap<string, readonly Sample[]>> {
   const samples = new Map<string, Sample[]>();
-  // Round 0 warms compilers and pools up and is thrown away.
+  progress('warming up');
+  await warmCompilers(parts.echo, parts.full, interrupted.signal);
+  // Round 0 warms up what is each scenario's own, and is thrown away.
   for (let round = 0; round <= rounds; round += 1) {
     for (const scenario of scenarios) {
       interrupted.signal.throwIfAborted();
@@ -339,9 +342,7 @@ async function memoryRows(full: FullPath): Promise<readonly Row[]> {
     while (full.checkedResults < goal) {
       interrupted.signal.throwIfAborted();
       progress(`memory: ${full.checkedResults} operations of ${goal}`);
-      const load: Load =
-        slice++ % 2 === 0 ? { mode: 'stream', inFlight: 256 } : { mode: 'unary', inFlight: 64 };
-      await full.run(FULL_PATH_KEYS[0], load, SLICE_SECONDS);
+      await full.run(FULL_PATH_KEYS[0], BUSY_LOADS[slice++ % BUSY_LOADS.length]!, SLICE_SECONDS);
     }
     return { operations: full.checkedResults, memory: full.memory() };
   };

@@ -7,7 +7,7 @@
 import { openSync, writeSync } from 'node:fs';
 import { type Profiler, Session } from 'node:inspector/promises';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { GCProfiler, getHeapStatistics } from 'node:v8';
+import { GCProfiler, type GCProfilerResult, getHeapStatistics } from 'node:v8';
 import { isMainThread } from 'node:worker_threads';
 
 export interface Observation {
@@ -15,10 +15,25 @@ export interface Observation {
   readonly longestStopMs: number;
   /** How long the main thread stood still for each collection. */
   readonly collectionsMs: readonly number[];
+  /** By how much the old generation has grown, beside what full collections took out of it. */
+  readonly promotedBytes: number;
+  readonly fullCollections: number;
   /** What V8 has taken for objects, and what buffers hold outside of that. */
   readonly heapMib: number;
   readonly buffersMib: number;
   readonly profile: Profiler.Profile | undefined;
+}
+
+type Collection = GCProfilerResult['statistics'][number];
+
+/** Also between collections: V8 makes some objects in the old generation right away. */
+function promotedIn(collections: readonly Collection[]): number {
+  const old = ({ heapSpaceStatistics }: Collection['afterGC']): number =>
+    heapSpaceStatistics
+      .filter(({ spaceName }) => spaceName === 'old_space' || spaceName === 'large_object_space')
+      .reduce((sum, { spaceUsedSize }) => sum + spaceUsedSize, 0);
+  const sizes = collections.flatMap(({ beforeGC, afterGC }) => [old(beforeGC), old(afterGC)]);
+  return sizes.reduce((sum, size, at) => sum + Math.max(0, size - (sizes[at - 1] ?? size)), 0);
 }
 
 async function begin(isProfiled: boolean): Promise<() => Promise<Observation>> {
@@ -39,6 +54,8 @@ async function begin(isProfiled: boolean): Promise<() => Promise<Observation>> {
     return {
       longestStopMs: delays.max / 1e6,
       collectionsMs: statistics.map(({ cost }) => cost / 1000),
+      promotedBytes: promotedIn(statistics),
+      fullCollections: statistics.filter(({ gcType }) => gcType === 'MarkSweepCompact').length,
       heapMib: heap.total_physical_size / 2 ** 20,
       buffersMib: heap.external_memory / 2 ** 20,
       profile: stopped?.profile,

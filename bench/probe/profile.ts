@@ -37,6 +37,7 @@ export async function* profiles(
       .map(({ name, micros }) => [name, short(micros / operations), short((100 * micros) / total)]);
     yield `${role}, ${name}: ${operations} operations, ${short(total / operations)} µs each on the main thread
 collector: ${pauses.length} pauses, ${short((1000 * sum(pauses)) / operations)} µs an operation, the longest ${short(Math.max(0, ...pauses))} ms
+old generation: ${short(sum(seen.map(({ promotedBytes }) => promotedBytes)) / operations)} bytes more for each operation, ${sum(seen.map(({ fullCollections }) => fullCollections))} full collections
 heap ${short(sum(seen.map(({ heapMib }) => heapMib)))} MiB, buffers ${short(sum(seen.map(({ buffersMib }) => buffersMib)))} MiB
 
 ${table(['', 'µs/op', '%'], lines)}\n`;
