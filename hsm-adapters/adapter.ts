@@ -284,6 +284,8 @@ export interface TokenAdapter {
   readonly advice: string | undefined;
   /** Operations handed to the worker and not answered. */
   readonly inFlight: number;
+  /** It makes an RSA key, or is about to: whatever it is handed now may wait for seconds. */
+  readonly isOccupied: boolean;
   /** How many the worker runs at once: its sessions. */
   readonly capacity: number;
   /** Changes with every login: references bound under another value are void. */

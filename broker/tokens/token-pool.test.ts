@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { FakeToken } from '../../test/fakes/fake-token.ts';
 import { callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 import type { Call } from '../consumption/repeat/call.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
@@ -29,6 +30,20 @@ async function fill(): Promise<Binding[]> {
 }
 
 describe('choosing a token', () => {
+  it('waits for another token rather than behind a key that is being made, unless no other will do', async () => {
+    const [one, two] = fixture.tokens as [FakeToken, FakeToken];
+    one.isOccupied = true;
+    const taken = await Promise.all(Array.from({ length: ROOM }, () => choose()));
+    const next = choose();
+    expect(pool.waiting).toBe(1);
+    pool.release(taken.pop()!);
+    expect([...taken, await next].map(({ token }) => token)).toEqual(Array(ROOM).fill(two));
+
+    expect((await pool.choose('a', version, callFor(), two)).token).toBe(one);
+    two.isOccupied = true;
+    expect((await choose()).token).toBe(one);
+  });
+
   it('spreads work over all that have the key, and prefers what is healthy', async () => {
     // No time passes: an operation that is not back yet counts against its token.
     vi.useFakeTimers({ toFake: ['performance'] });

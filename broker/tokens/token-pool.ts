@@ -309,7 +309,8 @@ export class TokenPool {
     if (usable.length === 0) throw nothingServes(version, this.#keys);
     const others =
       except !== undefined && usable.length > 1 ? usable.filter(({ token }) => token !== except) : usable;
-    return this.#keys.regions.nearest(others);
+    const near = this.#keys.regions.nearest(others);
+    return near.every(isAtHand) || !near.some(isAtHand) ? near : near.filter(isAtHand);
   }
 
   #anyToken(): readonly Binding[] {
@@ -364,6 +365,10 @@ export class TokenPool {
     const more = estimateMs === undefined ? PIPELINING : WAY_MS / estimateMs;
     return Math.ceil(token.capacity * (1 + Math.min(PIPELINING - 1, more)));
   }
+}
+
+function isAtHand({ token }: Binding): boolean {
+  return !token.isOccupied;
 }
 
 function isPlace(binding: Binding): binding is Place {

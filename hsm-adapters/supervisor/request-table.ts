@@ -63,6 +63,7 @@ export class RequestTable {
   #cancelTimer: (() => void) | undefined;
   #timerAt = Number.POSITIVE_INFINITY;
   #isHanging = false;
+  readonly #whenNoOperations: (() => void)[] = [];
 
   constructor(timers: Timers, events: RequestTableEvents) {
     this.#timers = timers;
@@ -76,6 +77,13 @@ export class RequestTable {
 
   get administrations(): number {
     return this.#administrations;
+  }
+
+  /** Resolves when the worker owes no answer to key use, or after `limitMs`. Only while it owes some. */
+  untilNoOperations(limitMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      this.#whenNoOperations.push(this.#timers.after(limitMs, resolve), resolve);
+    });
   }
 
   /**
@@ -212,6 +220,7 @@ export class RequestTable {
   failAll(message: string): void {
     const all = this.#pending.takeAll();
     this.#operations = 0;
+    this.#tellOfNoOperations();
     this.#administrations = 0;
     this.#isHanging = false;
     this.#cancelTimer?.();
@@ -234,6 +243,12 @@ export class RequestTable {
     this.#pending.take(id);
     if (pending.answer === WorkerFrame.Done) this.#operations -= 1;
     else this.#administrations -= 1;
+    this.#tellOfNoOperations();
+  }
+
+  #tellOfNoOperations(): void {
+    if (this.#operations > 0 || this.#whenNoOperations.length === 0) return;
+    for (const tell of this.#whenNoOperations.splice(0)) tell();
   }
 
   #rejectWith(pending: Pending, error: AdapterError): void {

@@ -32,6 +32,7 @@ import { findProfile, PROFILE_NAMES } from '../profiles/profiles.ts';
 import { type AdministrationRequest, type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import type { LoginLedger } from './ledger.ts';
 import { type BlockedBy, LoginGate } from './login-gate.ts';
+import { Occupation } from './occupation.ts';
 import { type PinSource, pinSource } from './pin-source.ts';
 import { remoteAdministration } from './remote-administration.ts';
 import { RemoteOperations } from './remote-operations.ts';
@@ -108,6 +109,7 @@ class TokenSupervisor implements PinChanger {
   readonly #pin: PinSource;
   readonly #pinOrder: PinOrder | undefined;
   readonly #gate: LoginGate;
+  readonly #occupation: Occupation;
   readonly #objection: TokenAdapterOptions['objection'];
   /** Of the worker. */
   readonly #user: ChildUser | undefined;
@@ -157,8 +159,9 @@ class TokenSupervisor implements PinChanger {
       hangs: () => this.#replaceWorker(`the module has not answered for ${config.hangLimitMs} ms`),
     });
     this.#operations = new RemoteOperations(this.#requests, config.hangLimitMs, () => this.#admit());
+    this.#occupation = new Occupation(this.#requests, (request, decode) => this.#administer(request, decode));
     this.administration = remoteAdministration(
-      (request, decode) => this.#administer(request, decode),
+      (request, decode) => this.#occupation.administer(request, decode),
       (error) => {
         // Without a worker that serves, references are void anyway.
         if (!(error instanceof AdapterError)) this.#log(`release failed: ${String(error)}`);
@@ -214,6 +217,10 @@ class TokenSupervisor implements PinChanger {
 
   get inFlight(): number {
     return this.#requests.operations;
+  }
+
+  get isOccupied(): boolean {
+    return this.#occupation.isOccupied;
   }
 
   get capacity(): number {

@@ -193,6 +193,10 @@ export class ReplaceableToken implements TokenAdapter {
     return this.#current.adapter.inFlight + (this.isDrained ? (this.previous?.adapter.inFlight ?? 0) : 0);
   }
 
+  get isOccupied(): boolean {
+    return this.#current.adapter.isOccupied;
+  }
+
   readonly sign: TokenAdapter['sign'] = (operation, context) =>
     this.#holderOf(operation.object).adapter.sign(operation, context);
   readonly encrypt: TokenAdapter['encrypt'] = (object, plaintext, associatedData, context) =>
