@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
@@ -214,4 +216,22 @@ describe('FrameChannel', () => {
       expect(vi.getTimerCount()).toBe(0);
     });
   });
+});
+
+test('frames that a socket could not take at once are not overwritten by those after them', async () => {
+  await using server = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const near = connect((server.address() as AddressInfo).port, '127.0.0.1');
+  const [[far]] = (await Promise.all([once(server, 'connection'), once(near, 'connect')])) as [[Socket], []];
+  const channel = new FrameChannel(near, { frame: () => undefined, closed: () => undefined });
+  const sent: Buffer[] = [];
+  // Until the kernel's buffers are full, and well beyond.
+  for (let id = 0; near.writableLength < 200_000; id++) {
+    const payload = Buffer.alloc(5000, `${id} `);
+    channel.send(7, id, payload);
+    channel.flush();
+    sent.push(encode({ type: 7, id, payload }));
+  }
+  channel.end();
+  expect(Buffer.concat(await far.toArray()).equals(Buffer.concat(sent))).toBe(true);
 });

@@ -1,5 +1,6 @@
 /** Length-prefixed frames on the pipe between the broker and a child. */
 
+import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 
 /**
@@ -36,6 +37,7 @@ export class FrameError extends Error {
   override readonly name = 'FrameError';
 }
 
+const OUT_BYTES = 1 << 16;
 const FLUSH_BYTES = 1 << 18;
 
 export class FrameChannel {
@@ -44,7 +46,7 @@ export class FrameChannel {
   /** Received and not yet a whole frame: as long as the frame will be, or 4 while that is not known. */
   #partial: Buffer | undefined;
   #partialLength = 0;
-  #out: Buffer = Buffer.allocUnsafe(1 << 16);
+  #out: Buffer = Buffer.allocUnsafe(OUT_BYTES);
   #outLength = 0;
   #outFrames = 0;
   #flushScheduled = false;
@@ -117,9 +119,14 @@ export class FrameChannel {
     this.#latest = undefined;
     if (this.#outLength === 0 || this.#closed) return;
     this.#stream.write(this.#out.subarray(0, this.#outLength));
-    // The stream may still hold the bytes: the next frames go behind them, or into a new buffer.
-    this.#out = this.#out.subarray(this.#outLength);
-    if (this.#out.length < 1024) this.#out = Buffer.allocUnsafe(1 << 16);
+    // Mostly the kernel has them now, and the buffer is used again: one that was filled bit by bit would be old when it is
+    // garbage, and wait for a full collection, which a worker hardly ever has.
+    const isTaken = this.#stream instanceof Socket && this.#stream.writableLength === 0;
+    if (!isTaken || this.#out.buffer.byteLength > OUT_BYTES) {
+      // The stream may still hold the bytes: the next frames go behind them, or into a new buffer.
+      this.#out = this.#out.subarray(this.#outLength);
+      if (this.#out.length < 1024) this.#out = Buffer.allocUnsafe(OUT_BYTES);
+    }
     this.#outLength = 0;
     this.#outFrames = 0;
   }
@@ -137,7 +144,7 @@ export class FrameChannel {
 
   #grow(total: number): void {
     this.flush();
-    const room = Math.max(1 << 16, total);
+    const room = Math.max(OUT_BYTES, total);
     if (this.#out.length < room) this.#out = Buffer.allocUnsafe(room);
   }
 
