@@ -9,7 +9,7 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
 /** Options of Node, and of what else is started; no command of ours has them, and none has to. */
 const FOREIGN =
-  /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|expose-gc|no-parallel-scavenge|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check|cap-add|user|volume)$/;
+  /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|expose-gc|no-parallel-scavenge|no-allocation-site-pretenuring|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check|cap-add|user|volume)$/;
 /** Options of docker, kubectl and systemctl, in the files that write their command lines. */
 const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/init/production/container.ts':

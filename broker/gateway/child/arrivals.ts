@@ -127,8 +127,8 @@ function pushWithoutNeighbours(this: ServerHttp2Stream, piece: unknown, encoding
 }
 
 /**
- * Node keeps a session's streams in a Map, whose old tables carry closed ones into the old generation (see `TransientMap`). By
- * these listeners of grpc-js, the call would go with its stream: metadata, buffers and all that is kept for it here.
+ * Closed streams reach the old generation, with Node's own objects for them. By these listeners of grpc-js, the call would go
+ * with its stream: metadata, buffers and all that is kept for it here.
  */
 function forgetCall(this: ServerHttp2Stream): void {
   this.removeAllListeners('data').removeAllListeners('end');

@@ -59,6 +59,7 @@ describe('a program that serves', () => {
       '/bin/node',
       '--max_semi_space_size=64',
       '--no-parallel-scavenge',
+      '--no-allocation-site-pretenuring',
       ...FOR_SOURCES,
       'main.js',
       'serve',

@@ -4,9 +4,11 @@
  *
  * - The young generation is half of V8's, and its garbage is collected by the thread that makes it: helpers take
  *   processors from the token workers.
- * - The old generation is collected when it has grown by 60 %.
+ * - No object literal is made in the old generation. V8 would decide so, for good, by one collection that found many requests
+ *   under way; such an object keeps its whole request, and full collections come up to four times as often.
+ * - The old generation is collected when it has grown by half.
  *
- * Measured at full load on two processors: 208 MiB resident instead of 320, and no slower.
+ * bench/memory.md has what that comes to.
  *
  * Its children are started with flags of their own (hsm-adapters/processes/isolation.ts).
  */
@@ -16,7 +18,8 @@ import { MALLOC_THRESHOLDS } from '../../../hsm-adapters/processes/modest-memory
 export const HEAP_FLAGS: readonly string[] = [
   '--max-semi-space-size=16',
   '--no-parallel-scavenge',
-  '--heap-growing-percent=60',
+  '--no-allocation-site-pretenuring',
+  '--heap-growing-percent=50',
 ];
 
 /** For the type stripper, which every thread loads from sources: it is not optimised, and what it leaves is collected. */
