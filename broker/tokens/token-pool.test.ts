@@ -31,6 +31,7 @@ async function fill(): Promise<Binding[]> {
 
 describe('choosing a token', () => {
   it('waits for another token rather than behind a key that is being made, unless no other will do', async () => {
+    vi.useFakeTimers({ toFake: ['performance'] });
     const [one, two] = fixture.tokens as [FakeToken, FakeToken];
     one.isOccupied = true;
     const taken = await Promise.all(Array.from({ length: ROOM }, () => choose()));
@@ -41,6 +42,15 @@ describe('choosing a token', () => {
 
     expect((await pool.choose('a', version, callFor(), two)).token).toBe(one);
     two.isOccupied = true;
+    expect((await choose()).token).toBe(one);
+  });
+
+  it('waits behind a key that is being made rather than for a token that has fallen silent', async () => {
+    vi.useFakeTimers({ toFake: ['performance'] });
+    const [one, two] = fixture.tokens as [FakeToken, FakeToken];
+    one.isOccupied = true;
+    expect((await choose()).token).toBe(two);
+    vi.advanceTimersByTime(1000);
     expect((await choose()).token).toBe(one);
   });
 

@@ -57,6 +57,8 @@ const WAY_MS = 1;
 const EQUALS = 2;
 /** A degraded token counts as so many times slower than it is. */
 const DEGRADED_FACTOR = 2;
+/** What a token that makes an RSA key is taken to need for it: another is preferred, unless that is silent or as far behind. */
+const OCCUPIED_MS = 500;
 const SWEEP_MS = 25;
 const RATE_WINDOW_MS = 1000;
 /** Of a token that has done nothing yet: it is taken for a fast one, and soon known. */
@@ -309,8 +311,7 @@ export class TokenPool {
     if (usable.length === 0) throw nothingServes(version, this.#keys);
     const others =
       except !== undefined && usable.length > 1 ? usable.filter(({ token }) => token !== except) : usable;
-    const near = this.#keys.regions.nearest(others);
-    return near.every(isAtHand) || !near.some(isAtHand) ? near : near.filter(isAtHand);
+    return this.#keys.regions.nearest(others);
   }
 
   #anyToken(): readonly Binding[] {
@@ -343,8 +344,9 @@ export class TokenPool {
       const serviceMs = (isEqual ? fastest : known) * (isDegraded ? DEGRADED_FACTOR : 1);
       const hasRoom = inFlight < this.#depth(token, health);
       const isTrial = health.circuit(now) === 'half-open' || (health.isDue(now) && (!isEqual || isDegraded));
-      if (isTrial && inFlight === 0) return candidate;
-      const cost = serviceMs * (1 + (inFlight + (hasRoom ? 0 : waiting)) / token.capacity);
+      if (isTrial && inFlight === 0 && !token.isOccupied) return candidate;
+      const rounds = 1 + (inFlight + (hasRoom ? 0 : waiting)) / token.capacity;
+      const cost = serviceMs * rounds + (token.isOccupied ? OCCUPIED_MS : 0);
       if (cost < leastCost) {
         best = hasRoom ? candidate : undefined;
         leastCost = cost;
@@ -365,10 +367,6 @@ export class TokenPool {
     const more = estimateMs === undefined ? PIPELINING : WAY_MS / estimateMs;
     return Math.ceil(token.capacity * (1 + Math.min(PIPELINING - 1, more)));
   }
-}
-
-function isAtHand({ token }: Binding): boolean {
-  return !token.isOccupied;
 }
 
 function isPlace(binding: Binding): binding is Place {

@@ -51,7 +51,7 @@ export class TransientMap<K, V extends object> implements Iterable<readonly [K, 
     return [...this.#places.keys()].map((key) => this.take(key)!);
   }
 
-  /** Those that are there when it is called, the oldest first. What is taken meanwhile is left out. */
+  /** Those that are there at the first step, the oldest first. What is taken meanwhile is left out. */
   *[Symbol.iterator](): Iterator<readonly [K, V]> {
     for (const [key, place] of [...this.#places]) if (place.value !== undefined) yield [key, place.value];
   }

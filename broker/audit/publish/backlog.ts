@@ -51,7 +51,7 @@ export class Backlog {
     return this.#body.subarray(this.#startOf(from), this.#startOf(to));
   }
 
-  /** Copies of the same, each on its own. */
+  /** The same entry by entry, as views of one copy. */
   entries(from: number, to: number): Uint8Array[] {
     const copy = Buffer.from(this.bundled(from, to));
     const entries: Uint8Array[] = [];
