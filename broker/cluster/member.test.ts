@@ -109,6 +109,16 @@ describe('while all is well', () => {
     expect(await spend(c, 9)).toBe(true);
     expect(await spend(a, 9)).toBe(false);
   });
+
+  test('a new broker waits for a snapshot that is still being made', async () => {
+    await freezes(a).put(row('k'));
+    await all.stop(c);
+    const journal = all.database.connect();
+    let asked = 0;
+    const snapshot = async () => (++asked < 3 ? undefined : journal.snapshot());
+    c = await all.start('c', { journal: { ...journal, snapshot } });
+    expect(frozen(c)).toEqual(['k']);
+  });
 });
 
 describe('a broker does not start', () => {

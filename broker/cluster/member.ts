@@ -67,7 +67,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     const isNew = replica.remembered() === undefined;
     const exchange = new Exchange({ ...parts, remembered: await enter(parts, options.name) });
     await exchange.start();
-    // Whoever founds has made the snapshot that the next one joins with.
+    // The snapshot that the next one joins with, where the first look has begun it.
     if (isNew) await exchange.upkeep.settled();
     await exchange.followers.tell();
     opening.move();

@@ -1,11 +1,16 @@
 /** Snapshots of the shared tables: made by the steward so that the journal can be pruned, taken by a broker that is new or far behind. */
 
 import { hash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { StateError } from '../state/database.ts';
-import type { Journal } from '../state/shared/journal.ts';
+import type { Journal, Snapshot } from '../state/shared/journal.ts';
 import type { Replica } from '../state/shared/replica.ts';
 import { installSnapshot, takeSnapshot } from '../state/shared/snapshot-file.ts';
 import type { Statements } from './statements.ts';
+
+/** Long enough for a steward whose first try has failed. */
+const AWAITED_MS = 15_000;
+const LOOK_MS = 250;
 
 export interface SnapshotParts {
   readonly replica: Replica;
@@ -28,11 +33,7 @@ export async function adoptSnapshot(
   cluster: string,
   afterVersion: number,
 ): Promise<void> {
-  const snapshot = await parts.journal.snapshot();
-  if (snapshot === undefined)
-    throw new StateError(
-      'the shared database has no snapshot yet: a broker of the cluster that runs makes one within seconds; start this one again then',
-    );
+  const snapshot = await awaitedSnapshot(parts.journal);
   const statement = parts.statements.read('snapshot', cluster, snapshot.statement);
   if (typeof statement === 'string') throw new StateError(`the snapshot in the shared database ${statement}`);
   const { position, sha256 } = statement;
@@ -43,4 +44,15 @@ export async function adoptSnapshot(
       `the snapshot in the shared database is of version ${position.version}, and this broker has seen ${afterVersion}`,
     );
   await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content: snapshot.content });
+}
+
+/** Brokers are started together, and the founder may serve before its first snapshot is there. @throws StateError */
+async function awaitedSnapshot(journal: Journal): Promise<Snapshot> {
+  for (const until = performance.now() + AWAITED_MS; performance.now() < until; await sleep(LOOK_MS)) {
+    const snapshot = await journal.snapshot();
+    if (snapshot !== undefined) return snapshot;
+  }
+  throw new StateError(
+    `the shared database has had no snapshot for ${AWAITED_MS / 1000} s: a broker of the cluster that runs makes one; start this one again then`,
+  );
 }
