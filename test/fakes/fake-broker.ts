@@ -117,7 +117,8 @@ export class FakeBroker {
       socket.on('error', () => socket.destroy());
       this.#sockets.add(socket);
       socket.once('close', () => this.#sockets.delete(socket));
-      if (!this.admit(socket)) {
+      // A handshake can finish after stop(), and grpc-js would serve that connection despite forceShutdown().
+      if (!this.#tls.listening || !this.admit(socket)) {
         socket.destroy();
         return;
       }

@@ -1,4 +1,5 @@
-import { afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { FakeBroker, refusal } from '../../../test/fakes/fake-broker.ts';
 import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
 import { BROKER, OK, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
@@ -156,7 +157,11 @@ describe('retries', () => {
     expect(jitteredBackoff(5, () => 0)).toBe(0);
   });
 
-  it('find a broker that comes back on the same port', async () => {
+  it.each([
+    ['during the handshake', (broker: FakeBroker) => broker.handshakes > 1],
+    ['with the client connected', (broker: FakeBroker) => broker.accepted.length > 1],
+  ])('find a broker that stops %s and comes back on the same port', async (_, isTimeToStop) => {
+    const identity = await issuer.issue(BROKER);
     const t = await fixture.open();
     const { port } = fixture.broker;
     let isCut = false;
@@ -167,9 +172,9 @@ describe('retries', () => {
       return new Promise(() => undefined);
     });
     const pending = random(t, { deadlineMs: 20_000 });
-    await vi.waitUntil(() => isCut);
+    while (!isTimeToStop(fixture.broker)) await nextTurn();
     await fixture.broker.stop();
-    fixture.broker = await FakeBroker.start(await issuer.issue(BROKER), issuer.certificate, { port });
+    fixture.broker = await FakeBroker.start(identity, issuer.certificate, { port });
     fixture.broker.answers.set('GenerateRandom', () => OK);
     await expect(pending).resolves.toMatchObject({ random: OK.random });
   });
