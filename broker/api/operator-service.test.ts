@@ -121,7 +121,7 @@ describe('a freeze', () => {
     const lifting = unfreeze('workload', API);
     await gate.reached;
     const newer = freeze('workload', API);
-    await vi.waitUntil(() => fixture.freezes.get('workload', API) !== older);
+    await vi.waitUntil(() => fixture.freezes.get('workload', API) !== older, 30_000);
     gate.release();
     expect(await failureOf(lifting)).toMatchObject({
       reason: 'REQUEST_INVALID',

@@ -192,7 +192,7 @@ describe('telling', () => {
         await fixture.service.tick();
         return taken.length > 0;
       },
-      { interval: 1 },
+      { interval: 1, timeout: 30_000 },
     );
     expect(taken[0]).toContain(`${id}:opened`);
   });

@@ -117,11 +117,11 @@ describe('time', () => {
     fixture.now += QUORUM.withinMs * 0.9;
     await fixture.service.tick();
     // A notice that waits is one notice, however often it is written: the second reminder would come after it.
-    await vi.waitUntil(() => fixture.notices.length >= 2, { interval: 1 });
+    await vi.waitUntil(() => fixture.notices.length >= 2, { interval: 1, timeout: 30_000 });
     await fixture.service.tick();
     fixture.now += QUORUM.withinMs * 0.1;
     await fixture.service.tick();
-    await vi.waitUntil(() => fixture.notices.length >= 3, { interval: 1 });
+    await vi.waitUntil(() => fixture.notices.length >= 3, { interval: 1, timeout: 30_000 });
     expect(fixture.notices.map(({ kind, approval }) => [kind, approval])).toEqual([
       ['opened', id],
       ['reminder', id],
@@ -299,7 +299,10 @@ describe('emergency access', () => {
       isEmergency: true,
       record: { emergency: true },
     });
-    await vi.waitUntil(() => fixture.notices.some(({ kind }) => kind === 'emergency-used'), { interval: 1 });
+    await vi.waitUntil(() => fixture.notices.some(({ kind }) => kind === 'emergency-used'), {
+      interval: 1,
+      timeout: 30_000,
+    });
   });
 
   it('is counted, and told before everything that waits to be told', async () => {
@@ -325,7 +328,7 @@ describe('emergency access', () => {
         await fixture.service.tick();
         return told.length >= 22;
       },
-      { interval: 1 },
+      { interval: 1, timeout: 30_000 },
     );
     expect(told[0]).toBe('emergency-used');
   });

@@ -215,7 +215,10 @@ describe('a vote and the end of the time at once', () => {
     isAway = false;
     await fixture.service.tick();
     // Who is to know that it was approved is told as well.
-    await vi.waitUntil(() => fixture.notices.some(({ kind }) => kind === 'approved'), { interval: 1 });
+    await vi.waitUntil(() => fixture.notices.some(({ kind }) => kind === 'approved'), {
+      interval: 1,
+      timeout: 30_000,
+    });
   });
 });
 

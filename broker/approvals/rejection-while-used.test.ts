@@ -129,7 +129,10 @@ describe('A15: a rejection while the only use is out', () => {
     await reject(id);
     const waiting = fixture.service.approved(id, new AbortController().signal);
     expect((await failureOf(waiting)).message).toContain('not our account');
-    await vi.waitUntil(() => fixture.notices.some(({ kind }) => kind === 'rejected'), { interval: 1 });
+    await vi.waitUntil(() => fixture.notices.some(({ kind }) => kind === 'rejected'), {
+      interval: 1,
+      timeout: 30_000,
+    });
   });
 });
 

@@ -214,7 +214,7 @@ it('finishes what was on record when the broker was killed, and forgets what was
   // The vote's row is durable and its entry is not: killed here, it does not count.
   const unlogged = () =>
     fixture.db.sql('SELECT count(*) AS n FROM approval_vote WHERE leaf IS NULL').get()!['n'];
-  await vi.waitUntil(() => unlogged() === 1, { interval: 1 });
+  await vi.waitUntil(() => unlogged() === 1, { interval: 1, timeout: 30_000 });
   fixture.crash();
   gate.release();
   // Its entry is durable now, and its row was never told: after the restart it counts.

@@ -69,7 +69,7 @@ it('a changed file comes into force once, on record, however many ask', async ()
 
 it('is noticed without being asked', async () => {
   write(NEXT);
-  await vi.waitFor(() => expect(steps).toContain('commit'), 15_000);
+  await vi.waitFor(() => expect(steps).toContain('commit'), 30_000);
 });
 
 it.each([

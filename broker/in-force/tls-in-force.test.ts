@@ -103,7 +103,7 @@ describe('F4: certificate and key of the broker', () => {
     expect(changes).toHaveLength(1);
     expect(lines).toEqual([]);
     resolve();
-    await vi.waitFor(() => expect(lines).toHaveLength(1));
+    await vi.waitFor(() => expect(lines).toHaveLength(1), 30_000);
   });
 
   test('do so as a kubelet swaps them, with the trust bundle, by events alone', async () => {

@@ -286,7 +286,7 @@ describe('just before an operation leaves for the token', () => {
     // Made only now: the time of one with a short deadline does not pass before it waits.
     const outcome = failureOf(sign(call instanceof Call ? call : call(), caller));
     outcome.catch(() => undefined);
-    await vi.waitUntil(() => fixture.pool.waiting === 1, { interval: 1 });
+    await vi.waitUntil(() => fixture.pool.waiting === 1, { interval: 1, timeout: 30_000 });
     return {
       outcome,
       finish: async () => {

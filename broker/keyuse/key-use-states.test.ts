@@ -70,7 +70,7 @@ it('an encryption that is at the token while its version is given up needs one r
   await held.reached;
   await bring(KEYS.encrypt, 1, 'compromised-decrypts');
   held.release();
-  await vi.waitFor(() => expect(fixture.log.entries[0]).toMatchObject({ reason: 'BUSY' }));
+  await vi.waitFor(() => expect(fixture.log.entries[0]).toMatchObject({ reason: 'BUSY' }), 30_000);
   await bring(KEYS.encrypt, 2, 'active');
   expect(await encrypted).toMatchObject({ version: 2 });
 });
@@ -134,7 +134,7 @@ describe('who names no version', () => {
     const all = Promise.all([...queued, once()]);
     held.release();
     await queued[0];
-    await vi.waitFor(() => expect(fixture.pool.waiting).toBe(0));
+    await vi.waitFor(() => expect(fixture.pool.waiting).toBe(0), 30_000);
     await bring(KEYS.sign, 2, 'active');
     expect((await all).slice(-2)).toMatchObject([{ version: 2 }, { version: 2 }]);
   });

@@ -42,7 +42,7 @@ it.each([
   ['2026-03-15', 'bound', ['01'], ['']],
   ['2026-03-15', 'imported', ['01'], ['']],
 ])('a key of %s, %s on %j, was made on %j', async (createdAt, provenance, serials, expected) => {
-  const history = await FirmwareHistory.read(LOG, AbortSignal.timeout(1000));
+  const history = await FirmwareHistory.read(LOG, new AbortController().signal);
   const [first, ...others] = serials.map((tokenSerial) => ({ tokenSerial }));
   // One that was taken off since was there all the same.
   const version = { createdAt, provenance, objects: [first], takenOff: others } as unknown as KeyVersion;

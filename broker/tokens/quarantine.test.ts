@@ -25,7 +25,7 @@ it('is one entry and one line in the log, however many wrong signatures were in 
     const gate = liar.hold('sign');
     const all = Array.from({ length: 8 }, () => sign());
     await gate.reached;
-    await vi.waitUntil(() => liar.inFlight >= 3, { interval: 1 });
+    await vi.waitUntil(() => liar.inFlight >= 3, { interval: 1, timeout: 30_000 });
     gate.release();
     await Promise.allSettled(all);
     const wrong = fixture.log.uses

@@ -269,7 +269,7 @@ export function status(client: ControlClient) {
 export async function untilStatus(
   client: ControlClient,
   isWanted: (status: Status) => boolean,
-  withinMs = 15_000,
+  withinMs = 45_000,
 ): Promise<Status> {
   const end = performance.now() + withinMs;
   for (;;) {

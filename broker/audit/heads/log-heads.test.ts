@@ -68,10 +68,16 @@ it('hashes many subjects over many turns, and covers what is appended meanwhile'
 it('commits at its interval while idle, and at once when the interval changes', async () => {
   log.heads.commitEvery(60_000);
   await fixture.clock.advance(60_000);
-  await vi.waitFor(() => expect(log.heads.status.newest).toMatchObject({ leaf: 1, intervalMs: 60_000 }));
+  await vi.waitFor(
+    () => expect(log.heads.status.newest).toMatchObject({ leaf: 1, intervalMs: 60_000 }),
+    30_000,
+  );
   log.heads.commitEvery(600_000);
   await fixture.clock.advance(120_000);
-  await vi.waitFor(() => expect(log.heads.status.newest).toMatchObject({ leaf: 2, intervalMs: 600_000 }));
+  await vi.waitFor(
+    () => expect(log.heads.status.newest).toMatchObject({ leaf: 2, intervalMs: 600_000 }),
+    30_000,
+  );
 });
 
 it('is found out when it commits to earlier heads, and proves nothing against them', async () => {

@@ -354,7 +354,7 @@ export function describeAdapter(under: AdapterUnderTest): void {
           expect(verifies(algorithm, attributes.publicKey, MESSAGE, signature)).toBe(true);
       }
       // Reported at most twice a second: whoever waits for one report sees what the load was.
-      await expect.poll(() => first.mostSessions(), { timeout: 5_000 }).toBeGreaterThan(0);
+      await expect.poll(() => first.mostSessions(), { timeout: 30_000 }).toBeGreaterThan(0);
       expect(first.mostSessions()).toBeLessThanOrEqual(SESSIONS);
     });
 

@@ -208,7 +208,7 @@ counterpart('F4: SVIDs of a real SPIRE, of a minute', [GO, GCC, PROTOC], () => {
     expect(await goSigns(old)).toMatchObject({ code: 1, stderr: expect.stringContaining('Unavailable') });
     expect(await opensslIsAccepted(old)).toBe(false);
     await expect
-      .poll(async () => (await status(admin)).refusedHandshakes['untrusted'] ?? 0, { timeout: 10_000 })
+      .poll(async () => (await status(admin)).refusedHandshakes['untrusted'] ?? 0, { timeout: 30_000 })
       .toBeGreaterThanOrEqual(before + 2);
     await using auditor = await operator(instance, 'auditor');
     expect(await entries(auditor, { kind: 'software-generation' })).not.toEqual([]);

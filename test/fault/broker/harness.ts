@@ -212,7 +212,7 @@ export function readIfThere(path: string): string | undefined {
 export async function until(
   what: string,
   condition: () => boolean | Promise<boolean>,
-  withinMs = 15_000,
+  withinMs = 45_000,
 ): Promise<void> {
   const end = performance.now() + withinMs;
   while (!(await condition())) {

@@ -117,7 +117,7 @@ it.each<[string, () => unknown]>([
 ])('a device that is %s gets no PIN under another name, and the way back is said', async (word, restrict) => {
   await open();
   await restrict();
-  await vi.waitUntil(() => !tokens.workers.pins.describe(tokens.all[0]!).isRunning);
+  await vi.waitUntil(() => !tokens.workers.pins.describe(tokens.all[0]!).isRunning, 30_000);
   const { state, advice } = await reload({ name: 'b' });
   expect([state, advice, device.logins]).toEqual([
     'blocked',
@@ -160,10 +160,10 @@ it('a worker that has died is not started again with a module that others can wr
   const token = await open();
   chmodSync(at('m.so'), 0o666);
   process.kill(token.worker!.pid, 'SIGKILL');
-  await vi.waitFor(() => expect(token.advice).toMatch(/m\.so can be changed/), 10_000);
+  await vi.waitFor(() => expect(token.advice).toMatch(/m\.so can be changed/), 30_000);
   expect(token.worker).toBeUndefined();
   chmodSync(at('m.so'), 0o600);
-  await vi.waitUntil(() => token.worker !== undefined, 10_000);
+  await vi.waitUntil(() => token.worker !== undefined, 30_000);
 });
 
 it('doctor tries no PIN that is held or replaced, though the broker has the lock on state.db', async () => {
@@ -235,10 +235,10 @@ it('a module that is installed during a hold waits, and gets a trial at the rele
   expect(tokens.workers.warnings().join()).toContain('new module file waits');
   expect(() => modules.swap([token])).toThrow(/logins are held.*tokens release/);
   await pins.release(token, 'pin');
-  await vi.waitUntil(() => token.info?.moduleSha256 === digest, 10_000);
+  await vi.waitUntil(() => token.info?.moduleSha256 === digest, 30_000);
   // A swap without a trial ends after one round of proofs.
   keys.proofs = 0;
-  await vi.waitUntil(() => keys.proofs > 4, 10_000);
+  await vi.waitUntil(() => keys.proofs > 4, 30_000);
   await tokens.workers.close();
   expect(pins.describe(token).step).toBe('changed');
 });

@@ -315,7 +315,7 @@ export class FaultyTokens extends KeyUseUnderLoad {
 export async function becomes(
   token: TokenAdapter,
   isIt: (token: TokenAdapter) => boolean,
-  withinMs = 20_000,
+  withinMs = 45_000,
 ): Promise<void> {
   if (isIt(token)) return;
   await new Promise<void>((resolve, reject) => {

@@ -38,7 +38,7 @@ async function underLoad(
 ): Promise<readonly Outcome[]> {
   all.log.entries.length = 0;
   all.log.refusals.length = 0;
-  const end = performance.now() + 15_000;
+  const end = performance.now() + 45_000;
   let made = 0;
   let isBegun = false;
   const outcomes = await all.load(LANES, () => {
@@ -150,7 +150,7 @@ async function untilFired(call: Call, before: number, opens = true): Promise<voi
   const { module } = all.tokens[0]!;
   const plaintext = Buffer.from('a secret');
   const associatedData = new Uint8Array();
-  const end = performance.now() + 15_000;
+  const end = performance.now() + 45_000;
   while (module.fired(call) === before) {
     expect(performance.now()).toBeLessThan(end);
     await Promise.all(

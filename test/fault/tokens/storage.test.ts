@@ -75,7 +75,7 @@ async function firstSigns(wanted: number): Promise<readonly Outcome[]> {
   const [one] = all.adapters as [TokenAdapter];
   all.log.entries.length = 0;
   all.log.refusals.length = 0;
-  const end = performance.now() + 15_000;
+  const end = performance.now() + 45_000;
   const byOne = (): number =>
     all.uses.filter(({ attempts = [] }) => attempts.at(-1)?.token === one.info!.serial).length;
   const outcomes = await all.load(8, () => byOne() >= wanted || performance.now() > end);

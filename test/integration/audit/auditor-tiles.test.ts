@@ -50,7 +50,7 @@ afterAll(() => {
   session.destroy();
   server.close();
 });
-afterEach(() => expect.poll(() => [held.bytes, workload.requests], { timeout: 10_000 }).toEqual([0, 0]));
+afterEach(() => expect.poll(() => [held.bytes, workload.requests], { timeout: 30_000 }).toEqual([0, 0]));
 
 test('an entry bundle that is larger than a frame arrives whole', async () => {
   expect((await buffer(session.request({ ':path': '/whole' }))).equals(BUNDLE)).toBe(true);

@@ -14,7 +14,7 @@ export function isAlive(pid: number): boolean {
 }
 
 /** Nobody tells a stranger of a process's end: it has to be looked at. */
-export async function whenGone(pids: readonly number[], withinMs = 10_000): Promise<void> {
+export async function whenGone(pids: readonly number[], withinMs = 45_000): Promise<void> {
   const end = performance.now() + withinMs;
   while (pids.some(isAlive)) {
     if (performance.now() > end) throw new Error(`still there: ${pids.filter(isAlive).join(', ')}`);

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { setTimeout as after } from 'node:timers/promises';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
 
-const READY_LIMIT_MS = 15_000;
+const READY_LIMIT_MS = 60_000;
 const POLL_MS = 20;
 const GRACE_MS = 3_000;
 

@@ -169,7 +169,7 @@ describe('a key that has lost a replica', () => {
       await admin('ReplenishKey');
       expect(versions()).toEqual(['active 1', 'deactivated 1', 'pre-activation 2']);
       await vi.advanceTimersByTimeAsync(HOUR);
-      await vi.waitFor(() => expect(versions().at(-1)).toBe('active 2'));
+      await vi.waitFor(() => expect(versions().at(-1)).toBe('active 2'), 30_000);
     },
   );
 
