@@ -188,14 +188,16 @@ describe('SignStream', () => {
 
   it('tells the broker the deadline of each, and gives up alone at it', async () => {
     const stream = await open();
-    const late = sign(stream, 'a', { deadlineMs: 300 });
-    const fine = sign(stream, 'b', { deadlineMs: 20_000 });
+    const fine = sign(stream, 'b', { deadlineMs: 60_000 });
+    // Connect first, so that the handshake does not count against the short deadline.
+    await arrived(1);
+    const late = sign(stream, 'a', { deadlineMs: 1000 });
     await arrived(2);
-    expect(received[0]!.request.timeoutMs).toBeLessThanOrEqual(300);
-    expect(received[1]!.request.timeoutMs).toBeGreaterThan(10_000);
+    expect(received[0]!.request.timeoutMs).toBeGreaterThan(10_000);
+    expect(received[1]!.request.timeoutMs).toBeLessThanOrEqual(1000);
     await expect(late).rejects.toMatchObject({ reason: 'DEADLINE_EXCEEDED', performed: 'unknown' });
-    answer(0);
     answer(1);
+    answer(0);
     await expect(fine).resolves.toBe('signed b');
   });
 

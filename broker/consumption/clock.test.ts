@@ -208,7 +208,9 @@ describe('what timesyncd says', () => {
       onEvent: (event) => events.push(event),
       synchronisation: () => 'unknown',
     });
-    expect(Math.abs(clock.now() - Date.now())).toBeLessThan(50);
+    const [before, now, after] = [Date.now(), clock.now(), Date.now()];
+    expect(now).toBeGreaterThan(before - 50);
+    expect(now).toBeLessThan(after + 50);
     expect(clock.doubtMs()).toBe(0);
     expect(events).toEqual([]);
   });

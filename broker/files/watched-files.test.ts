@@ -201,9 +201,10 @@ describe('F3: what is in a watched file is seen', () => {
   test('once, however often it is written in one go', async () => {
     await writeFile(at('a'), 'one');
     const seen = await watching(['a']);
+    vi.useFakeTimers({ toFake: ['performance', 'setTimeout', 'clearTimeout'] });
     for (let i = 0; i < 20; i++) await writeFile(at('a'), `${i}`);
-    await seen.until('19');
-    expect(seen.calls.length).toBeLessThan(5);
+    // vi.waitFor advances the fake clock.
+    await vi.waitFor(() => expect(seen.calls).toEqual([['one'], ['19']]), 30_000);
   });
 
   test('again, when it could not be taken up', async () => {

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import {
   API,
   callerOf,
@@ -136,12 +136,16 @@ class NobodyVotes implements Approvals {
 
 describe('N13: who waits for an approval', () => {
   const waiting = (ms: number): Call => Object.assign(callFor(ms), { waitsForApproval: true });
+  beforeEach(() => void vi.useFakeTimers({ toFake: ['performance', 'setTimeout', 'clearTimeout'] }));
+  afterEach(() => void vi.useRealTimers());
 
   it.each([600, 1500, 4000])('of %i ms is told before its deadline that people have to agree', async (ms) => {
     const approvals = new NobodyVotes();
     fixture.people = approvals;
     const call = waiting(ms);
-    expect(await failureOf(sign(call))).toMatchObject({
+    const failure = failureOf(sign(call));
+    await vi.advanceTimersToNextTimerAsync();
+    expect(await failure).toMatchObject({
       reason: 'APPROVAL_REQUIRED',
       performed: 'no',
       metadata: { approval: 'a-1' },
@@ -154,8 +158,9 @@ describe('N13: who waits for an approval', () => {
   it('of hardly any time is told at once, and does not wait', async () => {
     const approvals = new NobodyVotes();
     fixture.people = approvals;
-    const call = waiting(20);
-    expect(await failureOf(sign(call))).toMatchObject({
+    const failure = failureOf(sign(waiting(20)));
+    await vi.advanceTimersByTimeAsync(19);
+    expect(await failure).toMatchObject({
       reason: 'APPROVAL_REQUIRED',
       metadata: { approval: 'a-1' },
     });

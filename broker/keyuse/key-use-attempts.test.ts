@@ -10,7 +10,7 @@ import {
   POLICY,
   policyOf,
 } from '../../test/fakes/key-use-fixture.ts';
-import { Call } from '../consumption/repeat/call.ts';
+import type { Call } from '../consumption/repeat/call.ts';
 import type { FreezeKind } from '../state/freezes.ts';
 
 const message = { kind: 'message', bytes: Buffer.from('sign this') } as const;
@@ -137,10 +137,10 @@ describe('two attempts', () => {
 
   it('are one when the deadline passed during the first', async () => {
     await fixture.create('app/k', 'ES256');
-    const call = callFor(15);
+    const call = callFor();
     for (const token of fixture.tokens) {
       token.fault = () => {
-        while (performance.now() < call.deadline);
+        vi.spyOn(performance, 'now').mockReturnValue(call.deadline + 1);
         return { reason: 'SESSION_LOST', performed: 'unknown' };
       };
     }
@@ -277,14 +277,13 @@ describe('a signature that does not verify', () => {
 
 describe('just before an operation leaves for the token', () => {
   /** As much as the only token takes is running, and one more waits. */
-  async function waiting(call: Call | (() => Call) = callFor(), caller = callerOf()) {
+  async function waiting(call = callFor(), caller = callerOf()) {
     await fixture.create('app/k', 'ES256', { tokens: ['one'] });
     fixture.token.capacity = 1;
     const gate = fixture.token.hold('sign');
     const running = Array.from({ length: 4 }, () => sign());
     await gate.reached;
-    // Made only now: the time of one with a short deadline does not pass before it waits.
-    const outcome = failureOf(sign(call instanceof Call ? call : call(), caller));
+    const outcome = failureOf(sign(call, caller));
     outcome.catch(() => undefined);
     await vi.waitUntil(() => fixture.pool.waiting === 1, { interval: 1, timeout: 30_000 });
     return {
@@ -354,7 +353,9 @@ describe('just before an operation leaves for the token', () => {
   });
 
   it('its deadline stops it, while the token is still busy', async () => {
-    const { outcome, finish } = await waiting(() => callFor(200));
+    vi.useFakeTimers({ toFake: ['performance'] });
+    const { outcome, finish } = await waiting(callFor(5000));
+    vi.advanceTimersByTime(5001);
     expect(await outcome).toMatchObject({ reason: 'DEADLINE_EXCEEDED', performed: 'no' });
     neverReached('DEADLINE_EXCEEDED');
     await finish();

@@ -345,11 +345,14 @@ describe('the file', () => {
       longestMs = Math.max(longestMs, spentMs() - last);
       last = spentMs();
     }, 5);
+    const before = process.cpuUsage();
     const policyOfMany = await held.reload();
+    const { user, system } = process.cpuUsage(before);
     clearInterval(timer);
+    longestMs = Math.max(longestMs, spentMs() - last);
     expect(policyOfMany.ruleCount).toBe(10_000);
-    // Compiling and receiving plain data; reading it alone takes a second.
-    expect(longestMs).toBeLessThan(500);
+    // A worker thread parses the file, which is most of the processor time of the reload.
+    expect(longestMs / ((user + system) / 1000)).toBeLessThan(0.25);
   });
 });
 

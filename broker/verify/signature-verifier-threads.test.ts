@@ -1,8 +1,9 @@
-import { verify } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import { afterAll, describe, expect, it, vi } from 'vitest';
 import { SIGNATURE_ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { flipped, overDigest, rsa, signed } from '../../test/fakes/verify-inputs.ts';
+import { BatchWriter } from './batch.ts';
+import { CheckCache } from './check.ts';
 import { SignatureVerifier } from './signature-verifier.ts';
 import type { VerifyInput } from './verify-input.ts';
 
@@ -168,43 +169,12 @@ describe('a question that meets no other', () => {
   });
 });
 
-describe('throughput', () => {
-  it('spends little more on ES256 than node:crypto alone', { retry: 2 }, async () => {
-    const rounds = 40;
-    const turn = 100;
-    const good = signed('ES256', Buffer.alloc(200, 7));
-    const key = {
-      key: Buffer.from(good.publicKey),
-      format: 'der',
-      type: 'spki',
-      dsaEncoding: 'ieee-p1363',
-    } as const;
-    expect(verify('sha256', good.data, key, good.signature)).toBe(true);
-    await verifier.verify(good);
-    const cpuMicros = async (run: () => Promise<void> | void) => {
-      const before = process.cpuUsage();
-      await run();
-      const { user, system } = process.cpuUsage(before);
-      return (user + system) / (rounds * turn);
-    };
-    const { createPublicKey } = await import('node:crypto');
-    const bareKey = { key: createPublicKey(key), dsaEncoding: 'ieee-p1363' } as const;
-    const bare = await cpuMicros(() => {
-      for (let index = 0; index < rounds * turn; index++)
-        verify('sha256', good.data, bareKey, good.signature);
-    });
-    const started = performance.now();
-    const threaded = await cpuMicros(async () => {
-      for (let round = 0; round < rounds; round++) {
-        const verdicts = await Promise.all(Array.from({ length: turn }, () => verifier.verify(good)));
-        expect(verdicts.every(Boolean)).toBe(true);
-      }
-    });
-    const perSecond = Math.round((1000 * rounds * turn) / (performance.now() - started));
-    process.stdout.write(
-      `ES256: ${bare.toFixed(1)} µs CPU bare, ${threaded.toFixed(1)} µs through the thread, ${perSecond}/s\n`,
-    );
-    // Loose: the machine is shared. It catches a posting for each question or a key parsed each time.
-    expect(threaded).toBeLessThan(3 * bare + 20);
-  });
+it('sends a public key to the thread once, and parses it once', async () => {
+  const good = signed('ES256', Buffer.from('cached'));
+  const input = { ...good, publicKey: Uint8Array.from(good.publicKey) };
+  using addKey = vi.spyOn(BatchWriter.prototype, 'addKey');
+  for (let i = 0; i < 3; i++) expect(await verifier.verify(input)).toBe(true);
+  expect(addKey).toHaveBeenCalledTimes(1);
+  const cache = new CheckCache();
+  expect(cache.of(good.publicKey, 'ES256')).toBe(cache.of(good.publicKey, 'ES256'));
 });

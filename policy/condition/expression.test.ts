@@ -212,9 +212,8 @@ describe('is bounded', () => {
 
   it('matches in linear time what makes others backtrack', () => {
     const evil = { text: `${'a'.repeat(4000)}!` };
-    const begun = performance.now();
+    // A backtracking matcher would need 2^4000 steps, and never return.
     expect(holds('request.jwt.text.matches("^(a+)+$")', evil)).toBe(false);
-    expect(performance.now() - begun).toBeLessThan(1000);
   });
 
   it('gives patterns only so much text, all those of one evaluation together', () => {
@@ -232,10 +231,11 @@ describe('is bounded', () => {
 
   it('takes the worst that is accepted in bounded time', () => {
     const list = (prefix: string) => Array.from({ length: 256 }, (_, i) => `${prefix}${i}`);
-    const begun = performance.now();
+    const before = process.threadCpuUsage();
     const text = 'request.jwt.a.all(a, request.jwt.b.all(b, a != b))';
     expect(holds(text, { a: list('a'.repeat(50)), b: list('b'.repeat(50)) })).toBe(true);
-    expect(performance.now() - begun).toBeLessThan(2000);
+    // A hang guard, in microseconds of processor time.
+    expect(process.threadCpuUsage(before).user).toBeLessThan(2_000_000);
   });
 
   it.each([

@@ -159,12 +159,11 @@ describe('a smooth window', () => {
   it('keeps at most a few spans, however much comes', () => {
     const window = new SmoothWindow(30 * 86_400_000);
     const start = 1_700_000_000_000;
-    for (let i = 0; i < 200_000; i++) window.consume(1, 1_000_000, undefined, start + i * 60_000);
-    // Looked at from outside: giving back goes through all of them, and waiting too.
-    const started = performance.now();
-    for (let i = 0; i < 10_000; i++)
-      window.waitFor(1_000_000, 1_000_000, undefined, start + 200_000 * 60_000);
-    expect(performance.now() - started).toBeLessThan(2000);
+    const spans = new Set<object>();
+    for (let i = 0; i < 200_000; i++)
+      spans.add(window.consume(1, 1_000_000, undefined, start + i * 60_000).span);
+    // 32 spans for each window of 30 days.
+    expect(spans.size).toBe(Math.ceil((32 * 200_000) / (30 * 24 * 60)));
     expect(window.isIdle(start + 200_000 * 60_000)).toBe(false);
     expect(window.isIdle(start + 200_000 * 60_000 + 31 * 86_400_000)).toBe(true);
   });

@@ -80,7 +80,7 @@ beforeEach(() => {
 
 function ask(name: string, payload: Uint8Array = new Uint8Array(1), connection = CONNECTION): Answer {
   const answer = new Answer();
-  const request = { connection, method: numberOf(name), deadline: performance.now() + 1_000, payload };
+  const request = { connection, method: numberOf(name), deadline: performance.now() + 60_000, payload };
   router.handle(request, answer);
   return answer;
 }
@@ -144,14 +144,15 @@ describe('a request', () => {
   it('comes to its handler as the caller of its connection, with its deadline', async () => {
     let seen: [string, number, number] | undefined;
     handler = async (caller, call, payload) => {
-      seen = [caller.identity.spiffeId.id, call.deadline - performance.now(), payload.length];
+      seen = [caller.identity.spiffeId.id, call.deadline, payload.length];
       return Buffer.from('done');
     };
+    const before = performance.now();
     const answer = ask('Sign', new Uint8Array(5));
     await answer.arrived;
     expect(answer.sent).toEqual([{ ok: 'done' }]);
     expect(seen![0]).toBe(API);
-    expect(seen![1]).toBeGreaterThan(500);
+    expect(seen![1]).toBeGreaterThanOrEqual(before + 60_000);
     expect(seen![2]).toBe(5);
   });
 

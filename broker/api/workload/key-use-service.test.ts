@@ -1,6 +1,6 @@
 import { createPublicKey, verify } from 'node:crypto';
 import { calculateJwkThumbprint } from 'jose';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ANNA, actingFor, BEN, withCredential } from '../../../test/fakes/attested.ts';
 import { formatEntry } from '../../../test/fakes/entry-text.ts';
 import {
@@ -242,12 +242,13 @@ describe('a message of SignStream', () => {
 
   it('has the earlier of its own deadline and the stream’s', async () => {
     await fixture.create('app/k', 'ES256');
+    vi.useFakeTimers({ toFake: ['performance'] });
+    onTestFinished(() => void vi.useRealTimers());
     const end = performance.now() + 5_000;
     const [, [unlimited]] = await stream({ requestId: 'r', sign }, end);
     const [, [longer]] = await stream({ requestId: 'r', sign, timeoutMs: 60_000 }, end);
     const [, [shorter]] = await stream({ requestId: 'r', sign, timeoutMs: 1_000 }, end);
-    for (const call of [unlimited!, longer!]) expect(Math.abs(call.deadline - end)).toBeLessThan(50);
-    expect(shorter!.deadline).toBeLessThan(end - 3_000);
+    expect([unlimited!.deadline, longer!.deadline, shorter!.deadline]).toEqual([end, end, end - 4_000]);
   });
 
   it.each(['', 'x'.repeat(65)])(

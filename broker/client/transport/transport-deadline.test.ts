@@ -17,20 +17,21 @@ afterEach(() => fixture.stop());
 
 describe('deadline and abort', () => {
   it('reach the broker, which stops, and the caller, who may not know', async () => {
-    const seen = Promise.withResolvers<Date | number>();
+    const t = await fixture.open();
+    // Connect first, so that the handshake does not count against the deadline.
+    await random(t);
+    const remainingMs = Promise.withResolvers<number>();
     let cancelled: Promise<void> | undefined;
     fixture.broker.answers.set('GenerateRandom', (_request, call) => {
-      seen.resolve(call.deadline);
+      remainingMs.resolve(Number(call.deadline) - Date.now());
       cancelled = call.cancelled;
       return new Promise(() => undefined);
     });
-    const started = Date.now();
-    const t = await fixture.open();
-    await expect(random(t, { deadlineMs: 300 })).rejects.toMatchObject({
+    await expect(random(t, { deadlineMs: 1000 })).rejects.toMatchObject({
       reason: 'DEADLINE_EXCEEDED',
       performed: 'unknown',
     });
-    expect(Number(await seen.promise)).toBeLessThan(started + 2000);
+    expect(await remainingMs.promise).toBeLessThanOrEqual(1000);
     await cancelled;
   });
 

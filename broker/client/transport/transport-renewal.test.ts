@@ -176,33 +176,26 @@ describe('F4: a renewed SVID', () => {
   });
 
   it('every second of ones that live for three fails no call', async () => {
-    const short = () => ({ notAfter: new Date(Date.now() + 3000) });
+    // The fake clock runs ahead of the real one, which OpenSSL checks certificates against.
+    let now = Date.now() + 600_000;
+    const short = () => ({ notAfter: new Date(now + 3000) });
     await renew(short());
     // As the broker does: an identity that has ended is refused, whatever connection it comes over.
     fixture.broker.answers.set('GenerateRandom', (_request, { peerCertificate }) => {
-      if (Date.parse(peerCertificate?.valid_to ?? '') <= Date.now()) throw refusal('SVID_EXPIRED', 'no');
+      if (Date.parse(peerCertificate?.valid_to ?? '') <= now) throw refusal('SVID_EXPIRED', 'no');
+      lastSerial = peerCertificate?.serialNumber;
       return OK;
     });
-    const t = await fixture.open();
-    const stop = new AbortController();
-    const accepted = () => new Set(fixture.broker.acceptedSerials).size;
-    // A busy machine may not get round to each within its second.
-    const helper = (async () => {
-      while (accepted() < 5) {
-        await pause(1000);
-        await renew(short());
-      }
-      stop.abort();
-    })();
-    let calls = 0;
-    while (!stop.signal.aborted) {
-      await random(t);
-      calls++;
+    const t = await fixture.open({}, { now: () => now, wall: () => now });
+    await random(t);
+    for (let renewal = 0; renewal < 5; renewal++) {
+      now += 1000;
+      await renew(short());
+      await callsUntilAfter(t, lastSerial);
+      for (let call = 0; call < 20; call++) await random(t);
     }
-    await helper;
-    expect(calls).toBeGreaterThan(100);
-    expect(accepted()).toBeGreaterThanOrEqual(5);
-    expect(fixture.broker.openConnections).toBeLessThanOrEqual(2);
+    expect(new Set(fixture.broker.acceptedSerials).size).toBe(6);
+    await expect.poll(() => fixture.broker.openConnections, { timeout: 30_000 }).toBe(1);
   });
 });
 

@@ -10,7 +10,8 @@ import { subjectKey } from '../../../broker/typed/subject-key.ts';
 
 /** A CSR is bytes of a stranger's: nothing but typed errors, in bounded time. */
 
-const LIMIT_MS = 1000;
+/** A hang guard. It counts processor time, so other processes do not affect it. */
+const LIMIT_MICROS = 1_000_000;
 const requests: Buffer[] = [];
 
 beforeAll(() => {
@@ -36,7 +37,7 @@ afterAll(() => expect(requests).toHaveLength(3));
 
 /** What comes of it, undefined when it is refused as it should be. */
 function outcome(der: Uint8Array): CertificationRequest | undefined {
-  const started = performance.now();
+  const before = process.threadCpuUsage();
   try {
     return parseCsr(der);
   } catch (error) {
@@ -44,7 +45,7 @@ function outcome(der: Uint8Array): CertificationRequest | undefined {
     expect((error as Failure).reason).toBe('REQUEST_INVALID');
     return undefined;
   } finally {
-    expect(performance.now() - started).toBeLessThan(LIMIT_MS);
+    expect(process.threadCpuUsage(before).user).toBeLessThan(LIMIT_MICROS);
   }
 }
 
