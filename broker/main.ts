@@ -2,13 +2,25 @@
 /** The `lastmile` command. With start/ the composition root: it knows everybody, and nobody imports it. */
 
 import { type CliContext, CliError, EXIT } from './cli/shared/context.ts';
-import { keepHeapModest } from './start/process/heap-flags.ts';
-import { START_VARIABLE } from './start/upgrade/messages.ts';
 
 // Before the rest is loaded, which would be loaded twice. The broker of an upgrade has its flags from the keeper.
-if (process.argv[2] === 'serve' && process.env[START_VARIABLE] === undefined) keepHeapModest(process);
+if (process.argv[2] === 'serve') {
+  const { START_VARIABLE } = await import('./start/upgrade/messages.ts');
+  const { keepHeapModest } = await import('./start/process/heap-flags.ts');
+  if (process.env[START_VARIABLE] === undefined) keepHeapModest(process);
+}
 const { runCli } = await import('./cli/program.ts');
-const { INCONSISTENT_LOG } = await import('./cli/shared/failure.ts');
+
+// Set by deploy/launcher/lastmile.cjs, which cannot forward SIGKILL: a broker must not outlive it and keep its ports.
+const launcher = process.env['LASTMILE_LAUNCHER_PID'];
+delete process.env['LASTMILE_LAUNCHER_PID'];
+if (launcher !== undefined) {
+  const watch = setInterval(() => {
+    if (process.ppid === Number(launcher)) return;
+    clearInterval(watch);
+    process.kill(process.pid, 'SIGTERM');
+  }, 500).unref();
+}
 
 const context: CliContext = {
   stdout: process.stdout,
@@ -103,8 +115,10 @@ async function explained<T>(run: () => Promise<T>): Promise<T> {
         'GatewayError',
         'AuditError',
         'AcceptError',
+        'Failure',
       ].includes(name)
     ) {
+      const { INCONSISTENT_LOG } = await import('./cli/shared/failure.ts');
       throw new CliError(
         name === 'ConfigError' || name === 'PolicyError' ? EXIT.usage : EXIT.failed,
         (error as Error).message,

@@ -29,11 +29,32 @@ function leaves(command: Command, path: string[] = []): { path: string; command:
 
 const programFor = (verb?: string) => buildProgram({ env: {}, cwd: '/' } as unknown as CliContext, verb);
 
-it.each(VERBS)('loads $names without other verbs', async ({ names }) => {
-  for (const name of names) {
-    const { commands } = await programFor(name);
-    expect(commands.flatMap((command) => [command.name(), ...command.aliases()])).toEqual(names);
+const loadedFor = async (verb: string) =>
+  (await programFor(verb)).commands.filter((c) => c.description() !== '').map((c) => c.name());
+
+it.each(VERBS.map(({ summaries }) => [Object.keys(summaries)]))(
+  'loads %j and no other command',
+  async (names) => {
+    for (const name of names) expect(await loadedFor(name)).toEqual(names);
+  },
+);
+
+it('lists every command in its help without loading one', async () => {
+  expect(await loadedFor('')).toEqual([]);
+  const { out } = await shell.run(['--help']);
+  for (const command of (await programFor()).commands) {
+    expect(command.aliases()).toEqual([]);
+    expect(out).toMatch(new RegExp(`^  ${command.name()} +${command.summary().slice(0, 20)}`, 'm'));
   }
+  expect((await shell.run(['help', 'sign'])).out).toContain('--algorithm');
+  expect((await shell.run(['sing'])).err).toContain('Did you mean sign?');
+});
+
+it('prints the version and the commit', async () => {
+  const { version, commit } = JSON.parse((await shell.run(['version', '--json'])).out);
+  expect(`${version}\n`).toBe((await shell.run(['--version'])).out);
+  expect(commit).toMatch(/^[0-9a-f]{40}(-dirty)?$/);
+  expect((await shell.run(['version'])).out).toContain(`lastmile ${version} (commit ${commit.slice(0, 40)}`);
 });
 
 describe('help', async () => {
@@ -183,6 +204,7 @@ describe('help', async () => {
       'cluster leave',
       'demo',
       'doctor',
+      'version',
     ]);
   });
 

@@ -4,7 +4,6 @@ import { Command, CommanderError } from 'commander';
 import { VERSION } from '../telemetry/version.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import { type CliContext, EXIT } from './shared/context.ts';
-import { formatReport, reportJson, reportOf } from './shared/failure.ts';
 import { json, write } from './shared/output.ts';
 import { VERBS } from './verbs.ts';
 
@@ -22,7 +21,7 @@ Exit codes:
 /**
  * The `lastmile` command. Parsing throws CommanderError, CliError or LastmileError: see `runCli`.
  *
- * @param verb loads the module of this verb alone; every verb without it, or for a word that is none
+ * @param verb the one command to load; the others are only listed for help and suggestions. Default: load all
  */
 export async function buildProgram(context: CliContext, verb?: string): Promise<Command> {
   const program = new Command('lastmile')
@@ -39,12 +38,12 @@ export async function buildProgram(context: CliContext, verb?: string): Promise<
       getErrHelpWidth: () => 100,
     })
     .addHelpText('after', EXIT_CODES);
-  const named = VERBS.filter(({ names }) => verb !== undefined && names.includes(verb));
-  const wanted = named.length > 0 ? named : VERBS;
-  for (const { group, add } of await Promise.all(
-    wanted.map(async ({ group, load }) => ({ group, add: await load() })),
-  ))
-    add(program.commandsGroup(group), context);
+  for (const { group, summaries, load } of VERBS) {
+    program.commandsGroup(group);
+    if (verb === undefined || Object.hasOwn(summaries, verb)) (await load())(program, context);
+    else for (const name of Object.keys(summaries)) program.command(name);
+    for (const command of program.commands) command.summary(summaries[command.name()] ?? command.summary());
+  }
   return program;
 }
 
@@ -69,28 +68,32 @@ function withoutHelpOfOthers(program: Command, argv: readonly string[]): readonl
  */
 export async function runCli(context: CliContext, argv: readonly string[]): Promise<number> {
   const confirmations = new Confirmations();
-  // On standard error, beside what the command itself prints: that has one form, in a cluster or not.
-  const end = async (report?: ReturnType<typeof reportOf>): Promise<number> => {
+  // On standard error, so that a command's own output has the same form with and without a cluster.
+  const end = async (failure?: { readonly json: object; readonly text: string }): Promise<void> => {
     const ofCluster = confirmations.json();
-    if (report === undefined && ofCluster === undefined) return EXIT.ok;
+    if (failure === undefined && ofCluster === undefined) return;
     const text = argv.includes('--json')
-      ? json({ ...(report && reportJson(report)), ...ofCluster })
-      : confirmations.text() + (report === undefined ? '' : formatReport(report));
+      ? json({ ...failure?.json, ...ofCluster })
+      : confirmations.text() + (failure?.text ?? '');
     await write(context.stderr, text);
-    return report?.exitCode ?? EXIT.ok;
   };
   try {
-    const program = await buildProgram({ ...context, onConfirmation: confirmations.hear }, argv[0]);
+    const verb = argv.find((word) => word !== 'help' && !word.startsWith('-')) ?? '';
+    const program = await buildProgram({ ...context, onConfirmation: confirmations.hear }, verb);
     await program.parseAsync([...withoutHelpOfOthers(program, argv)], { from: 'user' });
     confirmations.requireAll();
-    return await end();
+    await end();
+    return EXIT.ok;
   } catch (error) {
     // commander has written the help or the message.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
-    // Whoever read our output has gone, as `head` does.
+    // The reader of our output has exited, as `head` does.
     if ((error as NodeJS.ErrnoException).code === 'EPIPE') return EXIT.failed;
+    // Imported here because it loads the protobuf definitions, which `--help` does not need.
+    const { formatReport, reportJson, reportOf } = await import('./shared/failure.ts');
     const report = reportOf(error);
     if (report === undefined) throw error;
-    return await end(report);
+    await end({ json: reportJson(report), text: formatReport(report) });
+    return report.exitCode;
   }
 }

@@ -51,6 +51,8 @@ describe('the import graph', () => {
       'broker/courier/child/hook.ts',
       // As a workload, to show that openssl agrees.
       'broker/start/demo/demo-client.ts',
+      // Asks git for `lastmile version`, never in a broker.
+      'broker/telemetry/version.ts',
       // The type alone.
       'hsm-adapters/processes/child-process.ts',
       'hsm-adapters/processes/start-process.ts',

@@ -46,7 +46,6 @@ const ASK_AGAIN_MS = 1000;
 export function addApprovals(program: Command, context: CliContext): void {
   const approvals = program
     .command('approvals')
-    .summary('see and approve exactly one act')
     .description('What people are asked to agree to. For approvers.');
   addList(approvals, context);
   addShow(approvals, context);

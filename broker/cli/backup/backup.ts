@@ -21,7 +21,6 @@ const SIGNED = {
 export function addBackup(program: Command, context: CliContext): void {
   const backup = program
     .command('backup')
-    .summary('copy state and log, or verify such a copy')
     .description('Backups of the state and the log. They hold no key and no PIN: see deploy/backup.md.');
 
   const create = backup

@@ -25,7 +25,6 @@ interface Flags {
 export function addRestore(program: Command, context: CliContext): void {
   program
     .command('restore')
-    .summary('go on from a backup')
     .description(
       "Makes a state from a backup, and begins a new log that names the old one. Nobody knows what was used since: approvals are void, budgets spent, rules with guards frozen, and AES keys only decrypt until they are rotated. Run it as the broker's user while no broker runs. See deploy/backup.md.",
     )

@@ -25,7 +25,6 @@ interface Decision {
 export function addCluster(program: Command, context: CliContext): void {
   const cluster = program
     .command('cluster')
-    .summary("make a member's key, repair or leave a cluster")
     .description('Several brokers on one database. See deploy/cluster.md.');
   addKey(cluster, context);
   addGoOn(cluster, context);

@@ -40,7 +40,6 @@ const SHOWN = 50;
 export function addCertificates(program: Command, context: CliContext): void {
   const certificates = program
     .command('certificates')
-    .summary('list and revoke issued certificates')
     .description(
       'The certificates that `sign-certificate` has issued and that have not expired. For operators.',
     );

@@ -48,10 +48,7 @@ interface ImportFlags extends ConnectionFlags {
 const MAX_WRAPPED_BYTES = 64 * 1024;
 
 export function addKeys(program: Command, context: CliContext): void {
-  const keys = program
-    .command('keys')
-    .summary('list, show, create, import and replace keys, and take tokens that are gone off them')
-    .description('Keys on tokens.');
+  const keys = program.command('keys').description('Keys on tokens.');
   addList(keys, context);
   addMine(keys, context);
   addKeyWatch(keys, context);

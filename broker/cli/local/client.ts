@@ -16,7 +16,6 @@ interface AddFlags {
 export function addClientVerbs(program: Command, context: CliContext): void {
   const client = program
     .command('client')
-    .summary('identities of a development instance')
     .description(
       'Identities of a development instance, for --as. In production they come from your SPIFFE issuer: deploy/clients.md.',
     );

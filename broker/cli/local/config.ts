@@ -21,7 +21,6 @@ const MAX_CONFIG_BYTES = 1 << 20;
 export function addConfig(program: Command, context: CliContext): void {
   const config = program
     .command('config')
-    .summary('check, compare and reload lastmile.yaml')
     .description('lastmile.yaml, which changes while the broker serves.');
   config
     .command('check')

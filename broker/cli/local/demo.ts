@@ -13,7 +13,6 @@ interface Flags {
 export function addDemo(program: Command, context: CliContext): void {
   program
     .command('demo')
-    .summary('see it work')
     .description(
       'Makes a development instance if there is none, starts the broker, and shows a workload signing and encrypting, another one being refused, and the log that proves both. Then it goes on serving.',
     )

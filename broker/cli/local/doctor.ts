@@ -33,7 +33,6 @@ const HANG_LIMIT_MS = 90_000;
 export function addDoctor(program: Command, context: CliContext): void {
   program
     .command('doctor')
-    .summary('find out what a PKCS#11 module can do')
     .description(
       'Loads a PKCS#11 module in a process to be thrown away and lists its tokens, mechanisms and limits. With a PIN it also tries every algorithm with temporary keys, measures one and many sessions at once, and recommends a configuration. It logs in once: a wrong PIN costs one try. The keys are gone at the end; where a token has no temporary ones (TPMs, cards) they are made as `keys create` makes them, and destroyed.',
     )

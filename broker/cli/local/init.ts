@@ -24,7 +24,6 @@ const CONTROL_PORT = 7444;
 export function addInit(program: Command, context: CliContext): void {
   const command = program
     .command('init')
-    .summary('make an instance, or configure a first one')
     .description(
       'Makes a development instance: a CA of its own, X.509-SVIDs, two SoftHSM2 tokens, keys, lastmile.yaml and policy.yaml. Software tokens protect nothing: not for production. With --production it writes a configuration and makes no keys.',
     )

@@ -14,7 +14,6 @@ interface Flags {
 export function addServe(program: Command, context: CliContext): void {
   program
     .command('serve')
-    .summary('run the broker')
     .description(
       'Runs the broker until it is told to stop (SIGTERM). SIGHUP reads configuration and policy again.',
     )

@@ -23,7 +23,6 @@ const SILENCE_MS = 90_000;
 export function addUpgrade(program: Command, context: CliContext): void {
   const upgrade = program
     .command('upgrade')
-    .summary('replace the running broker, or roll that back')
     .description(
       'Replaces the running broker by the build that is installed now, without a failed request: by what the path that it was started with leads to. If that build cannot take over, the old one serves on. For operators.',
     )
@@ -38,7 +37,6 @@ export function addUpgrade(program: Command, context: CliContext): void {
 
   const drain = program
     .command('drain')
-    .summary('take the broker out of service, and end it')
     .description(
       'The broker fails health checks at once and serves on until load balancers have noticed. Then it finishes its calls and ends, as on SIGTERM. For operators.',
     )

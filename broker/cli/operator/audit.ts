@@ -54,7 +54,6 @@ interface CheckpointFlags extends ConnectionFlags {
 export function addAudit(program: Command, context: CliContext): void {
   const audit = program
     .command('audit')
-    .summary('read and verify the log')
     .description('The log. For auditors; a workload reads its own trail with `mine`.');
   addAuditQuery(audit, context);
   addAuditFind(audit, context);

@@ -11,10 +11,7 @@ interface AcceptFlags extends ConnectionFlags {
 }
 
 export function addClock(program: Command, context: CliContext): void {
-  const clock = program
-    .command('clock')
-    .summary('what time the broker thinks it is')
-    .description('The clock that windows and expiry go by.');
+  const clock = program.command('clock').description('The clock that windows and expiry go by.');
   const show = clock
     .command('show')
     .description('The broker’s time, the machine’s, and how far the first may be wrong. For operators.')

@@ -33,7 +33,6 @@ const SUBJECT =
 export function addFreeze(program: Command, context: CliContext): void {
   const freeze = program
     .command('freeze')
-    .summary('the kill switch')
     .description(
       'Refuses a workload, key, token, trust domain, credential, approver, issuer of evidence, or subject on whose behalf workloads act, from now on: the next request, queued work and open streams; what an approver has agreed to counts no more. A frozen rule allows nothing, and other rules hold as before. For operators.',
     )
@@ -50,7 +49,6 @@ export function addFreeze(program: Command, context: CliContext): void {
   withConnection(freeze, context);
   const unfreeze = program
     .command('unfreeze')
-    .summary('lift a freeze')
     .description('Lifts a freeze. For operators.')
     .addArgument(kindArgument())
     .argument('<subject...>', SUBJECT)
@@ -65,7 +63,6 @@ export function addFreeze(program: Command, context: CliContext): void {
   withConnection(unfreeze, context);
   const freezes = program
     .command('freezes')
-    .summary('what is frozen')
     .description('What is frozen, by whom, since when and why. For operators.')
     .addHelpText('after', '\nExample:\n  lastmile freezes\n')
     .action(async (flags: ConnectionFlags) => {

@@ -44,10 +44,7 @@ interface ExplainFlags extends ConnectionFlags {
 const MAX_FACTS_BYTES = 64 * 1024;
 
 export function addPolicy(program: Command, context: CliContext): void {
-  const policy = program
-    .command('policy')
-    .summary('check, test, compare, rehearse, activate the policy')
-    .description('The policy file.');
+  const policy = program.command('policy').description('The policy file.');
   addCheck(policy, context);
   addPolicyComparisons(policy, context);
   addExplain(policy, context);

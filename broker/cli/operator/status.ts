@@ -14,7 +14,6 @@ import { tokenTable } from './tokens.ts';
 export function addStatus(program: Command, context: CliContext): void {
   const command = program
     .command('status')
-    .summary('how the broker is')
     .description(
       'State, warnings, policy, log, processes, trust domains, tokens and freezes. Exit code 1 when it is not serving. For operators.',
     )

@@ -25,10 +25,7 @@ interface DrainFlags extends ReasonFlags {
 const LOOK_AGAIN_MS = 200;
 
 export function addTokens(program: Command, context: CliContext): void {
-  const tokens = program
-    .command('tokens')
-    .summary('look at tokens, take them out of service, unblock and readmit them')
-    .description('PKCS#11 tokens. For operators.');
+  const tokens = program.command('tokens').description('PKCS#11 tokens. For operators.');
   const list = tokens
     .command('list')
     .description('All tokens, their state, and what to do about it.')

@@ -22,7 +22,6 @@ const WHICH = ['--tenant <id>', 'for operators; an owner has one'] as const;
 export function addTenants(program: Command, context: CliContext): void {
   const tenants = program
     .command('tenants')
-    .summary('teams with keys and rules of their own; orphans')
     .description('Teams that administer the keys below a prefix, and who owns what.');
   addList(tenants, context);
   addOwners(tenants, context);

@@ -23,7 +23,6 @@ const OWNER_ONLY = 0o600;
 export function addDecrypt(program: Command, context: CliContext): void {
   const command = program
     .command('decrypt')
-    .summary('decrypt a file')
     .description(
       `Decrypts what ${commandName('encrypt')} made. A file given with --out appears only when all of it has been verified; on standard output a large file appears as it is verified, and exit code 4 says that its end was missing or damaged.`,
     )

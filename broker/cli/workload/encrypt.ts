@@ -31,7 +31,6 @@ interface Sealed {
 export function addEncrypt(program: Command, context: CliContext): void {
   const command = program
     .command('encrypt')
-    .summary('encrypt a file')
     .description(
       `Encrypts FILE (or standard input) under KEY. Up to 64 KiB the token encrypts; above, a data key made and wrapped by the token is used here (lastmile-envelope-v2). ${commandName('decrypt')} opens both.`,
     )

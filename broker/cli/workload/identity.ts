@@ -14,7 +14,6 @@ function proving({ proof }: ConnectOptions): Partial<ConnectOptions> {
 export function addAttest(program: Command, context: CliContext): void {
   const command = program
     .command('attest')
-    .summary('try the evidence of a profile')
     .description(
       "Sends the profile's evidence to the broker and prints the attestation result. The credential is neither printed nor kept: every other command attests by itself.",
     )

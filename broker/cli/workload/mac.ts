@@ -24,7 +24,6 @@ const MAX_MAC_BYTES = 64;
 export function addMac(program: Command, context: CliContext): void {
   const command = program
     .command('mac')
-    .summary('compute or verify an HMAC')
     .description(
       'Computes the HMAC of FILE (or standard input), up to 1 MiB, or verifies one. Exit code 4 when it does not fit.',
     )

@@ -20,7 +20,6 @@ interface Flags extends ConnectionFlags {
 export function addPublicKey(program: Command, context: CliContext): void {
   const command = program
     .command('public-key')
-    .summary('the public half of a key')
     .description(
       'The public half of a key that you may use. What a module cannot replicate (Ed25519) is another key on each token, and each of them signs: one public key would verify only some signatures, so it is refused unless all are taken.',
     )

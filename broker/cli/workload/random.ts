@@ -20,7 +20,6 @@ const OWNER_ONLY = 0o600;
 export function addRandom(program: Command, context: CliContext): void {
   const command = program
     .command('random')
-    .summary("random bytes of a token's generator")
     .description("Random bytes of a token's generator, mixed with the operating system's.")
     .argument('<bytes>', 'how many, 1 to 1024', positiveInteger)
     .option('--out <file>', 'where they go; default standard output')

@@ -41,7 +41,6 @@ const PROGRESS_EVERY = 1000;
 export function addReEncrypt(program: Command, context: CliContext): void {
   const command = program
     .command('re-encrypt')
-    .summary('move encrypted files to the active version of their key')
     .description(
       `Encrypts files that ${commandName('encrypt')} made anew, in place, where their key has a newer active version. What is in them is not seen here. Of a directory, all files below it; others than ciphertexts are left alone. Run it again after an interruption: what is done is not done twice.`,
     )

@@ -23,7 +23,6 @@ interface Flags extends ConnectionFlags, TrustFlags {
 export function addReceipt(program: Command, context: CliContext): void {
   const command = program
     .command('receipt')
-    .summary('proof that an own use of a key is in the log')
     .description(
       `The receipt (c2sp.org/tlog-proof@v1) of one of the caller's own entries, with the cosignatures of the log's witnesses. With --verifier-key it is checked here, with --witness-policy they are too; exit code 4 when it does not hold. For auditors there is ${commandName('audit show')}.`,
     )

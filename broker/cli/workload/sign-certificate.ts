@@ -35,7 +35,6 @@ const MAX_INPUT_BYTES = 32 * 1024;
 export function addSignCertificate(program: Command, context: CliContext): void {
   const command = program
     .command('sign-certificate')
-    .summary('sign an X.509 certificate')
     .description(
       'Signs a certificate for a CSR (PKCS#10, PEM or DER), within a profile of the policy. Some profiles take a bare --public-key with names, or certify the signing key itself with --self.',
     )

@@ -20,7 +20,6 @@ const MAX_PAYLOAD_BYTES = 512 * 1024;
 export function addSignDsse(program: Command, context: CliContext): void {
   const command = program
     .command('sign-dsse')
-    .summary('sign a DSSE envelope, such as an in-toto statement')
     .description(
       'Signs FILE (or standard input) as the payload of a DSSE envelope. Of in-toto statements, rules look at predicate type and subjects.',
     )

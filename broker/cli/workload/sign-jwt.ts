@@ -22,7 +22,6 @@ const MAX_CLAIMS_BYTES = 16 * 1024;
 export function addSignJwt(program: Command, context: CliContext): void {
   const command = program
     .command('sign-jwt')
-    .summary('sign a JWT of claims')
     .description(
       'Signs a JWT of the claims in FILE (or standard input), a JSON object. The broker writes header, `iat`, `exp` and `jti`, and `nbf` where it is asked for; rules look at the claims.',
     )

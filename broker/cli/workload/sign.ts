@@ -26,7 +26,6 @@ interface Flags extends ConnectionFlags, AskingFlags {
 export function addSign(program: Command, context: CliContext): void {
   const command = program
     .command('sign')
-    .summary('sign a file')
     .description(
       'Signs FILE (or standard input) with KEY. Above 1 MiB the digest is computed here and signed.',
     )

@@ -21,7 +21,6 @@ const MAX_SIGNATURE_BYTES = 4096;
 export function addVerify(program: Command, context: CliContext): void {
   const command = program
     .command('verify')
-    .summary('verify a signature')
     .description('Verifies a signature of FILE (or standard input). Exit code 4 when it does not verify.')
     .argument('<key>', 'key name, such as payments/jwt')
     .argument('[file]', 'what was signed; - or nothing is standard input')

@@ -1,0 +1,22 @@
+/** `lastmile version`: prints the version and the commit. */
+
+import type { Command } from 'commander';
+import { sourceCommit, VERSION } from '../../telemetry/version.ts';
+import { jsonOption } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { json, write } from '../shared/output.ts';
+
+export function addVersion(program: Command, context: CliContext): void {
+  program
+    .command('version')
+    .description(
+      'Prints the version of this command, the commit that it was built from, and its Node version.',
+    )
+    .addOption(jsonOption())
+    .addHelpText('after', '\nExample:\n  lastmile version\n')
+    .action((flags: { readonly json?: boolean }) => {
+      const build = { version: VERSION, commit: sourceCommit() ?? null, node: process.version };
+      const text = `lastmile ${VERSION} (commit ${build.commit ?? 'unknown'}, Node ${build.node})\n`;
+      return write(context.stdout, flags.json === true ? json(build) : text);
+    });
+}
