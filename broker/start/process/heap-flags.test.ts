@@ -46,6 +46,15 @@ describe('a program that serves', () => {
     expect(by?.env).toMatchObject({ ...HEAP_ENVIRONMENT, MALLOC_ARENA_MAX: '4' });
   });
 
+  it('restarts without a compile cache', () => {
+    const { by } = replaced([...HEAP_FLAGS, ...FOR_SOURCES], {
+      ...HEAP_ENVIRONMENT,
+      NODE_COMPILE_CACHE: '/c',
+    });
+    expect(by?.env).toMatchObject(HEAP_ENVIRONMENT);
+    expect(by?.env).not.toHaveProperty('NODE_COMPILE_CACHE');
+  });
+
   it('does so once, whatever became of the flags, and leaves no mark in its environment', () => {
     const { by } = replaced([]);
     const again = replaced([], { ...by!.env });

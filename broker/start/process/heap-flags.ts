@@ -58,12 +58,17 @@ export function keepHeapModest(program: Startable): void {
   // Node has marked the sockets of systemd close-on-exec by now: they would be lost. The unit names all this itself.
   if (env['LISTEN_FDS'] !== undefined) return;
   const missing = missingHeapFlags(program);
-  const isInForce = missing.length === 0 && Object.keys(HEAP_ENVIRONMENT).every((name) => name in env);
+  // Cached code is not covered by the recorded software digest, so the broker restarts without the cache.
+  const { NODE_COMPILE_CACHE: compileCache, ...inherited } = env;
+  const isInForce =
+    missing.length === 0 &&
+    compileCache === undefined &&
+    Object.keys(HEAP_ENVIRONMENT).every((name) => name in env);
   if (isInForce || isMarked || execve === undefined) return;
   try {
     execve(execPath, [execPath, ...execArgv, ...missing, ...argv.slice(1)], {
       ...HEAP_ENVIRONMENT,
-      ...env,
+      ...inherited,
       [MARK]: '1',
     });
   } catch (error) {
