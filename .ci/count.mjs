@@ -1,5 +1,6 @@
 // Reads vitest's JSON report. Prints "passed failed skipped", then a line for each part that has a budget of its own
-// ("part SECONDS NAME") and for each failure ("failed NAME"). Arguments: the report, vitest's exit code.
+// ("part SECONDS NAME"), each file ("file SECONDS NAME") and each failure ("failed NAME").
+// Arguments: the report, vitest's exit code.
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
 
@@ -38,6 +39,8 @@ for (const [part, where] of Object.entries(PARTS)) {
   const milliseconds = files.reduce((sum, { startTime, endTime }) => sum + endTime - startTime, 0);
   if (files.length > 0) process.stdout.write(`part ${Math.ceil(milliseconds / 1000)} ${part}\n`);
 }
+for (const { name, startTime, endTime } of report.testResults)
+  process.stdout.write(`file ${Math.ceil((endTime - startTime) / 1000)} ${relative(process.cwd(), name)}\n`);
 for (const failure of failures) process.stdout.write(`failed ${oneLine(failure)}\n`);
 
 function oneLine(text) {

@@ -33,10 +33,14 @@ export class Builds implements Disposable {
       `import { subscribe } from 'node:diagnostics_channel';
 import { readFileSync, writeSync } from 'node:fs';
 import { registerHooks } from 'node:module';
-/** Makes this build differ from the tree. */
+/** Makes this build differ from the tree: edits a source file, or its region of a bundle. */
 const patch = (file, from, to) => registerHooks({ load(url, context, next) {
   const loaded = next(url, context);
-  return url.endsWith(file) ? { ...loaded, source: String(loaded.source).replace(from, to) } : loaded;
+  if (!url.startsWith('file:')) return loaded;
+  const edit = (part) => url.endsWith(file) || part.split('\\n', 1)[0].endsWith(file) ? part.replace(from, to) : part;
+  const source = String(loaded.source);
+  const edited = source.split(/(?=\\/\\/#(?:end)?region)/).map(edit).join('');
+  return edited === source ? loaded : { ...loaded, source: edited };
 } });
 subscribe('lastmile:upgrade', (step) => {
   const [wanted, number] = readFileSync(${JSON.stringify(this.#order)}, 'utf8').split(' ');
@@ -94,8 +98,8 @@ await import(${JSON.stringify(MAIN)});
 }
 
 /** The prelude of version 9.0.0, which adds a table to the state. */
-export const NEWER_STATE = `patch('state/file/migrations.ts', /\\];\\s*$/, "'CREATE TABLE later (a TEXT) STRICT;'];");
-patch('telemetry/version.ts', ').version', ") && '9.0.0'");`;
+export const NEWER_STATE = `patch('state/file/migrations.ts', /\\];\\s*$/, "].concat('CREATE TABLE later (a TEXT) STRICT;');");
+patch('telemetry/version.ts', 'manifest.version', "'9.0.0'");`;
 
 export function upgrade(
   { directory }: Pick<RunningInstance, 'directory'>,

@@ -48,7 +48,11 @@ export interface InstanceSettings {
   readonly prepare?: (directory: string) => Promise<void>;
 }
 
-export const MAIN = fileURLToPath(new URL('../../broker/main.ts', import.meta.url));
+/** Under vitest, the run's build (run-cache.ts), which starts several times faster than the sources. */
+export const MAIN =
+  process.env['RUN_CACHE'] === undefined
+    ? fileURLToPath(new URL('../../broker/main.ts', import.meta.url))
+    : join(process.env['RUN_CACHE'], 'build/broker/main.js');
 
 /** A broker that does not serve by then is ended, and what it said is the error. */
 const START_LIMIT_MS = 60_000;

@@ -23,13 +23,14 @@ import { freshnessOf } from '../../broker/state/shared/freshness.ts';
 import { SqliteWriter } from '../../broker/state/writes.ts';
 import type { Log, LogLevel } from '../../broker/telemetry/log.ts';
 import { TokenPool } from '../../broker/tokens/token-pool.ts';
-import { SignatureVerifier } from '../../broker/verify/signature-verifier.ts';
+import type { SignatureVerifier } from '../../broker/verify/signature-verifier.ts';
 import { compilePolicy } from '../../policy/decide/compile.ts';
 import type { PolicySet } from '../../policy/decision.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { FakeClock } from './fake-clock.ts';
 import { FakeLog } from './fake-log.ts';
 import { FakeToken } from './fake-token.ts';
+import { inlineVerifier } from './inline-verifier.ts';
 import { rejectionOf } from './rejection.ts';
 import { catalogIn, consumersIn, encryptionsIn, freezesIn, minDecryptIn } from './stores.ts';
 
@@ -146,7 +147,7 @@ export class KeyUseFixture {
     pool = new TokenPool(this.keys, this.freezes);
     this.pool = pool;
     this.administration = new KeyAdministration(this.catalog, this.keys, this.encryptions, 'lastmile/log');
-    this.verifier = new SignatureVerifier({ threads: 1 });
+    this.verifier = inlineVerifier();
     this.keyUse = new KeyUse({
       onIssued: (certificate) => this.certificates.issued(certificate),
       policy: () => this.policy,

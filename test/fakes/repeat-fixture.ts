@@ -23,12 +23,12 @@ import type { Freezes } from '../../broker/state/freezes.ts';
 import { asPort } from '../../broker/state/port.ts';
 import { SqliteWriter } from '../../broker/state/writes.ts';
 import { TokenPool } from '../../broker/tokens/token-pool.ts';
-import { SignatureVerifier } from '../../broker/verify/signature-verifier.ts';
 import type { PolicySet } from '../../policy/decision.ts';
 import { Person, SETTLE } from './approval-fixture.ts';
 import { formatEntry } from './entry-text.ts';
 import { FakeLog } from './fake-log.ts';
 import { FakeToken } from './fake-token.ts';
+import { inlineVerifier } from './inline-verifier.ts';
 import { callerOf, policyOf } from './key-use-fixture.ts';
 import { catalogIn, consumersIn, encryptionsIn, freezesIn, minDecryptIn } from './stores.ts';
 
@@ -104,7 +104,7 @@ export class RepeatFixture {
   readonly #directory: string;
   readonly #keys: TokenKeys;
   readonly #pool: TokenPool;
-  readonly #verifier = new SignatureVerifier({ threads: 1 });
+  readonly #verifier = inlineVerifier();
   readonly #encryptions: EncryptionCounter;
   #counters!: OpenConsumption;
   #isRecording = false;

@@ -1,15 +1,22 @@
-/** vitest's `globalSetup`: a directory that the tests of one run share, for compiled code and for an instance that they copy. */
+/** vitest's `globalSetup`: a directory that the tests of one run share, for a build of this tree and instances to copy. */
 
-import { mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, cpSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { sourceCommit } from '../../broker/telemetry/version.ts';
+import { buildTree } from '../../deploy/build/build.ts';
 
-export function setup(): () => void {
+const ROOT = fileURLToPath(new URL('../../', import.meta.url));
+
+export async function setup(): Promise<() => void> {
   // Called for each project of the run.
   if (process.env['RUN_CACHE'] !== undefined) return () => undefined;
-  const directory = mkdtempSync(join(tmpdir(), 'lastmile-run-'));
+  const directory = realpathSync(mkdtempSync(join(tmpdir(), 'lastmile-run-')));
+  // Some tests run the build as another user.
+  chmodSync(directory, 0o711);
   process.env['RUN_CACHE'] = directory;
-  // Stripping types is half of what a `lastmile` command costs in a clone.
-  process.env['NODE_COMPILE_CACHE'] = join(directory, 'compiled');
+  await buildTree(ROOT, join(directory, 'build'), sourceCommit());
+  cpSync(join(ROOT, 'node_modules/pkcs11js'), join(directory, 'node_modules/pkcs11js'), { recursive: true });
   return () => rmSync(directory, { recursive: true, force: true });
 }

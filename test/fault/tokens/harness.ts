@@ -10,7 +10,6 @@ import type { KeyCatalog, KeyVersion } from '../../../broker/keys/key-catalog.ts
 import { PROVE_AGAIN_MS, TokenKeys } from '../../../broker/keys/token-keys.ts';
 import { StateStore } from '../../../broker/state/database.ts';
 import { PIPELINING, TokenPool } from '../../../broker/tokens/token-pool.ts';
-import { SignatureVerifier } from '../../../broker/verify/signature-verifier.ts';
 import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { SupervisedChild } from '../../../hsm-adapters/processes/child-process.ts';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
@@ -18,6 +17,7 @@ import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-super
 import { FakeLog } from '../../fakes/fake-log.ts';
 import { FakeLedger } from '../../fakes/fake-token-worker.ts';
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { inlineVerifier } from '../../fakes/inline-verifier.ts';
 import {
   callerOf,
   callFor,
@@ -72,7 +72,7 @@ export class KeyUseUnderLoad {
   readonly keyUse: KeyUse;
   readonly administration: KeyAdministration;
   readonly #catalog: KeyCatalog;
-  readonly #verifier = new SignatureVerifier({ threads: 1 });
+  readonly #verifier = inlineVerifier();
   readonly #proving: NodeJS.Timeout;
 
   constructor(

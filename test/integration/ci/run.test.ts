@@ -18,7 +18,7 @@ beforeEach(() => {
     'bin/npm',
     'case "$3" in test:fresh) exit 0 ;; esac; for last; do :; done; cp "reports/$3" "$(expr "$last" : "--outputFile.json=\\(.*\\)")"',
   );
-  for (const script of ['test', 'test:all', 'test:counterparts']) report(script, []);
+  for (const script of ['test', 'test:integration', 'test:all', 'test:counterparts']) report(script, []);
   mkdirSync(join(clone, 'broker/config'), { recursive: true });
   writeFileSync(join(clone, 'broker/config/reference.ts'), '');
 });
@@ -82,7 +82,7 @@ describe('.ci/run', () => {
     const times = last.slice(last.indexOf('ci: it took') + 1, -1).join('\n');
     expect(times).toMatch(/ s {2}test:fresh, of 10 min\n/);
     expect(times).toMatch(/^ +7 s {2}audit, of 4 min$/m);
-    expect(times).toMatch(/ s {2}everything, of 60 min$/);
+    expect(times).toMatch(/ s {2}everything, of 40 min$/);
   });
 
   test('names what failed, of whatever step, just before the count', async () => {
@@ -99,17 +99,34 @@ describe('.ci/run', () => {
     expect(code).toBe(1);
   });
 
-  test('fails well above a budget, of tests that are spread over steps too', async () => {
+  test('warns about an exceeded budget without failing, for tests that are spread over steps too', async () => {
     const half = { file: 'test/with-tools/audit/a.test.ts', seconds: 181, passed: ['one'] };
     report('test', [half]);
     report('test:all', [half]);
     const { code, last } = await run();
-    expect(last.slice(-2)).toEqual(['  over budget: audit took 362 s, and has 4 min', '6 passed, 1 failed']);
-    expect(code).toBe(1);
+    expect(last.slice(-2)).toEqual([
+      'ci: warning: audit took 362 s, over its budget of 4 min',
+      '6 passed, 0 failed',
+    ]);
+    expect(code).toBe(0);
+  });
+
+  test('lists the 20 slowest files of all suites', async () => {
+    const files = Array.from({ length: 24 }, (_, index) => ({ file: `f${index + 1}`, seconds: index + 1 }));
+    report('test', files.slice(0, 12));
+    report('test:integration', files.slice(12));
+    const { last } = await run();
+    const listed = last.slice(last.indexOf('ci: slowest files') + 1, last.indexOf('ci: it took'));
+    expect(listed.map((line) => line.trim())).toEqual(
+      files
+        .slice(4)
+        .reverse()
+        .map(({ file, seconds }) => `${seconds} s  ${file}`),
+    );
   });
 
   test('says what it knows before whoever runs it loses patience', async () => {
     const { last } = await run({ LASTMILE_CI_SECONDS: '0' });
-    expect(last.at(-1)).toBe('0 passed, 7 failed');
+    expect(last.at(-1)).toBe('0 passed, 8 failed');
   });
 });

@@ -50,7 +50,7 @@ describe('an upgrade', { timeout: 180_000 }, () => {
     ['does not start', "await import('./missing.js');", /it ended with exit code 1/],
     [
       'knows an older log',
-      `patch('entry/entry-format.ts', "'approval',", '');`,
+      `patch('entry/entry-format.ts', /['"]approval['"],/, '');`,
       /the log was written by Lastmile \d\S+, with entries of kind approval/,
     ],
   ])('to a build that %s is refused, on record, and no token hears of it', async (_what, prelude, why) => {

@@ -1,0 +1,63 @@
+// A real broker from a build: what its children may read, and what its software digest covers.
+
+import { createHash } from 'node:crypto';
+import { globSync, readFileSync, realpathSync } from 'node:fs';
+import { join, relative } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { ROLES } from '../../../hsm-adapters/processes/role-code.ts';
+import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const BUILD = join(MAIN, '../..');
+const ADDON = join(BUILD, '../node_modules/pkcs11js/');
+
+let instance: RunningInstance;
+beforeAll(async () => {
+  instance = await startInstance();
+});
+afterAll(() => instance?.stop());
+
+test('each child may read its own bundle and data, and no other code', () => {
+  const proc = (pid, file) => readFileSync(`/proc/${pid}/${file}`, 'utf8');
+  const children = proc(instance.pid, `task/${instance.pid}/children`).trim().split(' ');
+  expect(children.length).toBeGreaterThanOrEqual(4);
+  for (const pid of children) {
+    const argv = proc(pid, 'cmdline').split('\0');
+    const role = ROLES.find(({ program }) => argv.includes(join(BUILD, `${program}.js`)));
+    const granted = argv.flatMap((word) => /^--allow-fs-read=(.*)/.exec(word)?.slice(1) ?? []);
+    expect(granted.filter((path) => path.startsWith(BUILD)).map((path) => relative(BUILD, path))).toEqual([
+      `${role.program}.js`,
+      ...(role.data ?? []).map((path) => path.slice(0, -1)),
+      'package.json',
+    ]);
+    const packages = granted
+      .filter((path) => path.includes('/node_modules/'))
+      .map((path) => `${realpathSync(path)}/`);
+    expect([...new Set(packages)]).toEqual(role.program.includes('/worker/') ? [ADDON] : []);
+    expect(proc(pid, 'environ')).not.toContain('NODE_COMPILE_CACHE');
+  }
+});
+
+test('the recorded digest covers every bundle', async () => {
+  const sha256 = (bytes) => createHash('sha256').update(bytes).digest();
+  const files = ['broker', 'policy', 'hsm-adapters'].flatMap((top) =>
+    globSync(`${top}/**/*.{js,proto}`, { cwd: BUILD }).sort(),
+  );
+  expect(files).toEqual(
+    expect.arrayContaining(['broker/bundle/main.js', ...ROLES.map(({ program }) => `${program}.js`)]),
+  );
+  const listing = files.flatMap((file) => [
+    Buffer.from(`${file}\0`),
+    sha256(readFileSync(join(BUILD, file))),
+  ]);
+  const { out } = await typeIn(instance.directory, [
+    'audit',
+    'list',
+    '--as',
+    'auditor',
+    '--json',
+    '--instance',
+    '.',
+  ]);
+  expect(out).toContain(sha256(Buffer.concat(listing)).toString('hex'));
+});

@@ -1,0 +1,119 @@
+// The launcher and the build, in the layout of an installed npm package, with a stand-in program where one is enough.
+
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { MAIN } from '../../fakes/instance.ts';
+
+const NODE_PACKAGE = `node-${process.platform}-${process.arch}`;
+/** Makes this Node look like Node 20, which has no `execve`. */
+const AS_NODE_20 = `data:text/javascript,process.execve=undefined;Object.defineProperty(process,'version',{value:'v20.1.0'});Object.defineProperty(process.versions,'node',{value:'20.1.0'})`;
+
+let project: string;
+const at = (path) => join(project, 'node_modules', path);
+const launcher = (...args) => ['--import', AS_NODE_20, at('lastmile/deploy/launcher/lastmile.cjs'), ...args];
+const run = (args, env = {}) =>
+  spawnSync(process.execPath, launcher(...args), { env: { ...process.env, ...env }, encoding: 'utf8' });
+const program = (source) => writeFileSync(at('lastmile/dist/broker/main.js'), source);
+
+beforeEach(() => {
+  project = mkdtempSync(join(tmpdir(), 'lastmile-launcher-'));
+  cpSync(join(treeRoot(), 'deploy/launcher'), at('lastmile/deploy/launcher'), { recursive: true });
+  cpSync(join(treeRoot(), 'node_modules/pkcs11js'), at('pkcs11js'), { recursive: true });
+  symlinkSync(join(treeRoot(), 'node_modules', NODE_PACKAGE), at(NODE_PACKAGE));
+  mkdirSync(at('lastmile/dist/broker'), { recursive: true });
+  program('console.log("ran")');
+});
+afterEach(() => rmSync(project, { recursive: true }));
+
+describe('the launcher', () => {
+  test('passes on arguments and the exit code, but no compile cache', () => {
+    program(
+      'console.log(JSON.stringify([process.argv.slice(2), process.env.NODE_COMPILE_CACHE])); process.exit(4)',
+    );
+    const ended = run(['sign', 'a b', '$HOME'], { NODE_COMPILE_CACHE: join(project, 'cache') });
+    expect([ended.status, JSON.parse(ended.stdout)]).toEqual([4, [['sign', 'a b', '$HOME'], null]]);
+  });
+
+  test('keeps a descriptor that an argument names', () => {
+    program('console.log(require("fs").readFileSync(process.argv[2], "utf8"))');
+    const line = ['-c', '"$@" /dev/fd/5 5< <(printf hello)', 'bash', process.execPath, ...launcher()];
+    expect(execFileSync('bash', line, { encoding: 'utf8' })).toBe('hello\n');
+  });
+
+  test.each(['SIGTERM', 'SIGINT', 'SIGHUP'])('forwards %s', async (signal) => {
+    program(
+      `process.on('${signal}', () => process.exit(7)); console.log('ready'); setInterval(() => {}, 1e3)`,
+    );
+    const child = spawn(process.execPath, launcher());
+    await once(child.stdout, 'data');
+    child.kill(signal);
+    expect(await once(child, 'close')).toEqual([7, null]);
+  });
+
+  test('ends by the signal that ended the program', () => {
+    program('process.kill(process.pid, "SIGTERM"); setInterval(() => {}, 1e3)');
+    expect(run([]).signal).toBe('SIGTERM');
+  });
+
+  test('leaves no broker behind when it is killed', async () => {
+    program(`import(${JSON.stringify(MAIN)})`);
+    const child = spawn(process.execPath, launcher('demo', '--instance', join(project, 'instance')));
+    await once(child.stdout, 'data');
+    child.kill('SIGKILL');
+    // The output ends when the last process that holds it has exited.
+    expect(await text(child.stdout)).toContain('Ended, as told by SIGTERM');
+  });
+
+  test('says what is missing when npm installed no Node', () => {
+    rmSync(at(NODE_PACKAGE));
+    expect(run([])).toMatchObject({
+      status: 1,
+      stderr: expect.stringMatching(/^lastmile: Node 26\.4 or later is required.*--omit=optional\.\n$/),
+    });
+  });
+});
+
+describe('the add-on', () => {
+  const addon = () => at('pkcs11js/build/Release/pkcs11.node');
+
+  test('is rebuilt once if it does not load', () => {
+    writeFileSync(addon(), 'not a library');
+    expect(run(['serve'])).toMatchObject({
+      status: 0,
+      stdout: 'ran\n',
+      stderr: expect.stringContaining('building'),
+    });
+    expect(run(['serve'])).toMatchObject({ status: 0, stdout: 'ran\n', stderr: '' });
+  });
+
+  test('needs a compiler only for commands that load it, and the error names the install command', () => {
+    rmSync(dirname(addon()), { recursive: true });
+    const env = { CXX: 'no-such-compiler' };
+    const stderr = expect.stringMatching(
+      /^lastmile: .* without no-such-compiler\. Run: sudo \S+ install -y .*\n$/,
+    );
+    expect(run(['demo'], env)).toMatchObject({ status: 1, stdout: '', stderr });
+    expect(run(['sign'], env)).toMatchObject({ status: 0, stdout: 'ran\n' });
+    expect(existsSync(addon())).toBe(false);
+    const check = [at('lastmile/deploy/launcher/addon.cjs'), '--check-tools'];
+    expect(
+      spawnSync(process.execPath, check, { env: { ...process.env, ...env }, encoding: 'utf8' }),
+    ).toMatchObject({ status: 1, stderr });
+  });
+});
+
+test('a build prints one line with the required version on an older Node', () => {
+  expect(
+    spawnSync(process.execPath, ['--import', AS_NODE_20, MAIN, '--help'], { encoding: 'utf8' }),
+  ).toMatchObject({
+    status: 1,
+    stdout: '',
+    stderr: 'lastmile: Node 26.4 or later is required; this is v20.1.0\n',
+  });
+});
