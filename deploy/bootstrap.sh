@@ -3,12 +3,13 @@
 # Idempotent and silent when nothing is missing. Changes the machine in two places only: node_modules/ here, and
 # packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
 #
-# Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--postgresql] [--fresh] [-- COMMAND ...]
+# Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--postgresql] [--fresh] [--build] [-- COMMAND ...]
 #   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose, PostgreSQL; rsyslog, syslog-ng, Prometheus and Docker (only unpacked),
 #             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
 #   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
 #   --postgresql  what `npm run demo:cluster` needs besides: PostgreSQL
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
+#   --build   what the build needs, and nothing else: npm packages, without the add-on
 #   COMMAND   becomes this process when all is there, so that whoever signals it signals the command; the Node 26 of
 #             our packages is then first on its PATH
 #
@@ -20,6 +21,7 @@ all=false
 pyjwt=false
 postgresql=false
 fresh=false
+build=false
 command=()
 while [ "$#" -gt 0 ]; do
   case "$1" in
@@ -27,8 +29,9 @@ while [ "$#" -gt 0 ]; do
     --pyjwt) pyjwt=true ;;
     --postgresql) postgresql=true ;;
     --fresh) fresh=true ;;
+    --build) build=true ;;
     --) shift; command=("$@"); break ;;
-    -h | --help) sed -n '2,15p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
+    -h | --help) sed -n '2,16p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
     *) echo "bootstrap: unknown argument $1 (try --help)" >&2; exit 2 ;;
   esac
   shift
@@ -113,6 +116,7 @@ END
 }
 
 missing_packages() {
+  if $build; then return; fi
   if $fresh; then
     if ! command -v debootstrap >/dev/null; then echo debootstrap; fi
     return
@@ -220,9 +224,7 @@ node_package() {
 }
 
 npm_packages_ready() {
-  [ -x "$node_directory/node" ] && [ -x node_modules/.bin/node ] && [ -x node_modules/.bin/vitest ] &&
-    [ -e node_modules/pkcs11js/build/Release/pkcs11.node ] &&
-    [ -e "$1" ]
+  [ -x "$node_directory/node" ] && [ -x node_modules/.bin/node ] && [ -x node_modules/.bin/vitest ] && [ -e "$1" ]
 }
 
 # Becomes a command with the machine's own Node, which its npm was made for: `npm start` has ours on the PATH already.
@@ -236,15 +238,24 @@ machines() {
   exec "$@"
 }
 
+# True after `npm install` or `npm ci`, which run the build as their `prepare` script.
+is_npm_install_current() {
+  [ -x node_modules/.bin/rolldown ] && [ -e node_modules/.package-lock.json ] &&
+    { [ "${npm_command:-}" = install ] || [ node_modules/.package-lock.json -nt package-lock.json ]; }
+}
+
 install_npm_packages() {
   if ! command -v npm >/dev/null; then
     say 'npm is missing: install Node.js of any version from 18 on, with its npm (Debian: sudo apt-get install -y npm)'
     exit 1
   fi
   say 'installing npm packages (npm ci)'
-  # No install script is run: the one that is needed is deploy/addon.sh. NODE_ENV=production and omit=optional, where
-  # somebody has set them, would leave out what is needed here.
-  attended machines npm ci --ignore-scripts --include=dev --include=optional --loglevel=error
+  # No install script runs; the add-on is built below. The other options override settings that would leave packages
+  # out, and those that an enclosing `npm pack` or `npm install -g git+…` passes on in the environment.
+  if ! $build || ! is_npm_install_current; then
+    attended machines npm ci --ignore-scripts --include=dev --include=optional --loglevel=error \
+      --global=false --prefix="$PWD" --dry-run=false --json=false
+  fi
   attended machines node deploy/platform-packages.mjs
   local answer
   if ! answer="$("$node_directory/node" --version)" || [ "${answer%%.*}" != v26 ]; then
@@ -253,7 +264,6 @@ install_npm_packages() {
   fi
   # Not every npm makes this link: 9.2, which Debian and Ubuntu have, does not.
   ln -sf "../$node_package/bin/node" node_modules/.bin/node
-  PATH="$node_directory:$PATH" attended bash deploy/addon.sh
   : >"$(wanted_stamp)"
 }
 
@@ -347,6 +357,7 @@ if ! $fresh; then
   fi
   node_directory="$PWD/node_modules/$node_package/bin"
   make_npm_packages_ready
+  if ! $build; then attended "$node_directory/node" deploy/launcher/addon.cjs; fi
   if $all; then unpack_syslog_daemons; fi
   if $all; then unpack_prometheus; fi
   if $all; then unpack_docker_engine; fi

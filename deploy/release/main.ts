@@ -29,7 +29,7 @@ const verb = (name: string, description: string): Command =>
   program.command(name).description(description).argument('[directory]', 'of the release', 'release');
 
 verb('package', 'Makes the package of this commit, its SBOM and its provenance.').action(
-  (directory: string) => say(makeRelease(at(directory)).map((name) => join(directory, name))),
+  async (directory: string) => say((await makeRelease(at(directory))).map((name) => join(directory, name))),
 );
 
 verb('sign', 'Signs the provenance with a key in a file. `lastmile sign-dsse` does it with one in an HSM.')
@@ -52,7 +52,7 @@ verb('verify', 'Checks the signature of the provenance, and every file against i
   });
 
 try {
-  program.parse();
+  await program.parseAsync();
 } catch (error) {
   if (error instanceof CommanderError) process.exitCode = error.exitCode === 0 ? 0 : 2;
   else if (error instanceof ReleaseError) {

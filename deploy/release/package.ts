@@ -4,24 +4,15 @@
  */
 
 import { spawnSync } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { buildTree } from '../build/build.ts';
 import { digestOf, STATEMENT_FILE, statementOf } from './provenance.ts';
 import { ReleaseError } from './release-error.ts';
 import { sbomOf } from './sbom.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
-const ADDON = 'node_modules/pkcs11js/build/Release/pkcs11.node';
 
 /** What would change what compiler, linker, tar or gzip write, and would not be in the provenance. */
 const TOOL_SETTINGS = /^(CC|CXX|LINK|(C|CXX|CPP|LD)FLAGS|GYP_\w+|TAR_OPTIONS|GZIP|POSIXLY_CORRECT)$/;
@@ -31,7 +22,7 @@ const TOOL_SETTINGS = /^(CC|CXX|LINK|(C|CXX|CPP|LD)FLAGS|GYP_\w+|TAR_OPTIONS|GZI
  * @returns the names of its files
  * @throws ReleaseError
  */
-export function makeRelease(directory: string): readonly string[] {
+export async function makeRelease(directory: string): Promise<readonly string[]> {
   if (process.platform !== 'linux')
     throw new ReleaseError('BUILD_FAILED', 'the package is for Linux, and is made there');
   if (existsSync(directory))
@@ -49,8 +40,10 @@ export function makeRelease(directory: string): readonly string[] {
     const tree = join(scratch, top);
     const made = join(scratch, 'made');
     mkdirSync(made);
-    run('bash', ['deploy/build.sh', tree]);
-    installDependencies(join(scratch, 'dependencies'), tree);
+    const source = join(scratch, 'source');
+    installSource(source);
+    await buildTree(source, tree, commit);
+    renameSync(join(source, 'node_modules'), join(tree, 'node_modules'));
     run('tar', [
       ...['--create', '--format=gnu', '--sort=name', '--hard-dereference', `--mtime=@${seconds}`],
       ...['--owner=0', '--group=0', '--numeric-owner', '--mode=a-st,u+rw,go=rX'],
@@ -105,22 +98,17 @@ function committedSource(): { readonly commit: string; readonly seconds: number 
   return { commit, seconds: Number(seconds) };
 }
 
-/** Anew, so that npm holds each against the lockfile's digest: nobody knows what has become of the clone's own. */
-function installDependencies(place: string, tree: string): void {
-  for (const file of ['package.json', 'package-lock.json', '.npmrc', 'broker/client/package.json'])
-    cpSync(join(ROOT, file), join(place, file));
+/** Copies the commit and installs its dependencies afresh, so that npm checks each against the lockfile's digest. */
+function installSource(place: string): void {
+  run('git', ['checkout-index', '--all', `--prefix=${place}/`]);
   const options = ['--omit=dev', '--omit=optional', '--ignore-scripts', '--no-bin-links', '--prefer-offline'];
   run('npm', ['ci', ...options], place);
-  run('bash', ['deploy/addon.sh', place]);
-  const addon = readFileSync(join(place, ADDON));
-  // Makefiles and object files name the directory; npm's own list differs with npm; the client is a link into the source.
-  for (const path of ['pkcs11js/build', '.package-lock.json', 'lastmile-client'])
+  run(process.execPath, ['deploy/launcher/addon.cjs', place]);
+  // npm's own list differs between versions of npm; the workspaces are links into the source.
+  for (const path of ['.package-lock.json', 'lastmile-client', 'lastmile-linter'])
     rmSync(join(place, 'node_modules', path), { recursive: true, force: true });
-  mkdirSync(dirname(join(place, ADDON)), { recursive: true });
-  writeFileSync(join(place, ADDON), addon);
   // Of scopes that had packages for development alone, some versions of npm leave the directory.
   run('find', ['node_modules', '-type', 'd', '-empty', '-delete'], place);
-  renameSync(join(place, 'node_modules'), join(tree, 'node_modules'));
 }
 
 function run(command: string, args: readonly string[], cwd: string = ROOT): string {

@@ -10,12 +10,21 @@ import { dirname, join } from 'node:path';
  * test/integration/isolation/role-code.test.ts holds these lists to what each program loads, in both directions.
  */
 export interface RoleCode {
+  /** The entry module, without its extension. A build bundles the role's code into this one file. */
+  readonly program: string;
   /** Folders (ending in `/`), and modules without their extension where a folder holds more than the role needs. */
   readonly own: readonly string[];
+  /** Folders of files that it reads but does not import. */
+  readonly data?: readonly string[];
   readonly packages: readonly string[];
 }
 
+/** The one package that a build does not bundle, because it loads a native add-on. */
+export const NATIVE_PACKAGE = 'pkcs11js';
+
 export const GATEWAY_CODE: RoleCode = {
+  program: 'broker/gateway/child/gateway',
+  data: ['broker/console/pages/'],
   own: [
     'broker/gateway/child/answering',
     'broker/gateway/child/arrivals',
@@ -35,8 +44,6 @@ export const GATEWAY_CODE: RoleCode = {
     'broker/gateway/child/workload',
     'broker/gateway/protocol',
     'broker/gateway/refusal',
-    // No module of it: what it serves to browsers.
-    'broker/console/pages/',
     'broker/identity/identity',
     'broker/identity/x509/',
     'broker/proto/methods',
@@ -68,6 +75,7 @@ export const GATEWAY_CODE: RoleCode = {
 };
 
 export const PUBLICATION_CODE: RoleCode = {
+  program: 'broker/gateway/child/publication/publication',
   own: [
     'broker/gateway/child/begin-listening',
     'broker/gateway/child/https-listener',
@@ -83,6 +91,7 @@ export const PUBLICATION_CODE: RoleCode = {
 };
 
 export const METRICS_CODE: RoleCode = {
+  program: 'broker/gateway/child/metrics/metrics',
   own: [
     'broker/gateway/child/begin-listening',
     'broker/gateway/child/https-listener',
@@ -98,6 +107,7 @@ export const METRICS_CODE: RoleCode = {
 };
 
 export const FETCHER_CODE: RoleCode = {
+  program: 'broker/identity/fetch/child/fetcher',
   own: [
     'broker/identity/fetch/child/',
     'broker/identity/fetch/protocol',
@@ -118,11 +128,12 @@ export const FETCHER_CODE: RoleCode = {
 };
 
 export const WORKLOAD_API_CODE: RoleCode = {
+  program: 'broker/identity/workload-api/child/client',
+  data: ['broker/proto/third-party/spiffe/'],
   own: [
     'broker/client/workload-api/',
     'broker/identity/workload-api/child/',
     'broker/identity/workload-api/protocol',
-    'broker/proto/third-party/spiffe/',
     'hsm-adapters/processes/',
   ],
   // gRPC without the parsers of certificates, and what reads a .proto file.
@@ -135,6 +146,7 @@ export const WORKLOAD_API_CODE: RoleCode = {
 };
 
 export const WORKER_CODE: RoleCode = {
+  program: 'hsm-adapters/pkcs11/worker/worker',
   own: [
     'hsm-adapters/adapter',
     'hsm-adapters/algorithms',
@@ -146,11 +158,12 @@ export const WORKER_CODE: RoleCode = {
     'hsm-adapters/profiles/',
     'hsm-adapters/protocol/worker-frames',
   ],
-  packages: ['pkcs11js'],
+  packages: [NATIVE_PACKAGE],
 };
 
 /** A worker's, and what finds out what a module can do. */
 export const DOCTOR_CODE: RoleCode = {
+  program: 'hsm-adapters/pkcs11/doctor/doctor-process',
   own: [
     ...WORKER_CODE.own,
     'hsm-adapters/firmware',
@@ -161,6 +174,7 @@ export const DOCTOR_CODE: RoleCode = {
 };
 
 export const VERIFIER_CODE: RoleCode = {
+  program: 'broker/identity/attest/child/verifier',
   own: [
     'broker/failure/failure',
     'broker/identity/attest/child/',
@@ -174,6 +188,7 @@ export const VERIFIER_CODE: RoleCode = {
 };
 
 export const COURIER_CODE: RoleCode = {
+  program: 'broker/courier/child/courier',
   own: [
     'broker/courier/child/',
     'broker/courier/notice',
@@ -183,11 +198,26 @@ export const COURIER_CODE: RoleCode = {
   packages: [],
 };
 
+export const ROLES: readonly RoleCode[] = [
+  GATEWAY_CODE,
+  PUBLICATION_CODE,
+  METRICS_CODE,
+  FETCHER_CODE,
+  WORKLOAD_API_CODE,
+  WORKER_CODE,
+  DOCTOR_CODE,
+  VERIFIER_CODE,
+  COURIER_CODE,
+];
+
 /** The extension of this tree's programs: `.ts` in a clone, `.js` in a build. */
 export const EXTENSION = import.meta.url.endsWith('.ts') ? '.ts' : '.js';
 
 /** `root` is the directory that holds `broker/` and `hsm-adapters/`: the clone, or the build's output. */
-export function codePaths(root: string, { own, packages }: RoleCode): string[] {
+export function codePaths(root: string, code: RoleCode): string[] {
+  const isBundled = EXTENSION === '.js';
+  const own = [...(isBundled ? [code.program] : code.own), ...(code.data ?? [])];
+  const packages = code.packages.filter((name) => !isBundled || name === NATIVE_PACKAGE);
   return [
     ...own.map((path) => join(root, path.endsWith('/') ? path : `${path}${EXTENSION}`)),
     ...packageDirectories(root).flatMap((directory) =>

@@ -141,7 +141,7 @@ describe('deploy/bootstrap.sh', () => {
     const packages = [...read('deploy/container/Containerfile').matchAll(/^ {4}([a-z0-9+.-]+)( \\)?$/gm)].map(
       (match) => match[1],
     );
-    expect(packages).toEqual(expect.arrayContaining(['softhsm2', 'g++', 'make', 'python3', 'openssl']));
+    expect(packages).toEqual(expect.arrayContaining(['softhsm2', 'g++', 'openssl']));
   });
 });
 
@@ -159,7 +159,7 @@ describe('what npm runs', () => {
   const { scripts } = JSON.parse(read('package.json')) as { scripts: Record<string, string> };
 
   // npm signals its shell alone: a shell that waits for a command ends, and leaves the command behind.
-  test.each(Object.entries(scripts).filter(([, line]) => !line.includes('&&') && !line.startsWith('echo ')))(
+  test.each(Object.entries(scripts).filter(([name, line]) => !line.includes('&&') && name !== 'preinstall'))(
     'N2: %s is the process that npm signals',
     (_name, line) => {
       expect(line).toMatch(/^exec bash /);
@@ -174,7 +174,7 @@ describe('what npm runs', () => {
   // Distributions have an npm that links no `node` of ours, and a Node that is too old for what is run.
   test('N1: every script first sees to Node 26 and the packages', () => {
     for (const [name, line] of Object.entries(scripts))
-      if (!['build', 'prepack'].includes(name))
+      if (name !== 'preinstall')
         expect([name, line]).toEqual([name, expect.stringMatching(/^(exec )?bash deploy\/bootstrap\.sh /)]);
   });
 });

@@ -10,7 +10,7 @@ const root = fileURLToPath(new URL('../../', import.meta.url));
 describe('an export', () => {
   test('has an importer in the product, or serves to test its unit by itself', () => {
     const unitTests = ['test/conformance', 'test/fuzz', 'test/property', 'test/fakes'];
-    const paths = sourceFiles(root, ['broker', 'policy', 'hsm-adapters', ...unitTests]);
+    const paths = sourceFiles(root, ['broker', 'policy', 'hsm-adapters', 'deploy/build', ...unitTests]);
     const needless = needlessExports(
       new Map(paths.map((path) => [path, readFileSync(join(root, path), 'utf8')])),
     );

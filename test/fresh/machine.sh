@@ -2,7 +2,7 @@
 # One fresh machine, from debootstrap to its last test. Only for run.sh, which gives it namespaces and a place.
 set -euo pipefail
 suite="$1"
-shard="$2"
+parts="$2"
 root="$FRESH_SCRATCH/$suite"
 mkdir "$root"
 # In memory where there is plenty: writing small files, and removing them again, is most of the time otherwise.
@@ -90,7 +90,19 @@ clone() {
 }
 
 demonstrate() { inside sh -c 'cd /root/lastmile && npm start -- --once'; }
-unit_tests() { inside sh -c "cd /root/lastmile && npm test -- --project '!integration' --reporter=dot --maxWorkers=50% --shard=$shard"; }
+smoke_tests() { inside sh -c 'cd /root/lastmile && bash deploy/bootstrap.sh -- vitest run --project smoke --reporter=dot'; }
+pack() { inside sh -c 'git clone -q /root/lastmile /root/packed && cd /root/packed && npm pack'; }
+# Runs a command in a new, empty project.
+in_project() { inside sh -c "cd \"\$(mktemp -d)\" && echo '{}' >package.json && $1"; }
+install_without_compiler() {
+  ! in_project 'npm install /root/packed/lastmile-*.tgz' >"$output.refused" 2>&1 || return
+  cat "$output.refused"
+  grep -q 'Run: sudo apt-get install -y g++' "$output.refused"
+}
+# Installs with these arguments. The command must name the clone's commit and pass its demonstration.
+install_and_demonstrate() {
+  in_project "npm install $1 && $2 version | grep $(git rev-parse HEAD) && $2 demo --once"
+}
 # Debian's packages are there by now; npm's are fetched by him, but not twice over the network.
 demonstrate_to_user() {
   inside useradd --create-home --shell /bin/sh somebody
@@ -116,9 +128,20 @@ main() {
   furnish_npm
   echo "fresh: $suite: Debian $(cat "$root/etc/debian_version"), Node $(inside node --version), npm $(inside npm --version)"
   clone /root
+  if [[ "$parts" = *installs* ]]; then
+    step 'npm pack' pack
+    step 'npm install without a compiler names the install command' install_without_compiler
+  fi
   step 'npm start -- --once, as root' demonstrate
-  step "the unit tests of npm test ($shard), as root" unit_tests
-  grep -E '^ +(Test Files|Tests) ' "$output" | sed "s/^/fresh: $suite:/" || true
+  if [[ "$parts" = *smoke* ]]; then
+    step 'the smoke tests, as root' smoke_tests
+    grep -E '^ +(Test Files|Tests) ' "$output" | sed "s/^/fresh: $suite:/" || true
+  fi
+  if [[ "$parts" = *installs* ]]; then
+    step 'npm install TARBALL' install_and_demonstrate '/root/packed/lastmile-*.tgz' node_modules/.bin/lastmile
+    step 'npm install -g TARBALL' install_and_demonstrate '-g /root/packed/lastmile-*.tgz' lastmile
+    step 'npm install git+file://CLONE' install_and_demonstrate git+file:///root/lastmile node_modules/.bin/lastmile
+  fi
   step 'npm start -- --once, as an ordinary user' demonstrate_to_user
 }
 

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Holds the README's two commands against machines that have nothing but what it asks for: Debian 12 and Debian 13 as
+# Tries npm start, the smoke tests and the npm installs on machines that have only what the README asks for: Debian 12 and 13 as
 # debootstrap makes them, with their own nodejs, npm, git and ca-certificates. What this machine uses is used there too:
 # package sources, proxies, CA certificates, npm's registry.
 #
 # Usage: npm run test:fresh [-- [--short] SUITE ...]     needs root; bookworm and trixie side by side if none is named
-#   --short   the machines share out the unit tests: each test runs on one of them
+#   --short   only the first machine runs the smoke tests, and only the last one the npm installs
 #
 # Mounts and processes of a fresh machine are in namespaces of its own, which end with their first process, however that
 # ends. Its files go at the end, or with the next run after a kill. What apt has installed is kept for a week, below
@@ -58,10 +58,11 @@ trap 'exit 129' HUP
 
 if [ -n "$(git status --porcelain)" ]; then echo 'fresh: what is not committed is not tried' >&2; fi
 for suite in "${suites[@]}"; do
-  shard=1/1
-  if "$is_short"; then shard="$((${#machines[@]} + 1))/${#suites[@]}"; fi
+  parts=
+  if ! "$is_short" || [ "$suite" = "${suites[0]}" ]; then parts+=' smoke'; fi
+  if ! "$is_short" || [ "$suite" = "${suites[-1]}" ]; then parts+=' installs'; fi
   # Killed with this script, whatever kills that.
-  setpriv --pdeathsig=KILL "${alone[@]}" bash test/fresh/machine.sh "$suite" "$shard" </dev/null &
+  setpriv --pdeathsig=KILL "${alone[@]}" bash test/fresh/machine.sh "$suite" "$parts" </dev/null &
   machines+=("$!")
 done
 failed=()
@@ -70,4 +71,4 @@ for number in "${!machines[@]}"; do
 done
 machines=()
 if [ "${#failed[@]}" -gt 0 ]; then give_up "failed on ${failed[*]}"; fi
-echo "fresh: npm start and the unit tests work on ${suites[*]}"
+echo "fresh: every step passed on ${suites[*]}"

@@ -34,7 +34,7 @@ export class Lane {
       {
         'grpc.ssl_target_name_override': serverName(target, brokerId),
         // What operators see among a key's consumers. A test holds it to the version in package.json.
-        'grpc.primary_user_agent': 'lastmile-client/0.1.0',
+        'grpc.primary_user_agent': 'lastmile-client/0.2.0',
         // A channel of its own: another one's credentials are never reused.
         'grpc.use_local_subchannel_pool': 1,
         // A retry policy in a DNS record would repeat uses of a key behind our back.

@@ -40,7 +40,7 @@ const edited = (manifests: readonly Manifest[], from: string | RegExp, to: strin
 
 describe.each([
   ['development', 'lastmile-development', 'lastmile:softhsm'],
-  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.1.0'],
+  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.2.0'],
 ])('the overlay for %s', (overlay, namespace, image) => {
   let manifests: readonly Manifest[];
   beforeAll(() => {

@@ -9,25 +9,18 @@ import { done } from './own-root.ts';
 
 export const REPOSITORY = fileURLToPath(new URL('../../../', import.meta.url));
 
-const SOURCE = [
-  'broker',
-  'policy',
-  'hsm-adapters',
-  'deploy',
-  '.gitignore',
-  '.npmrc',
-  'LICENSE',
-  'package.json',
-  'package-lock.json',
-  'tsconfig.json',
-  'tsconfig.build.json',
-  'tsconfig.pages.json',
-];
+/** The files of the working tree that git does not ignore. */
+const SOURCE = execFileSync('git', ['ls-files', '-z', '--cached', '--others', '--exclude-standard'], {
+  cwd: REPOSITORY,
+  encoding: 'utf8',
+})
+  .split('\0')
+  .filter((path) => path !== '' && existsSync(join(REPOSITORY, path)));
 
 /** Makes `directory` a clone. Its commit is the same whenever the tree is. */
 export function cloneInto(directory: string): void {
   mkdirSync(directory, { recursive: true });
-  for (const path of SOURCE) cpSync(join(REPOSITORY, path), join(directory, path), { recursive: true });
+  for (const path of SOURCE) cpSync(join(REPOSITORY, path), join(directory, path));
   symlinkSync(join(REPOSITORY, 'node_modules'), join(directory, 'node_modules'));
   const who = { NAME: 'A Test', EMAIL: 'test@example.org', DATE: '2026-01-02T03:04:05Z' };
   const env = Object.fromEntries(

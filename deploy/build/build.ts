@@ -1,0 +1,62 @@
+/** Builds the tree that is deployed: bundled programs, the files that they read, and the documentation. */
+
+import { cpSync, globSync, mkdirSync, readFileSync, realpathSync, statSync, writeFileSync } from 'node:fs';
+import { basename, join, relative } from 'node:path';
+import { isNodeAtLeast, REQUIRED_NODE } from '../launcher/node.cjs';
+import { bundle, COMMAND_DIRECTORY } from './bundle.ts';
+
+/** Checks the version before anything that an old Node cannot parse. */
+const MAIN = `#!/usr/bin/env node
+${isNodeAtLeast}
+if (isNodeAtLeast('${REQUIRED_NODE}')) await import('./${relative('broker', COMMAND_DIRECTORY)}/main.js');
+else {
+  process.stderr.write('lastmile: Node ${REQUIRED_NODE} or later is required; this is ' + process.version + '\\n');
+  process.exitCode = 1;
+}
+`;
+
+/**
+ * @param source a source tree with its node_modules
+ * @param out an empty or missing directory; pkcs11js must be resolvable from it at run time
+ * @param commit reported by `lastmile version`
+ */
+export async function buildTree(source: string, out: string, commit: string | undefined): Promise<void> {
+  const read = (path: string): string => readFileSync(join(source, path), 'utf8');
+  const { name, version, description, license, type, dependencies, files } = JSON.parse(read('package.json'));
+  const manifest = {
+    ...{ name, version, description, license, type, gitHead: commit },
+    ...{ engines: { node: `>=${REQUIRED_NODE}` }, bin: { lastmile: 'broker/main.js' }, dependencies },
+  };
+  mkdirSync(out, { recursive: true });
+  // First, because it marks the directory as a build even if the rest fails.
+  writeFileSync(join(out, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+
+  const modules = await bundle(realpathSync(source), out);
+  writeFileSync(join(out, 'broker/main.js'), MAIN, { mode: 0o755 });
+  writeFileSync(join(out, 'THIRD-PARTY-LICENSES'), licences(modules));
+
+  // The same documents and deployment files as the npm package, so that links work in both.
+  const documents = (files as string[]).filter((pattern) => pattern !== 'dist');
+  const patterns = [...documents, 'LICENSE', 'package-lock.json', 'broker/console/pages/*.{html,css}'];
+  for (const path of globSync(patterns, { cwd: source, exclude: ['**/node_modules'] }))
+    cpSync(join(source, path), join(out, path), {
+      recursive: true,
+      filter: (from) => basename(from) !== 'node_modules',
+    });
+}
+
+/** The licence of every package that has a module in a bundle. */
+function licences(modules: readonly string[]): string {
+  const directories = new Set(
+    modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? []),
+  );
+  const texts = [...directories].map((directory) => {
+    const read = (file: string): string => readFileSync(join(directory, file), 'utf8');
+    const { name, version, license } = JSON.parse(read('package.json'));
+    const files = globSync('{[Ll][Ii][Cc][Ee][Nn][CcSs][Ee],NOTICE}{*,S/*}', { cwd: directory }).filter(
+      (file) => statSync(join(directory, file)).isFile(),
+    );
+    return [`== ${name} ${version} (${license})\n`, ...files.sort().map(read)].join('\n');
+  });
+  return texts.sort().join('\n');
+}

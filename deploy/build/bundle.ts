@@ -1,0 +1,59 @@
+/** Bundles the programs of a source tree. Loading a few files instead of a thousand modules is most of a fast start. */
+
+import { dirname, join, relative } from 'node:path';
+import { build, type OutputOptions, type Plugin } from 'rolldown';
+import { NATIVE_PACKAGE, ROLES } from '../../hsm-adapters/processes/role-code.ts';
+
+/** Where the `lastmile` command goes. It is split into chunks, so that each command loads only its own code. */
+export const COMMAND_DIRECTORY = 'broker/bundle';
+
+/** Child processes, threads and browser scripts. Each becomes one file at its source's path, so that a read grant can name exactly it. */
+const SINGLE_FILES = [
+  ...ROLES.map(({ program }) => program),
+  'broker/policy-in-force/reader-thread',
+  'broker/verify/verifier-thread',
+  'broker/start/demo/demo-client',
+  'hsm-adapters/pkcs11/doctor/token-init',
+  ...['approvals', 'enrol', 'wire'].map((script) => `broker/console/pages/${script}`),
+];
+
+/** @returns the paths of all bundled modules */
+export async function bundle(source: string, out: string): Promise<readonly string[]> {
+  const one = async (entry: string, directory: string, options: OutputOptions): Promise<string[]> => {
+    const { output } = await build({
+      cwd: source,
+      input: `${entry}.ts`,
+      platform: 'node',
+      // pg loads pg-native only on request.
+      external: [NATIVE_PACKAGE, 'pg-native'],
+      // As Node resolves packages: their `module` field is not what the tests of the sources run.
+      resolve: { mainFields: ['main'] },
+      plugins: [sourceUrls(source, directory)],
+      // `//#region` comments name the source file of each part of a bundle.
+      experimental: { attachDebugInfo: 'simple' },
+      logLevel: 'warn',
+      checks: { pluginTimings: false, ineffectiveDynamicImport: false },
+      output: { dir: join(out, directory), format: 'esm', ...options },
+    });
+    return output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []));
+  };
+  const modules = await Promise.all([
+    one('broker/main', COMMAND_DIRECTORY, {}),
+    ...SINGLE_FILES.map((entry) => one(entry, dirname(entry), { codeSplitting: false })),
+  ]);
+  return modules.flat();
+}
+
+/** Keeps `import.meta.url` pointing at each module's own place in the tree, from where it finds data files and programs. */
+function sourceUrls(source: string, directory: string): Plugin {
+  return {
+    name: 'source-urls',
+    transform: {
+      filter: { id: /\.ts$/, code: 'import.meta.url' },
+      handler: (code, id) => {
+        const path = relative(join(source, directory), id).replace(/\.ts$/, '.js');
+        return code.replaceAll('import.meta.url', `new URL(${JSON.stringify(path)}, import.meta.url).href`);
+      },
+    },
+  };
+}

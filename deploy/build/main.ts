@@ -1,0 +1,21 @@
+/** Builds dist/, for `npm run build`, `npm pack` and an install from git. LASTMILE_COMMIT names the commit where git cannot. */
+
+import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { sourceCommit } from '../../broker/telemetry/version.ts';
+import { buildTree } from './build.ts';
+
+const ROOT = fileURLToPath(new URL('../../', import.meta.url));
+const out = join(ROOT, 'dist');
+const manifest = join(out, 'package.json');
+
+if (
+  existsSync(out) &&
+  !(existsSync(manifest) && readFileSync(manifest, 'utf8').includes('"name": "lastmile"'))
+) {
+  process.stderr.write('build: dist/ exists and is not an earlier build; move it away first\n');
+  process.exit(1);
+}
+rmSync(out, { recursive: true, force: true });
+await buildTree(ROOT, out, sourceCommit() ?? (process.env['LASTMILE_COMMIT'] || undefined));

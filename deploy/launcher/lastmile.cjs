@@ -1,0 +1,52 @@
+#!/usr/bin/env node
+/** The `lastmile` command of the npm package and of a clone: runs the program on Node 26, whatever Node started this. */
+
+const { existsSync } = require('node:fs');
+const { join } = require('node:path');
+const { findNode } = require('./node.cjs');
+
+/** The commands that load a PKCS#11 module. The others work without a compiler. */
+const NEED_ADDON = ['serve', 'demo', 'init', 'doctor'];
+const FORWARDED = /** @type {const} */ (['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR2']);
+
+/** @param {string[]} args */
+function launch(args) {
+  const node = findNode();
+  const sources = join(__dirname, '../../broker/main.ts');
+  const program = existsSync(sources) ? sources : join(__dirname, '../../dist/broker/main.js');
+  if (NEED_ADDON.includes(args[0] ?? '') && !args.includes('--help') && !args.includes('-h'))
+    require('./addon.cjs').ensureAddon(node);
+
+  // Cached code is not covered by the recorded software digest.
+  const { NODE_COMPILE_CACHE: _, ...env } = process.env;
+  const argv = ['--disable-sigusr1', program, ...args];
+  // Node closes inherited descriptors on exec. Keep those that arguments name, as a shell's `<(…)` does.
+  const named = args.map((arg) => Number(/\/(?:dev|proc\/self)\/fd\/(\d{1,4})$/.exec(arg)?.[1] ?? 0));
+  const last = Math.max(2, ...named.filter((fd) => existsSync(`/dev/fd/${fd}`)));
+  // From Node 22.15 on. It does not return.
+  if (last === 2) process.execve?.(node, [node, ...argv], env);
+
+  const child = require('node:child_process').spawn(node, argv, {
+    env: { ...env, LASTMILE_LAUNCHER_PID: String(process.pid) },
+    stdio: Array.from({ length: last + 1 }, (_, fd) => (fd <= 2 || named.includes(fd) ? fd : 'ignore')),
+  });
+  for (const signal of FORWARDED) process.on(signal, () => child.kill(signal));
+  // Without a listener, SIGUSR1 opens the inspector.
+  process.on('SIGUSR1', () => undefined);
+  child.on('error', fail).on('exit', (code, signal) => {
+    process.exitCode = code ?? 1;
+    if (signal !== null) process.removeAllListeners(signal).kill(process.pid, signal);
+  });
+}
+
+/** @param {unknown} error */
+function fail(error) {
+  process.stderr.write(`lastmile: ${error instanceof Error ? error.message : error}\n`);
+  process.exitCode = 1;
+}
+
+try {
+  launch(process.argv.slice(2));
+} catch (error) {
+  fail(error);
+}
