@@ -19,8 +19,13 @@ else {
  * @param source a source tree with its node_modules
  * @param out an empty or missing directory; pkcs11js must be resolvable from it at run time
  * @param commit reported by `lastmile version`
+ * @returns the directories of the bundled packages, relative to `source`
  */
-export async function buildTree(source: string, out: string, commit: string | undefined): Promise<void> {
+export async function buildTree(
+  source: string,
+  out: string,
+  commit: string | undefined,
+): Promise<readonly string[]> {
   const read = (path: string): string => readFileSync(join(source, path), 'utf8');
   const { name, version, description, license, type, dependencies, files } = JSON.parse(read('package.json'));
   const manifest = {
@@ -32,8 +37,11 @@ export async function buildTree(source: string, out: string, commit: string | un
   writeFileSync(join(out, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
 
   const modules = await bundle(realpathSync(source), out);
+  const packages = [
+    ...new Set(modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? [])),
+  ];
   writeFileSync(join(out, 'broker/main.js'), MAIN, { mode: 0o755 });
-  writeFileSync(join(out, 'THIRD-PARTY-LICENSES'), licences(modules));
+  writeFileSync(join(out, 'THIRD-PARTY-LICENSES'), licences(packages));
 
   // The same documents and deployment files as the npm package, so that links work in both.
   const documents = (files as string[]).filter((pattern) => pattern !== 'dist');
@@ -43,14 +51,11 @@ export async function buildTree(source: string, out: string, commit: string | un
       recursive: true,
       filter: (from) => basename(from) !== 'node_modules',
     });
+  return packages.map((directory) => relative(realpathSync(source), directory));
 }
 
-/** The licence of every package that has a module in a bundle. */
-function licences(modules: readonly string[]): string {
-  const directories = new Set(
-    modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? []),
-  );
-  const texts = [...directories].map((directory) => {
+function licences(directories: readonly string[]): string {
+  const texts = directories.map((directory) => {
     const read = (file: string): string => readFileSync(join(directory, file), 'utf8');
     const { name, version, license } = JSON.parse(read('package.json'));
     const files = globSync('{[Ll][Ii][Cc][Ee][Nn][CcSs][Ee],NOTICE}{*,S/*}', { cwd: directory }).filter(

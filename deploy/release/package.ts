@@ -4,15 +4,26 @@
  */
 
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { NATIVE_PACKAGE } from '../../hsm-adapters/processes/role-code.ts';
 import { buildTree } from '../build/build.ts';
 import { digestOf, STATEMENT_FILE, statementOf } from './provenance.ts';
 import { ReleaseError } from './release-error.ts';
 import { sbomOf } from './sbom.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
+const NATIVE = `node_modules/${NATIVE_PACKAGE}`;
 
 /** What would change what compiler, linker, tar or gzip write, and would not be in the provenance. */
 const TOOL_SETTINGS = /^(CC|CXX|LINK|(C|CXX|CPP|LD)FLAGS|GYP_\w+|TAR_OPTIONS|GZIP|POSIXLY_CORRECT)$/;
@@ -42,8 +53,8 @@ export async function makeRelease(directory: string): Promise<readonly string[]>
     mkdirSync(made);
     const source = join(scratch, 'source');
     installSource(source);
-    await buildTree(source, tree, commit);
-    renameSync(join(source, 'node_modules'), join(tree, 'node_modules'));
+    const bundled = await buildTree(source, tree, commit);
+    cpSync(join(source, NATIVE), join(tree, NATIVE), { recursive: true });
     run('tar', [
       ...['--create', '--format=gnu', '--sort=name', '--hard-dereference', `--mtime=@${seconds}`],
       ...['--owner=0', '--group=0', '--numeric-owner', '--mode=a-st,u+rw,go=rX'],
@@ -52,7 +63,7 @@ export async function makeRelease(directory: string): Promise<readonly string[]>
     ]);
     const write = (name: string, document: object): void =>
       writeFileSync(join(made, name), `${JSON.stringify(document, null, 2)}\n`);
-    write(sbom, sbomOf(tree, { sha256: digestOf(join(made, archive)), seconds }));
+    write(sbom, sbomOf(source, [...bundled, NATIVE], { sha256: digestOf(join(made, archive)), seconds }));
     write(
       STATEMENT_FILE,
       statementOf(made, [archive, sbom], {
@@ -101,14 +112,15 @@ function committedSource(): { readonly commit: string; readonly seconds: number 
 /** Copies the commit and installs its dependencies afresh, so that npm checks each against the lockfile's digest. */
 function installSource(place: string): void {
   run('git', ['checkout-index', '--all', `--prefix=${place}/`]);
-  const options = ['--omit=dev', '--omit=optional', '--ignore-scripts', '--no-bin-links', '--prefer-offline'];
+  const options = [
+    '--include=dev',
+    '--omit=optional',
+    '--ignore-scripts',
+    '--no-bin-links',
+    '--prefer-offline',
+  ];
   run('npm', ['ci', ...options], place);
   run(process.execPath, ['deploy/launcher/addon.cjs', place]);
-  // npm's own list differs between versions of npm; the workspaces are links into the source.
-  for (const path of ['.package-lock.json', 'lastmile-client', 'lastmile-linter'])
-    rmSync(join(place, 'node_modules', path), { recursive: true, force: true });
-  // Of scopes that had packages for development alone, some versions of npm leave the directory.
-  run('find', ['node_modules', '-type', 'd', '-empty', '-delete'], place);
 }
 
 function run(command: string, args: readonly string[], cwd: string = ROOT): string {

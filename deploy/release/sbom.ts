@@ -1,6 +1,6 @@
-/** The software bill of materials of a package, in CycloneDX 1.6: what is in its tree, not what might have been installed. */
+/** The software bill of materials of a package, in CycloneDX 1.6: the packages whose code is in it. */
 
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ReleaseError } from './release-error.ts';
 
@@ -18,17 +18,20 @@ interface Lockfile {
 }
 
 /**
- * @param tree what is packed: the build, with its lockfile and node_modules
+ * @param tree the source that was built, with its lockfile and node_modules
+ * @param included the directories of the packages that are bundled or copied into the build, relative to `tree`
  * @param archive the package's digest (hex), and the time of its commit in seconds since 1970
  * @throws ReleaseError (`BUILD_FAILED`) where the lockfile has no SHA-512 of a package
  */
-export function sbomOf(tree: string, archive: { readonly sha256: string; readonly seconds: number }): object {
+export function sbomOf(
+  tree: string,
+  included: readonly string[],
+  archive: { readonly sha256: string; readonly seconds: number },
+): object {
   const read = <T>(...path: string[]): T => JSON.parse(readFileSync(join(tree, ...path), 'utf8')) as T;
   const { packages } = read<Lockfile>('package-lock.json');
   // By path, as one version can be installed in several places.
-  const paths = Object.keys(packages)
-    .filter((path) => path.startsWith('node_modules/') && existsSync(join(tree, path)))
-    .sort();
+  const paths = included.toSorted();
   const own = read<Manifest>('package.json');
   const refOf = (path: string): string => path || own.name;
   return {
@@ -73,7 +76,7 @@ export function sbomOf(tree: string, archive: { readonly sha256: string; readonl
       };
       return {
         ref: refOf(path),
-        dependsOn: Object.keys(names).flatMap((name) => resolved(name, path, paths)),
+        dependsOn: path === '' ? paths : Object.keys(names).flatMap((name) => resolved(name, path, paths)),
       };
     }),
   };

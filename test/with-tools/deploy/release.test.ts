@@ -102,25 +102,24 @@ describe('the SBOM', () => {
 
   test('names the archive, and exactly the packages in it, each with its licence', () => {
     expect(sbom().metadata.component.hashes[0]?.content).toBe(digestOf(fileOf('.tar.gz')));
-    tar(
-      '-x',
-      '-C',
-      parent,
-      '--one-top-level=unpacked',
-      '--strip-components=1',
-      '--wildcards',
-      '*/package.json',
+    // The bundler marks each module with its path; a package that is not bundled has its manifest in the archive.
+    const marks = tar('-xO', '--wildcards', '*.js').matchAll(
+      /^\s*\/\/#region ((?:\S*\/)?node_modules\/(?:@[^/]+\/)?[^/]+)/gm,
     );
-    const packed = readdirSync(join(parent, 'unpacked'), { recursive: true, encoding: 'utf8' })
-      .filter((path) => /(^|\/)node_modules\/(@[^/]+\/)?[^/@]+\/package\.json$/.test(path))
-      .map((path) => {
-        const { name, version } = JSON.parse(readFileSync(join(parent, 'unpacked', path), 'utf8'));
-        return `${path} ${name} ${version}`;
-      });
+    const copied = tar('-t').matchAll(/^[^/]+\/(node_modules\/[^/]+)\/package\.json$/gm);
     const { components } = sbom();
-    expect(
-      components.map((each) => `${each['bom-ref']}/package.json ${each.name} ${each.version}`).sort(),
-    ).toEqual(packed.sort());
+    const listed = components.map((each) => each['bom-ref']);
+    expect(listed).toEqual(
+      expect.arrayContaining([...new Set([...marks, ...copied].map(([, path]) => path))]),
+    );
+    expect(components.length).toBeGreaterThan(50);
+    const licences = tar('-xO', '--wildcards', '*/THIRD-PARTY-LICENSES').matchAll(/^== (\S+ \S+) /gm);
+    expect([...licences].map(([, name]) => name).sort()).toEqual(
+      components
+        .filter(({ name }) => name !== 'pkcs11js')
+        .map(({ name, version }) => `${name} ${version}`)
+        .sort(),
+    );
     expect(components.map(({ name }) => name)).toContain('pkcs11js');
     expect(components.filter(({ licenses }) => licenses === undefined)).toEqual([]);
   });
@@ -131,6 +130,9 @@ describe('the SBOM', () => {
     for (const ref of reached)
       for (const next of dependencies.find((each) => each.ref === ref)!.dependsOn) reached.add(next);
     expect([...reached].slice(1).sort()).toEqual(components.map((each) => each['bom-ref']).sort());
+    expect(
+      components.filter(({ name }) => /vitest|typescript|rolldown|playwright|fast-check/.test(name)),
+    ).toEqual([]);
   });
 });
 
