@@ -1,119 +1,236 @@
 /**
- * Makes `<commit>.tar.gz`: an instance as an older version left it, used and then killed. `node make.ts CLONE`, CLONE being
- * a clone at that commit with its node_modules.
+ * Creates the stored-data fixtures of a release: `node test/integration/old-instances/make.ts COMMIT [CHECKOUT]`.
+ * CHECKOUT is a copy of COMMIT with its node_modules; without it, the script exports and installs one. Needs SoftHSM2,
+ * OpenSSL and PostgreSQL.
  *
- * The version's own program and clients do everything. It has to be made as of the time of the commit, so that no clock of
- * whoever runs the tests is behind it: `FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f '@2026-11-21 16:00:00' node make.ts …`.
- * In it are keys and PINs of a development instance with software tokens, which protect nothing.
+ * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, an envelope, an audit bundle and a backup.
+ * - `COMMIT-cluster.tar.gz`: the only member of a cluster, and a dump of its PostgreSQL journal.
+ *
+ * The release's own `lastmile` writes the stored data; this tree only edits YAML files and sends requests. The keys and
+ * PINs in the fixtures belong to development instances with software tokens and protect nothing.
  */
-import { execFileSync } from 'node:child_process';
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import { hash } from 'node:crypto';
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempDisposableSync,
+  readFileSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { pathToFileURL } from 'node:url';
-import type * as Instance from '../../fakes/instance.ts';
-import type * as Clients from '../../fakes/instance-clients.ts';
-import type * as People from '../../fakes/instance-people.ts';
-import type { Made } from './stored-instance.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parse } from 'yaml';
+import { type RunningInstance, runLastmile, serveInstance, startInstance } from '../../fakes/instance.ts';
+import { BILLING, entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
+import { makePerson } from '../../fakes/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
+import { BACKDATED_SIGNATURES, ENVELOPE_PLAINTEXT, type ReleaseRecord } from './stored-instance.ts';
 
-const clone = resolve(process.argv[2] ?? '');
-const commit = execFileSync('git', ['-C', clone, 'rev-parse', '--short=7', 'HEAD'], {
-  encoding: 'utf8',
-}).trim();
-const old = (path: string) => import(pathToFileURL(join(clone, 'test/fakes', path)).href);
-// What is used of them was the same then.
-const { startInstance } = (await old('instance.ts')) as typeof Instance;
-const { entries, operator, refusal, workload } = (await old('instance-clients.ts')) as typeof Clients;
-const { approve, makePerson } = (await old('instance-people.ts')) as typeof People;
-
+const ROOT = resolve(import.meta.dirname, '../../..');
+const MESSAGE = Buffer.from('made before');
 const RULES = `
   - id: treasury
-    workloads: ["spiffe://example.org/ns/payments/sa/api"]
+    workloads: ["${PAYMENTS}"]
     keys: [treasury/settlement]
     operations: [sign]
     quorum: { approvals: 1, of: treasury, within: 30d }
   - id: rising
-    workloads: ["spiffe://example.org/ns/payments/sa/api"]
+    workloads: ["${PAYMENTS}"]
     keys: [mint/tokens]
     operations: [sign-jwt]
     guards: [{ monotonic: request.jwt.seq }]
   - id: three-in-a-life
-    workloads: ["spiffe://example.org/ns/payments/sa/api"]
+    workloads: ["${PAYMENTS}"]
     keys: [mint/few]
     operations: [sign]
     limits: [{ max: 3, per: life, by: key }]
 `;
 
-const message = Buffer.from('made before');
-let alice: People.InstancePerson | undefined;
-const instance = await startInstance({
-  prepare: async (directory) => {
-    appendFileSync(join(directory, 'policy.yaml'), RULES);
-    alice = await makePerson(directory, 'alice');
-    appendFileSync(
-      join(directory, 'policy.yaml'),
-      `\napprovers:\n${alice.block}groups:\n  treasury: [alice]\n`,
+const [revision, givenCheckout] = process.argv.slice(2);
+if (revision === undefined) throw new Error('usage: node make.ts COMMIT [CHECKOUT]');
+const commit = shell('git rev-parse --short=8 "$1^{commit}"', revision).trim();
+using scratch = mkdtempDisposableSync(join(tmpdir(), 'lastmile-release-'));
+const checkout = resolve(givenCheckout ?? scratch.path);
+if (givenCheckout === undefined)
+  shell('git archive "$1" | tar -xC "$2" && cd "$2" && bash deploy/bootstrap.sh', commit, checkout);
+const program = join(checkout, 'broker/main.ts');
+await makeStandalone();
+await makeCluster();
+
+async function makeStandalone(): Promise<void> {
+  // This entry point dates audit entries six weeks back, so that retention can archive them.
+  const backdated = join(checkout, 'test/audit/backdated-lastmile.ts');
+  await using cleanup = new AsyncDisposableStack();
+  let instance = await startInstance({ program: backdated, prepare });
+  cleanup.defer(async () => void (await instance.stop()));
+  const { directory } = instance;
+  const parent = dirname(directory);
+  {
+    await using payments = await workload(instance, 'payments');
+    for (let i = 0; i < BACKDATED_SIGNATURES; i++)
+      await payments.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from(`order ${i}`) });
+  }
+  await instance.end();
+  instance = await serveInstance({ parent, directory, program });
+  await archiveOldEntries(instance);
+  const record = await useInstance(instance);
+
+  await putFile(instance, 'plaintext', ENVELOPE_PLAINTEXT);
+  await lastmile(
+    instance,
+    `encrypt payments/data ${directory}/plaintext --out ${parent}/envelope --as payments`,
+  );
+  await lastmile(
+    instance,
+    `audit bundle --workload ${PAYMENTS} --from ${record.from} --to ${record.to} --out ${parent}/payments.bundle --as auditor`,
+  );
+  await lastmile(instance, `backup create ${parent}/backup --as operator`);
+  await instance.end('SIGKILL');
+  pack(instance, record, commit);
+}
+
+async function makeCluster(): Promise<void> {
+  await using postgres = await Postgres.start();
+  await using cleanup = new AsyncDisposableStack();
+  const instance = await startInstance({
+    program,
+    prepare: async (directory) => {
+      await prepare(directory);
+      await putFile({ directory }, 'secrets/database.password', PASSWORD);
+      const { origin } = parse(readFileSync(join(directory, 'lastmile.yaml'), 'utf8')).audit;
+      const key = 'secrets/cluster.key';
+      const members = parse(
+        await runLastmile(['cluster', 'key', join(directory, key), '--origin', origin], program),
+      );
+      const database = {
+        hosts: [`127.0.0.1:${postgres.primary.port}`],
+        password: { file: 'secrets/database.password' },
+        tls: 'none',
+        timeout: '10s',
+      };
+      await editYaml({ directory }, (yaml) =>
+        yaml.set('cluster', { name: 'fixture', key, members, database }),
+      );
+    },
+  });
+  cleanup.defer(async () => void (await instance.stop()));
+  const record = await useInstance(instance);
+  await instance.end();
+  copyFileSync(await postgres.backup(), join(instance.directory, '../journal.dump'));
+  pack(instance, record, `${commit}-cluster`);
+}
+
+async function prepare(directory: string): Promise<void> {
+  // The CA of `lastmile init` expires after ten years. The broker renews the other certificates when it starts.
+  shell('openssl x509 -in "$1/ca.crt" -key "$1/ca.key" -days 36500 -out "$1/ca.crt"', join(directory, 'pki'));
+  const { block } = await makePerson(directory, 'alice');
+  await endPolicyWith(directory, `${RULES}approvers:\n${block}groups:\n  treasury: [alice]\n`);
+}
+
+async function archiveOldEntries(instance: RunningInstance): Promise<void> {
+  await using admin = await operator(instance);
+  const retain = async (keep: string): Promise<void> => {
+    await editYaml(instance, (yaml) => yaml.setIn(['audit', 'retention'], { keep, archive: 'archive' }));
+    await reload(admin);
+  };
+  mkdirSync(join(instance.directory, 'archive'));
+  await admin.audit('GetCheckpoint', { fresh: true });
+  await retain('7d');
+  const deadline = Date.now() + 60_000;
+  while (existsSync(join(instance.directory, 'audit/tile/entries/000'))) {
+    if (Date.now() > deadline) throw new Error(`the broker archived nothing:\n${instance.output()}`);
+    await sleep(100);
+  }
+  // Otherwise the date of a test run would decide which entries are archived.
+  await retain('36500d');
+}
+
+/** Leaves used limits and guards, a used and a pending approval, two policy versions, a freeze and a drained token. */
+async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
+  await using admin = await operator(instance);
+  await using payments = await workload(instance, 'payments');
+  for (const key of ['treasury/settlement', 'mint/tokens', 'mint/few'])
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+
+  // A bundle starts at the last `log.heads` entry before its period, which must not be archived.
+  await admin.audit('GetCheckpoint', { commitHeads: true });
+  await sleep(2);
+  const from = new Date().toISOString();
+  const sign = (key: string, message = MESSAGE) => payments.sign({ key, algorithm: 'ES256', message });
+  await sign('mint/few');
+  await sign('mint/few');
+  await payments.signJwt({ key: 'mint/tokens', claims: { seq: 7 }, lifetimeSeconds: 300 });
+  const { signature } = await sign('payments/jwt');
+  const { ciphertext } = await payments.encrypt({ key: 'payments/data', plaintext: MESSAGE });
+  const { mac } = await payments.mac({ key: 'payments/webhook', message: MESSAGE });
+
+  const settle = (text: string) => sign('treasury/settlement', Buffer.from(text));
+  const requestApproval = async (text: string) => (await refusal(settle(text))).metadata['approval']!;
+  const usedApproval = await requestApproval('pay 100');
+  const jwsKey = join(instance.directory, 'approvers/alice.pem');
+  await lastmile(instance, `approvals approve ${usedApproval} --as alice --jws-key ${jwsKey} --yes`);
+  const approved = await settle('pay 100');
+
+  const { policyHash: policyBefore } = await admin.admin('ReloadPolicy', {});
+  const policy = readFileSync(join(instance.directory, 'policy.yaml'), 'utf8');
+  const changed = policy.replace('within: 30d', 'within: 29d');
+  await putFile(instance, 'policy.yaml', changed);
+  if (existsSync(join(instance.directory, 'secrets/cluster.key'))) {
+    await lastmile(instance, 'policy propose --reason shorter --as operator');
+    await lastmile(
+      instance,
+      `policy activate --hash sha256:${hash('sha256', changed)} --at-once --reason shorter --as operator`,
     );
-  },
-});
-const admin = await operator(instance);
-const payments = await workload(instance, 'payments');
-for (const key of ['treasury/settlement', 'mint/tokens', 'mint/few'])
-  await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+  } else await admin.admin('ReloadPolicy', {});
+  // After the policy change, which would have cancelled the request.
+  const pending = await requestApproval('pay 200');
+  await admin.admin('Freeze', { kind: 'workload', subject: BILLING, reason: 'a laptop' });
+  await admin.admin('DrainToken', { token: 'b', reason: 'decommissioning' });
+  const { checkpoint, verifierKey } = await admin.audit('GetCheckpoint', { fresh: true });
+  const [last] = await entries(admin, {});
+  return {
+    commit,
+    message: MESSAGE.toString('base64'),
+    signature: Buffer.from(signature).toString('base64'),
+    ciphertext: Buffer.from(ciphertext).toString('base64'),
+    mac: Buffer.from(mac).toString('base64'),
+    pending,
+    policyBefore,
+    checkpoint,
+    verifierKey,
+    entries: last!.leaf + 1,
+    usedApproval,
+    approvedLeaf: approved.log.leafIndex,
+    from,
+    to: new Date().toISOString(),
+  };
+}
 
-const sign = (key: string, text: Uint8Array = message) =>
-  payments.sign({ key, algorithm: 'ES256', message: text });
-for (let i = 0; i < 300; i++) await sign('payments/jwt', Buffer.from(`order ${i}`));
-await sign('mint/few');
-await sign('mint/few');
-await payments.signJwt({ key: 'mint/tokens', claims: { seq: 7 }, lifetimeSeconds: 300 });
-const { signature } = await sign('payments/jwt');
-const { ciphertext } = await payments.encrypt({ key: 'payments/data', plaintext: message });
-const { mac } = await payments.mac({ key: 'payments/webhook', message });
+function pack({ directory }: RunningInstance, record: ReleaseRecord, name: string): void {
+  writeFileSync(join(directory, 'made.json'), `${JSON.stringify(record, null, 2)}\n`);
+  const parent = dirname(directory);
+  // The signed audit log names the instance's temporary directory. It must not name a checkout.
+  const leaks = spawnSync('grep', ['-rlF', '-e', checkout, '-e', ROOT, parent]);
+  if (leaks.status !== 1)
+    throw new Error(`these files contain a local path:\n${leaks.stdout}${leaks.stderr}`);
+  const file = join(import.meta.dirname, `${name}.tar.gz`);
+  shell('cd "$1" && tar --numeric-owner -cf - * | gzip -9n > "$2"', parent, file);
+  process.stdout.write(`${file}\n`);
+}
 
-const ask = async (text: string): Promise<string> =>
-  (await refusal(sign('treasury/settlement', Buffer.from(text)))).metadata['approval']!;
-const used = await ask('pay 100');
-const { code, err } = await approve(instance, alice!, used);
-if (code !== 0) throw new Error(err);
-await sign('treasury/settlement', Buffer.from('pay 100'));
+function lastmile({ directory }: RunningInstance, line: string): Promise<string> {
+  return runLastmile([...line.split(' '), '--instance', directory, '--timeout', '60'], program);
+}
 
-const { policyHash: policyBefore } = await admin.admin('ReloadPolicy', {});
-const policy = join(instance.directory, 'policy.yaml');
-writeFileSync(policy, readFileSync(policy, 'utf8').replace('within: 30d', 'within: 29d'));
-await admin.admin('ReloadPolicy', {});
-// Under the last policy: another one would have ended it, and what ended long ago is forgotten.
-const pending = await ask('pay 200');
-await admin.admin('Freeze', {
-  kind: 'workload',
-  subject: 'spiffe://example.org/ns/billing/sa/invoices',
-  reason: 'a laptop',
-});
-await admin.admin('DrainToken', { token: 'b', reason: 'it is to go' });
-const { checkpoint, verifierKey } = await admin.audit('GetCheckpoint', { fresh: true });
-const [last] = await entries(admin, {});
-const made: Made = {
-  commit,
-  message: message.toString('base64'),
-  signature: Buffer.from(signature).toString('base64'),
-  ciphertext: Buffer.from(ciphertext).toString('base64'),
-  mac: Buffer.from(mac).toString('base64'),
-  pending,
-  policyBefore,
-  checkpoint,
-  verifierKey,
-  entries: (last?.leaf ?? -1) + 1,
-};
-payments.close();
-admin.close();
-await instance.end('SIGKILL');
-writeFileSync(join(instance.directory, 'made.json'), `${JSON.stringify(made, null, 2)}\n`);
-const file = join(import.meta.dirname, `${commit}.tar.gz`);
-execFileSync('sh', [
-  '-c',
-  'tar -C "$1" --numeric-owner -cf - instance | gzip -9n > "$2"',
-  'sh',
-  dirname(instance.directory),
-  file,
-]);
-await instance.stop();
-process.stdout.write(`${file}\n`);
+function shell(script: string, ...args: readonly string[]): string {
+  return execFileSync('bash', ['-o', 'pipefail', '-c', script, 'bash', ...args], {
+    cwd: ROOT,
+    encoding: 'utf8',
+  });
+}

@@ -14,11 +14,11 @@ import {
   untilStatus,
   workload,
 } from '../../fakes/instance-clients.ts';
-import { type StoredInstance, unpackInstance } from './stored-instance.ts';
+import { type InstanceRecord, RELEASES, type StoredInstance, unpackInstance } from './stored-instance.ts';
 
 /** Today's broker on what an older one left when it was killed: configuration, state, log, tokens, certificates. */
-describe.each(['bb7a259'])('an instance of %s', { timeout: 180_000 }, (commit) => {
-  let stored: StoredInstance;
+describe.each(['bb7a259', ...RELEASES])('an instance of %s', { timeout: 180_000 }, (commit) => {
+  let stored: StoredInstance<InstanceRecord>;
   let instance: RunningInstance;
   let admin: ControlClient;
   let payments: LastmileClient;

@@ -1,12 +1,25 @@
-/** Instances that older versions left, stored beside this file: see make.ts. */
+/** Unpacks the fixtures that make.ts stores in this folder. */
+
 import { execFileSync } from 'node:child_process';
+import { readdirSync } from 'node:fs';
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findSoftHsm2 } from '../../../broker/init/module-path.ts';
 
-/** What was done with the instance, and what came of it. Bytes are in base64. */
-export interface Made {
+/** The commits with a full set of fixtures. bb7a259 predates the first release and has only an instance. */
+export const RELEASES = readdirSync(import.meta.dirname).flatMap(
+  (file) => /^\w+(?=-cluster\.tar\.gz$)/.exec(file) ?? [],
+);
+
+/** Backdated signatures by payments/jwt over `order 0`, `order 1`, …. Those among the first 256 entries are archived. */
+export const BACKDATED_SIGNATURES = 260;
+
+/** One byte more than the broker encrypts directly, so `lastmile encrypt` writes an envelope with two frames. */
+export const ENVELOPE_PLAINTEXT = 'x'.repeat(65_537);
+
+/** The results of the requests that make.ts sent, from `made.json`. Bytes are in base64. */
+export interface InstanceRecord {
   readonly commit: string;
   readonly message: string;
   /** By payments/jwt, ES256, over `message`. */
@@ -15,28 +28,37 @@ export interface Made {
   readonly ciphertext: string;
   /** Over `message`, by payments/webhook. */
   readonly mac: string;
-  /** An approval that nobody had given yet. */
+  /** The id of an approval request without votes. */
   readonly pending: string;
-  /** Hash of the policy that was in force before the last one. */
+  /** The hash of the policy before the active one. */
   readonly policyBefore: string;
-  /** The last one that was signed before the broker was killed, and the key that signed it. */
+  /** A checkpoint that covers these requests, and the key that signed it. */
   readonly checkpoint: string;
   readonly verifierKey: string;
-  /** Of the log, at least. */
+  /** A lower bound for the size of the audit log. */
   readonly entries: number;
 }
 
-export interface StoredInstance {
-  /** To be removed. */
+export interface ReleaseRecord extends InstanceRecord {
+  /** The id of the approval that alice gave, and the audit entry of the signature that used it. */
+  readonly usedApproval: string;
+  readonly approvedLeaf: number;
+  /** The period of these requests, in RFC 3339. */
+  readonly from: string;
+  readonly to: string;
+}
+
+export interface StoredInstance<Made = ReleaseRecord> {
+  /** Contains `directory` and the fixture's other files. The caller removes it. */
   readonly parent: string;
   readonly directory: string;
   readonly made: Made;
 }
 
-/** A copy of its own, whose module is where this machine has it. */
-export async function unpackInstance(commit: string): Promise<StoredInstance> {
+/** Unpacks `NAME.tar.gz` into a temporary directory and configures this machine's SoftHSM2 module. */
+export async function unpackInstance<Made = ReleaseRecord>(name: string): Promise<StoredInstance<Made>> {
   const parent = await mkdtemp(join(tmpdir(), 'lastmile-old-'));
-  execFileSync('tar', ['-C', parent, '-xzf', join(import.meta.dirname, `${commit}.tar.gz`)]);
+  execFileSync('tar', ['-C', parent, '-xzf', join(import.meta.dirname, `${name}.tar.gz`)]);
   const directory = join(parent, 'instance');
   const config = join(directory, 'lastmile.yaml');
   const text = await readFile(config, 'utf8');
