@@ -8,6 +8,8 @@ import protobuf from 'protobufjs';
  * their messages. A line that goes or changes breaks clients that are out there; one may only be added.
  *
  * `node test/conformance/contract.ts` (part of `npm run types`) adds to contract.txt what is new, and nothing else.
+ *
+ * contract-releases.ts covers the rest of the public interface: commands, options, configuration keys, metrics and exports.
  */
 export const CONTRACT_FILE = fileURLToPath(new URL('./contract.txt', import.meta.url));
 

@@ -1,0 +1,108 @@
+/**
+ * Runs the main commands against one broker and lists their exit codes and `--json` keys, as `run CASE: item`.
+ * The lists of released versions refer to the cases by name: add cases, but do not rename or remove them.
+ */
+
+import { rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { startInstance } from '../fakes/instance.ts';
+import { BILLING, PAYMENTS } from '../fakes/instance-clients.ts';
+import { putFile } from '../fakes/instance-config.ts';
+import { lastmile, makePerson } from '../fakes/instance-people.ts';
+import { endPolicyWith } from '../fakes/instance-policy.ts';
+import { typeIn } from '../fakes/terminal.ts';
+
+async function prepare(directory: string): Promise<void> {
+  await putFile({ directory }, 'message', 'a message');
+  await putFile({ directory }, 'claims', '{"sub":"alice"}');
+  await endPolicyWith(
+    directory,
+    `  - {id: tokens, workloads: ["${PAYMENTS}"], keys: [mint/tokens], operations: [sign-jwt]}
+  - {id: treasury, workloads: ["${PAYMENTS}"], keys: [billing/invoices], operations: [sign], quorum: {approvals: 1, of: treasury, within: 1d}}
+groups: {treasury: [alice]}
+approvers:
+${(await makePerson(directory, 'alice')).block}`,
+  );
+}
+
+export async function currentCommandResults(): Promise<readonly string[]> {
+  await using cleanup = new AsyncDisposableStack();
+  const instance = cleanup.adopt(await startInstance({ prepare }), async (open) => void (await open.stop()));
+  const { directory } = instance;
+  const items: string[] = [];
+  /** Runs `lastmile LINE --json`, records the result under `name`, and returns the parsed output. */
+  const run = async (name: string, line: string) => {
+    const { code, out, err } = await typeIn(directory, [...line.split(' '), '--json'], '', {
+      LASTMILE_INSTANCE: directory,
+    });
+    const output = out === '' ? undefined : JSON.parse(out);
+    const error = /^\{$.*^\}$/ms.exec(err)?.[0] ?? '{}';
+    const paths = [...jsonPaths(output), ...jsonPaths(JSON.parse(error), 'stderr')];
+    items.push(...[`exit=${code}`, ...paths].map((item) => `run ${name}: ${item}`));
+    return output;
+  };
+
+  await run('config check', 'config check');
+  await run('policy check', 'policy check policy.yaml');
+  await run('policy check, invalid file', 'policy check claims');
+  await run(
+    'policy explain',
+    `policy explain --workload ${PAYMENTS} --key payments/jwt --operation sign --as operator`,
+  );
+  await run('status', 'status --as operator');
+  await run('tokens list', 'tokens list --as operator');
+  await run('keys create', 'keys create mint/tokens --purpose sign --algorithm ES256 --as operator');
+  await run('keys list', 'keys list --as operator');
+  await run('keys show', 'keys show mint/tokens --as operator');
+  await run('keys show, unknown key', 'keys show no/such --as operator');
+
+  const signed = await run('sign', 'sign payments/jwt message --as payments');
+  await writeFile(join(directory, 'signature'), signed?.signature ?? '', 'base64');
+  await run('sign, denied', 'sign payments/data message --as payments');
+  await run('sign, missing file', 'sign payments/jwt absent --as payments');
+  await run('verify', 'verify payments/jwt message --signature signature --as payments');
+  await run('verify, other message', 'verify payments/jwt claims --signature signature --as payments');
+  await run('sign-jwt', 'sign-jwt mint/tokens claims --lifetime 5m --as payments');
+  await run('public-key', 'public-key payments/jwt --as payments');
+  await run('mac', 'mac payments/webhook message --as payments');
+  await run('encrypt', 'encrypt payments/data message --out encrypted --as payments');
+  await run('decrypt', 'decrypt payments/data encrypted --out decrypted --as payments');
+  await run(
+    'decrypt, other associated data',
+    'decrypt payments/data encrypted --associated-data x --out rejected --as payments',
+  );
+
+  await run('sign, approval required', 'sign billing/invoices message --as payments');
+  const approvals = await run('approvals list', 'approvals list --as alice');
+  await run(
+    'approvals approve',
+    `approvals approve ${approvals?.[0]?.id} --jws-key approvers/alice.pem --yes --as alice`,
+  );
+  await run('freeze', `freeze workload ${BILLING} --reason test --as operator`);
+  await run('unfreeze', `unfreeze workload ${BILLING} --reason test --as operator`);
+
+  await run('audit query', 'audit query --key payments/jwt --operation sign --limit 1 --as auditor');
+  await run('audit show', `audit show ${signed?.log?.leafIndex} --as auditor`);
+  await run('audit verify', 'audit verify --as auditor');
+  await run('audit impact', `audit impact --workload ${PAYMENTS} --as auditor`);
+  await run('audit bundle', `audit bundle --workload ${PAYMENTS} --from 1d --out bundle --as auditor`);
+  await run('backup create', 'backup create backup --as operator');
+  await run('backup verify', 'backup verify backup');
+  await rm(join(directory, 'backup/state/state.db'), { force: true });
+  await run('backup verify, missing file', 'backup verify backup');
+  await run('keys rotate', 'keys rotate payments/data --reason test --no-wait --as operator');
+
+  await instance.end();
+  const { code } = await lastmile(instance, ['status', '--as', 'operator', '--timeout', '1']);
+  return [...items, `run status, broker stopped: exit=${code}`];
+}
+
+/** The path of every key in `value`, as jq writes it: `.log.leafIndex`, `[].id`. */
+export function jsonPaths(value: unknown, path = ''): readonly string[] {
+  if (Array.isArray(value)) return value.flatMap((item) => jsonPaths(item, `${path}[]`));
+  if (typeof value !== 'object' || value === null) return [];
+  return Object.entries(value).flatMap(([key, child]) => [
+    `${path}.${key}`,
+    ...jsonPaths(child, `${path}.${key}`),
+  ]);
+}

@@ -1,0 +1,76 @@
+import { Command, Option } from 'commander';
+import { describe, expect, test } from 'vitest';
+import { z } from 'zod';
+import { jsonPaths } from './contract-commands.ts';
+import { missingItems, RELEASED_VERSIONS, releasedItems } from './contract-releases.ts';
+import { commandItems, currentSurface, exportedNames, schemaItems } from './contract-surface.ts';
+
+describe('the public interface', () => {
+  const current = currentSurface();
+
+  test.each(RELEASED_VERSIONS)('keeps the commands, options, keys, metrics and exports of %s', (version) => {
+    expect(missingItems(releasedItems(version).surface, current)).toEqual([]);
+  });
+
+  test.each([
+    'usage lastmile audit: list',
+    'usage lastmile sign: --der',
+    'usage lastmile: -V',
+    'keys lastmile.yaml .audit.retention: keep',
+    'keys policy .rules[].quorum: within',
+    'values policy .rules[].effect: deny',
+    'metrics counter: lastmile.requests',
+    'metrics histogram: lastmile.request.duration.seconds',
+    'bin lastmile: lastmile',
+    'exports lastmile-client: .',
+    'sdk exports: ConnectOptions',
+    'sdk LastmileClient: signJwt',
+  ])('fails the check without "%s"', (removed) => {
+    const remaining = current.filter((item) => item !== removed);
+    expect(missingItems(releasedItems('0.1.0').surface, remaining)).toContain(removed);
+  });
+});
+
+describe('the compatibility check', () => {
+  const usage = (command: Command) => [...commandItems('cli', new Command().addCommand(command))];
+  const sign = (flags = '--out <file>') => new Command('sign').option(flags);
+
+  test.each([
+    ['a removed option', new Command('sign'), ['usage cli sign: --out=']],
+    ['an option that takes no value any more', sign('--out'), ['usage cli sign: --out=']],
+    [
+      'a newly required option',
+      new Command('sign').requiredOption('--out <file>'),
+      ['usage cli sign: --out='],
+    ],
+    ['a renamed command', sign().name('seal'), ['usage cli: sign', 'usage cli sign: --out=']],
+  ])('reports %s', (_change, command, missing) => {
+    expect(missingItems(usage(sign()), usage(command))).toEqual(missing);
+  });
+
+  test('accepts additions, aliases, hidden options and an argument that became optional', () => {
+    const renamed = new Command('seal').alias('sign').argument('[key]').option('--output <file>');
+    renamed.addOption(new Option('--out <file>').hideHelp());
+    expect(missingItems(usage(sign().argument('<key>')), usage(renamed))).toEqual([]);
+  });
+
+  test('reports a configuration key that was removed from a union in a list', () => {
+    const keys = (shape: z.ZodRawShape) =>
+      schemaItems('file', z.object({ sinks: z.array(z.union([z.string(), z.object(shape)])) }));
+    expect(missingItems(keys({ url: z.string() }), keys({ uri: z.string() }))).toEqual([
+      'keys file .sinks[]: url',
+    ]);
+  });
+
+  test('reports a renamed export', () => {
+    const before = exportedNames("export type { A, B } from './a.ts';\nexport async function c() {}");
+    const after = exportedNames("export { type A as Z, type B } from './a.ts';\nexport const c = 1;");
+    expect(missingItems(before, after)).toEqual(['A']);
+  });
+
+  test('reports a renamed JSON key', () => {
+    expect(missingItems(jsonPaths([{ log: { leaf: 1 } }]), jsonPaths([{ log: { index: 1 } }]))).toEqual([
+      '[].log.leaf',
+    ]);
+  });
+});

@@ -1,0 +1,15 @@
+import { beforeAll, expect, it } from 'vitest';
+import { currentCommandResults } from '../../conformance/contract-commands.ts';
+import { missingItems, RELEASED_VERSIONS, releasedItems } from '../../conformance/contract-releases.ts';
+
+let current: readonly string[];
+
+beforeAll(async () => {
+  current = await currentCommandResults();
+}, 180_000);
+
+it.each(RELEASED_VERSIONS)('keeps the exit codes and --json keys of %s', (version) => {
+  const { commandResults } = releasedItems(version);
+  expect(commandResults).toEqual(expect.arrayContaining(['run sign: exit=0', 'run sign: .log.leafIndex']));
+  expect(missingItems(commandResults, current)).toEqual([]);
+});
