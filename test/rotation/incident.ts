@@ -9,6 +9,7 @@ import type { LastmileClient } from '../../broker/client/client.ts';
 import { runLastmile } from '../fakes/instance.ts';
 import { fingerprint, issueSvid, PAYMENTS, refusal, workload } from '../fakes/instance-clients.ts';
 import { startPublishingInstance, trustInstance } from '../fakes/publishing-instance.ts';
+import { until } from '../fault/broker/harness.ts';
 import { Loads, SIGNING } from './loads.ts';
 import type { Row } from './table.ts';
 
@@ -63,6 +64,7 @@ export async function incident(): Promise<IncidentReport> {
     const list = await lastmile('audit', 'list', '--credential', credential, '--limit', '1000', '--json');
     const { entries } = JSON.parse(list) as { entries: { entry: { performed: string } }[] };
     done('it is known what was made with the stolen SVID');
+    await until('each load has run', () => loads.rows.every(({ requests }) => requests > 10));
     loads.end();
     await running;
     return {

@@ -4,10 +4,14 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { runLastmile, startInstance } from '../fakes/instance.ts';
 import { operator, PAYMENTS, workload } from '../fakes/instance-clients.ts';
-import { keepPorts, verifyAudit } from '../fault/broker/harness.ts';
+import { keepPorts, until, verifyAudit } from '../fault/broker/harness.ts';
 import { findings } from './check.ts';
 import { FAULTS, type Fault, Faults, randomFrom } from './faults.ts';
 import { ONCE_KEY, PLAIN_KEY, SoakLoad } from './load.ts';
+
+/** A slow machine runs past `seconds` to inject this many faults and to sign this often with each key. */
+const MIN_FAULTS = 6;
+const MIN_SIGNATURES = 50;
 
 export interface SoakOptions {
   readonly seconds: number;
@@ -47,11 +51,13 @@ export async function soak({ seconds, inFlight, faultEveryMs, seed }: SoakOption
       new SoakLoad(client, ONCE_KEY, Math.floor(inFlight / 2)),
     ];
     const end = performance.now() + seconds * 1000;
-    while (performance.now() < end) {
+    const injected = () => [...faults.counts.values()].reduce((sum, count) => sum + count, 0);
+    while (performance.now() < end || injected() < MIN_FAULTS) {
       await pause(random() * 2 * faultEveryMs);
       await faults.next();
     }
     faults.end();
+    await until('each key has signed', () => loads.every(({ held }) => held.length > MIN_SIGNATURES));
     await Promise.all(loads.map((load) => load.stop()));
 
     const keys = new Map(

@@ -155,6 +155,17 @@ it('a refused file does not send the old PIN to a token that has accepted the ne
   expect(tokens.configOf('a').sessions).toBe(FAKE_CONFIG.sessions);
 });
 
+it('start-up does not wait for its timeout when a module never loads', async () => {
+  device.isReal = true;
+  const token = await open();
+  // The timeout is set on a fake clock that never advances.
+  vi.useFakeTimers({ toFake: ['setTimeout'] });
+  const settled = tokens.settled();
+  vi.useRealTimers();
+  await settled;
+  expect(token.state).toBe('down');
+});
+
 it('a worker that has died is not started again with a module that others can write', async () => {
   device.isReal = true;
   const token = await open();

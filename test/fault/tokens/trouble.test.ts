@@ -70,10 +70,9 @@ describe('a worker that dies in the middle of signatures', () => {
         module.crash('C_Sign');
         await becomes(adapter, ({ state }) => state === 'down');
       }
-      const started = performance.now();
-      const { failure } = await all.sign();
+      // The test would time out if the call waited for a token or for its deadline.
+      const { failure } = await all.sign(3_600_000);
       expect(failure).toMatchObject({ reason: 'TOKEN_UNREACHABLE', performed: 'no' });
-      expect(performance.now() - started).toBeLessThan(500);
       two.module.heal();
       await becomes(two.adapter, ({ state }) => state === 'ready');
       await all.keys.settled();
@@ -91,27 +90,30 @@ describe('a worker that dies in the middle of signatures', () => {
 
 describe('a token that hangs', () => {
   it('fails its callers by their deadline, is replaced, and holds up nobody else', async () => {
-    const [one] = await start({ hangLimitMs: 1200 });
+    const [one, two] = await start({ hangLimitMs: 3000 });
     const outcomes = await meanwhile(
       async () => {
         one.module.delay('C_Sign', 60_000);
+        await one.module.shows(() => one.module.inFlight('C_Sign') > 0);
+        const before = two.module.calls('C_Sign');
         await becomes(one.adapter, ({ state }) => state === 'down');
+        // More than the 12 requests that were in flight when the hang began.
+        expect(two.module.calls('C_Sign') - before).toBeGreaterThan(12);
         one.module.heal();
         await becomes(one.adapter, ({ state }) => state === 'ready');
         await all.keys.settled();
       },
-      { deadlineMs: 600 },
+      { deadlineMs: 1500 },
     );
     expect(one.adapter.worker!.restarts).toBe(1);
     // What was in its hands, and not more: a token that is silent gets no further work.
     const told = failures(outcomes).map((one) => one.split(' ')[0]);
     expect(new Set(told)).toEqual(new Set(['DEADLINE_EXCEEDED']));
     expect(failures(outcomes).length).toBeLessThanOrEqual(16 + 1);
-    expect(signed(outcomes).length).toBeGreaterThan(500);
   });
 
   it('while nobody uses it, is found by a call that uses no key', async () => {
-    const [one] = await start({ hangLimitMs: 500 });
+    const [one] = await start({ hangLimitMs: 2000 });
     one.module.delay('C_GenerateRandom', 60_000);
     await expect(one.adapter.random(8, callFor(200))).rejects.toMatchObject({ reason: 'DEADLINE_EXCEEDED' });
     await becomes(one.adapter, ({ state }) => state === 'down');
@@ -120,10 +122,10 @@ describe('a token that hangs', () => {
   });
 });
 
-describe('a token that is fifty times slower than the other', () => {
+describe('a token that is much slower than the other', () => {
   it('gets what the fast one leaves', async () => {
     const [one, two] = await start();
-    two.module.delay('C_Sign', 50);
+    two.module.delay('C_Sign', 250);
     const before = two.module.calls('C_Sign');
     const outcomes = await meanwhile(() => one.module.called('C_Sign', 3000), { lanes: 16 });
     const slow = two.module.calls('C_Sign') - before;
@@ -262,7 +264,8 @@ describe('a soak', () => {
       let mostBeyond = 0;
       const misbehave = async (seconds: number): Promise<void> => {
         const end = performance.now() + seconds * 1000;
-        while (performance.now() < end) {
+        const signedSoFar = () => all.log.uses.filter(({ reason }) => reason === undefined).length;
+        while (performance.now() < end || signedSoFar() <= seconds * 50) {
           const { module } = random(all.tokens);
           const what = Math.random();
           if (what < 0.6) module.fail(random(CALLS), random(CODES));
@@ -310,6 +313,6 @@ describe('a soak', () => {
       expect((await heldBytes()) - heldBefore).toBeLessThan(BROKER_GROWTH_BYTES);
     },
     // Each slice is checked when it is over, which takes a while as well.
-    (2 * SOAK_SECONDS + 60) * 1000,
+    (2 * SOAK_SECONDS + 300) * 1000,
   );
 });

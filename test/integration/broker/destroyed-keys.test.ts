@@ -20,7 +20,7 @@ beforeAll(async () => {
     prepare: (directory) =>
       appendFile(
         join(directory, 'policy.yaml'),
-        `\nkeys:\n  - { id: data, keys: [${KEY}], destroyAfter: 2s }\n`,
+        `\nkeys:\n  - { id: data, keys: [${KEY}], destroyAfter: 5s }\n`,
       ),
   });
   client = await workload(instance, 'payments');

@@ -214,7 +214,7 @@ describe('a client certificate that is refused', () => {
 });
 
 it('an SVID that expires while its connection is open is refused from then on, and on its open stream', async () => {
-  const lifeLeftMs = 3000;
+  const lifeLeftMs = 6000;
   const issuedAt = Date.now();
   await issueSvid(
     instance,

@@ -322,6 +322,7 @@ describe('connections', () => {
     const bound = new BoundSocket({ host: '127.0.0.1', port: 0 });
     const { port } = bound.address() as AddressInfo;
     await listener.listen(bound);
+    const before = performance.now();
     const sockets = [tls({ port }), tls({ port })];
     await both;
     opened[1]!.hasSpoken = true;
@@ -330,7 +331,7 @@ describe('connections', () => {
     await all.promise;
     for (const connection of opened.slice(2)) connection.hasSpoken = true;
     listener.attested(opened[3]!.number, 'spiffe://example.org/job');
-    listener.closeSilent(performance.now() + 14_000);
+    listener.closeSilent(before + 14_000);
     expect(opened[0]!.socket.destroyed).toBe(false);
     listener.closeSilent(performance.now() + 16_000);
     expect(opened.map(({ socket }) => socket.destroyed)).toEqual([true, false, true, false]);

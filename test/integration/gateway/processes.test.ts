@@ -1,4 +1,5 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
+import { systemTimers } from '../../../hsm-adapters/processes/child-process.ts';
 import { createTestPki } from '../../fakes/pki.ts';
 import { call, connect, type FakeBroker, method, openStream, startFakeBroker, workloadSvid } from './edge.ts';
 
@@ -73,16 +74,14 @@ describe('a gateway process', () => {
   it('is never away for long, however often it dies', async () => {
     const broker = await start();
     const isListening = () => broker.gateway.processes()[0]!.isListening;
-    let longest = 0;
+    using after = vi.spyOn(systemTimers, 'after');
     for (let death = 0; death < 8; death++) {
       process.kill(broker.gateway.processes()[0]!.pid!, 'SIGKILL');
       await broker.until(() => !isListening());
-      const died = performance.now();
       await broker.until(isListening);
-      longest = Math.max(longest, performance.now() - died);
     }
     // Backing off as others do, it would be away for 6.4 s after the eighth.
-    expect(longest).toBeLessThan(5_000);
+    expect(Math.max(...after.mock.calls.map(([delayMs]) => delayMs))).toBe(1_000);
   });
 
   it('shares its port with others of its kind', async () => {

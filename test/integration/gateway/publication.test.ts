@@ -258,10 +258,10 @@ describe('the publication gateway', () => {
     await gateway.publish([KEYS]);
     const [{ pid } = { pid: undefined }] = gateway.processes();
     process.kill(pid ?? 0, 'SIGSTOP');
-    const started = performance.now();
     for (let i = 0; i < 100; i++) void gateway.publish([{ ...KEYS, body: `${i} ${'x'.repeat(1 << 20)}` }]);
     const published = gateway.publish([{ ...KEYS, body: 'newest' }]);
-    expect(performance.now() - started).toBeLessThan(5_000);
+    // The calls have returned while the frozen process is still in place.
+    expect(gateway.processes()[0]).toMatchObject({ pid, restarts: 0 });
     expect(gateway.isCurrent).toBe(false);
     await published;
     await until('the next one listens', () => gateway.processes()[0]?.isListening === true);

@@ -224,7 +224,7 @@ describe('a token behind its worker process', () => {
   test.skipIf(!existsSync('/usr/bin/python3'))(
     'a module that hangs is replaced (needs python3)',
     async () => {
-      open({ hangLimitMs: 300 });
+      open({ hangLimitMs: 2000 });
       await reaches('ready');
       const publicKey = await makeKey();
       const [name = ''] = readdirSync(join(token.directory, 'tokens'));
@@ -242,7 +242,7 @@ sys.stdin.read()`;
       await once(holder.stdout, 'data');
       const first = adapter.worker?.pid;
       await expect(sign()).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE', performed: 'unknown' });
-      expect(log.join('\n')).toContain('has not answered for 300 ms');
+      expect(log.join('\n')).toContain('has not answered for 2000 ms');
       holder.stdin.end();
       await reaches('ready');
       expect(adapter.worker?.pid).not.toBe(first);

@@ -216,10 +216,10 @@ describe('an operation that waits', () => {
   it('over the end of a window is refused when it would leave', async () => {
     const file = join(instance.directory, 'policy.yaml');
     const original = await readFile(file, 'utf8');
+    await admin.admin('CreateKey', { key: 'rules/window', purpose: 'sign', algorithms: ['ES256'] });
     const closesAt = Date.now() + 6000;
     const until = new Date(closesAt).toISOString();
     await writeFile(file, `${original}${rule('until', 'rules/window', `not-after: "${until}"`)}`);
-    await admin.admin('CreateKey', { key: 'rules/window', purpose: 'sign', algorithms: ['ES256'] });
     await admin.admin('ReloadPolicy', {});
     await sign('window');
     const raw = rawClient(instance, 'payments', 'target');

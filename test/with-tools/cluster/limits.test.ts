@@ -45,8 +45,11 @@ test('a limit is of both brokers together', async () => {
   const refusals = answers.flatMap((answer) => (answer.status === 'rejected' ? [answer.reason.reason] : []));
   expect(new Set(refusals)).toEqual(new Set(['RATE_LIMITED']));
   expect(refusals.length).toBeGreaterThanOrEqual(20);
-  // Less than 80 only by what the other held when it was asked too late.
-  expect(refusals.length).toBeLessThanOrEqual(30);
+  // A request is also refused when the other broker returns its lease late. Those units are not lost.
+  for (let signed = 100 - refusals.length; signed < 80; signed++)
+    await expect.poll(() => mint(one, 'daily'), { timeout: 30_000 }).toBeDefined();
+  for (const client of [one, two])
+    expect(await refusal(mint(client, 'daily'))).toMatchObject({ reason: 'RATE_LIMITED' });
 });
 
 test('one request at both at once takes the last unit once, and has one content', async () => {

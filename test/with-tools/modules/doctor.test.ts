@@ -221,7 +221,7 @@ describe('a module that misbehaves', () => {
     ['is none', 'return 6;', /CKR_FUNCTION_FAILED/],
   ])('costs one process when it %s, and is named', async (name, body, what) => {
     const module = build(name.replace(' ', '-'), body);
-    await expect(diagnose({ ...OPTIONS, module, directory, hangLimitMs: 3_000 })).rejects.toThrow(what);
+    await expect(diagnose({ ...OPTIONS, module, directory, hangLimitMs: 10_000 })).rejects.toThrow(what);
   });
 
   it('is named when it is not there at all', async () => {

@@ -219,9 +219,9 @@ describe('on the way to a network token', () => {
 
   it('a delay sends the work to the other token', async () => {
     const [slow] = all.adapters;
-    path.trouble = { delayMs: 40 };
-    const end = performance.now() + 2500;
-    const outcomes = await all.load(12, () => performance.now() > end);
+    path.trouble = { delayMs: 100 };
+    let asked = 0;
+    const outcomes = await all.load(12, () => ++asked > 1000);
     path.trouble = 'none';
     expect(all.findings(outcomes)).toEqual([]);
     expect(reasons(outcomes)).toEqual(new Set());
