@@ -101,7 +101,7 @@ describe('whoever poses as the broker', () => {
       const server = await impostor(name);
       const client = rawClient(instance, 'payments', 'target', { target: server.target });
       try {
-        const answer = await rawCall(client, '/lastmile.v1.KeyUse/Sign', Buffer.alloc(0), 3000);
+        const answer = await rawCall(client, '/lastmile.v1.KeyUse/Sign', Buffer.alloc(0));
         expect(answer.code).toBe(UNAVAILABLE);
         expect(answer.details).toMatch(/altnames|certificate/i);
         expect(server.requests()).toBe(0);
@@ -125,7 +125,7 @@ describe('whoever poses as the broker', () => {
     const stock = rawClient(instance, 'payments', 'target', { target: server.target });
     try {
       expect(await refusal(sdk.sign(SIGN))).toMatchObject({ reason: 'BROKER_UNTRUSTED', performed: 'no' });
-      expect(await rawCall(stock, '/lastmile.v1.KeyUse/Sign', Buffer.alloc(0), 3000)).toMatchObject({
+      expect(await rawCall(stock, '/lastmile.v1.KeyUse/Sign', Buffer.alloc(0))).toMatchObject({
         code: UNAVAILABLE,
       });
       expect(server.requests()).toBe(0);
@@ -143,7 +143,7 @@ describe('whoever poses as the broker', () => {
     try {
       await expect(sdk.sign(SIGN)).rejects.toThrow(LastmileError);
       expect(server.requests()).toBe(1);
-      await rawCall(stock, '/lastmile.v1.KeyUse/Sign', Buffer.alloc(0), 3000);
+      await rawCall(stock, '/lastmile.v1.KeyUse/Sign', Buffer.alloc(0));
       expect(server.requests()).toBe(2);
     } finally {
       sdk.close();
@@ -155,7 +155,7 @@ describe('whoever poses as the broker', () => {
   it('has a name that stock gRPC does not ask for', async () => {
     const client = rawClient(instance, 'payments', 'target', { dnsName: 'api.payments.internal' });
     try {
-      const answer = await rawCall(client, '/lastmile.v1.KeyUse/ListKeys', Buffer.alloc(0), 3000);
+      const answer = await rawCall(client, '/lastmile.v1.KeyUse/ListKeys', Buffer.alloc(0));
       expect(answer.code).toBe(UNAVAILABLE);
     } finally {
       client.close();

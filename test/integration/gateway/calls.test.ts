@@ -131,7 +131,9 @@ describe('a unary call', () => {
 
   it('that its caller gives up is cancelled in the broker, and a late answer hurts nobody', async () => {
     broker.answer = () => undefined;
-    const outcome = call(client, method('Sign').path, Buffer.from('x'), 150);
+    // Connect first, so that the handshake does not count against the deadline.
+    await new Promise((resolve) => client.waitForReady(Number.POSITIVE_INFINITY, resolve));
+    const outcome = call(client, method('Sign').path, Buffer.from('x'), 1000);
     expect(failed(await outcome).code).toBe(4);
     await broker.until(() => broker.cancelled.length === 1);
     const { reply } = broker.requests[0]!;

@@ -7,7 +7,7 @@ import {
 } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { afterAll, beforeAll, describe, expect, it, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, test } from 'vitest';
 import { Arrivals } from '../../../broker/gateway/child/arrivals.ts';
 import type { IssuedSvid } from '../../fakes/pki.ts';
 import { call, connect, type FakeBroker, method, startFakeBroker, workloadSvid } from './edge.ts';
@@ -27,9 +27,9 @@ beforeAll(async () => {
 });
 afterAll(() => broker.stop());
 
-async function http2(): Promise<ClientHttp2Session> {
+async function http2(to = broker): Promise<ClientHttp2Session> {
   const socket = connectTls({
-    port: broker.gateway.port,
+    port: to.gateway.port,
     host: '127.0.0.1',
     servername: 'localhost',
     ca: broker.pki.rootPem,
@@ -132,7 +132,10 @@ test.each(['Sign', 'SignStream'])(
 
 describe('A3: a message that comes a few bytes at a time', () => {
   it('is refused, and keeps nothing else of what is read with it', async () => {
-    const session = await http2();
+    // The round trips can take longer than the shared gateway's maximum deadline.
+    const unhurried = await startFakeBroker({ maxDeadlineMs: 600_000 }, 1, broker.pki);
+    onTestFinished(() => unhurried.stop());
+    const session = await http2(unhurried);
     const stream = request(session, 'Sign');
     const refused = refusal(stream);
     stream.write(begun(1 << 20).subarray(0, 5));
