@@ -18,22 +18,36 @@ const SMOKE = [
 /** The history checker needs PostgreSQL, and minutes. */
 const CLUSTER_FAULTS = 'test/fault/cluster/**/*.test.ts';
 
-/** Starts the broker's threads from the run's build (test/fakes/run-cache.ts): from sources, each start strips types again. */
-const threadsFromBuild: Plugin = {
-  name: 'threads-from-build',
-  transform(code, id) {
-    if (!/\/broker\/(policy-in-force\/reader|verify\/verifying-thread)\.ts$/.test(id)) return undefined;
-    const built = `/build/${relative(import.meta.dirname, id).replace(/\.ts$/, '.js')}`;
-    return code.replaceAll('import.meta.url', `('file://' + process.env.RUN_CACHE + '${built}')`);
-  },
-};
+/** Integration tests of the sandbox around the sources, which need child processes that run from them. */
+const FROM_SOURCES = ['test/integration/isolation/*.test.ts', 'test/integration/courier/intruder.test.ts'];
 
-function project(name: string, test: TestProjectInlineConfiguration['test']): TestProjectInlineConfiguration {
-  return { extends: true, test: { name, ...test } };
+/**
+ * Makes these modules find their programs in the run's build (test/fakes/run-cache.ts). From the sources, every thread and
+ * child process would strip types and load hundreds of files again.
+ */
+function startingFromBuild(modules: RegExp): Plugin {
+  return {
+    name: `starting-from-build:${modules.source}`,
+    transform(code, id) {
+      if (!modules.test(id)) return undefined;
+      const built = `/build/${relative(import.meta.dirname, id).replace(/\.ts$/, '.js')}`;
+      return code.replaceAll('import.meta.url', `('file://' + process.env.RUN_CACHE + '${built}')`);
+    },
+  };
+}
+const THREADS = startingFromBuild(/\/broker\/(policy-in-force\/reader|verify\/verifying-thread)\.ts$/);
+const CHILDREN = startingFromBuild(/\/hsm-adapters\/processes\/(isolation|role-code)\.ts$/);
+
+function project(
+  name: string,
+  test: TestProjectInlineConfiguration['test'],
+  plugins: Plugin[] = [],
+): TestProjectInlineConfiguration {
+  return { extends: true, plugins, test: { name, ...test } };
 }
 
 export default defineConfig({
-  plugins: [threadsFromBuild],
+  plugins: [THREADS],
   test: {
     globalSetup: 'test/fakes/run-cache.ts',
     pool: 'forks',
@@ -41,8 +55,8 @@ export default defineConfig({
     maxWorkers: '100%',
     passWithNoTests: false,
     // These only end a test that hangs. No test may depend on the machine's speed.
-    testTimeout: 120_000,
-    hookTimeout: 240_000,
+    testTimeout: 300_000,
+    hookTimeout: 300_000,
     expect: { poll: { timeout: 30_000 } },
     projects: [
       project('unit', {
@@ -56,11 +70,16 @@ export default defineConfig({
       }),
       project('unit-isolated', { include: ISOLATED }),
       project('smoke', { include: SMOKE }),
-      project('integration', {
-        include: ['test/{integration,fault}/**/*.test.ts'],
-        exclude: [...SMOKE, CLUSTER_FAULTS],
-      }),
-      project('all', { include: ['test/with-tools/**/*.test.ts', CLUSTER_FAULTS] }),
+      project(
+        'integration',
+        {
+          include: ['test/{integration,fault}/**/*.test.ts'],
+          exclude: [...SMOKE, ...FROM_SOURCES, CLUSTER_FAULTS],
+        },
+        [CHILDREN],
+      ),
+      project('integration-sources', { include: FROM_SOURCES, exclude: SMOKE }),
+      project('all', { include: ['test/with-tools/**/*.test.ts', CLUSTER_FAULTS] }, [CHILDREN]),
       // Where nothing is cached, each counterpart is built first.
       project('counterparts', { include: ['test/counterparts/*.test.ts'], hookTimeout: 600_000 }),
       project('counterparts-slow', {

@@ -3,9 +3,10 @@
 # Idempotent and silent when nothing is missing. Changes the machine in two places only: node_modules/ here, and
 # packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
 #
-# Usage: bash deploy/bootstrap.sh [--all] [--pyjwt] [--postgresql] [--fresh] [--build] [-- COMMAND ...]
+# Usage: bash deploy/bootstrap.sh [--all] [--opensc] [--pyjwt] [--postgresql] [--fresh] [--build] [-- COMMAND ...]
 #   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose, PostgreSQL; rsyslog, syslog-ng, Prometheus and Docker (only unpacked),
 #             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
+#   --opensc  what `npm run test:integration` needs besides: pkcs11-tool
 #   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
 #   --postgresql  what `npm run demo:cluster` needs besides: PostgreSQL
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
@@ -18,6 +19,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 all=false
+opensc=false
 pyjwt=false
 postgresql=false
 fresh=false
@@ -26,12 +28,13 @@ command=()
 while [ "$#" -gt 0 ]; do
   case "$1" in
     --all) all=true ;;
+    --opensc) opensc=true ;;
     --pyjwt) pyjwt=true ;;
     --postgresql) postgresql=true ;;
     --fresh) fresh=true ;;
     --build) build=true ;;
     --) shift; command=("$@"); break ;;
-    -h | --help) sed -n '2,16p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
+    -h | --help) sed -n '2,17p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
     *) echo "bootstrap: unknown argument $1 (try --help)" >&2; exit 2 ;;
   esac
   shift
@@ -137,8 +140,8 @@ missing_packages() {
     # The database of several brokers. Tests start servers of their own, by its programs.
     if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then echo postgresql; fi
   fi
+  if { $all || $opensc; } && ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
   if $all; then
-    if ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
     if ! command -v curl >/dev/null; then echo curl; fi
     if ! debian_python_has grpc; then echo python3-grpcio; fi
     if ! debian_python_has google.protobuf; then echo python3-protobuf; fi

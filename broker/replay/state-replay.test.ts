@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { planOfKeys } from '../../test/conformance/state/rotation-store.ts';
 import { AuditLogFixture } from '../../test/fakes/audit-log-fixture.ts';
 import { FakeClock } from '../../test/fakes/fake-clock.ts';
+import { runsOf } from '../../test/fakes/property-runs.ts';
 import { encryptionsIn, freezesIn, ledgerIn } from '../../test/fakes/stores.ts';
 import type { EntryDraft } from '../audit/entry/entry.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
@@ -850,7 +851,7 @@ describe('A2: whatever was done, and whenever the copy was made', () => {
           for (const subject of subjects)
             if (now[kind]?.includes(subject) !== true) expect(lifted).toContain(` ${subject}`);
       }),
-      { numRuns: 25 },
+      { numRuns: runsOf(25) },
     );
   });
 });

@@ -3,6 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { p256, p384, p521 } from '@noble/curves/nist.js';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { runsOf } from '../../test/fakes/property-runs.ts';
 import { verifyNow } from './signature-verifier.ts';
 
 /**
@@ -126,7 +127,7 @@ describe.each(ALGORITHMS)('%s over a digest', (algorithm) => {
         fc.pre(question.s !== 0n);
         expect(verdict(algorithm, { ...question, s: question.s ^ change })).toBe(change === 0n);
       }),
-      { numRuns: 15 },
+      { numRuns: runsOf(15) },
     );
   });
 

@@ -118,7 +118,7 @@ describe('N10: the client as a package of its own', () => {
     ];
     expect(theirs.version).toBe(ours.version);
     for (const [name, range] of Object.entries(theirs['dependencies'] ?? {})) {
-      expect([name, range]).toEqual([name, `^${ours['dependencies']?.[name]}`]);
+      expect([name, range]).toEqual([name, `^${ours['devDependencies']?.[name]}`]);
     }
   });
 

@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { runsOf } from '../../../test/fakes/property-runs.ts';
 import type { EntryRow } from '../write/batch.ts';
 import { Backlog } from './backlog.ts';
 
@@ -38,7 +39,7 @@ test('holds what was added and not dropped, while its memory grows and shrinks',
         expect(model.every((entry, i) => hashOf(entry).equals(backlog.hash(i)))).toBe(true);
       }
     }),
-    { numRuns: 25 },
+    { numRuns: runsOf(25) },
   );
 });
 

@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import { formatEntry } from '../../../test/fakes/entry-text.ts';
+import { runsOf } from '../../../test/fakes/property-runs.ts';
 import type { EntryDraft } from '../entry/entry.ts';
 import type { Dimension } from '../question/dimensions.ts';
 import { conditionsOf, type Filter } from '../question/filter.ts';
@@ -172,7 +173,7 @@ describe('answers are those of looking at each entry', () => {
           ).toEqual(lines.sort());
         },
       );
-      await fc.assert(property, { numRuns: 12 });
+      await fc.assert(property, { numRuns: runsOf(12) });
     },
   );
 });

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { ApproverKeyError, readApproverKey } from '../../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../../policy/quorum.ts';
+import { runsOf } from '../../fakes/property-runs.ts';
 
 const SSH = [
   'AAAAC3NzaC1lZDI1NTE5AAAAIAv3litxJdneUBB0SUCDCtRmMS1uHyWjI325OD2CtaVu',
@@ -84,6 +85,6 @@ it('keys of approvers are read or refused, whatever they hold, and what is read 
       }
       expect(readApproverKey(read.key)).toEqual(read);
     }),
-    { numRuns: 5000 },
+    { numRuns: runsOf(5000) },
   );
 });

@@ -4,6 +4,7 @@ import { Activation, compileExpression } from '../../../policy/condition/express
 import { FactsError } from '../../../policy/condition/facts.ts';
 import type { FactValue, KeyUseQuestion } from '../../../policy/decision.ts';
 import { matchesText } from '../../../policy/names/text-pattern.ts';
+import { runsOf } from '../../fakes/property-runs.ts';
 
 const fact: fc.Arbitrary<FactValue> = fc.letrec<{ value: FactValue }>((tie) => ({
   value: fc.oneof(
@@ -147,14 +148,14 @@ describe('expressions', () => {
         fc.dictionary(fc.constantFrom('a', 'b'), fact),
         (tokens, facts) => feed(tokens.join(''), facts),
       ),
-      { numRuns: 3000 },
+      { numRuns: runsOf(3000) },
     );
   });
 
   it('survive any text', () => {
     fc.assert(
       fc.property(fc.string({ maxLength: 60, unit: 'binary' }), (text) => feed(text, {})),
-      { numRuns: 1000 },
+      { numRuns: runsOf(1000) },
     );
   });
 
@@ -170,7 +171,7 @@ describe('expressions', () => {
           feed(good.slice(0, at) + by + good.slice(at + length), facts);
         },
       ),
-      { numRuns: 1000 },
+      { numRuns: runsOf(1000) },
     );
   });
 
@@ -199,6 +200,6 @@ it('text with `*` is matched as a naive matcher does', () => {
     fc.property(letters(['a', 'b', '*'], 7), letters(['a', 'b'], 9), (pattern, text) => {
       expect(matchesText(pattern, text)).toBe(naive(pattern, text));
     }),
-    { numRuns: 5000 },
+    { numRuns: runsOf(5000) },
   );
 });

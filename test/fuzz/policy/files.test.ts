@@ -8,6 +8,7 @@ import { loadPolicy } from '../../../policy/load/load.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { PatternError, parseKeyPattern, parseSpiffeIdPattern } from '../../../policy/rule/pattern.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
+import { runsOf } from '../../fakes/property-runs.ts';
 
 const POLICY = `version: 1
 roles:
@@ -187,13 +188,13 @@ describe('policy and configuration files', () => {
   });
 
   it('survive any bytes', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 400 }), feed), { numRuns: 500 });
+    fc.assert(fc.property(fc.uint8Array({ maxLength: 400 }), feed), { numRuns: runsOf(500) });
   });
 
   it('survive any pile of YAML', () => {
     fc.assert(
       fc.property(fc.array(token, { maxLength: 60 }), (tokens) => feed(utf8(tokens.join('')))),
-      { numRuns: 1500 },
+      { numRuns: runsOf(1500) },
     );
   });
 
@@ -203,7 +204,7 @@ describe('policy and configuration files', () => {
       fc.property(fc.nat(good.length), fc.nat(12), piece, (at, length, by) => {
         feed(utf8(good.slice(0, at) + by + good.slice(at + length)));
       }),
-      { numRuns: 1500 },
+      { numRuns: runsOf(1500) },
     );
   });
 
@@ -219,7 +220,7 @@ describe('policy and configuration files', () => {
         fc.property(fc.constantFrom(...places), value, ({ index, length }, by) => {
           feed(utf8(good.slice(0, index) + by + good.slice(index + length)));
         }),
-        { numRuns: 1000 },
+        { numRuns: runsOf(1000) },
       );
     },
   );
@@ -335,7 +336,7 @@ describe('names', () => {
           expect(error).toBeInstanceOf(SpiffeIdError);
         }
       }),
-      { numRuns: 3000 },
+      { numRuns: runsOf(3000) },
     );
   });
 
@@ -350,7 +351,7 @@ describe('names', () => {
             expect(error).toBeInstanceOf(PatternError);
           }
         }),
-        { numRuns: 3000 },
+        { numRuns: runsOf(3000) },
       );
     },
   );

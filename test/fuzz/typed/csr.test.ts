@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Failure } from '../../../broker/failure/failure.ts';
 import { type CertificationRequest, parseCsr } from '../../../broker/typed/csr.ts';
 import { subjectKey } from '../../../broker/typed/subject-key.ts';
+import { runsOf } from '../../fakes/property-runs.ts';
 
 /** A CSR is bytes of a stranger's: nothing but typed errors, in bounded time. */
 
@@ -114,7 +115,7 @@ describe('CSR bytes', () => {
           if (read !== undefined) expect(said(read)).toEqual(said(outcome(requests[a]!)!));
         },
       ),
-      { numRuns: 500 },
+      { numRuns: runsOf(500) },
     );
   });
 
@@ -124,7 +125,7 @@ describe('CSR bytes', () => {
         expect(outcome(bytes)).toBeUndefined();
         expect(outcome(sequence(bytes))).toBeUndefined();
       }),
-      { numRuns: 500 },
+      { numRuns: runsOf(500) },
     );
   });
 
@@ -171,7 +172,7 @@ test('bytes of public keys: typed errors alone', () => {
         }
       }
     }),
-    { numRuns: 300 },
+    { numRuns: runsOf(300) },
   );
 });
 

@@ -4,11 +4,12 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Duplex } from 'node:stream';
+import { fileURLToPath } from 'node:url';
 import type { ObjectAttributes } from '../../../hsm-adapters/adapter.ts';
 import { ALGORITHMS, type Algorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
 import { FrameChannel } from '../../../hsm-adapters/processes/frame-channel.ts';
-import { treeRoot, workerFlags } from '../../../hsm-adapters/processes/isolation.ts';
+import { entryUrl, treeRoot, workerFlags } from '../../../hsm-adapters/processes/isolation.ts';
 import {
   type AdministrationRequest,
   type WorkerFailure,
@@ -49,7 +50,7 @@ export function makeToken(directory: string, label: string, user?: ChildUser): S
   const request = { module: MODULE, label, soPinFile: path.join(directory, 'so-pin'), pinFile, user };
   const made = execFileSync(
     process.execPath,
-    [path.join(treeRoot(), 'hsm-adapters/pkcs11/doctor/token-init.ts')],
+    [fileURLToPath(entryUrl('hsm-adapters/pkcs11/doctor/token-init'))],
     {
       cwd: directory,
       env: { SOFTHSM2_CONF: 'softhsm2.conf' },
@@ -98,7 +99,7 @@ export class TestWorker {
     const pinFile = options.pinFile ?? token.pinFile;
     const sessions = options.sessions ?? 4;
     const flags = workerFlags(treeRoot(), { module, pinFile });
-    const entry = path.join(treeRoot(), 'hsm-adapters/pkcs11/worker/worker.ts');
+    const entry = fileURLToPath(entryUrl('hsm-adapters/pkcs11/worker/worker'));
     const child = spawn(
       process.execPath,
       [...flags, entry, JSON.stringify({ role: 'token-worker', name: token.label, user: options.user })],

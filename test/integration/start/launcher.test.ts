@@ -7,9 +7,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { MAIN } from '../../fakes/instance.ts';
 
+const CLONE = join(import.meta.dirname, '../../..');
 const NODE_PACKAGE = `node-${process.platform}-${process.arch}`;
 /** Makes this Node look like Node 20, which has no `execve`. */
 const AS_NODE_20 = `data:text/javascript,process.execve=undefined;Object.defineProperty(process,'version',{value:'v20.1.0'});Object.defineProperty(process.versions,'node',{value:'20.1.0'})`;
@@ -23,9 +23,9 @@ const program = (source) => writeFileSync(at('lastmile/dist/broker/main.js'), so
 
 beforeEach(() => {
   project = mkdtempSync(join(tmpdir(), 'lastmile-launcher-'));
-  cpSync(join(treeRoot(), 'deploy/launcher'), at('lastmile/deploy/launcher'), { recursive: true });
-  cpSync(join(treeRoot(), 'node_modules/pkcs11js'), at('pkcs11js'), { recursive: true });
-  symlinkSync(join(treeRoot(), 'node_modules', NODE_PACKAGE), at(NODE_PACKAGE));
+  cpSync(join(CLONE, 'deploy/launcher'), at('lastmile/deploy/launcher'), { recursive: true });
+  cpSync(join(CLONE, 'node_modules/pkcs11js'), at('pkcs11js'), { recursive: true });
+  symlinkSync(join(CLONE, 'node_modules', NODE_PACKAGE), at(NODE_PACKAGE));
   mkdirSync(at('lastmile/dist/broker'), { recursive: true });
   program('console.log("ran")');
 });

@@ -4,6 +4,7 @@ import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { type KeyUseQuestion, OPERATIONS, type PolicySet } from '../../../policy/decision.ts';
 import { OPERATION_ALGORITHMS, ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
+import { runsOf } from '../../fakes/property-runs.ts';
 import { type NaiveRule, naiveDecision } from './naive-policy.ts';
 
 // Few names, so that rules meet questions and each other often.
@@ -97,7 +98,7 @@ describe('decisions on key use', () => {
           expect(explained.considered.some(({ matched }) => matched)).toBe(rule !== '');
         }
       }),
-      { numRuns: 300 },
+      { numRuns: runsOf(300) },
     );
   });
 
@@ -110,7 +111,7 @@ describe('decisions on key use', () => {
         const answers = asked.map((q) => one.decide(q));
         expect(asked.toReversed().map((q) => other.decide(q))).toEqual(answers.toReversed());
       }),
-      { numRuns: 200 },
+      { numRuns: runsOf(200) },
     );
   });
 
@@ -126,7 +127,7 @@ describe('decisions on key use', () => {
           );
         }
       }),
-      { numRuns: 200 },
+      { numRuns: runsOf(200) },
     );
   });
 
@@ -139,7 +140,7 @@ describe('decisions on key use', () => {
         const after = compiled(rules.filter((rule) => rule !== removed));
         for (const one of asked) if (isAllowed(after, one)) expect(isAllowed(before, one)).toBe(true);
       }),
-      { numRuns: 200 },
+      { numRuns: runsOf(200) },
     );
   });
 
@@ -154,7 +155,7 @@ describe('decisions on key use', () => {
         );
         expect(set.usableOperations(spiffeId, key)).toEqual(usable);
       }),
-      { numRuns: 200 },
+      { numRuns: runsOf(200) },
     );
   });
 });

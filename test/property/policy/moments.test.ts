@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import type { Circumstances, KeyUseQuestion, PolicySet } from '../../../policy/decision.ts';
 import { loadPolicy } from '../../../policy/load/load.ts';
+import { runsOf } from '../../fakes/property-runs.ts';
 import { NAIVE_CALENDARS, NAIVE_CONDITIONS, type NaiveRule, naiveExplanation } from './naive-policy.ts';
 
 // Around the changes of daylight saving of these zones, the calendar above, and the times of the windows below.
@@ -154,7 +155,7 @@ describe('decisions about moments and requests', () => {
           if (isOpenAt(later, 0) && !again.observed.includes(rule)) expect(again.allowing).toContain(rule);
         }
       }),
-      { numRuns: 300 },
+      { numRuns: runsOf(300) },
     );
   });
 
@@ -169,7 +170,7 @@ describe('decisions about moments and requests', () => {
         const answers = asked.map((question) => told(one, question));
         expect(asked.toReversed().map((question) => told(other, question))).toEqual(answers.toReversed());
       }),
-      { numRuns: 200 },
+      { numRuns: runsOf(200) },
     );
   });
 
@@ -184,7 +185,7 @@ describe('decisions about moments and requests', () => {
           if (isAllowed(denied, one) || isAllowed(fewer, one)) expect(isAllowed(before, one)).toBe(true);
         }
       }),
-      { numRuns: 200 },
+      { numRuns: runsOf(200) },
     );
   });
 
@@ -202,7 +203,7 @@ describe('decisions about moments and requests', () => {
         };
         if (isAllowed(set, doubted)) expect(isAllowed(set, asked)).toBe(true);
       }),
-      { numRuns: 300 },
+      { numRuns: runsOf(300) },
     );
   });
 });

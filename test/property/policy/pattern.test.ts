@@ -8,6 +8,7 @@ import {
   patternsOverlap,
 } from '../../../policy/rule/pattern.ts';
 import { PatternIndex } from '../../../policy/rule/pattern-index.ts';
+import { runsOf } from '../../fakes/property-runs.ts';
 import { naiveMatches } from './naive-policy.ts';
 
 const pattern: fc.Arbitrary<Pattern> = fc
@@ -37,7 +38,7 @@ it('matching is that of a naive matcher, one by one and through the index', () =
       expect(patterns.flatMap((one, i) => (matchesPattern(one, name) ? [i] : []))).toEqual(expected);
       expect([...index.find(name)].toSorted()).toEqual(expected);
     }),
-    { numRuns: 2000 },
+    { numRuns: runsOf(2000) },
   );
 });
 
@@ -48,7 +49,7 @@ it('overlap is exact: it holds where some name matches both, and only there', ()
       expect(patternsOverlap(a, b)).toBe(shared);
       expect(patternsOverlap(b, a)).toBe(shared);
     }),
-    { numRuns: 1000 },
+    { numRuns: runsOf(1000) },
   );
 });
 
@@ -61,6 +62,6 @@ it('cover is sound: what covers another matches all that the other does', () => 
         NAMES.filter((name) => naiveMatches(narrow.segments, name) && !naiveMatches(wide.segments, name)),
       ).toEqual([]);
     }),
-    { numRuns: 500 },
+    { numRuns: runsOf(500) },
   );
 });

@@ -3,6 +3,7 @@
 import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import fc from 'fast-check';
 import { beforeAll, describe, expect, it } from 'vitest';
+import { runsOf } from '../../../../test/fakes/property-runs.ts';
 import { formatTreeHead } from '../checkpoint.ts';
 import { leafHash } from '../hash.ts';
 import { formatNote, formatVerifierKey, makeVerifierKey } from '../note.ts';
@@ -247,7 +248,7 @@ describe('F1: what is not there is not called changed', () => {
         // What is there is looked at all the same: the signed part, where the tree head alone is ahead of the tiles.
         if (checkpoint === tiles) expect(report.entries).toBe(checkpoint);
       }),
-      { numRuns: 60 },
+      { numRuns: runsOf(60) },
     );
   });
 

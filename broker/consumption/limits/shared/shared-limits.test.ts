@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { afterEach, describe, expect, test } from 'vitest';
 import type { Limit } from '../../../../policy/decision.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
+import { runsOf } from '../../../../test/fakes/property-runs.ts';
 import { Failure } from '../../../failure/failure.ts';
 import { leaseMs } from '../../../state/limits/window-rows.ts';
 import { SqliteWriter } from '../../../state/writes.ts';
@@ -299,6 +300,6 @@ test('no window sees more than `max`, whatever happens to brokers, and afterward
       }
       expect(await world.brokers[0].consume(limit, max)).toMatchObject({ ok: true });
     }),
-    { numRuns: 12 },
+    { numRuns: runsOf(12) },
   );
 }, 120_000);
