@@ -1,3 +1,4 @@
+import { availableParallelism } from 'node:os';
 import { relative } from 'node:path';
 import { defineConfig, type Plugin, type TestProjectInlineConfiguration } from 'vitest/config';
 
@@ -19,7 +20,7 @@ const SMOKE = [
 const CLUSTER_FAULTS = 'test/fault/cluster/**/*.test.ts';
 
 /** Integration tests of the sandbox around the sources, which need child processes that run from them. */
-const FROM_SOURCES = ['test/integration/isolation/*.test.ts', 'test/integration/courier/intruder.test.ts'];
+const FROM_SOURCES = ['test/integration/isolation/**/*.test.ts', 'test/integration/courier/intruder.test.ts'];
 
 /**
  * Makes these modules find their programs in the run's build (test/fakes/run-cache.ts). From the sources, every thread and
@@ -51,8 +52,8 @@ export default defineConfig({
   test: {
     globalSetup: 'test/fakes/run-cache.ts',
     pool: 'forks',
-    // Vitest keeps one processor free, which of two is half.
-    maxWorkers: '100%',
+    // Many tests wait for a timer or another process, so one file for each processor would leave them idle.
+    maxWorkers: Math.ceil(availableParallelism() * 1.5),
     passWithNoTests: false,
     // These only end a test that hangs. No test may depend on the machine's speed.
     testTimeout: 300_000,

@@ -230,60 +230,59 @@ describe('help', async () => {
       Uses keys on HSMs as an attested workload, and operates the broker that stands before them.
 
       Options:
-        -V, --version                           print the version
-        -h, --help                              display help for command
+        -V, --version     print the version
+        -h, --help        display help for command
 
       Workloads:
-        sign [options] <key> [file]             sign a file
-        sign-jwt [options] <key> [file]         sign a JWT of claims
-        sign-certificate [options] <key> [csr]  sign an X.509 certificate
-        sign-dsse [options] <key> [file]        sign a DSSE envelope, such as an in-toto statement
-        verify [options] <key> [file]           verify a signature
-        encrypt [options] <key> [file]          encrypt a file
-        decrypt [options] <key> [file]          decrypt a file
-        re-encrypt [options] <path...>          move encrypted files to the active version of their key
-        mac [options] <key> [file]              compute or verify an HMAC
-        random [options] <bytes>                random bytes of a token's generator
-        public-key [options] <key>              the public half of a key
-        receipt [options] <leaf>                proof that an own use of a key is in the log
-        attest [options]                        try the evidence of a profile
-        identity                                who you are to the broker
+        sign              sign a file
+        sign-jwt          sign a JWT of claims
+        sign-certificate  sign an X.509 certificate
+        sign-dsse         sign a DSSE envelope, such as an in-toto statement
+        verify            verify a signature
+        encrypt           encrypt a file
+        decrypt           decrypt a file
+        re-encrypt        move encrypted files to the active version of their key
+        mac               compute or verify an HMAC
+        random            random bytes of a token's generator
+        public-key        the public half of a key
+        receipt           proof that an own use of a key is in the log
+        attest            try the evidence of a profile
+        identity          who you are to the broker
 
       Operators and auditors:
-        status [options]                        how the broker is
-        keys                                    list, show, create, import and replace keys, and take
-                                                tokens that are gone off them
-        rotate                                  Replaces all keys that are affected by something, by one
-                                                durable plan. For operators.
-        certificates                            list and revoke issued certificates
-        tokens                                  look at tokens, take them out of service, unblock and
-                                                readmit them
-        freeze [options] <kind> <subject...>    the kill switch
-        unfreeze [options] <kind> <subject...>  lift a freeze
-        freezes [options]                       what is frozen
-        policy                                  check, test, compare, rehearse, activate the policy
-        tenants                                 teams with keys and rules of their own; orphans
-        config                                  check, compare and reload lastmile.yaml
-        clock                                   what time the broker thinks it is
-        audit                                   read and verify the log
+        status            how the broker is
+        keys              list, show, create, import and replace keys, and take tokens that are gone off
+                          them
+        rotate            rotate all keys that an incident or advisory affects
+        certificates      list and revoke issued certificates
+        tokens            look at tokens, take them out of service, unblock and readmit them
+        freeze            the kill switch
+        unfreeze          lift a freeze
+        freezes           what is frozen
+        policy            check, test, compare, rehearse, activate the policy
+        tenants           teams with keys and rules of their own; orphans
+        config            check, compare and reload lastmile.yaml
+        clock             what time the broker thinks it is
+        audit             read and verify the log
 
       Approvers:
-        approvals                               see and approve exactly one act
+        approvals         see and approve exactly one act
 
       The broker:
-        init [options]                          make an instance, or configure a first one
-        client                                  identities of a development instance
-        serve [options]                         run the broker
-        upgrade [options]                       replace the running broker, or roll that back
-        drain [options]                         take the broker out of service, and end it
-        backup                                  copy state and log, or verify such a copy
-        restore [options] <backup>              go on from a backup
-        cluster                                 make a member's key, repair or leave a cluster
-        demo [options]                          see it work
-        doctor [options]                        find out what a PKCS#11 module can do
+        init              make an instance, or configure a first one
+        client            identities of a development instance
+        serve             run the broker
+        upgrade           replace the running broker, or roll that back
+        drain             take the broker out of service, and end it
+        backup            copy state and log, or verify such a copy
+        restore           go on from a backup
+        cluster           make a member's key, repair or leave a cluster
+        demo              see it work
+        doctor            find out what a PKCS#11 module can do
+        version           print the version and the commit
 
       Commands:
-        help [command]                          display help for command
+        help [command]    display help for command
 
       Exit codes:
         0  done

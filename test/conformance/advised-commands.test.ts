@@ -16,6 +16,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
     /^--(detach|restart|stop-timeout|read-only|tmpfs|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
   'broker/init/production/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
   'broker/init/production/systemd.ts': /^--now$/,
+  'broker/telemetry/version.ts': /^--(always|dirty|abbrev|exclude)$/,
 };
 
 describe('N15: what a text of the product tells people to run is a command line that is taken', () => {
