@@ -174,8 +174,10 @@ export class PinChanges {
 
   /** Does what is left of the token's plan. Never rejects. */
   goOn(token: SwappingToken): Promise<void> {
+    // First: a retry timer may fire after the state was closed.
+    if (this.#isClosed) return Promise.resolve();
     const { serial, number } = this.#rowOf(token);
-    if (number === 0 || this.#isClosed || !this.#options.tokens().includes(token)) return Promise.resolve();
+    if (number === 0 || !this.#options.tokens().includes(token)) return Promise.resolve();
     clearTimeout(this.#retries.get(serial));
     const running = this.#turns
       .inTurn(serial, () => this.#advance(token))
