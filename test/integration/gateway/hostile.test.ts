@@ -5,6 +5,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { type GatewayEvents, startGateway } from '../../../broker/gateway/parent/gateway-supervisor.ts';
 import { ListenerProcess } from '../../../broker/gateway/parent/listener-process.ts';
 import { EdgeFrame, type GatewayConfiguration } from '../../../broker/gateway/protocol.ts';
+import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
 import { method } from './edge.ts';
 
 /**
@@ -46,7 +47,7 @@ function treeWith(script: string): string {
   cleanups.push(() => rmSync(root, { recursive: true }));
   mkdirSync(join(root, 'broker/gateway/child'), { recursive: true });
   writeFileSync(join(root, 'package.json'), '{"type":"module"}');
-  writeFileSync(join(root, 'broker/gateway/child/gateway.ts'), PROGRAM(script));
+  writeFileSync(entryUrl('broker/gateway/child/gateway', root), PROGRAM(script));
   return root;
 }
 

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { PublicationGateway } from '../../../broker/gateway/parent/publication-gateway.ts';
 import { ANSWERS, type Answer, type Refusal } from '../../../broker/gateway/protocol.ts';
 import type { StaticDocument } from '../../../broker/proto/static-document.ts';
-import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { entryUrl, roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { createTestPki, type TestPki } from '../../fakes/pki.ts';
 import { residentBytes, until } from '../../fault/broker/harness.ts';
 import { brokerSvid } from './edge.ts';
@@ -304,7 +304,7 @@ test.each<[string, number, number, string]>([
   const root = mkdtempSync(join(tmpdir(), 'lastmile-hostile-'));
   mkdirSync(join(root, 'broker/gateway/child/publication'), { recursive: true });
   writeFileSync(join(root, 'package.json'), '{"type":"module"}');
-  writeFileSync(join(root, 'broker/gateway/child/publication/publication.ts'), INTRUDER(type, id, text));
+  writeFileSync(entryUrl('broker/gateway/child/publication/publication', root), INTRUDER(type, id, text));
   const lines: string[] = [];
   const taken = new PublicationGateway(
     await options({ root, user: undefined, log: (_level, message) => lines.push(message) }),
