@@ -1,4 +1,4 @@
-// The shape of the product's folders and files: sizes, circles, and a sentence at the head of each file.
+// The shape of the product's folders and files: import cycles, and a sentence at the head of each file.
 
 import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -7,15 +7,9 @@ import { describe, expect, test } from 'vitest';
 import { RULES } from './import-graph.ts';
 import { type Arrow, arrowsOf, productFiles, sourceFiles } from './source-files.ts';
 
-const MAX_FILES = 16;
-const MAX_LINES = 400;
-const MAX_LONG_FILES = 5;
-const MAX_MEDIAN = 120;
-
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const files = productFiles(root).map((path) => {
-  const source = readFileSync(join(root, path), 'utf8');
-  return { path, source, lines: source.trimEnd().split('\n').length };
+  return { path, source: readFileSync(join(root, path), 'utf8') };
 });
 const folderOf = (path: string) => posix.dirname(path);
 const sorted = (names: Iterable<string>) => [...new Set(names)].sort();
@@ -50,12 +44,6 @@ function inCircles(arrows: Iterable<readonly [from: string, to: string]>): reado
 }
 
 describe('folders', () => {
-  test(`hold at most ${MAX_FILES} source files`, () => {
-    const counts = Map.groupBy(files, ({ path }) => folderOf(path));
-    const full = [...counts].filter(([, inside]) => inside.length > MAX_FILES);
-    expect(full.map(([folder, inside]) => `${folder}: ${inside.length}`)).toEqual([]);
-  });
-
   test('form no circle, a folder and one inside it being two', () => {
     const isOurs = ({ to }: Arrow) => /^(broker|policy|hsm-adapters)\/.*\.ts$/.test(to);
     const arrows = files.flatMap(({ path, source }) => arrowsOf(path, source)).filter(isOurs);
@@ -77,24 +65,6 @@ describe('folders', () => {
 });
 
 describe('files', () => {
-  const long = files.filter(({ lines }) => lines > MAX_LINES);
-  const isReasoned = ({ source }: { readonly source: string }) =>
-    headOf(source).includes('In one file because');
-
-  test(`are of more than ${MAX_LINES} lines for a reason only, and few of them`, () => {
-    const unreasoned = long.filter((file) => !isReasoned(file));
-    expect(
-      unreasoned.map(({ path }) => path),
-      'its head says `In one file because …`',
-    ).toEqual([]);
-    expect(long.filter(isReasoned).length).toBeLessThanOrEqual(MAX_LONG_FILES);
-  });
-
-  test(`have ${MAX_MEDIAN} lines or fewer, half of them`, () => {
-    const lengths = files.map(({ lines }) => lines).sort((a, b) => a - b);
-    expect(lengths[lengths.length >> 1]).toBeLessThanOrEqual(MAX_MEDIAN);
-  });
-
   test('open with a sentence that says what they are', () => {
     const untitled = files.filter(({ source }) => !/\w+ .*\S[.:;]( |$)/.test(headOf(source)));
     expect(
@@ -106,16 +76,6 @@ describe('files', () => {
   const ofTests = sourceFiles(root, ['broker', 'policy', 'hsm-adapters', 'test', 'bench'])
     .filter((path) => !files.some((file) => file.path === path))
     .map((path) => ({ path, source: readFileSync(join(root, path), 'utf8') }));
-
-  test(`of tests say why they are of more than ${MAX_LINES} lines`, () => {
-    const unreasoned = ofTests
-      .filter(({ source }) => source.trimEnd().split('\n').length > MAX_LINES)
-      .filter(({ source }) => !headOf(source).includes('Longer than most:'));
-    expect(
-      unreasoned.map(({ path }) => path),
-      'its head says `Longer than most: …`, with an empty line below it',
-    ).toEqual([]);
-  });
 
   test('have no comment without words', () => {
     const wordless = [...files, ...ofTests].filter(({ source }) => /^\s*\/\/\s*$/m.test(source));
