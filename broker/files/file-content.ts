@@ -2,7 +2,9 @@
 
 import { createHash } from 'node:crypto';
 import { constants, statSync } from 'node:fs';
-import { type FileHandle, open } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
+import { InputFileError } from '../text/decode.ts';
+import { readOpenFile } from '../text/read-file.ts';
 
 /** What a file was when it was read. */
 export interface FileContent {
@@ -23,7 +25,8 @@ export async function readContent(path: string, maxBytes: number): Promise<FileC
   try {
     // Not blocking: opening a named pipe would wait for its writer.
     await using handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
-    const bytes = await readAll(handle, path, maxBytes);
+    if (!(await handle.stat()).isFile()) throw new InputFileError(`${path} is not a file`);
+    const bytes = await readOpenFile(handle, path, maxBytes);
     return { path, bytes, sha256: createHash('sha256').update(bytes).digest('hex'), problem: '' };
   } catch (error) {
     return { path, bytes: undefined, sha256: '', problem: problemOf(path, error) };
@@ -40,29 +43,8 @@ export function stampOf(path: string): string {
   }
 }
 
-async function readAll(handle: FileHandle, path: string, maxBytes: number): Promise<Buffer> {
-  const stats = await handle.stat();
-  if (!stats.isFile()) throw new NotReadable(`${path} is not a file`);
-  const tooLarge = (): NotReadable => new NotReadable(`${path} is larger than ${maxBytes} bytes`);
-  if (stats.size > maxBytes) throw tooLarge();
-  // One byte more than it says: whether it has grown shows. Not copied: a policy has megabytes, and is read at every look.
-  let buffer = Buffer.alloc(stats.size + 1);
-  let length = 0;
-  for (;;) {
-    const { bytesRead } = await handle.read(buffer, length, buffer.length - length);
-    if (bytesRead === 0) return buffer.subarray(0, length);
-    length += bytesRead;
-    if (length > maxBytes) throw tooLarge();
-    if (length === buffer.length) buffer = Buffer.concat([buffer], Math.min(2 * length, maxBytes + 1));
-  }
-}
-
-class NotReadable extends Error {
-  override readonly name = 'NotReadable';
-}
-
 function problemOf(path: string, error: unknown): string {
-  if (error instanceof NotReadable) return error.message;
+  if (error instanceof InputFileError) return error.message;
   const { code = '', message } = error as NodeJS.ErrnoException;
   switch (code) {
     case 'ENOENT':

@@ -91,6 +91,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'hsm-adapters/pkcs11/doctor/': { local: ['hsm-adapters/'], packages: ['graphene-pk11'], builtins: any },
 
   // What everybody may say: text alone, so that nobody is kept from using it.
+  'broker/text/': { local: [], packages: [], builtins: ['node:fs', 'node:fs/promises'] },
   'broker/advice/': { local: [], packages: [], builtins: [] },
   'broker/telemetry/': { local: [FILES], packages: ['@opentelemetry/*', 'pino'], builtins: any },
   // Notes what methods and tokens did, and writes it down in protobuf.
@@ -802,6 +803,9 @@ export function objection(arrow: Arrow): string | undefined {
   }
   if (isLocal(arrow.to)) {
     if (posix.dirname(arrow.to) === posix.dirname(arrow.from)) return undefined;
+    // Every module may decode users' text. `policy/` is pure, so it may not read files.
+    if (arrow.to.startsWith(arrow.from.startsWith('policy/') ? 'broker/text/decode.ts' : 'broker/text/'))
+      return undefined;
     if (rule.local.some((allowed) => arrow.to.startsWith(allowed))) return undefined;
     return `${prefix} may import ${rule.local.join(', ')}`;
   }

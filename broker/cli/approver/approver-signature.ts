@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { createPrivateKey, type KeyObject, sign } from 'node:crypto';
 import { resolve } from 'node:path';
 import { JWS_TYPE, SSHSIG_NAMESPACE } from '../../approvals/act/act.ts';
-import { readWhole } from '../input/files.ts';
+import { readTextFile } from '../input/files.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 
 /** As ApproveRequest takes it. */
@@ -30,7 +30,7 @@ export async function approverSignature(
   if (ways.length !== 1) throw new CliError(EXIT.usage, 'give one of --ssh-key, --jws-key and --signature');
   if (sshKey !== undefined) return { sshsig: await sshSign(context, sshKey, document) };
   if (jwsKey !== undefined) return { jws: jwsSign(await privateKey(context, jwsKey), document) };
-  const made = (await readWhole(context, signature!, MAX_SIGNATURE_BYTES)).toString('utf8').trim();
+  const made = (await readTextFile(context, signature!, MAX_SIGNATURE_BYTES)).trim();
   if (made.startsWith('-----BEGIN SSH SIGNATURE-----')) return { sshsig: `${made}\n` };
   if (/^[A-Za-z0-9_-]+\.[A-Za-z0-9_-]*\.[A-Za-z0-9_-]+$/.test(made)) return { jws: made };
   throw new CliError(EXIT.usage, `\`${signature}\` is neither an SSH signature nor a compact JWS`);
@@ -76,7 +76,7 @@ function sshSign(context: CliContext, key: string, document: string): Promise<st
 }
 
 async function privateKey(context: CliContext, file: string): Promise<KeyObject> {
-  const text = (await readWhole(context, file, MAX_KEY_BYTES)).toString('utf8');
+  const text = await readTextFile(context, file, MAX_KEY_BYTES);
   try {
     return text.trimStart().startsWith('{')
       ? createPrivateKey({ key: JSON.parse(text) as never, format: 'jwk' })

@@ -2,9 +2,11 @@
 
 import { randomBytes } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { type FileHandle, open, readFile, rename, rm, stat } from 'node:fs/promises';
+import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { syncDirectory } from '../../files/replace-file.ts';
+import { decodeText, InputFileError } from '../../text/decode.ts';
+import { readBytes } from '../../text/read-file.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { write } from '../shared/output.ts';
 import { ByteSource } from './byte-source.ts';
@@ -24,17 +26,20 @@ export async function* readChunks(context: CliContext, file: string): AsyncGener
   }
 }
 
-/** A file that is read whole: a signature, a public key, a policy. */
+/** The exact bytes of a file, such as a signature. @throws CliError with exit code 2 */
 export async function readWhole(context: CliContext, file: string, maxBytes: number): Promise<Buffer> {
-  let content: Buffer;
   try {
-    content = await readFile(resolve(context.cwd, file));
+    return await readBytes(resolve(context.cwd, file), maxBytes);
   } catch (cause) {
+    if (cause instanceof InputFileError)
+      throw new CliError(EXIT.usage, `\`${file}\` is larger than ${maxBytes} bytes`, { cause });
     throw cannotRead(file, cause);
   }
-  if (content.length > maxBytes)
-    throw new CliError(EXIT.usage, `\`${file}\` is larger than ${maxBytes} bytes`);
-  return content;
+}
+
+/** A text file in any form that `decodeText` accepts. @throws CliError or InputFileError, both with exit code 2 */
+export async function readTextFile(context: CliContext, file: string, maxBytes: number): Promise<string> {
+  return decodeText(await readWhole(context, file, maxBytes), `\`${file}\``);
 }
 
 /** All of an input that is sent as it is. */

@@ -6,7 +6,7 @@ import { type OriginList, verifyOriginList } from '../../audit/tlog/heads/origin
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { collect } from './arguments.ts';
-import { readWhole } from './files.ts';
+import { readTextFile } from './files.ts';
 import { givenVerifierKeys } from './verifier-key.ts';
 
 const MAX_LIST_BYTES = 1024 * 1024;
@@ -37,7 +37,7 @@ export async function givenOrigins(
   if (flags.origins === undefined && keys === undefined) return undefined;
   if (flags.origins === undefined || keys === undefined)
     throw new CliError(EXIT.usage, '--origins and --origins-key go together');
-  const note = String(await readWhole(context, flags.origins, MAX_LIST_BYTES));
+  const note = await readTextFile(context, flags.origins, MAX_LIST_BYTES);
   try {
     return { ...verifyOriginList(note, keys.map(parseVerifierKey)), note };
   } catch (cause) {

@@ -9,7 +9,7 @@ import { LastmileError } from '../../client/transport/errors.ts';
 import type { GetCheckpointResponse__Output } from '../../proto/gen/lastmile/v1/GetCheckpointResponse.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { collect } from './arguments.ts';
-import { readWhole } from './files.ts';
+import { readTextFile } from './files.ts';
 
 const MAX_FILE_BYTES = 16_384;
 
@@ -69,7 +69,7 @@ export async function givenVerifierKeys(
   for (const text of given) {
     if (!text.startsWith('@')) keys.push(checked(text));
     else {
-      const file = (await readWhole(context, text.slice(1), MAX_FILE_BYTES)).toString('utf8');
+      const file = await readTextFile(context, text.slice(1), MAX_FILE_BYTES);
       const lines = file.split('\n').map((line) => line.trim());
       keys.push(...lines.filter((line) => line !== '').map(checked));
       if (keys.length === 0) throw new CliError(EXIT.usage, `\`${text.slice(1)}\` has no verifier key`);

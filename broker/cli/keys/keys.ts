@@ -6,7 +6,7 @@ import type { ImportKeyRequest } from '../../proto/gen/lastmile/v1/ImportKeyRequ
 import type { KeyVersion__Output } from '../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Replica__Output } from '../../proto/gen/lastmile/v1/Replica.ts';
 import { collect, positiveInteger } from '../input/arguments.ts';
-import { readWhole } from '../input/files.ts';
+import { readTextFile, readWhole } from '../input/files.ts';
 import { asWorkload, atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
@@ -288,9 +288,7 @@ async function importSource(
     throw new CliError(EXIT.usage, 'give exactly one of --cka-id, --label and --wrapped');
   }
   const publicKeyPem =
-    flags.publicKey === undefined
-      ? ''
-      : (await readWhole(context, flags.publicKey, MAX_WRAPPED_BYTES)).toString('utf8');
+    flags.publicKey === undefined ? '' : await readTextFile(context, flags.publicKey, MAX_WRAPPED_BYTES);
   if (wrapped === undefined) {
     refuseGiven(asGiven, ['unwrappingKey', 'mechanism'], 'an object that is on the token is not unwrapped');
     return { ...(ckaId === undefined ? { label: label! } : { ckaId }), narrow, publicKeyPem };

@@ -10,7 +10,7 @@ import {
 } from '../../audit/tlog/verify/verify-log.ts';
 import { type BundleFlags, verifyBundleCommand } from '../audit/bundle/verify.ts';
 import { collect } from '../input/arguments.ts';
-import { readWhole } from '../input/files.ts';
+import { readTextFile } from '../input/files.ts';
 import { publishedBy, publishedIn } from '../input/log-entries.ts';
 import { originsKeyOption } from '../input/origins.ts';
 import {
@@ -127,7 +127,7 @@ async function keptBefore(
   const keptCheckpoints = await Promise.all(
     checkpoint.map(async (file) => ({
       name: file,
-      note: (await readWhole(context, file, MAX_CHECKPOINT_BYTES)).toString('utf8'),
+      note: await readTextFile(context, file, MAX_CHECKPOINT_BYTES),
     })),
   );
   return { keptCheckpoints, earlierKeys };

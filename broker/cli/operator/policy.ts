@@ -10,7 +10,7 @@ import { formatSourceIssue, type SourceIssue } from '../../../policy/source/sour
 import type { PolicyFinding__Output } from '../../proto/gen/lastmile/v1/PolicyFinding.ts';
 import { addBlastRadius } from '../audit/review/blast-radius.ts';
 import { collect, count } from '../input/arguments.ts';
-import { readWhole } from '../input/files.ts';
+import { readTextFile, readWhole } from '../input/files.ts';
 import { policyOf } from '../input/policy-file.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
@@ -215,10 +215,7 @@ async function requestFrom(context: CliContext, flags: ExplainFlags): Promise<As
     evidence: flags.evidence,
     identity: flags.identity ?? '',
     peerAddress: flags.peer ?? '',
-    facts:
-      flags.facts === undefined
-        ? ''
-        : (await readWhole(context, flags.facts, MAX_FACTS_BYTES)).toString('utf8'),
+    facts: flags.facts === undefined ? '' : await readTextFile(context, flags.facts, MAX_FACTS_BYTES),
   };
 }
 

@@ -2,6 +2,7 @@
 
 import { commandName, lastmile } from '../../advice/command.ts';
 import { LastmileError, type LastmileReason } from '../../client/transport/errors.ts';
+import { InputFileError } from '../../text/decode.ts';
 import { type Asker, askerOf } from './connection.ts';
 import { CliError, EXIT, type ExitCode } from './context.ts';
 import { printable } from './output.ts';
@@ -132,6 +133,7 @@ export function reportOf(error: unknown): FailureReport | undefined {
       ...(error.advice === undefined ? {} : { advice: error.advice }),
     };
   }
+  if (error instanceof InputFileError) return { exitCode: EXIT.usage, message: error.message };
   if (!(error instanceof LastmileError)) return undefined;
   const { reason, performed, message } = error;
   const asker = askerOf(error);

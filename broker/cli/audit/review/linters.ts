@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { delimiter, isAbsolute, join, resolve } from 'node:path';
 import { z } from 'zod';
-import { readWhole } from '../../input/files.ts';
+import { readTextFile } from '../../input/files.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 
@@ -68,7 +68,7 @@ export async function installedLinters(
     const file = zlintConfig === undefined ? undefined : resolve(context.cwd, zlintConfig);
     const configured = file && {
       arguments: [...args, '-config', file],
-      configuration: String(await readWhole(context, file, MAX_CONFIGURATION_BYTES)),
+      configuration: await readTextFile(context, file, MAX_CONFIGURATION_BYTES),
     };
     linters.push(await linter(zlint, { name: 'zlint', version, arguments: args, ...configured }, ZLINT));
   } else if (zlintConfig !== undefined)
