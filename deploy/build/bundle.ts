@@ -29,11 +29,9 @@ export async function bundle(source: string, out: string): Promise<readonly stri
       // As Node resolves packages: their `module` field is not what the tests of the sources run.
       resolve: { mainFields: ['main'] },
       plugins: [sourceUrls(source, directory)],
-      // `//#region` comments name the source file of each part of a bundle.
-      experimental: { attachDebugInfo: 'simple' },
       logLevel: 'warn',
       checks: { pluginTimings: false, ineffectiveDynamicImport: false },
-      output: { dir: join(out, directory), format: 'esm', ...options },
+      output: { dir: join(out, directory), format: 'esm', comments: { jsdoc: false }, ...options },
     });
     return output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []));
   };

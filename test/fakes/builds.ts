@@ -33,13 +33,13 @@ export class Builds implements Disposable {
       `import { subscribe } from 'node:diagnostics_channel';
 import { readFileSync, writeSync } from 'node:fs';
 import { registerHooks } from 'node:module';
-/** Makes this build differ from the tree: edits a source file, or its region of a bundle. */
+/** Makes this build differ from the tree: edits a source file, or the part of a bundle that a comment with its path begins. */
 const patch = (file, from, to) => registerHooks({ load(url, context, next) {
   const loaded = next(url, context);
   if (!url.startsWith('file:')) return loaded;
   const edit = (part) => url.endsWith(file) || part.split('\\n', 1)[0].endsWith(file) ? part.replace(from, to) : part;
   const source = String(loaded.source);
-  const edited = source.split(/(?=\\/\\/#(?:end)?region)/).map(edit).join('');
+  const edited = source.split(/^(?=\\/\\/ \\S+\\.[cm]?[jt]s$)/m).map(edit).join('');
   return edited === source ? loaded : { ...loaded, source: edited };
 } });
 subscribe('lastmile:upgrade', (step) => {

@@ -104,7 +104,7 @@ describe('the SBOM', () => {
     expect(sbom().metadata.component.hashes[0]?.content).toBe(digestOf(fileOf('.tar.gz')));
     // The bundler marks each module with its path; a package that is not bundled has its manifest in the archive.
     const marks = tar('-xO', '--wildcards', '*.js').matchAll(
-      /^\s*\/\/#region ((?:\S*\/)?node_modules\/(?:@[^/]+\/)?[^/]+)/gm,
+      /^\s*\/\/ ((?:\S*\/)?node_modules\/(?:@[^/]+\/)?[^/]+)/gm,
     );
     const copied = tar('-t').matchAll(/^[^/]+\/(node_modules\/[^/]+)\/package\.json$/gm);
     const { components } = sbom();
