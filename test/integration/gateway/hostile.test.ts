@@ -15,15 +15,15 @@ import { method } from './edge.ts';
 const PROGRAM = (attack: string) => `
 import { Socket } from 'node:net';
 const pipe = new Socket({ fd: 3, readable: true, writable: true });
-const frame = (type: number, id: number, payload: string | Buffer = '') => {
-  const body = Buffer.from(payload as string);
+const frame = (type, id, payload = '') => {
+  const body = Buffer.from(payload);
   const head = Buffer.alloc(9);
   head.writeUInt32BE(5 + body.length, 0);
   head.writeUInt8(type, 4);
   head.writeUInt32BE(id, 5);
   pipe.write(Buffer.concat([head, body]));
 };
-const request = (connection: number, method: number) => {
+const request = (connection, method) => {
   const header = Buffer.alloc(9);
   header.writeUInt32BE(connection, 0);
   header.writeUInt8(method, 4);
