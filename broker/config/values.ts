@@ -2,6 +2,7 @@
 
 import { isIP } from 'node:net';
 import { z } from 'zod';
+import { joinHostPort } from '../../policy/names/peer-address.ts';
 import { REGION, REGION_RULE } from '../../policy/names/region.ts';
 
 const MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const;
@@ -82,7 +83,7 @@ export function isLoopback(host: string): boolean {
 
 /** `host:port` as a client takes it: IPv6 in brackets. */
 export function formatAddress({ host, port }: ListenAddress): string {
-  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
+  return joinHostPort(host, port);
 }
 
 export const region = (): z.ZodString => z.string().regex(REGION, REGION_RULE);

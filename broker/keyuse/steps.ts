@@ -25,6 +25,7 @@ import { currentName } from '../../hsm-adapters/algorithms.ts';
 import { type Circumstances, type Decision, type PolicySet, RAW_REFUSED } from '../../policy/decision.ts';
 import { MIN_FRESHNESS_MS } from '../../policy/load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
+import { hostOfPeer } from '../../policy/names/peer-address.ts';
 import { deniedWords } from '../../policy/replay/explained.ts';
 import type { Attempt, AuditLog, DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
 import { type Consumed, NothingConsumed } from '../consumption/consumed.ts';
@@ -159,7 +160,7 @@ export class Steps {
         attested,
         svidIssuedAt,
         isProven,
-        peerAddress: peer.slice(0, Math.max(0, peer.lastIndexOf(':'))),
+        peerAddress: hostOfPeer(peer),
       },
     };
   }

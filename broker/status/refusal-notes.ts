@@ -1,5 +1,6 @@
 /** Writes refused client certificates to the operator's log, within a bound for each address and for all. */
 
+import { hostOfPeer } from '../../policy/names/peer-address.ts';
 import type { Clock } from '../audit/write/clock.ts';
 import type { RefusedPeer } from '../gateway/protocol.ts';
 import type { Log } from '../telemetry/log.ts';
@@ -29,7 +30,7 @@ export class RefusalNotes {
 
   note(refused: RefusedPeer): void {
     const { reason, why, peer, certificate, claimedSpiffeId } = refused;
-    const address = peer.slice(0, peer.lastIndexOf(':'));
+    const address = hostOfPeer(peer);
     const what = `${reason} ${certificate} ${address}`;
     if (this.#told.has(what)) return;
     this.#callOff ??= this.#clock.after(WINDOW_MS, () => this.#nextWindow());

@@ -1,7 +1,7 @@
 import { BlockList, isIP, SocketAddress } from 'node:net';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { peerAddress, peerNetwork } from './peer-address.ts';
+import { hostOfPeer, joinHostPort, peerAddress, peerNetwork } from './peer-address.ts';
 
 describe('A13: the address of a peer', () => {
   it.each([
@@ -52,4 +52,13 @@ describe('A13: the address of a peer', () => {
     expect(peerNetwork('2001:db8:1:2:3:4:5:6')).toBe(peerNetwork('2001:db8:1:2::'));
     expect(peerNetwork('2001:db8:1:2::1')).not.toBe(peerNetwork('2001:db8:1:3::1'));
   });
+});
+
+it.each([
+  ['192.0.2.1', '192.0.2.1:443'],
+  ['2001:db8::1', '[2001:db8::1]:443'],
+  ['db.example.org', 'db.example.org:443'],
+])('joins %s and a port in the standard form, and finds it in old entries too', (host, joined) => {
+  expect(joinHostPort(host, 443)).toBe(joined);
+  expect([hostOfPeer(joined), hostOfPeer(`${host}:443`)]).toEqual([host, host]);
 });

@@ -14,6 +14,18 @@ export function peerAddress(text: string): string | undefined {
   return compressed(groups);
 }
 
+/** `host:port`, with an IPv6 address in brackets. */
+export function joinHostPort(host: string, port: number): string {
+  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+/** The address of a peer's `address:port`. Audit entries of 0.1.0 have IPv6 addresses without brackets. */
+export function hostOfPeer(peer: string): string {
+  const colon = peer.lastIndexOf(':');
+  if (colon < 0) return peer;
+  return peer.startsWith('[') ? peer.slice(1, colon - 1) : peer.slice(0, colon);
+}
+
 /** What one party has at least: an IPv4 address, or the first 64 bits of IPv6. */
 export function peerNetwork(address: string): string {
   const one = peerAddress(address) ?? address;

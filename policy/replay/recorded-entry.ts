@@ -2,6 +2,7 @@
 
 import { type Circumstances, type KeyUseQuestion, OPERATIONS, type Operation } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
+import { hostOfPeer } from '../names/peer-address.ts';
 import { recordedAttested } from '../schema/identity-schema.ts';
 import { decodeInputs } from './replay-inputs.ts';
 
@@ -149,8 +150,7 @@ function rebuild(
         : 'none',
     version: 0,
     evidence: ['x509-svid'],
-    peerAddress:
-      typeof entry.peer === 'string' ? entry.peer.replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1') : '',
+    peerAddress: typeof entry.peer === 'string' ? hostOfPeer(entry.peer) : '',
   };
 }
 

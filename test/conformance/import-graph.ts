@@ -242,7 +242,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/state/shared/': { local: ['broker/state/', FAILURE, ...CONTRACT], packages: [], builtins: any },
   // The one place that speaks to a cluster's database; what that answers is parsed as a stranger's word.
   'broker/state/postgres/': {
-    local: ['broker/state/shared/journal.ts'],
+    local: ['broker/state/shared/journal.ts', 'policy/names/'],
     packages: ['pg', 'zod'],
     builtins: any,
   },
@@ -710,6 +710,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/status/': {
     local: [
+      'policy/names/',
       'broker/gateway/protocol.ts',
       'broker/keys/',
       'broker/audit/',

@@ -1,5 +1,6 @@
 /** The dimensions by which entries are filtered and counted, and where an entry has its values of each. */
 
+import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import type { EntryDraft } from '../entry/entry.ts';
 import { BOUNDS } from '../entry/entry-format.ts';
 
@@ -67,7 +68,7 @@ export const FIELDS: Readonly<Record<Field, Source>> = {
   evidence: source((_entry, evidence) => evidence?.map(({ digest }) => digest)),
   issuer: source((_entry, evidence) => evidence?.map(({ issuer }) => issuer)),
   ca: source((entry) => entry.authorities),
-  peer: source(({ peer }) => (typeof peer === 'string' ? addressOf(peer) : undefined), BOUNDS.peer),
+  peer: source(({ peer }) => (typeof peer === 'string' ? hostOfPeer(peer) : undefined), BOUNDS.peer),
   // Of votes. A use has only the leaf indexes of its votes: questions follow those.
   approver: source(({ kind, detail }) => (kind === 'approval' ? detail?.['approver'] : undefined)),
   approval: source((entry) => approvalOf(entry)?.id ?? approvalOf(entry)),
@@ -139,10 +140,4 @@ function artifactsOf({ inputs }: EntryDraft): unknown {
 /** Entries about an approval have its id here; those that used one have a record. */
 function approvalOf({ inputs, detail }: EntryDraft) {
   return (inputs?.['approval'] ?? detail?.['approval']) as { id?: unknown; votes?: unknown } | undefined;
-}
-
-/** Without the port: each connection has another port. */
-function addressOf(peer: string): string {
-  const colon = peer.lastIndexOf(':');
-  return colon < 0 ? peer : peer.slice(0, colon);
 }

@@ -4,6 +4,7 @@ import { constants } from 'node:crypto';
 import { once } from 'node:events';
 import { type BoundSocket, createServer, type Socket, type Server as TcpServer } from 'node:net';
 import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } from 'node:tls';
+import { joinHostPort } from '../../../policy/names/peer-address.ts';
 import { IdentityError, type WorkloadIdentity } from '../../identity/identity.ts';
 import { ClientTrust } from '../../identity/x509/client-trust.ts';
 import { chainOf } from '../../identity/x509/peer-chain.ts';
@@ -236,7 +237,10 @@ export class Listener {
         if (!isBalancer && this.#strangers.has(key, socket)) this.#handlers.refused('other');
       } else if (opening === 'late') this.#turnAway(socket, 'handshake-timeout');
       else if ('reason' in opening)
-        this.#turnAway(socket, opening.reason, { ...opening, peer: `${sender.address}:${sender.port}` });
+        this.#turnAway(socket, opening.reason, {
+          ...opening,
+          peer: joinHostPort(sender.address, sender.port),
+        });
       else if (opening.peer === undefined || this.#place(socket, opening.peer)) {
         const peer = opening.peer ?? sender;
         this.#peers.set(key, peer);
@@ -314,7 +318,7 @@ export class Listener {
     if (workload === undefined) return;
     const connection: Connection = {
       number: ++this.#lastNumber,
-      peer: `${address}:${port}`,
+      peer: joinHostPort(address, port),
       chain,
       isSelfSigned,
       socket,

@@ -3,7 +3,7 @@
 import type { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { setDefaultCACertificates, type TLSSocket } from 'node:tls';
-import { peerAddress } from '../../../../policy/names/peer-address.ts';
+import { joinHostPort, peerAddress } from '../../../../policy/names/peer-address.ts';
 import type { ClientTrust } from '../../../identity/x509/client-trust.ts';
 import type { TlsMaterial } from '../../protocol.ts';
 import type { Peer } from './opening.ts';
@@ -17,7 +17,7 @@ export interface Greeting {
 
 export function greeting(socket: TLSSocket, { address, port }: Peer): Greeting {
   const made: Greeting = {
-    peer: `${address}:${port}`,
+    peer: joinHostPort(address, port),
     leaf: undefined,
   };
   // Before Node's own listener, which ends the connection of whom OpenSSL does not believe.
