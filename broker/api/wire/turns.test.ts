@@ -36,7 +36,7 @@ describe('A4: refusals', () => {
     const turns = new Turns();
     const waits = Array.from({ length: 2_500 }, () => turns.refusalWaits('loud', 10_000));
     expect(waits.slice(0, 2_000).every((ms) => ms === 0)).toBe(true);
-    expect(waits.at(-1)).toBeCloseTo(499, -1);
+    expect(waits.at(-1)).toBeCloseTo(998, -1);
     expect(turns.refusalWaits('quiet', 10_000)).toBe(0);
     expect(turns.refusalWaits('loud', 60_000)).toBe(0);
   });

@@ -5,7 +5,7 @@ import { FairQueue } from '../../tokens/fair-queue.ts';
 /** Requests that are begun in one turn of the event loop: what comes meanwhile of others is next. */
 const AT_ONCE = 32;
 /** Of one workload. A key use is not among them: that has limits of its own, and a price. */
-const REFUSALS_PER_SECOND = 1_000;
+const REFUSALS_PER_SECOND = 500;
 /** So many may come at once before that holds. */
 const BURST = 2_000;
 /** Workloads that are remembered before those with nothing to remember are looked for. */

@@ -89,7 +89,7 @@ const residentOf = ({ processes }: Status, role: string): number =>
   Number(processes.find((candidate) => candidate.role === role)?.residentBytes);
 
 describe('thousands of forbidden requests of one workload', () => {
-  // The broker takes its time for refusals: a thousand a second.
+  // The broker takes its time for refusals: 500 a second.
   it('are all refused, take little of the log, are all counted, and nobody else notices', {
     timeout: 180_000,
   }, async () => {
