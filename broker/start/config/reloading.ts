@@ -14,6 +14,7 @@ import { tokenWarnings } from '../../status/token-warnings.ts';
 import { type TokenSources, tokenChanges } from '../../tokens/token-changes.ts';
 import { sinkChanges } from '../audit/sinks.ts';
 import { evidenceSources } from './evidence-sources.ts';
+import { governedSettings } from './governed-settings.ts';
 
 interface Parts extends TokenSources {
   readonly configuration: ConfigInForce;
@@ -34,6 +35,10 @@ export function followConfiguration(parts: Parts): void {
   const { configuration, tls, pagesAndCourier, signedLog, refusedHandshakes } = parts;
   // Tokens after what is cheap to refuse, and the policy last: it does not change while it is prepared.
   configuration.join(
+    governedSettings(
+      () => configuration.current,
+      () => parts.policy.current.governance !== undefined,
+    ),
     tls,
     parts.issuers,
     pagesAndCourier.inForce,

@@ -7,6 +7,7 @@ import { INDEX_FORMAT } from '../../audit/search/block-store.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../../state/database.ts';
+import { authenticationSettings } from '../config/governed-settings.ts';
 import type { Core } from '../core.ts';
 import { within } from '../process/within.ts';
 import type { Peer } from '../upgrade/link.ts';
@@ -64,6 +65,7 @@ export async function handOver(
       logDirectory: core.config.audit.directory,
       policyHash: core.policy.current.hash,
       administrators: core.config.administrators,
+      authentication: authenticationSettings(core.config),
       issuerKeys: core.issuers.held,
       indexFormat: INDEX_FORMAT,
     });

@@ -32,6 +32,7 @@ import { isOfCluster } from '../../state/shared/of-cluster.ts';
 import { loadMetricsSdk } from '../../telemetry/metrics.ts';
 import { ConfiguredTokens } from '../../tokens/configured-tokens.ts';
 import { SignatureVerifier } from '../../verify/signature-verifier.ts';
+import { checkGovernedSettings } from '../config/governed-settings.ts';
 import { provenKeys } from '../keys-on-tokens.ts';
 import type { Prepared } from '../parts.ts';
 import { verifierKeysIn } from '../signed-log.ts';
@@ -223,6 +224,10 @@ async function compilePolicy(
     throw new Error(
       `administrators: the policy has \`governance\`, so that ${added.join(', ')} cannot be added by an upgrade: take them out of lastmile.yaml, and give them a role by ${commandName('policy propose')}`,
     );
+  if (compiled.policy.governance !== undefined && inForce.authentication !== undefined) {
+    const reasons = checkGovernedSettings(inForce.authentication, config);
+    if (reasons.length > 0) throw new Error(reasons.join('; '));
+  }
   return compiled;
 }
 

@@ -21,6 +21,7 @@ import type { HandedCredentials } from '../../identity/credential/credentials.ts
 import type { IssuersInForce } from '../../in-force/issuers-in-force.ts';
 import type { HandedLooks } from '../../keys/consumers/looks.ts';
 import type { Log } from '../../telemetry/log.ts';
+import type { AuthenticationSettings } from '../config/governed-settings.ts';
 import type { NamedDescriptor } from '../process/sockets.ts';
 
 export interface Upgrade {
@@ -40,6 +41,8 @@ export interface Offer extends Upgrade {
   readonly policyHash: string;
   /** Those in force, which need not be those of lastmile.yaml. */
   readonly administrators: readonly string[];
+  /** Absent from an earlier version, which lets a reload change these settings anyway. */
+  readonly authentication?: AuthenticationSettings;
   /** Absent from an earlier version. */
   readonly issuerKeys?: IssuersInForce['held'];
   /** Of the log's index. Absent from an earlier version, which wrote no snapshots of heads either. */
