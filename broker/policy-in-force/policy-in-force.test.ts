@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { KnownNames } from '../../policy/load/idle-rules.ts';
 import { FakePolicyLog } from '../../test/fakes/fake-policy-log.ts';
-import { ALICE, hashOf } from '../../test/fakes/governance-fixture.ts';
+import { ALICE, hashOf, UNGOVERNED } from '../../test/fakes/governance-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { StateStore } from '../state/database.ts';
 import { PolicyRows } from '../state/policy-rows.ts';
@@ -70,13 +70,23 @@ describe('the policy in force', () => {
   it('L2: says which of its rules are about keys that there are none of', async () => {
     const keys = ['payments/other'];
     const held = await open({ knownKeys: keys });
-    expect(await held.rulesWithoutKeys()).toEqual(['the rule `signs` matches no key that there is']);
+    expect(await held.ruleWarnings()).toEqual(['the rule `signs` matches no key that there is']);
     keys.push('payments/jwt');
-    expect(await held.rulesWithoutKeys()).toEqual([]);
+    expect(await held.ruleWarnings()).toEqual([]);
     await writeFile(file, policy('sign').replace('payments/jwt', 'payments/*/*'));
     await held.reload();
-    expect(await held.rulesWithoutKeys()).toHaveLength(1);
-    expect(await (await open()).rulesWithoutKeys()).toEqual([]);
+    expect(await held.ruleWarnings()).toHaveLength(1);
+    expect(await (await open()).ruleWarnings()).toEqual([]);
+  });
+
+  it('reports the lifecycle methods that a rule leaves unguarded', async () => {
+    const rule =
+      '{ id: new, methods: [Admin.CreateKey], quorum: { approvals: 1, of: security, within: 1d } }';
+    await writeFile(file, `${UNGOVERNED}lifecycle: [${rule}]\n`);
+    const held = await open({ knownKeys: ['k'] });
+    expect(await held.ruleWarnings()).toEqual([
+      expect.stringMatching(/`new` leaves .*DestroyKeyVersion unguarded/),
+    ]);
   });
 
   it('is taken over in an upgrade as the old broker left it, though a file with a mistake was saved meanwhile', async () => {

@@ -123,7 +123,7 @@ export class PolicyHolder {
   /** What would be refused of the policy in force, were it new. */
   #tolerated: readonly SourceIssue[] = [];
   /** Answered again while nothing has changed that it depends on. */
-  #withoutKeys: { readonly question: string; readonly rules: readonly string[] } = {
+  #ruleWarnings: { readonly question: string; readonly rules: readonly string[] } = {
     question: '',
     rules: [],
   };
@@ -338,24 +338,26 @@ export class PolicyHolder {
   }
 
   /**
-   * Rules of the policy in force about keys none of which there is, in words: a key that was never made, or has another
-   * name, looks to its users as one that they may not use.
+   * Warnings about the active policy for `status`: lifecycle methods that are left unguarded, and rules that match no
+   * existing key. To a workload, a missing key looks the same as a forbidden one.
    */
-  async rulesWithoutKeys(): Promise<readonly string[]> {
+  async ruleWarnings(): Promise<readonly string[]> {
     const knownKeys = this.#options.names?.().knownKeys;
     if (knownKeys === undefined) return [];
     const { hash } = this.#policy;
     const question = `${hash} ${knownKeys.join(' ')}`;
-    if (this.#withoutKeys.question !== question) {
+    if (this.#ruleWarnings.question !== question) {
       const bytes = await this.#options.history.read(hash);
       const { file, administrators, trustDomain } = this.#options;
       const options = { file, administrators, trustDomain, knownKeys };
       const warnings =
         bytes === undefined ? [] : (await readPolicy({ bytes, options, before: undefined })).loaded.warnings;
-      const rules = warnings.filter(({ path }) => path.endsWith('.keys')).map(({ message }) => message);
-      this.#withoutKeys = { question, rules };
+      const rules = warnings
+        .filter(({ path }) => /\.keys$|^lifecycle.*\.methods$/.test(path))
+        .map(({ message }) => message);
+      this.#ruleWarnings = { question, rules };
     }
-    return this.#withoutKeys.rules;
+    return this.#ruleWarnings.rules;
   }
 
   /** Newest first; `limit` is 1 to 1000. */

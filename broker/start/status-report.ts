@@ -121,7 +121,7 @@ export class StatusReport {
     const { policy, config } = this.#parts;
     let idle: readonly string[];
     try {
-      idle = await policy.rulesWithoutKeys();
+      idle = await policy.ruleWarnings();
     } catch (error) {
       return [`policy: whether the keys that it names exist could not be found out: ${messageOf(error)}`];
     }

@@ -23,6 +23,7 @@ import { type ComposedPolicy, composePolicy, type PolicyFileNames } from '../ten
 import { checkIdentities } from '../tenants/declared.ts';
 import { RuleCompactor } from './compact-rules.ts';
 import { type KnownNames, rulesOverlap, warnOfIdleRules } from './idle-rules.ts';
+import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
 import { type LoadedLifecycleRule, loadLifecycle, People } from './load-quorum.ts';
@@ -171,6 +172,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     checkTrials(rules, report);
   }
   if (report.issues.length > 0) return refused(report.issues);
+  warnOfUnguardedMethods(lifecycle, report);
   warnOfIdleRules(rules, { ...options, report });
   return {
     issues: [],

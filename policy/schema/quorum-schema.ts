@@ -10,7 +10,7 @@ export const MAX_GROUPS = 256;
 const MAX_APPROVALS = 64;
 
 /** Methods of Admin that `lifecycle` can put behind approvals. */
-const LIFECYCLE_METHODS = [
+export const LIFECYCLE_METHODS = [
   'Admin.CreateKey',
   'Admin.ImportKey',
   'Admin.BindKeyVersion',
@@ -123,7 +123,9 @@ export const lifecycleRule = z
       .array(z.enum(LIFECYCLE_METHODS))
       .min(1)
       .max(LIFECYCLE_METHODS.length)
-      .describe('What needs approvals.'),
+      .describe(
+        'What needs approvals. `Admin.CreateKey` also covers every other method that creates key material, unless a rule names that method.',
+      ),
     keys: keyPatterns.optional().describe('For keys of these names; without it for every key.'),
     quorum: z.strictObject({ approvals: numberOfPeople, of, within, methods }).describe('Who must agree.'),
     description: z.string().max(1024).optional().describe('For people.'),

@@ -4,6 +4,7 @@ import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.
 import { ALICE, callAdmin, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
 import { Failure } from '../../../failure/failure.ts';
 import type { OperatorServices } from '../../operator-service.ts';
+import { agreementsNeeded } from './key-agreement.ts';
 
 const POLICY = `
 version: 1
@@ -182,5 +183,47 @@ describe('a key that people have to agree to', () => {
     await admin('CreateKey', { ...KEY, key: 'other/new' });
     expect(people.asked).toEqual([]);
     expect(fixture.catalog.versions('other/new')).toHaveLength(1);
+  });
+});
+
+describe('a rule that names only Admin.CreateKey', () => {
+  const CREATION_ONLY = POLICY.replace(', Admin.ImportKey', '');
+  const rulesFor = (text, method, key) =>
+    agreementsNeeded(policyOf(text), method, key).map(({ rule }) => rule);
+
+  it.each([
+    'ImportKey',
+    'BindKeyVersion',
+    'PrepareKeyVersion',
+    'RotateKey',
+    'RotateLogKey',
+    'StartRotationPlan',
+  ])('guards %s on its keys', (method) => {
+    expect(rulesFor(CREATION_ONLY, `Admin.${method}`, 'app/a')).toEqual(['production-keys']);
+    expect(rulesFor(CREATION_ONLY, `Admin.${method}`, 'other/a')).toEqual([]);
+  });
+
+  it.each(['RotateKey', 'PrepareKeyVersion'])('stops one operator from calling %s', async (method) => {
+    fixture.policy = policyOf(CREATION_ONLY);
+    await fixture.create('app/a', 'ES256');
+    await expect(admin(method, { key: 'app/a', reason: 'ticket 4711' })).rejects.toMatchObject(required);
+    expect(fixture.catalog.versions('app/a')).toHaveLength(1);
+  });
+
+  it("is not replaced by a tenant's rule for another way of creating key material", () => {
+    const text = `${CREATION_ONLY.replace('app/**', 'shop/a')}tenants:
+  - { id: shop, owners: [spiffe://example.org/owner], workloads: ["spiffe://example.org/shop/**"], approvers: ["spiffe://example.org/people/*"] }
+--- # tenant shop
+version: 1
+approvers:
+  - id: shop.ben
+    spiffeId: spiffe://example.org/people/ben
+    keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"8cX41WaGXcaVRbp4OU-ue2sWEOvCxRPfvsVB1ZDwVlg"}' }]
+groups: { shop.all: [shop.ben] }
+lifecycle:
+  - { id: shop.own, methods: [Admin.RotateKey], keys: ["shop/**"], quorum: { approvals: 1, of: shop.all, within: 1d } }
+`;
+    expect(rulesFor(text, 'Admin.RotateKey', 'shop/a')).toEqual(['production-keys']);
+    expect(rulesFor(text, 'Admin.RotateKey', 'shop/b')).toEqual(['shop.own']);
   });
 });

@@ -2,6 +2,8 @@
 
 import { createHash } from 'node:crypto';
 import type { PolicySet } from '../../../../policy/decision.ts';
+import { INHERITS_FROM } from '../../../../policy/load/lifecycle-guards.ts';
+import { isIdOf } from '../../../../policy/tenant.ts';
 import type { ActContent } from '../../../approvals/act/act.ts';
 import type { Approvals, ApprovalUse } from '../../../approvals/act/petition.ts';
 import { canonicalize } from '../../../audit/entry/canonical.ts';
@@ -31,24 +33,21 @@ export interface AgreementServices {
   readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
 }
 
-/** Methods that do by themselves what others do step by step: whoever has to agree to those has to agree to this. */
-const STEPS_OF: Readonly<Record<string, readonly string[]>> = {
-  'Admin.BindKeyVersion': ['Admin.ImportKey'],
-  'Admin.RotateKey': ['Admin.ActivateKeyVersion', 'Admin.PrepareKeyVersion'],
-  'Admin.RotateLogKey': ['Admin.RotateKey'],
-  'Admin.StartRotationPlan': ['Admin.RotateKey'],
-};
-
 /** The rules under which people have to agree; none: nobody has to. More than one where steps of the method are for different people. */
 export function agreementsNeeded(
   policy: PolicySet,
   method: string,
   key: string,
 ): readonly NonNullable<ReturnType<PolicySet['lifecycleQuorum']>>[] {
-  const whole = policy.lifecycleQuorum(method, key);
-  if (whole !== undefined) return [whole];
-  const ofSteps = (STEPS_OF[method] ?? []).flatMap((step) => agreementsNeeded(policy, step, key));
-  return [...new Map(ofSteps.map((one) => [one.rule, one])).values()];
+  const isOfPlatform = ({ rule }: { readonly rule: string }) =>
+    !policy.ownership.tenants.some((tenant) => isIdOf(tenant, rule));
+  const named = policy.lifecycleQuorum(method, key);
+  if (named !== undefined && isOfPlatform(named)) return [named];
+  const all = (INHERITS_FROM[method] ?? []).flatMap((parent) => agreementsNeeded(policy, parent, key));
+  const inherited = [...new Map(all.map((one) => [one.rule, one])).values()];
+  if (named === undefined) return inherited;
+  // A tenant cannot replace the platform's approvers by naming a method that inherits the platform's rule.
+  return inherited.some(isOfPlatform) ? inherited.filter(isOfPlatform) : [named];
 }
 
 /**

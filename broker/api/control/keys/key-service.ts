@@ -15,7 +15,7 @@ import { FirmwareHistory } from '../../../tokens/firmware-history.ts';
 import { whileWanted } from '../../wire/while-wanted.ts';
 import type { AuditServices } from '../audit-service.ts';
 import { bounded, type OperatorMethods, requireReason } from '../operator-methods.ts';
-import { agreementsNeeded, createdKey, importedKey, versionWithAgreement } from './key-agreement.ts';
+import { createdKey, importedKey, versionWithAgreement } from './key-agreement.ts';
 import { describeVersion, destructionTimes } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';
 
@@ -99,7 +99,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
         const { key, purpose, algorithms, token, verify, rawSigning, narrow, next } = request;
         const source = importSource(request);
         // Who has to agree to a next version that is made has to agree to one that is brought.
-        const isStep = next && agreementsNeeded(services.policy(), 'Admin.ImportKey', key).length === 0;
+        const isStep = next && services.policy().lifecycleQuorum('Admin.ImportKey', key) === undefined;
         const method = isStep ? 'Admin.PrepareKeyVersion' : 'Admin.ImportKey';
         return versionWithAgreement(
           services,
