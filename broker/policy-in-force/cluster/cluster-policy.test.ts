@@ -214,6 +214,23 @@ describe('under governance', () => {
     expect([a.hash, a.policy.warnings()]).toEqual([hashOf(ONE), [expect.stringContaining(words)]]);
   });
 
+  it('a broker refuses the approval of an aborted stage', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b, c] = all.brokers;
+    await all.start([a, b]);
+    await all.signers.approve((await a.policy.propose(Buffer.from(TWO), OPERATOR, '', false)).approval);
+    await a.activate(TWO, { steps: [1], holdMs: 60_000, minRequests: 10, expectsDenials: false });
+    await a.policy.abort(OPERATOR, 'called off');
+    const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
+    const [last] = await rogue.from(await rogue.freshNumber());
+    await rogue.change({ number: last!.number + 1, inForce: last!.stage!.activation });
+    await a.until(() => isTroubled(a) || a.hash === hashOf(TWO));
+    expect([a.hash, a.policy.warnings()]).toEqual([
+      hashOf(ONE),
+      [expect.stringContaining('was used before')],
+    ]);
+  });
+
   it('a broker does not get rid of its policy by joining a cluster', async () => {
     await using all = new PolicyCluster(signing(['k']));
     const [a, b] = all.brokers;

@@ -106,14 +106,16 @@ export class ActivatedRows {
       .map(({ body }) => JSON.parse(String(body)) as Activated);
   }
 
-  /** The number of the first change that put an activation into force for all under this approval. */
+  /** The number of the first change that used up this approval: by activating its policy everywhere, or by ending its stage. */
   firstUnder(approval: string): number | undefined {
     const row = this.#store
       .sql(
         `SELECT number FROM policy_activated
-         WHERE body ->> '$.inForce.agreement.id' = ? ORDER BY number LIMIT 1`,
+         WHERE body ->> '$.inForce.agreement.id' = ?
+           OR (body ->> '$.stage.activation.agreement.id' = ? AND body ->> '$.stage.outcome' IS NOT NULL)
+         ORDER BY number LIMIT 1`,
       )
-      .get(approval);
+      .get(approval, approval);
     return row && Number(row['number']);
   }
 
