@@ -15,7 +15,7 @@ import { GOVERNANCE_RULE, type Quorum } from '../quorum.ts';
 import { matchesPattern, type Pattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { isAlwaysOpen } from '../rule/windows.ts';
-import { isProfileFor } from '../tenant.ts';
+import { isIdOf, isProfileFor } from '../tenant.ts';
 
 type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
 
@@ -34,7 +34,7 @@ function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: st
   // does who learns its public half.
   const { lifecycle: makingKeys, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
   // What a tenant's file says is among the rules; who owns them changes nothing of what they allow.
-  const { keys: _published, tenants: _teams, ruleOwners: _owners, ...about } = more;
+  const { keys: _published, tenants, ruleOwners: _owners, ...about } = more;
   const { issues: _none, warnings: _words, tolerated: _told, ...forgotten } = about;
   forgotten satisfies Record<string, never>;
   const groups = (names: readonly string[]): Json =>
@@ -52,8 +52,11 @@ function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: st
     return { lifecycle: lifecycleJson(lifecycle), groups: groups(lifecycle.quorum.groups) };
   const deciding = rules.find(({ id }) => id === rule);
   if (deciding === undefined) return undefined;
+  // A tenant's rules apply only to its keys, so never to a request without a key, such as `random`.
+  const isForeign = ({ id }: LoadedRule): boolean =>
+    !isKeyName(key) && tenants.some((tenant) => isIdOf(tenant, id));
   const denies = rules
-    .filter((one) => one.effect === 'deny' && reaches(one, spiffeId, key))
+    .filter((one) => one.effect === 'deny' && reaches(one, spiffeId, key) && !isForeign(one))
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   const all = [deciding, ...denies];
   const readsClock = all.some(

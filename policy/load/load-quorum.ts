@@ -30,6 +30,7 @@ import type { PolicyDocument } from '../schema/schema.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { nearestName, quoteSource } from '../source/source-issue.ts';
+import { isIdOf } from '../tenant.ts';
 import { ApproverKeyError, readApproverKey } from './approver-key.ts';
 
 /** A rule for making keys: plain data. */
@@ -213,7 +214,10 @@ function loadKey(
   }
 }
 
-/** Two entries that are one person would let that person agree twice. */
+/**
+ * Two entries for one person would let that person approve twice. No quorum spans tenants, so keys are compared only within
+ * one tenant or within the platform: a refusal would otherwise reveal who approves elsewhere.
+ */
 function checkDistinct(
   approvers: readonly Approver[],
   requestsAs: ReadonlyMap<string, readonly Pattern[]>,
@@ -223,6 +227,8 @@ function checkDistinct(
   const ids = new Map<string, string>();
   const keys = new Map<string, string>();
   const callers = new Map<string, string>();
+  const credentials = new Map<string, string>();
+  const tenantOf = (id: string): string => document.tenants.find((tenant) => isIdOf(tenant, id))?.id ?? '';
   for (const [i, { id, spiffeId }] of approvers.entries()) {
     const path = ['approvers', i];
     const twin = ids.get(id.toLowerCase());
@@ -237,10 +243,18 @@ function checkDistinct(
     }
     // As they stand in the file: what could not be read has been refused.
     for (const [k, key] of (document.approvers[i]?.keys ?? []).entries()) {
+      const at = [...path, 'keys', k];
+      // Sign-in finds an approver by credential ID, so that is unique across tenants. It is random, and unlike a key, not public.
+      if (key.credentialId !== undefined) {
+        const holder = credentials.get(key.credentialId) ?? id;
+        credentials.set(key.credentialId, holder);
+        if (tenantOf(holder) !== tenantOf(id))
+          report.refuse(at, 'this `credentialId` cannot be used: create a new passkey for this approver');
+      }
       for (const name of namesOf(key)) {
-        const other = keys.get(name);
-        const at = [...path, 'keys', k];
-        if (other === undefined) keys.set(name, id);
+        const scoped = `${tenantOf(id)} ${name}`;
+        const other = keys.get(scoped);
+        if (other === undefined) keys.set(scoped, id);
         else if (other !== id || name.startsWith(`${key.method} `)) {
           report.refuse(at, other === id ? 'this key is given twice' : onePerson(id, other, 'this key'));
           break;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ANNA, BEN, file, load, NOW, person, refusals } from '../../test/fakes/quorum-policy.ts';
+import { ANNA, BEN, file, load, NOW, person, refusals, x } from '../../test/fakes/quorum-policy.ts';
 import { id, profileOf, ruleOf, tenant, withTenants } from '../../test/fakes/tenant-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { diffPolicies } from '../diff/diff.ts';
@@ -100,6 +100,38 @@ describe("a tenant's file", () => {
   it('keeps nobody from changing the policy by a trial that has ended', () => {
     const until = new Date(NOW - 1000).toISOString();
     expect(refusals(withTenants({ shop: shopRule({ mode: 'observe', until }) }))).toBe('');
+  });
+
+  it("does not change the authority of another's rule for `random`", () => {
+    const random = ruleOf('own', { keys: undefined, operations: ['random'] });
+    const platform = { rules: [random] };
+    const authority = (shop: object) =>
+      compilePolicy(withTenants({ platform, shop }), { hash: 'h' }).authorityOf(
+        'own.signs',
+        id('own/api'),
+        '',
+      );
+    expect(authority({})).toContain('own.signs');
+    expect(authority(shopRule({ effect: 'deny', workloads: [id('**')] }))).toBe(authority({}));
+  });
+
+  it('may enrol a key that is enrolled elsewhere, but only once itself', () => {
+    const [platform, shop, bank] = [people('', ANNA), people('shop.', ANNA), people('bank.', ANNA)];
+    expect(refusals(withTenants({ platform, shop, bank }))).toBe('');
+    const twice = { approvers: [person('shop.a', ANNA), person('shop.b', ANNA)] };
+    expect(refusals(withTenants({ platform, shop: twice }))).toContain('this key is `shop.a` already');
+  });
+
+  it("cannot take over another approver's passkey sign-in, and is not told whose it is", () => {
+    const cose = Buffer.concat([
+      Buffer.from('a4010103272006215820', 'hex'),
+      Buffer.from(x(ANNA), 'base64url'),
+    ]);
+    const keys = [{ method: 'webauthn', publicKey: cose.toString('base64url'), credentialId: 'AQID' }];
+    const platform = { approvers: [{ id: 'anna', keys }] };
+    const said = refusals(withTenants({ platform, shop: { approvers: [{ id: 'shop.a', keys }] } }));
+    expect(said).toContain('this `credentialId` cannot be used');
+    expect(said).not.toContain('anna');
   });
 
   it("cannot bring another's along", () => {

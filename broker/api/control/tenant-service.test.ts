@@ -10,7 +10,7 @@ import {
 } from '../../../test/fakes/key-use-fixture.ts';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
 import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import { ANNA, BEN, file, person } from '../../../test/fakes/quorum-policy.ts';
+import { ANNA, BEN, file, person, x } from '../../../test/fakes/quorum-policy.ts';
 import { id, ruleOf, tenant, withTenants } from '../../../test/fakes/tenant-policy.ts';
 import type { PolicyHolder } from '../../policy-in-force/policy-in-force.ts';
 import { codec } from '../../proto/codec.ts';
@@ -60,10 +60,24 @@ describe("a tenant's file", () => {
     expect(await readFile(files.file, 'utf8')).toBe('half an edit');
   });
 
+  it("is accepted with an approver's key that another tenant or the platform has enrolled", async () => {
+    await open({
+      platform: { approvers: [person('ben', BEN)] },
+      bank: { approvers: [person('bank.ben', BEN)] },
+    });
+    expect(await apply({ approvers: [person('shop.ben', BEN)] })).toMatchObject({ warnings: [] });
+    expect(held.current.approvers.has('shop.ben')).toBe(true);
+  });
+
   it('is refused without a word of the other tenant that it does not fit', async () => {
-    await open({ bank: { approvers: [person('bank.ben', BEN)] } });
+    const cose = Buffer.concat([
+      Buffer.from('a4010103272006215820', 'hex'),
+      Buffer.from(x(BEN), 'base64url'),
+    ]);
+    const passkeys = [{ method: 'webauthn', publicKey: cose.toString('base64url'), credentialId: 'AQID' }];
+    await open({ bank: { approvers: [{ id: 'bank.ben', keys: passkeys }] } });
     const { hash } = held.current;
-    const { reason, message } = await failureOf(apply({ approvers: [person('shop.ben', BEN)] }));
+    const { reason, message } = await failureOf(apply({ approvers: [{ id: 'shop.ben', keys: passkeys }] }));
     expect([reason, held.current.hash]).toEqual(['CONFLICT', hash]);
     expect(message).not.toContain('bank');
   });
