@@ -173,7 +173,7 @@ export class Postgres {
   }
 
   /** For a `PostgresJournal` in the test's own process, with time for a slow machine. */
-  get settings(): DatabaseSettings {
+  get settings(): DatabaseSettings & { readonly passwordFile: string } {
     const hosts = this.servers.map(({ port }) => ({ host: '127.0.0.1', port }));
     const passwordFile = join(this.directory, 'password');
     return { hosts, name: 'lastmile', user: 'lastmile', passwordFile, tls: undefined, timeoutMs: 30_000 };

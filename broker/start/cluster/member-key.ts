@@ -1,8 +1,9 @@
 /** The key with which a broker signs what it tells the others, as lastmile.yaml names it. */
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { readFile, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { StateError } from '../../state/database.ts';
+import { readText } from '../../text/read-file.ts';
 
 /** Makes it unless the file is there. @returns its `public_key` @throws StateError */
 export async function memberKey(file: string): Promise<string> {
@@ -19,7 +20,7 @@ export async function memberKey(file: string): Promise<string> {
 /** @throws StateError */
 export async function readMemberKey(file: string): Promise<KeyObject> {
   try {
-    const key = createPrivateKey(await readFile(file));
+    const key = createPrivateKey(await readText(file));
     if (key.asymmetricKeyType !== 'ed25519')
       throw new Error(`its key is of the type ${key.asymmetricKeyType}`);
     return key;

@@ -9,7 +9,14 @@ import {
   type Signed,
   type Snapshot,
 } from '../shared/journal.ts';
-import { MIGRATIONS, type Migration, migrating, requireServed } from './schema.ts';
+import {
+  HAS_FAILOVER_CANDIDATE,
+  MIGRATIONS,
+  type Migration,
+  migrating,
+  requireServed,
+  WAL_ARCHIVERS,
+} from './schema.ts';
 import { type DatabaseSettings, Session } from './session.ts';
 
 const count = z.int().nonnegative();
@@ -64,8 +71,17 @@ export class PostgresJournal implements Journal {
 
   async look(fromVersion: number): Promise<Look> {
     const { page, ...more } = read(LOOK, await this.#call('reads', 'look', [fromVersion]));
+    if (more.durability === 'asynchronous' && !(await this.#hasFailoverCandidate()))
+      more.durability = 'single';
     if (more.durability !== 'synchronous') this.#seekSuccessor();
     return { ...this.#served(page), ...more };
+  }
+
+  async #hasFailoverCandidate(): Promise<boolean> {
+    const { session, settings } = this.#open!;
+    const values = [[...WAL_ARCHIVERS, ...(settings.neverPromoted ?? [])]];
+    const row = await session.run('reads', { name: 'candidate', text: HAS_FAILOVER_CANDIDATE, values });
+    return row?.['answer'] !== false;
   }
 
   /**

@@ -166,6 +166,25 @@ CREATE FUNCTION lastmile.prune(new_base bigint) RETURNS void LANGUAGE plpgsql AS
   IF FOUND THEN DELETE FROM lastmile.record WHERE version <= new_base; END IF;
 END $$;`;
 
+/** Default application names of backup tools that stream WAL. */
+export const WAL_ARCHIVERS = [
+  'pg_basebackup',
+  'pg_receivewal',
+  'barman_receive_wal',
+  'barman_streaming_backup',
+];
+
+/**
+ * Whether a WAL receiver or a physical slot belongs to a server that could be promoted; `$1` lists the names that cannot.
+ * `lastmile.durability()` also counts those, and logical consumers, whose senders are the ones attached to a database.
+ * Every column used here is visible without pg_read_all_stats.
+ */
+export const HAS_FAILOVER_CANDIDATE = `
+SELECT EXISTS (
+  SELECT FROM (SELECT pid, r.application_name, datid FROM pg_stat_replication r LEFT JOIN pg_stat_activity USING (pid)) sender
+    FULL JOIN (SELECT * FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary) slot ON active_pid = pid
+  WHERE datid IS NULL AND NOT ARRAY[application_name, slot_name::text] && $1::text[]) AS answer`;
+
 /** Append only: a database is at the version that is the number of those it has had. */
 export const MIGRATIONS: readonly Migration[] = [{ sql: FIRST, serves: 1 }];
 

@@ -1,23 +1,45 @@
 /** One connection to whichever of a database's servers is its primary. No wait outlasts its limit, whatever the network does. */
 
-import { readFile } from 'node:fs/promises';
-import { Socket } from 'node:net';
+import { isIP, Socket } from 'node:net';
+import { type ConnectionOptions, checkServerIdentity, createSecureContext } from 'node:tls';
 import pg from 'pg';
+import { joinHostPort } from '../../../policy/names/peer-address.ts';
+import { decodeText } from '../../text/decode.ts';
+import { readBytes, readText } from '../../text/read-file.ts';
 import { JournalError } from '../shared/journal.ts';
 
+interface TlsSettings {
+  /** Undefined: Node's roots. */
+  readonly caFile: string | undefined;
+  /** The name expected in the server's certificate. Undefined: the host. */
+  readonly serverName?: string | undefined;
+  /** Verifies only the chain, as libpq's `verify-ca` does. */
+  readonly skipsNameCheck?: boolean;
+  readonly client?: { readonly certificateFile: string; readonly keyFile: string } | undefined;
+}
+
+/** All files are read at each connection. */
 export interface DatabaseSettings {
   readonly hosts: readonly { readonly host: string; readonly port: number }[];
   readonly name: string;
   readonly user: string;
-  /** Read at each connection, as `caFile` is. */
-  readonly passwordFile: string;
-  /** Undefined: none. Without `caFile` the roots are those of Node. */
-  readonly tls: { readonly caFile: string | undefined } | undefined;
+  readonly passwordFile: string | undefined;
+  /** Undefined: plain TCP. */
+  readonly tls: TlsSettings | undefined;
+  /** Application or slot names of WAL receivers that are not fail-over candidates. */
+  readonly neverPromoted?: readonly string[];
   readonly timeoutMs: number;
 }
 
 /** SQLSTATE of errors that end a statement before its commit: syntax and rights, constraints, read-only, lock not had. */
 const ROLLED_BACK = /^(42|3F|23|25006|55P03)/;
+
+/** The journal detects a fail-over or a restore with these functions. Some managed services withhold them. */
+const REQUIRED_FUNCTIONS = {
+  pg_control_system: 'pg_control_system()',
+  pg_current_wal_lsn: 'pg_current_wal_lsn()',
+  pg_walfile_name: 'pg_walfile_name(pg_current_wal_lsn())',
+};
 
 export class Session {
   readonly #socket = new Socket();
@@ -28,7 +50,7 @@ export class Session {
   #timeline = 0;
 
   private constructor(config: pg.ClientConfig, limitMs: number) {
-    this.#address = `${config.host}:${config.port}`;
+    this.#address = joinHostPort(config.host!, config.port!);
     this.#limitMs = limitMs;
     this.#client = new pg.Client({ ...config, stream: () => this.#socket });
     // What is under way is told by its own promise.
@@ -42,9 +64,8 @@ export class Session {
    * @throws JournalError
    */
   static async open(settings: DatabaseSettings, limitMs: number): Promise<Session> {
-    const { hosts, name: database, user, tls, timeoutMs } = settings;
-    const password = (await readSetting(settings.passwordFile)).replace(/\r?\n$/, '');
-    const ca = tls?.caFile === undefined ? {} : { ca: await readSetting(tls.caFile) };
+    const { hosts, name: database, user, timeoutMs } = settings;
+    const { password, tlsFor } = await readCredentials(settings);
     const sessions = hosts.map(
       ({ host, port }) =>
         new Session(
@@ -55,8 +76,7 @@ export class Session {
             user,
             // A function, so that an empty one is not made up for from the environment.
             password: () => password,
-            // Without `host`, the certificate of a server that is given by its address is checked for `localhost`.
-            ssl: tls === undefined ? false : { ...ca, host, rejectUnauthorized: true },
+            ssl: tlsFor?.(host) ?? false,
             application_name: 'lastmile',
           },
           limitMs,
@@ -81,16 +101,34 @@ export class Session {
     await this.#client.connect();
     // Nothing rests on the defaults of the server or the role. A lock is given up before this side gives the statement up, and
     // the server ends a connection whose other end has gone.
-    const { rows } = await this.#client.query<{ timeline: string }>(
-      `SELECT set_config('search_path', 'pg_catalog', false),
+    const { rows } = await this.#client
+      .query<{ timeline: string }>(
+        `SELECT set_config('search_path', 'pg_catalog', false),
          set_config('default_transaction_isolation', 'read committed', false), set_config('synchronous_commit', 'local', false),
          set_config('statement_timeout', $1, false), set_config('lock_timeout', $2, false), set_config('jit', 'off', false),
          set_config('tcp_keepalives_idle', '5', false), set_config('tcp_keepalives_interval', '1', false),
          set_config('tcp_keepalives_count', '5', false),
-         CASE WHEN pg_is_in_recovery() THEN '0' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END AS timeline`,
-      [this.#limitMs, Math.ceil(this.#limitMs / 2)],
-    );
+         CASE WHEN pg_is_in_recovery() THEN '0' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END AS timeline,
+         pg_control_system()`,
+        [this.#limitMs, Math.ceil(this.#limitMs / 2)],
+      )
+      .catch(async (error: unknown) => {
+        if (error instanceof pg.DatabaseError) await this.#requireFunctions();
+        throw error;
+      });
     this.#timeline = Number.parseInt(rows[0]!.timeline, 16);
+  }
+
+  /** Names the first function that the server refuses. The server's own message may not. */
+  async #requireFunctions(): Promise<void> {
+    for (const [name, call] of Object.entries(REQUIRED_FUNCTIONS))
+      await this.#client.query(`SELECT ${call}`).catch((cause: unknown) => {
+        if (!(cause instanceof pg.DatabaseError)) throw cause;
+        throw new Error(
+          `the server refuses ${name}(), which Lastmile needs (see "Managed PostgreSQL" in deploy/cluster.md): ${cause.message}`,
+          { cause },
+        );
+      });
   }
 
   /** Whether its server was promoted later than that of the other. */
@@ -154,11 +192,42 @@ export class Session {
   }
 }
 
-async function readSetting(file: string): Promise<string> {
+/** @throws JournalError */
+async function readCredentials({ passwordFile: file, tls }: DatabaseSettings) {
   try {
-    return await readFile(file, 'utf8');
+    const text = file === undefined ? '' : decodeText(await readBytes(file), file, 'refuse');
+    return { password: text.replace(/\n+$/, ''), tlsFor: tls && (await readTls(tls)) };
   } catch (cause) {
     throw new JournalError('away', `the shared database cannot be logged into: ${wordsOf(cause)}`, { cause });
+  }
+}
+
+async function readTls(tls: TlsSettings): Promise<(host: string) => ConnectionOptions> {
+  const { caFile, serverName, skipsNameCheck, client } = tls;
+  // Cloud SQL's common name, PROJECT:INSTANCE, is not a host name, so Node never matches it.
+  const isInstanceName = serverName?.includes(':') === true && isIP(serverName) === 0;
+  const ca = caFile && (await readText(caFile));
+  // Node would trust its default roots instead of an empty file.
+  if (ca?.includes('CERTIFICATE-----') === false) throw new Error(`${caFile} contains no PEM certificate`);
+  const pair = client && {
+    cert: await readText(client.certificateFile),
+    key: await readText(client.keyFile),
+  };
+  try {
+    const secureContext = createSecureContext({ ca, ...pair });
+    return (host) => ({
+      secureContext,
+      rejectUnauthorized: true,
+      checkServerIdentity: (_, certificate) =>
+        skipsNameCheck === true || (isInstanceName && certificate.subject?.CN === serverName)
+          ? undefined
+          : checkServerIdentity(serverName ?? host, certificate),
+    });
+  } catch (cause) {
+    throw new Error(
+      `${client?.certificateFile} and ${client?.keyFile} are not a PEM certificate and its key: ${wordsOf(cause)}`,
+      { cause },
+    );
   }
 }
 

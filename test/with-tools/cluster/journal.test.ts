@@ -1,8 +1,9 @@
 /** The journal on real servers: its suite, and what only they can do to it. */
 
 import { execFileSync } from 'node:child_process';
-import { chownSync, statSync, writeFileSync } from 'node:fs';
+import { chownSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import pg from 'pg';
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { PostgresJournal } from '../../../broker/state/postgres/postgres-journal.ts';
 import { MIGRATIONS } from '../../../broker/state/postgres/schema.ts';
@@ -12,6 +13,7 @@ import { append, describeJournal, found, signed } from '../../conformance/state/
 import { NetworkPath } from '../../fakes/network-path.ts';
 import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
 import { rejectionOf } from '../../fakes/rejection.ts';
+import { textForms } from '../../fakes/text-forms.ts';
 
 let postgres: Postgres;
 beforeAll(async () => {
@@ -102,6 +104,25 @@ describe('the connection', () => {
     expect(await journal.look(0)).toMatchObject({ epoch, head: { version: 1 } });
   });
 
+  test.each(textForms(`${PASSWORD}\n`))('reads a password file saved as %s', async (_form, bytes) => {
+    const passwordFile = join(postgres.directory, 'saved.password');
+    writeFileSync(passwordFile, bytes);
+    expect((await journalOn(postgres, { passwordFile }).look(0)).base).toBe(0);
+  });
+
+  test.each(['pg_control_system()', 'pg_current_wal_lsn()', 'pg_walfile_name(pg_lsn)'])(
+    'names %s when the server withholds it',
+    async (name) => {
+      await postgres.primary.query(`REVOKE EXECUTE ON FUNCTION ${name} FROM PUBLIC`);
+      onTestFinished(
+        async () => void (await postgres.primary.query(`GRANT EXECUTE ON FUNCTION ${name} TO PUBLIC`)),
+      );
+      expect(await failureOf(journalOn(postgres).look(0))).toContain(
+        `the server refuses ${name.split('(')[0]}(), which Lastmile needs`,
+      );
+    },
+  );
+
   test('rests on no default of the role', async () => {
     await postgres.primary.query("ALTER ROLE lastmile SET default_transaction_isolation = 'serializable'");
     onTestFinished(async () => void (await postgres.primary.query('ALTER ROLE lastmile RESET ALL')));
@@ -146,6 +167,53 @@ describe('the connection', () => {
     expect(await failureOf(looks({ tls: { caFile: undefined } }))).toMatch(/^away: .*self-signed/);
     expect(await failureOf(looks({ hosts: [{ host: 'localhost', port: primary.port }] }))).toMatch(
       /^away: .*does not match/,
+    );
+  });
+
+  test('with TLS can expect another name or none, and can log in with a client certificate', async () => {
+    await using own = await Postgres.start();
+    const { primary } = own;
+    const selfSigned = (name: string, commonName: string) => {
+      const [certificateFile, keyFile] = [
+        join(primary.data, `${name}.crt`),
+        join(primary.data, `${name}.key`),
+      ];
+      const output = ['-keyout', keyFile, '-out', certificateFile, '-subj', `/CN=${commonName}`];
+      execFileSync('openssl', ['req', '-x509', '-newkey', 'ed25519', '-nodes', ...output], { stdio: 'pipe' });
+      const { uid, gid } = statSync(primary.data);
+      for (const file of [certificateFile, keyFile]) chownSync(file, uid, gid);
+      return { certificateFile, keyFile };
+    };
+    const caFile = selfSigned('server', 'project:instance').certificateFile;
+    const client = selfSigned('client', 'lastmile');
+    await primary.set('ssl_ca_file', client.certificateFile);
+    await primary.set('ssl', 'on');
+    const outcome = (tls: object, more = {}) =>
+      journalOn(own, { tls: { caFile, ...tls }, ...more })
+        .look(0)
+        .then(() => 'connected', String);
+
+    expect(await outcome({})).toContain('does not match');
+    expect(await outcome({ serverName: 'project:other' })).toContain('does not match');
+    expect(await outcome({ serverName: 'project:instance' })).toBe('connected');
+    expect(await outcome({ skipsNameCheck: true, caFile: client.certificateFile })).toContain('self-signed');
+    const saved = join(own.directory, 'saved.pem');
+    for (const [form, bytes] of textForms(readFileSync(caFile, 'utf8'))) {
+      writeFileSync(saved, bytes);
+      expect(await outcome({ skipsNameCheck: true, caFile: saved }), form).toBe('connected');
+    }
+    writeFileSync(saved, '');
+    expect(await outcome({ skipsNameCheck: true, caFile: saved })).toContain('contains no PEM certificate');
+
+    writeFileSync(
+      join(primary.data, 'pg_hba.conf'),
+      'local all all trust\nhostssl all all 127.0.0.1/32 cert\n',
+    );
+    await primary.set('application_name', 'reloaded');
+    expect(await outcome({ skipsNameCheck: true })).toContain('requires a valid client certificate');
+    expect(await outcome({ skipsNameCheck: true, client }, { passwordFile: undefined })).toBe('connected');
+    expect(await outcome({ client: { ...client, keyFile: join(primary.data, 'server.key') } })).toContain(
+      'are not a PEM certificate and its key',
     );
   });
 });
@@ -208,5 +276,46 @@ describe('with a standby', () => {
     expect((await journal.look(0)).durability).toBe('asynchronous');
     await pair.primary.query("SELECT pg_drop_replication_slot('standby')");
     await expect.poll(() => journal.look(0), { timeout: 30_000 }).toMatchObject({ durability: 'single' });
+  });
+});
+
+describe('a WAL receiver that is never promoted', () => {
+  const durability = async (neverPromoted: string[] = []) =>
+    (await journalOn(postgres, { neverPromoted }).look(0)).durability;
+
+  test.each([
+    ['a logical consumer', 'database', 'debezium', [], 'single'],
+    ['Barman', 'true', 'barman_receive_wal', [], 'single'],
+    ['a listed replica', 'true', 'reports', ['reports'], 'single'],
+    ['an unlisted replica', 'true', 'reports', ['other'], 'asynchronous'],
+  ])(
+    'with %s (replication=%s, %s, %j) the database is %s',
+    async (_what, replication, name, listed, expected) => {
+      const { data: host, port } = postgres.primary;
+      const config = {
+        host,
+        port,
+        user: 'postgres',
+        database: 'postgres',
+        application_name: name,
+        replication,
+      };
+      const receiver = new pg.Client(config);
+      await receiver.connect();
+      onTestFinished(async () => {
+        await receiver.end();
+        await postgres.primary.until('SELECT WHERE NOT EXISTS (SELECT FROM pg_stat_replication)');
+      });
+      await postgres.primary.until('SELECT FROM pg_stat_replication');
+      expect(await durability(listed)).toBe(expected);
+    },
+  );
+
+  test('is recognised by its slot while it is disconnected', async () => {
+    await postgres.primary.query("SELECT pg_create_physical_replication_slot('archive')");
+    onTestFinished(
+      async () => void (await postgres.primary.query("SELECT pg_drop_replication_slot('archive')")),
+    );
+    expect([await durability(), await durability(['archive'])]).toEqual(['asynchronous', 'single']);
   });
 });
