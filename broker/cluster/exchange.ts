@@ -2,6 +2,7 @@
 
 import { Failure } from '../failure/failure.ts';
 import type { Call } from '../state/shared/call.ts';
+import { ASYNCHRONOUS_STANDBY } from '../state/shared/cluster.ts';
 import { type Durability, JournalError, type Look } from '../state/shared/journal.ts';
 import { stepOf } from '../state/shared/ports.ts';
 import type { Remembered } from '../state/shared/replica.ts';
@@ -96,12 +97,15 @@ export class Exchange {
     return this.#away ?? this.#unsound;
   }
 
+  get isConnected(): boolean {
+    return this.#away === undefined;
+  }
+
   get obstacle(): string | undefined {
     if (this.cutOff !== undefined) return this.cutOff;
     if (this.durability === 'standby-away')
       return 'the shared database waits for a synchronous standby that is not connected';
-    if (this.durability === 'asynchronous' && !this.#options.acceptsLoss())
-      return 'fail-over may lose spends: the shared database has a standby, and no synchronous one';
+    if (this.durability === 'asynchronous' && !this.#options.acceptsLoss()) return ASYNCHRONOUS_STANDBY;
     return undefined;
   }
 

@@ -345,3 +345,26 @@ describe('whoever writes to the database', () => {
     await refusing(b, /freezes.later.*upgrade this broker/);
   });
 });
+
+describe('a replacement database', () => {
+  test("is accepted when it is this cluster's or empty, and refused when it is another cluster's", async () => {
+    await using own = new MemoryCluster(['a']);
+    await using other = new MemoryCluster(['a']);
+    const { cluster } = await own.start('a');
+    expect(await cluster.checkReplacement(own.database.connect())).toBeUndefined();
+    expect(await cluster.checkReplacement(other.database.connect())).toBeUndefined();
+    await other.start('a');
+    expect(await cluster.checkReplacement(other.database.connect())).toContain('belongs to another cluster');
+  });
+
+  test('that is unreachable is refused only while the current one works', async () => {
+    await using own = new MemoryCluster(['a']);
+    const member = await own.start('a');
+    const check = () =>
+      member.cluster.checkReplacement(Object.assign(own.database.connect(), { isCut: true }));
+    expect(await check()).toContain('cannot be reached');
+    member.line.isCut = true;
+    await once(member, () => member.cluster.obstacle !== undefined);
+    expect(await check()).toBeUndefined();
+  });
+});

@@ -221,6 +221,26 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     });
   }
 
+  /**
+   * Tries a database before it replaces the current one. While the current one is unreachable, the new one may be too.
+   *
+   * @returns why the broker must not switch to it, or undefined
+   */
+  async checkReplacement(journal: Journal): Promise<string | undefined> {
+    const exchange = this.#exchange;
+    try {
+      const { cluster } = await journal.look(this.#replica.position.version);
+      // The brokers fill an empty database from their replicas.
+      if (cluster === undefined || cluster === exchange.view.cluster) return undefined;
+      return `the database belongs to another cluster (${JSON.stringify(cluster.slice(0, 200))})`;
+    } catch (error) {
+      if (!(error instanceof JournalError)) throw error;
+      return exchange.isConnected ? error.message : undefined;
+    } finally {
+      await journal.close();
+    }
+  }
+
   async #operate(errand: Parameters<typeof Exchange.prototype.afterLook<void>>[0]): Promise<void> {
     try {
       await this.#exchange.afterLook(errand);

@@ -84,12 +84,17 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     ],
     prepare: async ({ cluster: next = cluster }) => {
       const keys = keysOf(next);
+      const isChanged = !isDeepStrictEqual(next.database, database);
+      const problem = isChanged
+        ? await member.checkReplacement(new PostgresJournal(() => next.database))
+        : undefined;
+      if (problem !== undefined) throw new Error(`cluster.database: ${problem}`);
       return {
         commit: () => {
           members = keys;
           acceptsLoss = next.acceptsLoss;
           // Another object is another connection.
-          if (!isDeepStrictEqual(next.database, database)) database = next.database;
+          if (isChanged) database = next.database;
         },
       };
     },

@@ -4,6 +4,9 @@ import type { RowsClass } from '../database.ts';
 import type { Call, CallOf } from './call.ts';
 import type { Durability } from './journal.ts';
 
+export const ASYNCHRONOUS_STANDBY =
+  'fail-over may lose spends: the shared database has a standby, and no synchronous one; make it synchronous, or list it in cluster.database.never_promoted if it never takes over';
+
 /** Another broker of the cluster, by its last heartbeat. */
 export interface Peer {
   readonly origin: string;
@@ -42,6 +45,8 @@ export interface Cluster {
   /**
    * `listener` is called once at first, with no calls, and then whenever these tables were changed by calls that nobody here has been
    * given the outcome of: those of other brokers, and own ones whose answer got lost. A call may have been refused by its method.
+   * No calls means that anything may have changed: a listener that has fallen far behind gets none, and must read its tables again.
+   * A listener that waits for I/O runs concurrently with other listeners, never with itself.
    *
    * The view counts as fresh, and the change as confirmed, once it has resolved: it puts into force and starts what takes long. When it
    * rejects it is called again. It may use ports; it may not wait for `catchUp` or `confirmed`.
