@@ -277,6 +277,8 @@ export interface PolicySet extends ApprovalPolicy {
       readonly dormantAfterMs?: number | undefined;
       readonly notBefore?: number | undefined;
       readonly freshnessMs?: number | undefined;
+      /** It has limits, guards or a quorum. */
+      readonly isStateful?: boolean;
     }
   >;
   /** The allow rules that name this workload, in the order of the file. */

@@ -1,5 +1,8 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { compilePolicy } from '../../policy/decide/compile.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../test/fakes/memory-cluster.ts';
+import { ANNA, file, person } from '../../test/fakes/quorum-policy.ts';
+import { ruleOf } from '../../test/fakes/tenant-policy.ts';
 import type { Cluster, Peer } from '../state/shared/cluster.ts';
 import { freshnessOf } from '../state/shared/freshness.ts';
 import { ClusterStatus } from './cluster-status.ts';
@@ -14,12 +17,17 @@ beforeEach(async () => {
 });
 afterEach(() => all[Symbol.asyncDispose]());
 
-function statusOf(cluster: Cluster, ageMs = 0, notServing: readonly string[] = []): ClusterStatus {
+function statusOf(
+  cluster: Cluster,
+  ageMs = 0,
+  notServing: readonly string[] = [],
+  allowRules = new Map(),
+): ClusterStatus {
   const freshness = freshnessOf({ viewAgeMs: () => ageMs }, () => 3_600_000);
   return new ClusterStatus({
     cluster,
     freshness,
-    policyHash: () => 'sha256:00',
+    policy: () => ({ hash: 'sha256:00', allowRules }),
     notServing: () => notServing,
   });
 }
@@ -73,4 +81,23 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
   ],
 ])('warnings: %s', (_, seen, expected) => {
   expect(warnings(...seen)).toEqual(expected.map((text) => expect.stringMatching(text)));
+});
+
+test('names the rules that need the database while it is still reachable', () => {
+  const policy = file({
+    approvers: [person('anna', ANNA)],
+    groups: { all: ['anna'] },
+    rules: [
+      ruleOf('plain'),
+      ruleOf('limited', { limits: [{ max: 1_000_000, per: '1d', by: 'workload' }] }),
+      ruleOf('guarded', { operations: ['sign-jwt'], guards: [{ monotonic: 'request.jwt.seq' }] }),
+      ruleOf('approved', { quorum: { approvals: 1, of: 'all', within: '1h' } }),
+      ruleOf('fresh', { freshness: '2s' }),
+      ruleOf('lenient', { freshness: '2h' }),
+    ],
+  });
+  const { allowRules } = compilePolicy(policy, { hash: 'h' });
+  expect(statusOf(a.cluster, 0, [], new Map(allowRules)).warnings()).toContainEqual(
+    expect.stringMatching(/need the database.*: limited.signs, guarded.signs, approved.signs, fresh.signs$/),
+  );
 });

@@ -1,16 +1,18 @@
 /** What a broker says of itself in its heartbeats, and what `status` and the metrics make of its own word and the others'. */
 
 import { z } from 'zod';
+import type { PolicySet } from '../../policy/decision.ts';
 import { formatDuration } from '../../policy/names/duration.ts';
 import { lastmile } from '../advice/command.ts';
 import type { BrokerStatus } from '../proto/gen/lastmile/v1/BrokerStatus.ts';
-import type { Cluster, Peer } from '../state/shared/cluster.ts';
+import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer } from '../state/shared/cluster.ts';
 import type { Freshness } from '../state/shared/freshness.ts';
 import type { ClusterMetrics } from '../telemetry/metric-table.ts';
 import { VERSION } from '../telemetry/version.ts';
 
 const REPORT = 'status';
 const OLD_VIEW_MS = 2000;
+const SHOWN_RULES = 50;
 /** Well above what a heartbeat's way adds on a busy machine. */
 const CLOCK_OFF_MS = 10_000;
 
@@ -33,7 +35,7 @@ function reportOf({ reports }: Peer): z.infer<typeof REPORTED> | undefined {
 interface ClusterStatusOptions {
   readonly cluster: Cluster;
   readonly freshness: Freshness;
-  readonly policyHash: () => string;
+  readonly policy: () => Pick<PolicySet, 'hash' | 'allowRules'>;
   readonly notServing: () => readonly string[];
 }
 
@@ -48,11 +50,11 @@ export class ClusterStatus implements Disposable {
   }
 
   #own(): z.infer<typeof REPORTED> {
-    const { cluster, freshness, policyHash, notServing } = this.#options;
+    const { cluster, freshness, policy, notServing } = this.#options;
     const ageMs = freshness.ageMs();
     return {
       version: VERSION,
-      policyHash: policyHash(),
+      policyHash: policy().hash,
       viewAgeMs: Number.isFinite(ageMs) ? Math.ceil(ageMs) : undefined,
       graceMs: freshness.graceMs(),
       obstacle: cluster.obstacle ?? '',
@@ -83,14 +85,14 @@ export class ClusterStatus implements Disposable {
     if (ageMs > graceMs) found.push(beyondGrace(freshness));
     else if (ageMs >= OLD_VIEW_MS)
       found.push(
-        `the view is ${roughly(ageMs)} old: what other brokers have taken away since is not in force here; rules with a shorter \`freshness\` allow nothing, the others go on for ${roughly(graceMs - ageMs)}`,
+        `the view is ${roughly(ageMs)} old: what other brokers have taken away since is not in force here; rules with a shorter \`freshness\` allow nothing, and rules without limits, guards or approvals go on for ${roughly(graceMs - ageMs)}`,
       );
     if (unsentCount > 0 && obstacle !== undefined)
       found.push(
         `freezes and other restrictions that hold here alone until they can be sent: ${unsentCount}`,
       );
-    if (durability === 'asynchronous' && obstacle === undefined)
-      found.push('fail-over may lose spends: the shared database has a standby, and no synchronous one');
+    if (durability === 'asynchronous' && obstacle === undefined) found.push(ASYNCHRONOUS_STANDBY);
+    found.push(...databaseRuleWarnings(this.#options.policy().allowRules, graceMs));
     // Who does not hear the database hears nobody: that says nothing of the others.
     if (ageMs < OLD_VIEW_MS) found.push(...cluster.peers().flatMap(peerWarnings));
     return [...found, ...clockWarnings(cluster.peers())].map((warning) => `cluster: ${warning}`);
@@ -119,6 +121,18 @@ export class ClusterStatus implements Disposable {
 /** Why no key is used. The same text for as long as it lasts: whoever passes it on does so when it changes. */
 export function beyondGrace(freshness: Pick<Freshness, 'graceMs'>): string {
   return `the view of what the brokers share is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
+}
+
+/** Names the rules that do not last through `cluster.grace` in a database outage. */
+function databaseRuleWarnings(rules: PolicySet['allowRules'], graceMs: number): readonly string[] {
+  const ids = [...rules].flatMap(([id, { isStateful, freshnessMs = graceMs }]) =>
+    isStateful === true || freshnessMs < graceMs ? id : [],
+  );
+  if (ids.length === 0) return [];
+  const rest = ids.length > SHOWN_RULES ? ` and ${ids.length - SHOWN_RULES} more` : '';
+  return [
+    `these rules need the database for limits, guards, approvals or \`freshness\`, and may refuse requests as soon as it is unreachable: ${ids.slice(0, SHOWN_RULES).join(', ')}${rest}`,
+  ];
 }
 
 function servingState(report: { readonly notServing: readonly string[] } | undefined): string {

@@ -10,6 +10,7 @@ interface AllowTerms {
   readonly dormantAfterMs: number | undefined;
   readonly notBefore: number | undefined;
   readonly freshnessMs?: number | undefined;
+  readonly isStateful?: boolean;
 }
 
 const NO_TERMS: AllowTerms = Object.freeze({ dormantAfterMs: undefined, notBefore: undefined });
@@ -46,8 +47,11 @@ export class RuleTable {
     }
     if (effect === 'allow') {
       const notBefore = dynamic?.schedule.notBefore;
-      const hasTerms = (dormantAfterMs ?? notBefore ?? freshnessMs) !== undefined;
-      this.allowRules.set(id, hasTerms ? { dormantAfterMs, notBefore, freshnessMs } : NO_TERMS);
+      const isStateful =
+        dynamic !== undefined &&
+        (dynamic.limits.length + dynamic.guards.length > 0 || dynamic.quorum !== undefined);
+      const hasTerms = isStateful || (dormantAfterMs ?? notBefore ?? freshnessMs) !== undefined;
+      this.allowRules.set(id, hasTerms ? { dormantAfterMs, notBefore, freshnessMs, isStateful } : NO_TERMS);
     }
     if (dynamic?.observeUntil !== undefined) this.observing.push({ rule: id, until: dynamic.observeUntil });
   }

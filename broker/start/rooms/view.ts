@@ -58,7 +58,7 @@ export function openClusterStatus({
   notServing,
 }: Parts): ClusterStatus | undefined {
   if (cluster === undefined || freshness === undefined) return undefined;
-  return new ClusterStatus({ cluster, freshness, policyHash: () => policy.current.hash, notServing });
+  return new ClusterStatus({ cluster, freshness, policy: () => policy.current, notServing });
 }
 
 export function amongBrokersOf(
