@@ -24,8 +24,8 @@ export async function bundle(source: string, out: string): Promise<readonly stri
       cwd: source,
       input: `${entry}.ts`,
       platform: 'node',
-      // pg loads pg-native only on request.
-      external: [NATIVE_PACKAGE, 'pg-native'],
+      // pg loads the other two only on request, or in a Cloudflare worker.
+      external: [NATIVE_PACKAGE, 'pg-native', 'pg-cloudflare'],
       // As Node resolves packages: their `module` field is not what the tests of the sources run.
       resolve: { mainFields: ['main'] },
       plugins: [sourceUrls(source, directory)],

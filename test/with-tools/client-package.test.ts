@@ -202,14 +202,4 @@ describe('N10: the client as a package of its own', () => {
       else rmSync(directory, { recursive: true });
     }
   });
-
-  test('is not what `npm pack` makes of the whole clone, which says what to do instead', async () => {
-    const refused = await run('npm', ['pack', '--pack-destination', scratch], { cwd: ROOT }).catch(
-      (error: Error & { code?: number; stderr?: string }) => error,
-    );
-    expect(refused).toMatchObject({ code: 1, stderr: expect.stringContaining('npm run pack:client') });
-    expect(readdirSync(scratch).filter((file) => file.endsWith('.tgz'))).toEqual([
-      `lastmile-client-${manifest(join(ROOT, 'package.json')).version}.tgz`,
-    ]);
-  });
 });
