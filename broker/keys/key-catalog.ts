@@ -79,6 +79,7 @@ export class KeyCatalog {
   async share(cluster: Cluster | undefined): Promise<void> {
     this.#cluster = cluster;
     cluster?.follow(KeyRows, async (calls) => {
+      if (calls.length === 0) await this.reload();
       for (const name of keysNamedIn(calls)) await this.reload(name);
     });
     await this.reload();
