@@ -36,6 +36,22 @@ test('by default the server is verified, given two seconds, and done without for
   });
 });
 
+test('takes a server name or `verify-ca`, a client certificate, and receivers that are never promoted', () => {
+  const client = { password: undefined, certificate: 'c.pem', key: 'c.key' };
+  const { database } = parse({}, { ...client, server_name: 'project:db', never_promoted: ['reports'] })
+    .cluster!;
+  expect(database).toMatchObject({
+    passwordFile: undefined,
+    tls: {
+      serverName: 'project:db',
+      skipsNameCheck: false,
+      client: { certificateFile: '/etc/c.pem', keyFile: '/etc/c.key' },
+    },
+    neverPromoted: ['reports'],
+  });
+  expect(parse({}, { tls: 'verify-ca', ca: 'ca.pem' }).cluster?.database.tls?.skipsNameCheck).toBe(true);
+});
+
 test('in production a fail-over that may lose spends has to be accepted by name', () => {
   const accepting = { accept: ['fail-over-may-lose-spends'] };
   const configs = [parse(), parse({}, {}, 'production'), parse(accepting, {}, 'production')];
@@ -50,6 +66,10 @@ test.each<[string, object, object?]>([
   ['exactly one of `file` and `credential`', {}, { password: {} }],
   ['is no loopback address', {}, { tls: 'none' }],
   ['is of no use with `tls: none`', {}, { hosts: ['127.0.0.1'], tls: 'none', ca: 'ca.pem' }],
+  ['`verify-ca` needs `ca`', {}, { tls: 'verify-ca' }],
+  ['is not checked with `tls: verify-ca`', {}, { tls: 'verify-ca', ca: 'ca.pem', server_name: 'db' }],
+  ['needs both `certificate` and `key`', {}, { certificate: 'client.pem' }],
+  ['needs `password`, `certificate` or both', {}, { password: undefined }],
   ['is no address and port', {}, { hosts: ['db:70000'] }],
   ['must be a name or an IP address', {}, { hosts: ['postgres://me:secret@db'] }],
 ])('refused: %s', (why, cluster, database) => {

@@ -46,14 +46,33 @@ const database = z.strictObject({
           'The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.',
         ),
     })
-    .describe('Where the role’s password is, which is read at each connection. Exactly one of the two.'),
+    .optional()
+    .describe(
+      'The role’s password, read at each connection. Exactly one of the two. Optional with `certificate`.',
+    ),
   tls: z
-    .enum(['verify', 'none'])
+    .enum(['verify', 'verify-ca', 'none'])
     .default('verify')
     .describe(
-      '`verify`: the server’s certificate has to be for its name in `hosts`. `none`: on loopback only.',
+      '`verify`: check the server certificate’s chain and name. `verify-ca`: check only the chain, for a `ca` that certifies no other server. `none`: on loopback only.',
     ),
   ca: path('roots').optional().describe('PEM: the roots of that certificate. Default: those of Node.'),
+  server_name: z
+    .string()
+    .regex(/^[A-Za-z0-9._:-]{1,253}$/, 'must be a host name, an IP address or PROJECT:INSTANCE')
+    .optional()
+    .describe('The name that `tls: verify` expects in the certificate. Default: the name in `hosts`.'),
+  certificate: path('certificate')
+    .optional()
+    .describe('PEM: a client certificate and its intermediates, read at each connection.'),
+  key: path('private-key').optional().describe('PEM file with its private key, of mode 0400 or 0600.'),
+  never_promoted: z
+    .array(z.string().min(1).max(63))
+    .max(64)
+    .default([])
+    .describe(
+      'Application names or replication slots of WAL receivers that never become the primary, such as read replicas. They do not count as asynchronous standbys.',
+    ),
   timeout: duration({ min: '200ms', max: '30s' })
     .prefault('2s')
     .describe('For a connection and for a statement. Then the database counts as away.'),
@@ -103,8 +122,16 @@ export interface ClusterConfig {
     readonly hosts: readonly { readonly host: string; readonly port: number }[];
     readonly name: string;
     readonly user: string;
-    readonly passwordFile: string;
-    readonly tls: { readonly caFile: string | undefined } | undefined;
+    readonly passwordFile: string | undefined;
+    readonly tls:
+      | {
+          readonly caFile: string | undefined;
+          readonly serverName: string | undefined;
+          readonly skipsNameCheck: boolean;
+          readonly client: { readonly certificateFile: string; readonly keyFile: string } | undefined;
+        }
+      | undefined;
+    readonly neverPromoted: readonly string[];
     readonly timeoutMs: number;
   };
   readonly graceMs: number;
@@ -129,14 +156,23 @@ export function checkCluster({ cluster, audit }: Document, findings: Findings): 
         findings.add(['cluster', 'members', i, key], 'is listed twice: each broker has its own');
   const refuse = (why: string, ...at: readonly (string | number)[]) =>
     findings.add(['cluster', 'database', ...at], why);
-  if ((database.password.file === undefined) === (database.password.credential === undefined))
+  const { password, tls, certificate } = database;
+  if (password === undefined && certificate === undefined) refuse('needs `password`, `certificate` or both');
+  if (password !== undefined && (password.file === undefined) === (password.credential === undefined))
     refuse('needs exactly one of `file` and `credential`', 'password');
-  if (database.tls === 'none' && database.ca !== undefined) refuse('is of no use with `tls: none`', 'ca');
+  if ((certificate === undefined) !== (database.key === undefined))
+    refuse('needs both `certificate` and `key`, or neither');
+  for (const key of ['ca', 'server_name', 'certificate'] as const)
+    if (tls === 'none' && database[key] !== undefined) refuse('is of no use with `tls: none`', key);
+  if (tls === 'verify-ca' && database.ca === undefined)
+    refuse('`verify-ca` needs `ca`: without it, any publicly trusted certificate would pass', 'tls');
+  if (tls === 'verify-ca' && database.server_name !== undefined)
+    refuse('is not checked with `tls: verify-ca`: use `tls: verify`', 'server_name');
   for (const [i, text] of database.hosts.entries()) {
     const { host, port } = hostOf(text);
     if (port > 65_535 || (text.startsWith('[') && isIP(host) !== 6))
       refuse('is no address and port', 'hosts', i);
-    else if (database.tls === 'none' && !isLoopback(host))
+    else if (tls === 'none' && !isLoopback(host))
       refuse('is no loopback address, and so needs `tls: verify`', 'hosts', i);
   }
 }
@@ -147,7 +183,10 @@ export function toCluster(
   at: (path: string) => string,
 ): ClusterConfig | undefined {
   if (cluster === undefined) return undefined;
-  const { hosts, name, user, password, tls, ca, timeout } = cluster.database;
+  const { hosts, name, user, password, tls, ca, certificate, key, timeout } = cluster.database;
+  const client =
+    certificate === undefined ? undefined : { certificateFile: at(certificate), keyFile: at(key!) };
+  const serverName = cluster.database.server_name;
   return {
     name: cluster.name,
     key: at(cluster.key),
@@ -156,8 +195,13 @@ export function toCluster(
       hosts: hosts.map(hostOf),
       name,
       user,
-      passwordFile: password.file === undefined ? credentialFile(password.credential!) : at(password.file),
-      tls: tls === 'none' ? undefined : { caFile: ca && at(ca) },
+      passwordFile:
+        password && (password.file === undefined ? credentialFile(password.credential!) : at(password.file)),
+      tls:
+        tls === 'none'
+          ? undefined
+          : { caFile: ca && at(ca), serverName, skipsNameCheck: tls === 'verify-ca', client },
+      neverPromoted: cluster.database.never_promoted,
       timeoutMs: timeout,
     },
     graceMs: cluster.grace,
