@@ -9,10 +9,8 @@ export function followRebinds(
   store: BearerStore,
   credentials: Pick<Credentials, 'supersede'>,
 ): Disposable {
-  let isFirst = true;
   return cluster.follow(BearerRows, async (calls) => {
-    if (isFirst) for (const row of await store.moved()) credentials.supersede(row);
-    isFirst = false;
+    if (calls.length === 0) for (const row of await store.moved()) credentials.supersede(row);
     for (const call of calls) {
       const digests =
         call.method === 'bind'

@@ -96,7 +96,9 @@ export class KeyConsumers {
     // A broker of a cluster starts without its database too, and forgets when it next writes.
     if (cluster === undefined) await store.forget(now() - REMEMBERED_MS);
     const consumers = new KeyConsumers(options, await store.latest(2 * limits.total));
-    cluster?.follow(ConsumerRows, (calls) => {
+    cluster?.follow(ConsumerRows, async (calls) => {
+      if (calls.length === 0)
+        for (const row of (await store.latest(2 * limits.total)).toReversed()) consumers.#merge(row);
       for (const { method, parameters } of calls)
         if (method === 'put') for (const row of parameters[0]) consumers.#merge(row);
     });

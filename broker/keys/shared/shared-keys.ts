@@ -166,9 +166,11 @@ export class SharedKeys implements OtherBrokers, Disposable {
 
   #follow(calls: readonly CallOf<KeyRows>[]): void {
     const { catalog, keys, onProven, isReplacedAtOnce } = this.#options;
-    // At first: the keys of an upgrade were proven before anybody followed.
-    if (calls.length === 0)
-      for (const one of catalog.all()) if (!isGivenUp(one.state)) void Promise.allSettled([this.#prove(one)]);
+    // Any key may have changed: after an upgrade, or when this listener has fallen behind.
+    for (const one of calls.length === 0 ? catalog.all() : []) {
+      if (!isGivenUp(one.state)) void Promise.allSettled([this.#prove(one)]);
+      else if (keys.bindings(one.id).length > 0) keys.forget(one);
+    }
     for (const name of keysNamedIn(calls)) {
       const versions = catalog.versions(name);
       // Each `forget` rebuilds all bindings.

@@ -32,7 +32,7 @@ export interface FollowingOptions {
 export const STAGE_REPORT = 'policyStage';
 /** A staged broker that is out of touch for so long goes back by itself, and the others take the stage back without it. */
 export const SILENT_MS = 10_000;
-/** Rooms are told of changes one after the other: a freeze waits no longer than this behind a large policy. */
+/** `Cluster.catchUp` waits no longer than this for a large policy to load. */
 const LOAD_MS = 500;
 /** One that could not be loaded is not read again at every look. */
 const RETRY_MS = 2000;
