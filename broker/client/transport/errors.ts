@@ -1,8 +1,6 @@
 /** What a call can fail with, read from the status that the broker answered or from the connection. */
 
 import type { ServiceError } from '@grpc/grpc-js';
-// Not from the package's main file: the command line loads this long before it needs a connection, if ever.
-import { Status as grpcStatus } from '@grpc/grpc-js/build/src/constants.js';
 import { codec } from '../../proto/codec.ts';
 import type { ErrorInfo, ErrorInfo__Output } from '../../proto/gen/google/rpc/ErrorInfo.ts';
 import type { Status, Status__Output } from '../../proto/gen/google/rpc/Status.ts';
@@ -28,8 +26,29 @@ type ClientReason = (typeof CLIENT_REASONS)[number];
 
 export type LastmileReason = Reason | ClientReason;
 
+/** gRPC's status codes by number. Not imported from grpc-js, which is slow to load and which many commands never need. */
+const GRPC_CODES = [
+  'OK',
+  'CANCELLED',
+  'UNKNOWN',
+  'INVALID_ARGUMENT',
+  'DEADLINE_EXCEEDED',
+  'NOT_FOUND',
+  'ALREADY_EXISTS',
+  'PERMISSION_DENIED',
+  'RESOURCE_EXHAUSTED',
+  'FAILED_PRECONDITION',
+  'ABORTED',
+  'OUT_OF_RANGE',
+  'UNIMPLEMENTED',
+  'INTERNAL',
+  'UNAVAILABLE',
+  'DATA_LOSS',
+  'UNAUTHENTICATED',
+] as const;
+
 /** Name of a gRPC status code, such as `PERMISSION_DENIED`. */
-export type GrpcCode = Exclude<keyof typeof grpcStatus, 'OK' | number>;
+export type GrpcCode = Exclude<(typeof GRPC_CODES)[number], 'OK'>;
 
 /** The only error that calls of this client reject with. */
 export class LastmileError extends Error {
@@ -99,8 +118,8 @@ const ERROR_INFO = 'google.rpc.ErrorInfo';
 const brokerReasons: ReadonlySet<string> = new Set(REASONS);
 
 function codeName(code: number): GrpcCode {
-  const name = grpcStatus[code];
-  return name === undefined || name === 'OK' ? 'UNKNOWN' : (name as GrpcCode);
+  const name = GRPC_CODES[code];
+  return name === undefined || name === 'OK' ? 'UNKNOWN' : name;
 }
 
 /** What the broker itself said about a failure: `google.rpc.Status` with an ErrorInfo of domain `lastmile`. */

@@ -118,9 +118,6 @@ export async function connected(client: Client, patience: Patience): Promise<boo
 /**
  * One unary call on a connected channel.
  *
- * On the channel itself: `makeUnaryRequest` takes a stack trace for every call, and wraps it in an event emitter and
- * interceptors that nobody has here.
- *
  * @throws LastmileError and nothing else
  */
 export function call<Out extends object>(
@@ -136,31 +133,74 @@ export function call<Out extends object>(
   if (signal?.aborted) throw cancelled(signal, 'no');
   if (remainingMs <= 0) throw deadlineExceeded('no');
   const { promise, resolve, reject } = deferred<Out>();
-  const started = client.getChannel().createCall(path, Date.now() + remainingMs, null, null, null);
   const abort = (): void => {
-    started.cancelWithStatus(status.CANCELLED, 'cancelled by the caller');
+    cancel();
     reject(cancelled(signal!, 'unknown'));
   };
+  const onEnd: OnEnd = (ended, answer) => {
+    signal?.removeEventListener('abort', abort);
+    try {
+      resolve(outcome(ended, answer, response));
+    } catch (error) {
+      reject(error);
+    }
+  };
+  const cancel = startCall(client, path, request, metadata, Date.now() + remainingMs, onEnd);
+  signal?.addEventListener('abort', abort, { once: true });
+  return promise;
+}
+
+type OnEnd = (ended: StatusObject, answer: Buffer | undefined) => void;
+
+const CALL_METHODS = [
+  'start',
+  'startRead',
+  'sendMessageWithContext',
+  'halfClose',
+  'cancelWithStatus',
+] as const;
+const asIs = (bytes: Buffer): Buffer => bytes;
+
+/**
+ * Uses the channel's own call where it can: `makeUnaryRequest` takes a stack trace for every call, and wraps it in an event
+ * emitter and interceptors. grpc-js documents that call as opaque, so the public API takes over if its methods change.
+ *
+ * @returns a function that cancels the call
+ */
+function startCall(
+  client: Client,
+  path: string,
+  request: Buffer,
+  metadata: Metadata,
+  deadline: number,
+  onEnd: OnEnd,
+): () => void {
+  const direct = client.getChannel().createCall(path, deadline, null, null, null);
+  if (!CALL_METHODS.every((name) => typeof direct[name] === 'function')) {
+    direct.cancelWithStatus?.(status.CANCELLED, 'never started');
+    const started = client.makeUnaryRequest(
+      path,
+      asIs,
+      asIs,
+      request,
+      metadata,
+      { deadline },
+      (error, answer) => onEnd(error ?? { code: status.OK, details: '', metadata: new Metadata() }, answer),
+    );
+    return () => started.cancel();
+  }
   let answer: Buffer | undefined;
-  started.start(metadata, {
+  direct.start(metadata, {
     onReceiveMetadata: () => undefined,
     onReceiveMessage: (message: Buffer) => {
       answer = message;
     },
-    onReceiveStatus: (ended) => {
-      signal?.removeEventListener('abort', abort);
-      try {
-        resolve(outcome(ended, answer, response));
-      } catch (error) {
-        reject(error);
-      }
-    },
+    onReceiveStatus: (ended) => onEnd(ended, answer),
   });
-  started.startRead();
-  started.sendMessageWithContext({}, request);
-  started.halfClose();
-  signal?.addEventListener('abort', abort, { once: true });
-  return promise;
+  direct.startRead();
+  direct.sendMessageWithContext({}, request);
+  direct.halfClose();
+  return () => direct.cancelWithStatus(status.CANCELLED, 'cancelled by the caller');
 }
 
 /** @throws LastmileError */
