@@ -1,6 +1,6 @@
 /** Fetches the JWTs that a workload shows as evidence. No error of this file quotes one. */
 
-import { readFile } from 'node:fs/promises';
+import { readText } from '../../text/read-file.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transport/identity-options.ts';
 import { type Patience, within } from '../transport/retry.ts';
@@ -58,7 +58,7 @@ function readerOf(
 ): readonly [name: string, read: () => string | Promise<string>] {
   switch (source.from) {
     case 'file':
-      return [`the file \`${source.path}\``, () => readFile(source.path, { encoding: 'utf8', signal })];
+      return [`the file \`${source.path}\``, () => readText(source.path)];
     case 'variable':
       return [
         `the variable ${source.name}`,

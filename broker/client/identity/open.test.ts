@@ -6,6 +6,7 @@ import { FakeAttestation, unsignedJwt } from '../../../test/fakes/fake-attestati
 import { FakeBroker } from '../../../test/fakes/fake-broker.ts';
 import { startGitHubRunner } from '../../../test/fakes/github-runner.ts';
 import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
+import { textForms } from '../../../test/fakes/text-forms.ts';
 import { BROKER, PAYMENTS, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
 import { FakeWorkloadApi } from '../../../test/fakes/workload-api.ts';
 import { type ConnectOptions, connect, LastmileClient } from '../client.ts';
@@ -65,6 +66,12 @@ describe('evidence', () => {
       `oidc ${JWT}`,
       `oidc ${unsignedJwt({ keyThumbprint: issued.jkt })}`,
     ]);
+  });
+
+  test.each(textForms(`${JWT}\n`))('is read from a file saved as %s', async (_form, bytes) => {
+    const path = `${fixture.files.keyFile}.token`;
+    writeFileSync(path, bytes);
+    expect((await callWith({ evidence: { from: 'file', path } })).evidence).toEqual([`oidc ${JWT}`]);
   });
 
   test("of GitHub and the Workload API names the client's key in its audience; an outage is sat out", async () => {

@@ -10,7 +10,8 @@ import {
   X509Certificate,
 } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { link, readFile, rm, writeFile } from 'node:fs/promises';
+import { link, rm, writeFile } from 'node:fs/promises';
+import { readText } from '../../text/read-file.ts';
 import { LastmileError } from '../transport/errors.ts';
 import type { SelfSigned } from '../transport/identity-options.ts';
 import { readPem, type SvidOrigin } from '../transport/svid.ts';
@@ -54,7 +55,7 @@ const pemOf = (key: KeyObject): Buffer => Buffer.from(key.export({ format: 'pem'
 async function keptKey(file: string): Promise<KeyObject> {
   try {
     if (!existsSync(file)) await createKeyFile(file);
-    const key = createPrivateKey(await readFile(file));
+    const key = createPrivateKey(await readText(file));
     if (key.asymmetricKeyDetails?.namedCurve !== 'prime256v1')
       throw new Error('it holds another kind of key');
     return key;

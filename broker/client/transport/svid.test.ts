@@ -1,8 +1,18 @@
-import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/svid-files.ts';
+import { textForms } from '../../../test/fakes/text-forms.ts';
 import { loadSvid, type SvidFiles, SvidSource } from './svid.ts';
 
 const PAYMENTS = 'spiffe://example.org/ns/payments/sa/api';
@@ -20,6 +30,35 @@ beforeEach(async () => {
 afterEach(() => rmSync(directory, { recursive: true }));
 
 describe('loadSvid', () => {
+  it.each(['certificateFile', 'keyFile', 'trustBundleFile'] as const)(
+    'reads the %s in every text form',
+    async (which) => {
+      const clean = await loadSvid(files);
+      for (const [name, bytes] of textForms(readFileSync(files[which], 'utf8'))) {
+        writeFileSync(files[which], bytes);
+        const { chain, trustBundle } = await loadSvid(files);
+        expect([chain[0].raw, trustBundle[0].raw], name).toEqual([
+          clean.chain[0].raw,
+          clean.trustBundle[0].raw,
+        ]);
+      }
+    },
+  );
+
+  it('does not count a root whose header is commented out', async () => {
+    const other = await SvidIssuer.create();
+    writeFileSync(files.trustBundleFile, `# ${other.certificate}\n${issuer.certificate}`);
+    expect((await loadSvid(files)).trustBundle).toHaveLength(1);
+  });
+
+  it('refuses a file above the size limit', async () => {
+    writeFileSync(files.trustBundleFile, issuer.certificate.padEnd((4 << 20) + 1, '\n'));
+    await expect(loadSvid(files)).rejects.toMatchObject({
+      reason: 'SVID_INVALID',
+      message: expect.stringContaining('larger than 4194304 bytes'),
+    });
+  });
+
   it.each(['certificateFile', 'keyFile', 'trustBundleFile'] as const)(
     'names the %s that is not there',
     async (which) => {

@@ -1,8 +1,9 @@
 /** The workload's own X.509-SVID, read again when its files change. */
 
 import { createHash, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import { createSecureContext, type SecureContext } from 'node:tls';
+import { InputFileError } from '../../text/decode.ts';
+import { readText } from '../../text/read-file.ts';
 import { LastmileError } from './errors.ts';
 
 /** Where the workload's own X.509-SVID lies. All three are PEM; whoever rotates them replaces the files. */
@@ -53,7 +54,10 @@ export interface SvidOrigin {
   close?(): void;
 }
 
-const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+/** The blocks that OpenSSL reads: the header starts its line, so a commented-out certificate does not count. */
+const PEM_CERTIFICATE = /^-----BEGIN ((?:TRUSTED |X509 )?CERTIFICATE)-----[^-]+-----END \1-----/gm;
+/** Room for several thousand CA certificates. */
+const MAX_PEM_BYTES = 4 << 20;
 /** How long a reading is trusted before the files are looked at again. */
 const CHECK_EVERY_MS = 1000;
 
@@ -88,11 +92,14 @@ async function readAll(origin: SvidOrigin): Promise<Contents> {
   return { ...pems, fingerprint: hash.digest('hex') };
 }
 
-/** @throws LastmileError SVID_MISSING */
+/** The file as UTF-8 with LF line ends. @throws LastmileError SVID_MISSING or SVID_INVALID */
 export async function readPem(file: string, what: string): Promise<Buffer> {
   try {
-    return await readFile(file);
+    // Concatenated files can have a byte-order mark before each block.
+    return Buffer.from((await readText(file, MAX_PEM_BYTES)).replaceAll('\ufeff', ''));
   } catch (cause) {
+    if (cause instanceof InputFileError)
+      throw invalid(`the ${what} is not a PEM file: ${cause.message}`, cause);
     const code = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw refused('SVID_MISSING')(`cannot read the ${what} \`${file}\`: ${code}`, cause);
   }
@@ -100,7 +107,10 @@ export async function readPem(file: string, what: string): Promise<Buffer> {
 
 function certificates(pem: Buffer, file: string): X509Certificate[] {
   const blocks = pem.toString('latin1').match(PEM_CERTIFICATE) ?? [];
-  if (blocks.length === 0) throw invalid(`\`${file}\` holds no PEM certificate`);
+  if (blocks.length === 0) {
+    const why = pem.includes('-----BEGIN CERTIFICATE') ? ': it is indented, commented out or truncated' : '';
+    throw invalid(`\`${file}\` holds no PEM certificate${why}`);
+  }
   try {
     return blocks.map((block) => new X509Certificate(block));
   } catch (cause) {
