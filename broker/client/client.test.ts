@@ -283,3 +283,105 @@ describe('ControlClient', () => {
     expect([entries[0]?.leafIndex, logSize]).toEqual([3, 4]);
   });
 });
+
+describe('arguments from JavaScript', () => {
+  const KEY = { key: 'k', algorithm: 'ES256' };
+  const TEXT = 'payto=bob&amount=1 €';
+  const SIGN = { ...KEY, message: BYTES };
+  const DSSE = { ...KEY, payloadType: 't' };
+
+  it.each([
+    ['sign', 'Sign', 'message'],
+    ['verify', 'Verify', 'message'],
+    ['mac', 'Mac', 'message'],
+    ['verifyMac', 'VerifyMac', 'message'],
+    ['encrypt', 'Encrypt', 'plaintext'],
+    ['encrypt', 'Encrypt', 'associatedData'],
+    ['decrypt', 'Decrypt', 'associatedData'],
+    ['reEncrypt', 'ReEncrypt', 'associatedData'],
+    ['generateDataKey', 'GenerateDataKey', 'associatedData'],
+    ['signDsse', 'SignDsse', 'payload'],
+  ])('%s sends the same bytes to %s for each form of %s', async (call, method, field) => {
+    answers(method, { log: LOG });
+    const bytes = new TextEncoder().encode(TEXT);
+    const view = new DataView(Uint8Array.from([0, ...bytes, 0]).buffer, 1, bytes.length);
+    for (const form of [TEXT, bytes, bytes.buffer, view]) {
+      seen = {};
+      await client[call]({ ...KEY, [field]: form }, { requestId: 'order-4711-attempt-1' });
+      expect(seen[field]).toEqual(Buffer.from(TEXT));
+      expect(seen.requestId).toEqual(Buffer.from('order-4711-attempt-1'));
+    }
+  });
+
+  it('accepts an array of bytes, digits for a number, a Set for a list and null for unset', async () => {
+    answers('Encrypt', { log: LOG });
+    await client.encrypt({ key: 'k', version: '2', plaintext: [1, 2, 3], associatedData: null });
+    expect(seen).toMatchObject({ version: 2, plaintext: Buffer.from(BYTES) });
+    answers('GetPublicKey', { jwk: '{}' });
+    await client.getPublicKey({ key: 'k', accepts: new Set(['ES256']) });
+    expect(seen.accepts).toEqual(['ES256']);
+  });
+
+  it.each([
+    ['digest', () => client.sign({ ...KEY, digest: 'ab'.repeat(32) })],
+    ['signature', () => client.verify({ ...SIGN, signature: 'AAAA' })],
+    ['mac', () => client.verifyMac({ ...SIGN, mac: 'AAAA' })],
+    ['ciphertext', () => client.decrypt({ key: 'k', ciphertext: 'AAAA' })],
+    ['ciphertext', () => client.reEncrypt({ key: 'k', ciphertext: 'AAAA' })],
+    ['message', () => client.sign({ ...KEY, message: { payto: 'bob' } })],
+    ['message', () => client.sign({ ...KEY, message: 'a\ud800' })],
+    ['message[]', () => client.sign({ ...KEY, message: [256] })],
+    ['plaintext', () => client.encrypt({ key: 'k', plaintext: 42 })],
+    ['key', () => client.sign({ ...SIGN, key: 7 })],
+    ['version', () => client.sign({ ...SIGN, version: 'latest' })],
+    ['version', () => client.sign({ ...SIGN, version: 2 ** 32 + 1 })],
+    ['signatureFormat', () => client.sign({ ...SIGN, signatureFormat: 'DER' })],
+    ['length', () => client.generateRandom(1.5)],
+    ['leafIndex', () => client.getReceipt(undefined)],
+    ['since', () => client.getTrail({ since: new Date() })],
+    ['withNext', () => client.getPublicKey({ key: 'k', withNext: 'false' })],
+    ['accepts', () => client.getPublicKey({ key: 'k', accepts: 'ES256' })],
+    ['keys', () => client.watchKeys({ keys: 'k' }).next()],
+    ['dnsNames', () => client.signCertificate({ ...KEY, publicKey: 'self', dnsNames: 'a.example' })],
+    [
+      'value',
+      () => client.signCertificate({ ...KEY, publicKey: 'self', subject: [{ type: 'CN', value: 1 }] }),
+    ],
+    ['publicKey', () => client.signCertificate({ ...KEY, profile: 'p' })],
+    ['publicKey', () => client.signCertificate({ ...KEY, publicKey: new Uint8Array() })],
+    ['claims', () => client.signJwt({ ...KEY, claims: new Map([['sub', 'a']]) })],
+    ['payload', () => client.signDsse({ ...DSSE, payload: Promise.resolve('a') })],
+    ['payload', () => client.signJws({ alg: 'ES256' }, { amount: 1n }, KEY)],
+    ['input', () => client.sign(undefined)],
+    ['input', () => client.encrypt('text')],
+    ['input', () => client.signJwt(undefined)],
+    ['options', () => client.listKeys(null)],
+    ['deadlineMs', () => client.sign(SIGN, { deadlineMs: '5s' })],
+    ['emergency', () => client.sign(SIGN, { emergency: 'true' })],
+    ['signal', () => client.sign(SIGN, { signal: new AbortController() })],
+    ['maxInFlight', async () => client.signStream({ maxInFlight: 0 })],
+    ['digest', () => client.signStream().sign({ ...KEY, digest: 'AAAA' })],
+    ['deadlineMs', () => client.signStream().sign(SIGN, { deadlineMs: Number.NaN })],
+    ['target', () => connect({ brokerId: BROKER })],
+    ['svid', () => connect({ target: broker.target, brokerId: BROKER, svid: 'svid.pem' })],
+  ])('refuses a wrong %s before anything is sent (%#)', async (name, call) => {
+    await expect(call()).rejects.toMatchObject({
+      reason: 'REQUEST_INVALID',
+      performed: 'no',
+      message: expect.stringContaining(`\`${name}\``),
+    });
+    expect(broker.handshakes).toBe(0);
+  });
+
+  it('signs a string as UTF-8 in a stream', async () => {
+    broker.signStream = (stream) => {
+      stream.on('data', ({ requestId, sign }) =>
+        stream.write({ requestId, signed: { signature: sign.message, version: 1, log: LOG } }),
+      );
+      stream.on('end', () => stream.end());
+    };
+    await using stream = client.signStream();
+    const { signature: echoed } = await stream.sign({ ...KEY, message: TEXT });
+    expect(Buffer.from(echoed).toString()).toBe(TEXT);
+  });
+});

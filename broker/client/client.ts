@@ -1,6 +1,7 @@
 // The client of Lastmile for workloads, and all that its package shows. In one file because whoever calls it reads each
 // call beside the types that it takes.
 
+import type { GetPublicKeyRequest } from '../proto/gen/lastmile/v1/GetPublicKeyRequest.ts';
 import type { KeyUseDefinition } from '../proto/gen/lastmile/v1/KeyUse.ts';
 import type { LogPosition__Output } from '../proto/gen/lastmile/v1/LogPosition.ts';
 import type { SignRequest } from '../proto/gen/lastmile/v1/SignRequest.ts';
@@ -13,6 +14,7 @@ import { type WatchedKeys, type WatchOptions, watchKeys } from './key-watch.ts';
 import { type Identity, ownIdentity } from './own-identity.ts';
 import { SignStream } from './sign-stream.ts';
 import type { TrailPage, TrailQuestion } from './trail.ts';
+import { checkedInteger, checkedObject, checkedOptions, checkedPayload } from './transport/arguments.ts';
 import type { SvidState } from './transport/connection.ts';
 import { invalidRequest, LastmileError } from './transport/errors.ts';
 import type { EvidenceSource } from './transport/identity-options.ts';
@@ -64,9 +66,9 @@ export interface KeyRef {
   readonly version?: number;
 }
 
-/** The message itself, up to 1 MiB, or its digest by the algorithm's hash: exactly one of them. */
+/** The message itself, up to 1 MiB, or its digest by the algorithm's hash: exactly one of them. A string is UTF-8. */
 export type Content =
-  | { readonly message: Uint8Array; readonly digest?: never }
+  | { readonly message: Uint8Array | string; readonly digest?: never }
   | { readonly digest: Uint8Array; readonly message?: never };
 
 export type SignInput = KeyRef &
@@ -94,10 +96,10 @@ export interface Verified {
 export type EncryptInput = KeyRef & {
   /** A256GCM or RSA-OAEP-256; needed only where the key has more than one. */
   readonly algorithm?: string;
-  /** 1 byte to 64 KiB. Larger: `generateDataKey`, and encrypt locally. */
-  readonly plaintext: Uint8Array;
+  /** 1 byte to 64 KiB; a string is UTF-8. Larger: `generateDataKey`, and encrypt locally. */
+  readonly plaintext: Uint8Array | string;
   /** Bound to the ciphertext, not stored in it; at most 64 KiB. */
-  readonly associatedData?: Uint8Array;
+  readonly associatedData?: Uint8Array | string;
 };
 
 export interface Encrypted {
@@ -110,7 +112,7 @@ export interface Encrypted {
 export interface DecryptInput {
   readonly key: string;
   readonly ciphertext: Uint8Array;
-  readonly associatedData?: Uint8Array;
+  readonly associatedData?: Uint8Array | string;
 }
 
 export interface Decrypted {
@@ -122,8 +124,8 @@ export interface Decrypted {
 export type MacInput = KeyRef & {
   /** HS256, HS384 or HS512; needed only where the key has more than one. */
   readonly algorithm?: string;
-  /** 1 byte to 1 MiB. */
-  readonly message: Uint8Array;
+  /** 1 byte to 1 MiB; a string is UTF-8. */
+  readonly message: Uint8Array | string;
 };
 
 export interface Mac {
@@ -141,7 +143,7 @@ export interface VerifiedMac extends Verified {
 export type DataKeyInput = KeyRef & {
   /** 16, 24, 32 (default), 48 or 64 bytes. */
   readonly length?: number;
-  readonly associatedData?: Uint8Array;
+  readonly associatedData?: Uint8Array | string;
 };
 
 export interface DataKey {
@@ -154,7 +156,7 @@ export interface DataKey {
 }
 
 export interface PublicKey {
-  /** SubjectPublicKeyInfo (RFC 7468); one block a public key where there are several. */
+  /** SubjectPublicKeyInfo (RFC 7468) of `jwk`. With `all`, followed by one block for each of `otherJwks`. */
   readonly pem: string;
   /** RFC 7517, with `kid` and `alg`. */
   readonly jwk: Readonly<Record<string, unknown>>;
@@ -162,13 +164,14 @@ export interface PublicKey {
   readonly kid: string;
   readonly version: number;
   readonly algorithms: readonly string[];
-  /** Asked for `all`: the others, one a token where the key cannot be replicated. Any of them may have signed. */
+  /** The other public keys, one per token, where the key cannot be replicated. Any of them may have signed. */
   readonly otherJwks: readonly Readonly<Record<string, unknown>>[];
   /** Where no version was named: the one that will be used next, with all its public keys. Undefined: none is prepared. */
   readonly next: { readonly version: number; readonly jwks: readonly PublicKey['jwk'][] } | undefined;
 }
 
 export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts'> {
+  /** Puts every public key in `pem`, where the key differs per token. */
   readonly all?: boolean;
   /** Promises that you verify with the keys in `next` too: a rotation then waits for you no longer. Not with `version`. */
   readonly withNext?: boolean;
@@ -303,7 +306,10 @@ export class LastmileClient implements AsyncDisposable {
 
   /** @param stream `maxInFlight`: requests with the broker at a time, default 256; further ones wait */
   signStream(stream: { readonly maxInFlight?: number } = {}): SigningStream {
-    const inner = new SignStream(this.#transport, stream.maxInFlight ?? DEFAULT_MAX_IN_FLIGHT);
+    const inner = new SignStream(
+      this.#transport,
+      checkedOptions(stream).maxInFlight ?? DEFAULT_MAX_IN_FLIGHT,
+    );
     return {
       sign: async (input, options = {}) => signed(await inner.sign(signRequest(input), options)),
       end: () => inner.end(),
@@ -366,14 +372,11 @@ export class LastmileClient implements AsyncDisposable {
   }
 
   /**
-   * The public half of a key. What a module cannot replicate is another key on each token: it is refused unless `all` of
-   * its public keys are wanted, because a verifier with one of them rejects what the others have signed.
+   * The public key. A key that the tokens cannot replicate differs per token, and each of them signs: a verifier then needs
+   * `jwk` and all of `otherJwks`.
    */
-  async getPublicKey(
-    { accepts = [], ...key }: PublicKeyInput,
-    options: CallOptions = {},
-  ): Promise<PublicKey> {
-    const response = await this.#transport.unary(GET_PUBLIC_KEY, { ...key, accepts: [...accepts] }, options);
+  async getPublicKey(input: PublicKeyInput, options: CallOptions = {}): Promise<PublicKey> {
+    const response = await this.#transport.unary(GET_PUBLIC_KEY, input as GetPublicKeyRequest, options);
     const { nextVersion, nextJwks } = response;
     return {
       pem: response.pem,
@@ -410,15 +413,18 @@ export class LastmileClient implements AsyncDisposable {
    *
    * @throws LastmileError while it has no first answer, and for what time does not cure
    */
-  watchKeys({ signal, ...options }: WatchOptions = {}): AsyncGenerator<WatchedKeys, void, undefined> {
+  watchKeys(watch: WatchOptions = {}): AsyncGenerator<WatchedKeys, void, undefined> {
+    const { signal, ...options } = checkedOptions(watch);
     const closed = this.#closed.signal;
-    const stopped = signal === undefined ? closed : AbortSignal.any([closed, signal]);
+    const stopped = signal ? AbortSignal.any([closed, signal]) : closed;
     return watchKeys(this.#transport, options, stopped);
   }
 
   /** Proof that one of the caller's own entries is in the log. @param leafIndex as in `log` of a result */
   async getReceipt(leafIndex: number, options: CallOptions = {}): Promise<Receipt> {
-    const { receipt, entry, leafHash } = await this.#transport.unary(GET_RECEIPT, { leafIndex }, options);
+    // Unset, it would mean entry 0.
+    const request = { leafIndex: checkedInteger(leafIndex, 'leafIndex', Number.MAX_SAFE_INTEGER) };
+    const { receipt, entry, leafHash } = await this.#transport.unary(GET_RECEIPT, request, options);
     return { receipt, entry: bytes(entry), leafHash: bytes(leafHash) };
   }
 
@@ -466,15 +472,12 @@ export class LastmileClient implements AsyncDisposable {
     payload: Uint8Array | string | Readonly<Record<string, unknown>>,
     options: KeyRef & CallOptions,
   ): Promise<string> {
-    if (typeof header.alg !== 'string') throw invalidRequest('a JWS header needs `alg`');
+    if (typeof checkedObject(header, 'header').alg !== 'string')
+      throw invalidRequest('a JWS header needs `alg`');
     // RFC 7797 changes what is signed; a verifier that does not know it would accept another payload.
     if (header.b64 !== undefined) throw invalidRequest('unencoded payloads (`b64`) are not supported');
-    const content =
-      payload instanceof Uint8Array
-        ? payload
-        : Buffer.from(typeof payload === 'string' ? payload : JSON.stringify(payload));
-    const input = `${base64url(Buffer.from(JSON.stringify(header)))}.${base64url(content)}`;
-    const { key, version, ...call } = options;
+    const input = `${base64url(checkedPayload(header, 'header'))}.${base64url(checkedPayload(payload, 'payload'))}`;
+    const { key, version, ...call } = checkedOptions(options);
     const { signature } = await this.sign(
       {
         key,
@@ -503,7 +506,9 @@ export class LastmileClient implements AsyncDisposable {
 }
 
 function signRequest(input: SignInput): SignRequest {
-  const { key, version, algorithm, message, digest } = input;
+  const { key, version, algorithm, message, digest, signatureFormat } = checkedObject(input, 'input');
+  if (!['raw', 'der'].includes(signatureFormat ?? 'raw'))
+    throw invalidRequest("`signatureFormat` must be 'raw' or 'der'");
   // The oneof on the wire would silently take one of the two.
   if ((message === undefined) === (digest === undefined))
     throw invalidRequest('give either `message` or `digest`');
@@ -512,7 +517,7 @@ function signRequest(input: SignInput): SignRequest {
     algorithm,
     ...(version === undefined ? {} : { version }),
     ...(message === undefined ? { digest } : { message }),
-    signatureFormat: input.signatureFormat === 'der' ? 1 : 0,
+    signatureFormat: signatureFormat === 'der' ? 1 : 0,
   } as SignRequest;
 }
 

@@ -63,11 +63,10 @@ export async function* watchKeys(
     const time = isFirst ? first : { deadlineMs: POLL_MS };
     let answer: WatchKeysResponse__Output;
     try {
-      answer = await transport.unary(
-        WATCH_KEYS,
-        { cursor, keys: [...keys], accepts: [...accepts] },
-        { ...time, signal: stopped },
-      );
+      answer = await transport.unary(WATCH_KEYS, { cursor, keys, accepts } as WatchKeysRequest, {
+        ...time,
+        signal: stopped,
+      });
       failures = 0;
     } catch (error) {
       if (stopped.aborted) return;

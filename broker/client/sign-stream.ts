@@ -1,17 +1,19 @@
 /** Many signatures over one gRPC stream, which is opened anew when it breaks or its SVID is renewed. */
 
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
-import { codec } from '../proto/codec.ts';
+import { codec, messageType } from '../proto/codec.ts';
 import type { SignRequest } from '../proto/gen/lastmile/v1/SignRequest.ts';
 import type { SignResponse__Output } from '../proto/gen/lastmile/v1/SignResponse.ts';
 import type { SignStreamRequest } from '../proto/gen/lastmile/v1/SignStreamRequest.ts';
 import type { SignStreamResponse__Output } from '../proto/gen/lastmile/v1/SignStreamResponse.ts';
+import { checkedMessage, checkedOptions } from './transport/arguments.ts';
 import { deferred } from './transport/deferred.ts';
 import { fromServiceError, fromStatus, LastmileError } from './transport/errors.ts';
 import { cancelled, deadlineExceeded, type Patience, within, withRetries } from './transport/retry.ts';
 import { type CallOptions, requestIdFor, type Transport } from './transport/transport.ts';
 
 const PATH = '/lastmile.v1.KeyUse/SignStream';
+const SIGN_REQUEST = messageType('lastmile.v1.SignRequest');
 const requestCodec = codec<SignStreamRequest, never>('lastmile.v1.SignStreamRequest');
 const responseCodec = codec<never, SignStreamResponse__Output>('lastmile.v1.SignStreamResponse');
 
@@ -57,7 +59,9 @@ export class SignStream {
 
   /** Signs one message or digest. @throws LastmileError */
   sign(request: SignRequest, options: CallOptions = {}): Promise<SignResponse__Output> {
-    const named = { ...request, requestId: requestIdFor(options) };
+    // Checked before it is queued: a request that cannot be encoded would end the stream for all others.
+    const requestId = requestIdFor(checkedOptions(options));
+    const named = checkedMessage(SIGN_REQUEST, { ...request, requestId });
     return this.#transport.traced(PATH, (traceparent) => {
       const patience = this.#transport.patience(options, traceparent);
       return withRetries(() => this.#attempt(named, patience), this.#transport.retryPolicy, patience, true);

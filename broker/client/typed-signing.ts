@@ -3,7 +3,8 @@
 import type { SignCertificateRequest } from '../proto/gen/lastmile/v1/SignCertificateRequest.ts';
 import type { SignDsseRequest } from '../proto/gen/lastmile/v1/SignDsseRequest.ts';
 import type { SignJwtRequest } from '../proto/gen/lastmile/v1/SignJwtRequest.ts';
-import { LastmileError } from './transport/errors.ts';
+import { checkedBytes, checkedObject, checkedPayload } from './transport/arguments.ts';
+import { invalidRequest, LastmileError } from './transport/errors.ts';
 
 interface TypedKey {
   readonly key: string;
@@ -61,8 +62,8 @@ export type SignDsseInput = TypedKey & {
 };
 
 export function jwtMessage(input: SignJwtInput): SignJwtRequest {
-  const { claims, lifetimeSeconds, type = '', notBefore = '' } = input;
-  return { ...keyOf(input), claims: asBytes(claims), lifetimeSeconds, type, notBefore };
+  const { claims, lifetimeSeconds, type = '', notBefore = '' } = checkedObject(input, 'input');
+  return { ...keyOf(input), claims: checkedPayload(claims, 'claims'), lifetimeSeconds, type, notBefore };
 }
 
 /** @throws LastmileError REQUEST_INVALID for text that is not the PEM it should be */
@@ -73,24 +74,21 @@ export function certificateMessage(input: SignCertificateInput): SignCertificate
     lifetimeSeconds: input.lifetimeSeconds ?? 0,
   };
   if (input.csr !== undefined) return { ...common, csr: der(input.csr, 'CERTIFICATE REQUEST') };
-  const { publicKey, subject = [], dnsNames = [], uris = [], emailAddresses = [], ipAddresses = [] } = input;
-  const { kid = '' } = input;
-  return {
-    ...common,
-    publicKey: {
-      spki: publicKey === 'self' ? new Uint8Array() : der(publicKey, 'PUBLIC KEY'),
-      subject: [...subject],
-      dnsNames: [...dnsNames],
-      uris: [...uris],
-      emailAddresses: [...emailAddresses],
-      ipAddresses: [...ipAddresses],
-      kid,
-    },
-  };
+  const { publicKey, subject, dnsNames, uris, emailAddresses, ipAddresses, kid } = input;
+  // On the wire, an empty key asks the signing key to certify itself: only `self` may mean that.
+  const spki =
+    publicKey === 'self' ? new Uint8Array() : checkedBytes(der(publicKey, 'PUBLIC KEY'), 'publicKey');
+  if (spki.length === 0 && publicKey !== 'self') throw invalidRequest('`publicKey` is empty');
+  const applicant = { spki, subject, dnsNames, uris, emailAddresses, ipAddresses, kid };
+  return { ...common, publicKey: applicant } as SignCertificateRequest;
 }
 
 export function dsseMessage(input: SignDsseInput): SignDsseRequest {
-  return { ...keyOf(input), payloadType: input.payloadType, payload: asBytes(input.payload) };
+  return {
+    ...keyOf(input),
+    payloadType: input.payloadType,
+    payload: checkedPayload(input.payload, 'payload'),
+  };
 }
 
 /** PEM (RFC 7468) of a certificate. */
@@ -101,17 +99,13 @@ export function certificatePem(certificate: Uint8Array): string {
   return `-----BEGIN CERTIFICATE-----\n${(lines ?? []).join('\n')}\n-----END CERTIFICATE-----\n`;
 }
 
-function keyOf({ key, version = 0, algorithm = '' }: TypedKey): {
+function keyOf(input: TypedKey): {
   key: string;
   version: number;
   algorithm: string;
 } {
+  const { key, version = 0, algorithm = '' } = checkedObject(input, 'input');
   return { key, version, algorithm };
-}
-
-function asBytes(content: Uint8Array | string | object): Uint8Array {
-  if (content instanceof Uint8Array) return content;
-  return Buffer.from(typeof content === 'string' ? content : JSON.stringify(content), 'utf8');
 }
 
 function der(content: Uint8Array | string, label: string): Uint8Array {

@@ -2,6 +2,7 @@
 
 import type { MethodDefinition } from '@grpc/proto-loader';
 import { codec, messageType } from '../proto/codec.ts';
+import { checkedMessage } from './transport/arguments.ts';
 import type { UnaryMethod } from './transport/transport.ts';
 
 /** What a method of a generated service definition takes. */
@@ -22,9 +23,12 @@ export function unaryMethod<In extends object, Out extends object>(
   name: string,
   messages: string = name,
 ): UnaryMethod<In, Out> {
+  const type = messageType(`lastmile.v1.${messages}Request`);
   return {
     path: `/lastmile.v1.${service}/${name}`,
-    isNamed: 'requestId' in messageType(`lastmile.v1.${messages}Request`).fields,
+    isNamed: 'requestId' in type.fields,
+    // Only KeyUse takes its requests from the SDK's callers.
+    ...(service === 'KeyUse' ? { check: (request: In) => checkedMessage(type, request) } : {}),
     request: codec<In, never>(`lastmile.v1.${messages}Request`),
     response: codec<never, Out>(`lastmile.v1.${messages}Response`),
   };

@@ -1,5 +1,6 @@
 /** From the options of `connect` to a Transport that calls as that workload. */
 
+import { checkedOptions, checkedString } from '../transport/arguments.ts';
 import { Connection } from '../transport/connection.ts';
 import { invalidRequest } from '../transport/errors.ts';
 import { parseTargets } from '../transport/handshake.ts';
@@ -17,7 +18,7 @@ export async function openTransport(
   maxResponseBytes: number,
   seams: TransportSeams = {},
 ): Promise<Transport> {
-  parseTargets(options.target);
+  parseTargets(checkedString(checkedOptions(options).target, 'target'));
   const { evidence, onBehalfOf, proof } = options;
   if (proof !== undefined && !PROOF_MODES.includes(proof))
     throw invalidRequest(`proof must be one of ${PROOF_MODES.join(', ')}`);
@@ -46,7 +47,7 @@ const ownSources = ({ evidence = [] }: IdentityOptions): readonly EvidenceSource
 
 function originOf(options: ConnectOptions, seams: TransportSeams): SvidFiles | Promise<SvidOrigin> {
   const { svid, selfSigned, brokerId } = options;
-  const trustDomain = trustDomainOf(brokerId);
+  const trustDomain = trustDomainOf(checkedString(brokerId, 'brokerId'));
   if (trustDomain === undefined) throw invalidRequest(`brokerId \`${brokerId}\` is not a SPIFFE ID`);
   if (selfSigned && !svid) {
     if (ownSources(options).length === 0)

@@ -3,6 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
+import { checkedBytes, checkedObject, checkedOptions } from './arguments.ts';
 import type { Connection, Route, Routes, SvidState } from './connection.ts';
 import { LastmileError } from './errors.ts';
 import type { IdentityOptions } from './identity-options.ts';
@@ -40,11 +41,11 @@ export interface CallOptions {
   /** Break-glass: ask under a rule for emergencies. Loud. */
   readonly emergency?: boolean;
   /**
-   * Names the request: 16 to 64 bytes, another for each request, random where it is left out. Made again under the same id,
+   * Names the request: 16 to 64 bytes (a string is UTF-8), another for each request, random where it is left out. Made again under the same id,
    * also by another process after this one has ended, a request has the same answer, and uses up nothing twice: limits,
    * guards, approvals. Kept with what was asked for before it is sent, it survives whoever asks.
    */
-  readonly requestId?: Uint8Array;
+  readonly requestId?: Uint8Array | string;
   /** For metrics and logs: called before each retry with its number, from 1, and the error that caused it. Must not throw. */
   readonly onRetry?: (retry: number, error: unknown) => void;
 }
@@ -68,7 +69,8 @@ function randomRequestId(): Uint8Array {
 /** @throws LastmileError REQUEST_INVALID */
 export function requestIdFor({ requestId }: CallOptions): Uint8Array {
   if (requestId === undefined) return randomRequestId();
-  if (requestId.length >= REQUEST_ID_BYTES && requestId.length <= 64) return requestId;
+  const bytes = checkedBytes(requestId, 'requestId');
+  if (bytes.length >= REQUEST_ID_BYTES && bytes.length <= 64) return bytes;
   throw new LastmileError('REQUEST_INVALID', 'requestId must be 16 to 64 bytes', {
     code: 'INVALID_ARGUMENT',
     performed: 'no',
@@ -97,6 +99,8 @@ export interface UnaryMethod<In extends object, Out extends object> {
   readonly path: string;
   /** Its requests carry an id, so that a lost answer can be had again. */
   readonly isNamed: boolean;
+  /** Returns the request with the declared type in each field. @throws LastmileError REQUEST_INVALID */
+  readonly check?: (request: In) => In;
   readonly request: Codec<In, never>;
   readonly response: Codec<never, Out>;
 }
@@ -105,8 +109,8 @@ export interface UnaryMethod<In extends object, Out extends object> {
 const MAX_DEADLINE_MS = 24 * 86_400_000;
 const DEFAULT_DEADLINE_MS = 5000;
 
-export function deadlineMsOf({ deadlineMs = DEFAULT_DEADLINE_MS }: ConnectOptions): number {
-  return Math.min(deadlineMs, MAX_DEADLINE_MS);
+export function deadlineMsOf({ deadlineMs }: ConnectOptions): number {
+  return Math.min(deadlineMs ?? DEFAULT_DEADLINE_MS, MAX_DEADLINE_MS);
 }
 
 /**
@@ -173,14 +177,15 @@ export class Transport {
     request: In,
     options: CallOptions,
   ): Promise<Out> {
+    checkedOptions(options);
     // Encoded once: every attempt sends the identical bytes.
     const complete = {
-      ...request,
+      ...checkedObject(request, 'input'),
       ...(options.waitForApproval === true ? { waitForApproval: true } : {}),
       ...(options.emergency === true ? { emergency: true } : {}),
       ...(method.isNamed ? { requestId: requestIdFor(options) } : {}),
     };
-    const bytes = encoded(method.request, complete);
+    const bytes = encoded(method.request, method.check?.(complete) ?? complete);
     return this.traced(method.path, (traceparent) => {
       const patience = this.patience(options, traceparent);
       return withRetries(() => this.#attempt(method, bytes, patience), this.#retry, patience, method.isNamed);

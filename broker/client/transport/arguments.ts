@@ -1,0 +1,140 @@
+/**
+ * Checks the SDK's arguments at run time. JavaScript callers have no compiler, and protobufjs coerces without an error: it
+ * decodes a string as base64, encodes an ArrayBuffer as no bytes, and wraps a number modulo 2^32.
+ *
+ * Every function throws LastmileError REQUEST_INVALID. Messages name the argument and never quote it, since it may be a secret.
+ */
+
+import { types } from 'node:util';
+import type { messageType } from '../../proto/codec.ts';
+import { invalidRequest, type LastmileError } from './errors.ts';
+
+type MessageType = ReturnType<typeof messageType>;
+type Field = MessageType['fieldsArray'][number];
+
+/** The `bytes` fields that take a string, as UTF-8. For a digest, signature or ciphertext, it could be hex or base64. */
+const TEXT_FIELDS: ReadonlySet<string> = new Set(['message', 'plaintext', 'associatedData', 'requestId']);
+
+function mustBe(name: string, expected: string): LastmileError {
+  return invalidRequest(`\`${name}\` must be ${expected}`);
+}
+
+export function checkedObject<T>(value: T, name: string): T {
+  if (typeof value !== 'object' || value === null || Array.isArray(value) || ArrayBuffer.isView(value))
+    throw mustBe(name, 'an object');
+  return value;
+}
+
+export function checkedString(value: unknown, name: string): string {
+  if (typeof value !== 'string') throw mustBe(name, 'a string');
+  // UTF-8 encodes all lone surrogates as U+FFFD, so different strings would share a signature.
+  if (/\p{Surrogate}/u.test(value)) throw mustBe(name, 'well-formed Unicode, without lone surrogates');
+  return value;
+}
+
+/** Also takes a bigint, or decimal digits as they come from an environment variable. */
+export function checkedInteger(value: unknown, name: string, max: number): number {
+  const isNumeric = typeof value === 'bigint' || (typeof value === 'string' && /^\d+$/.test(value));
+  const number = isNumeric ? Number(value) : value;
+  if (typeof number !== 'number' || !Number.isInteger(number) || number < 0 || number > max)
+    throw mustBe(name, `an integer from 0 to ${max}`);
+  return number;
+}
+
+function binary(value: unknown): Uint8Array | undefined {
+  if (value instanceof Uint8Array) return value;
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  return types.isAnyArrayBuffer(value) ? new Uint8Array(value) : undefined;
+}
+
+export function checkedBytes(value: unknown, name: string): Uint8Array {
+  const bytes = binary(value);
+  if (bytes !== undefined) return bytes;
+  if (Array.isArray(value)) return Uint8Array.from(value, (byte) => checkedInteger(byte, `${name}[]`, 255));
+  const takesText = TEXT_FIELDS.has(name);
+  if (typeof value !== 'string') throw mustBe(name, takesText ? 'a Uint8Array or a string' : 'a Uint8Array');
+  if (takesText) return Buffer.from(checkedString(value, name));
+  throw mustBe(name, "a Uint8Array, not a string: decode it first, as in Buffer.from(text, 'base64')");
+}
+
+/** Bytes as they are, a string as UTF-8, anything else as JSON. */
+export function checkedPayload(value: unknown, name: string): Uint8Array {
+  const bytes = typeof value === 'string' ? Buffer.from(checkedString(value, name)) : binary(value);
+  if (bytes !== undefined) return bytes;
+  // JSON.stringify writes a Map, a Blob or a Promise as `{}`.
+  const tag = Object.prototype.toString.call(value);
+  if (!/ (Object|Array|Number|Boolean|Null)]$/.test(tag) && !('toJSON' in Object(value)))
+    throw mustBe(name, `bytes, a string or a plain object, not ${tag}`);
+  try {
+    return Buffer.from(JSON.stringify(value));
+  } catch {
+    throw mustBe(name, 'serializable as JSON, without cycles or bigints');
+  }
+}
+
+/** A copy of `request` in which each field has the type that the contract declares. Null and undefined fields are unset. */
+export function checkedMessage<T extends object>(type: MessageType, request: T): T {
+  const checked: Record<string, unknown> = {};
+  for (const field of type.fieldsArray) {
+    const value: unknown = request[field.name as keyof T];
+    if (value === undefined || value === null) continue;
+    if (!field.repeated) checked[field.name] = checkedField(field, value);
+    else if (typeof value === 'object' && Symbol.iterator in value)
+      checked[field.name] = Array.from(value as Iterable<unknown>, (one) => checkedField(field, one));
+    else throw mustBe(field.name, 'an array');
+  }
+  return checked as T;
+}
+
+function checkedField({ name, type, resolvedType }: Field, value: unknown): unknown {
+  if (resolvedType !== null && 'fieldsArray' in resolvedType)
+    return checkedMessage(resolvedType, checkedObject(value as object, name));
+  switch (type) {
+    case 'string':
+      return checkedString(value, name);
+    case 'bytes':
+      return checkedBytes(value, name);
+    case 'bool':
+      if (typeof value !== 'boolean') throw mustBe(name, 'true or false');
+      return value;
+    default:
+      // Workloads' requests have no other scalars than unsigned integers and enums.
+      return checkedInteger(value, name, type === 'uint64' ? Number.MAX_SAFE_INTEGER : 2 ** 32 - 1);
+  }
+}
+
+type OptionRule = readonly [expected: string, isValid: (value: unknown) => boolean];
+
+const NUMBER: OptionRule = [
+  'a number',
+  (value) => ['number', 'string'].includes(typeof value) && !Number.isNaN(Number(value)),
+];
+const BOOLEAN: OptionRule = ['true or false', (value) => typeof value === 'boolean'];
+const FUNCTION: OptionRule = ['a function', (value) => typeof value === 'function'];
+/** Or false, as in `svid: isProduction && files`. */
+const OBJECT: OptionRule = ['an object', (value) => typeof value === 'object' || value === false];
+
+/** The options of `connect`, of calls and of streams. */
+const OPTION_RULES = Object.entries<OptionRule>({
+  deadlineMs: NUMBER,
+  maxAttempts: NUMBER,
+  maxInFlight: ['at least 1', (value) => NUMBER[1](value) && Number(value) >= 1],
+  waitForApproval: BOOLEAN,
+  emergency: BOOLEAN,
+  onRetry: FUNCTION,
+  onEvidence: FUNCTION,
+  svid: OBJECT,
+  selfSigned: OBJECT,
+  env: OBJECT,
+  signal: ['an AbortSignal', (value) => 'addEventListener' in Object(value)],
+  openTelemetry: ['the module @opentelemetry/api', (value) => 'trace' in Object(value)],
+});
+
+export function checkedOptions<T extends object>(options: T): T {
+  checkedObject(options, 'options');
+  for (const [name, [expected, isValid]] of OPTION_RULES) {
+    const value: unknown = options[name as keyof T];
+    if (value !== undefined && value !== null && !isValid(value)) throw mustBe(name, expected);
+  }
+  return options;
+}
