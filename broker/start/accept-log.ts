@@ -12,9 +12,9 @@ import { readIfPresent } from '../audit/write/storage.ts';
 import { loadConfig } from '../config/config.ts';
 import { KeyCatalog } from '../keys/key-catalog.ts';
 import { lastInLog, policyDispute } from '../policy-in-force/activations.ts';
-import { StateStore } from '../state/database.ts';
 import { KeyRows } from '../state/key-rows.ts';
 import { LogRows, SignedTreeMemory } from '../state/log-rows.ts';
+import { openState } from '../state/open-state.ts';
 import { PolicyRows } from '../state/policy-rows.ts';
 import { portOf } from '../state/port.ts';
 import { requireWritableLog } from './backup/in-broker/restored.ts';
@@ -58,7 +58,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
     throw new AcceptError(`say why, in at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
   const { origin, directory } = config.audit;
-  const store = new StateStore(join(config.state, 'state.db'));
+  const store = await openState(config.state);
   try {
     requireWritableLog(config, store);
     await checkLogFormat(directory);

@@ -4,7 +4,6 @@
  */
 
 import { mkdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import { KeyUse } from '../api/workload/key-use.ts';
 import type { ApprovalService } from '../approvals/approval-service.ts';
 import { systemClock } from '../audit/write/clock.ts';
@@ -23,9 +22,9 @@ import { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import { SharedUses } from '../keys/shared/shared-uses.ts';
 import { PROVE_AGAIN_MS } from '../keys/token-keys.ts';
 import { DormantRules } from '../policy-in-force/dormant-rules.ts';
-import { StateStore } from '../state/database.ts';
 import { EncryptionRows } from '../state/encryption-rows.ts';
 import { KeyRows } from '../state/key-rows.ts';
+import { openState } from '../state/open-state.ts';
 import { portOf } from '../state/port.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { ConsumerRows } from '../state/rotation/consumer-rows.ts';
@@ -89,7 +88,11 @@ export async function openCore(
   process.umask(0o077);
   await mkdir(config.state, { recursive: true, mode: 0o700 });
   await mkdir(config.audit.directory, { recursive: true, mode: 0o700 });
-  const store = prepared?.store ?? new StateStore(join(config.state, 'state.db'));
+  const store =
+    prepared?.store ??
+    (await openState(config.state, (copy) =>
+      log('info', 'kept a copy of state.db before migrating it', { copy }),
+    ));
   opened.defer(() => store.close());
   await claimLogFormat(config.audit.directory);
   const verifier = prepared?.verifier ?? new SignatureVerifier({ isIdleInline: true });

@@ -11,8 +11,9 @@ import { recordedChange } from '../../failure/recorded-change.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { PolicyHistory } from '../../policy-in-force/history.ts';
 import { numberFloorAt, RestoreRows } from '../../state/backup/restore-rows.ts';
-import { StateStore } from '../../state/database.ts';
+import type { StateStore } from '../../state/database.ts';
 import { KeyRows } from '../../state/key-rows.ts';
+import { openState } from '../../state/open-state.ts';
 import { PolicyRows } from '../../state/policy-rows.ts';
 import { portOf } from '../../state/port.ts';
 import { isOfCluster, LEAVE_OPERATION } from '../../state/shared/of-cluster.ts';
@@ -34,7 +35,7 @@ export async function leaveCluster(options: LeaveOptions): Promise<UsedUp & { re
   // Opening would make one.
   if (!existsSync(file)) throw new CliError(EXIT.usage, `there is no state in ${config.state}`);
   await using opened = new AsyncDisposableStack();
-  const store = opened.adopt(new StateStore(file), (open) => open.close());
+  const store = opened.adopt(await openState(config.state), (open) => open.close());
   if (!isOfCluster(store)) throw new CliError(EXIT.failed, `the state in ${config.state} is of no cluster`);
   const counting = isNothingLost ? undefined : countingOf(await rulesOf(config, store));
   await checkLogFormat(config.audit.directory);

@@ -2,13 +2,12 @@
 
 import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
-import { join } from 'node:path';
 import { parseYamlSource } from '../../../policy/source/source.ts';
 import { type LastmileConfig, loadConfig } from '../../config/config.ts';
 import { formatAddress } from '../../config/values.ts';
 import { replaceFile } from '../../files/replace-file.ts';
 import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT } from '../../init/instance.ts';
-import { StateStore } from '../../state/database.ts';
+import { openState } from '../../state/open-state.ts';
 
 const LAST_PORT = 65_535;
 
@@ -38,7 +37,7 @@ export async function settlePorts(configPath: string): Promise<readonly Move[]> 
     { listener: 'control', port: control } as const,
   ].filter(({ listener, port }) => listen[listener].port !== port);
   if (moved.length === 0) return [];
-  new StateStore(join(state, 'state.db')).close();
+  (await openState(state)).close();
   const bytes = await readFile(configPath);
   const text = moved.reduce(
     (before, { listener, port }) => withPort(before, listener, listen[listener].port, port),

@@ -1,7 +1,7 @@
 /** Whether the build that is being replaced can still read the state and the log once this one has written them. */
 
-import { join } from 'node:path';
 import { STATE_SCHEMA } from '../../state/database.ts';
+import { stateCopyPath } from '../../state/open-state.ts';
 import { checkLogFormat } from './log-format.ts';
 import type { Offer } from './messages.ts';
 
@@ -9,7 +9,7 @@ type Offered = Pick<Offer, 'stateSchema' | 'stateDirectory' | 'logDirectory'>;
 
 /** Where an upgrade that changes the schema leaves the state as it was. */
 export function earlierStateOf({ stateDirectory, stateSchema }: Offered): string {
-  return join(stateDirectory, `state.schema-${stateSchema}.db`);
+  return stateCopyPath(stateDirectory, stateSchema);
 }
 
 /**

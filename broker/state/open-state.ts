@@ -1,0 +1,55 @@
+/** Opens an instance's state.db, and keeps a copy of it before its schema is migrated. */
+
+import { open, rename } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { whyNotOpened } from '../files/private-database.ts';
+import { removeStateCopy, STATE_SCHEMA, StateError, StateStore } from './database.ts';
+
+/** The copy of state.db from before the migration of this schema. The earlier release can run on it. */
+export function stateCopyPath(directory: string, schema: number): string {
+  return join(directory, `state.schema-${schema}.db`);
+}
+
+/**
+ * @param onCopy is told where the copy is, if one was needed
+ * @throws StateError as `StateStore` does, or if the copy cannot be written; state.db is not migrated then
+ */
+export async function openState(directory: string, onCopy?: (copy: string) => void): Promise<StateStore> {
+  const file = join(directory, 'state.db');
+  const store = new StateStore(file, 'as it is');
+  try {
+    const schema = Number(store.sql('PRAGMA user_version').get()?.['user_version']);
+    // Schema 0 is a new, empty database.
+    if (schema > 0 && schema < STATE_SCHEMA) {
+      const copy = stateCopyPath(directory, schema);
+      await writeCopy(store, copy);
+      onCopy?.(copy);
+    }
+  } catch (error) {
+    store.close();
+    throw error;
+  }
+  store.switchTo(file);
+  return store;
+}
+
+/** The copy is complete and durable before it gets its name. */
+async function writeCopy(store: StateStore, copy: string): Promise<void> {
+  const draft = `${copy}.partial`;
+  try {
+    await store.copyTo(draft);
+    await sync(draft);
+    await removeStateCopy(copy);
+    await rename(draft, copy);
+    await sync(dirname(copy));
+  } catch (cause) {
+    await removeStateCopy(draft).catch(() => undefined);
+    const text = `state.db was not migrated, because its copy \`${copy}\` cannot be written`;
+    throw new StateError(`${text}: ${whyNotOpened(cause)}`, { cause });
+  }
+}
+
+async function sync(path: string): Promise<void> {
+  await using handle = await open(path);
+  await handle.sync();
+}
