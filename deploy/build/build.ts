@@ -31,6 +31,7 @@ export async function buildTree(
   const manifest = {
     ...{ name, version, description, license, type, gitHead: commit },
     ...{ engines: { node: `>=${REQUIRED_NODE}` }, bin: { lastmile: 'broker/main.js' }, dependencies },
+    exports: { './client': './broker/client/client.cjs' },
   };
   mkdirSync(out, { recursive: true });
   // First, because it marks the directory as a build even if the rest fails.

@@ -38,6 +38,12 @@ export async function bundle(source: string, out: string): Promise<readonly stri
   const modules = await Promise.all([
     one('broker/main', COMMAND_DIRECTORY, {}),
     ...SINGLE_FILES.map((entry) => one(entry, dirname(entry), { codeSplitting: false })),
+    // The SDK, for `lastmile/client`. CommonJS, so that deploy/launcher/client.cjs can load it on every supported Node.
+    one('broker/client/client', 'broker/client', {
+      format: 'cjs',
+      entryFileNames: '[name].cjs',
+      codeSplitting: false,
+    }),
   ]);
   return modules.flat();
 }

@@ -1,5 +1,6 @@
 /** Builds dist/, for `npm run build`, `npm pack` and an install from git. LASTMILE_COMMIT names the commit where git cannot. */
 
+import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -19,3 +20,9 @@ if (
 }
 rmSync(out, { recursive: true, force: true });
 await buildTree(ROOT, out, sourceCommit() ?? (process.env['LASTMILE_COMMIT'] || undefined));
+
+// The types of `lastmile/client`.
+const compiler = [join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', join(ROOT, 'tsconfig.client.json')];
+execFileSync(process.execPath, [...compiler, '--emitDeclarationOnly', '--outDir', join(out, 'types')], {
+  stdio: ['ignore', 2, 2],
+});

@@ -3,6 +3,7 @@
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -115,5 +116,29 @@ test('a build prints one line with the required version on an older Node', () =>
     status: 1,
     stdout: '',
     stderr: 'lastmile: Node 26.4 or later is required; this is v20.1.0\n',
+  });
+});
+
+describe('`lastmile/client`', () => {
+  const SCRIPT = `
+    import { connect, LastmileClient, LastmileError } from 'lastmile/client';
+    const error = await connect({ target: 'no port' }).catch((refused) => refused);
+    console.log(typeof LastmileClient, error instanceof LastmileError, error.reason);`;
+  const imported = (cwd) =>
+    execFileSync(process.execPath, ['--input-type=module', '-e', SCRIPT], { cwd, encoding: 'utf8' });
+
+  test('loads from the sources in a clone, with every value that the SDK exports', async () => {
+    expect(imported(CLONE)).toBe('function true REQUEST_INVALID\n');
+    const exported = createRequire(import.meta.url)('lastmile/client');
+    expect(Object.keys(exported).sort()).toEqual(
+      Object.keys(await import('../../../broker/client/client.ts')).sort(),
+    );
+  });
+
+  test('loads from the build in an installed package, without other packages', () => {
+    cpSync(join(CLONE, 'package.json'), at('lastmile/package.json'));
+    for (const folder of ['client', 'proto'])
+      cpSync(join(dirname(MAIN), folder), at(`lastmile/dist/broker/${folder}`), { recursive: true });
+    expect(imported(project)).toBe('function true REQUEST_INVALID\n');
   });
 });
