@@ -48,7 +48,8 @@ const context: CliContext = {
         (level, message, fields) => level === 'info' || log(level, message, fields),
       ),
     );
-    process.stdout.write(`Instance ready in ${options.directory}\n`);
+    const { printable } = await import('./cli/shared/output.ts');
+    process.stdout.write(`Instance ready in ${printable(options.directory)}\n`);
   },
   initProduction: async (options) => {
     const { makeProductionConfiguration } = await import('./start/production.ts');

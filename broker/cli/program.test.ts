@@ -1,11 +1,12 @@
 // Longer than most: what the command line has stands here as a whole.
 
-import { writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../test/fakes/command-line.ts';
 import { refusal } from '../../test/fakes/fake-broker.ts';
+import { textForms } from '../../test/fakes/text-forms.ts';
 import { CLIENT_REASONS, LastmileError } from '../client/transport/errors.ts';
 import { REASONS } from '../proto/reasons.ts';
 import { buildProgram } from './program.ts';
@@ -503,4 +504,30 @@ describe('what is printed', () => {
     expect(printable('a\u001b[2Jb\u202ec\nd')).toBe('a\\u{1b}[2Jb\\u{202e}c\\u{a}d');
     expect(table(['A', 'B'], [['\u001b]0;x\u0007', 1]])).toBe('A                B\n\\u{1b}]0;x\\u{7}  1\n');
   });
+});
+
+describe('text from the command line', () => {
+  const ODD = 'a\u001b[2J\u202e\r\nnext: b';
+
+  it.each([
+    ['an unknown command', [ODD]],
+    ['an unknown option', ['status', `--${ODD}`]],
+    ['an invalid value', ['status', `--timeout=${ODD}`]],
+    ['an invalid choice', ['public-key', 'k', '--format', ODD]],
+    ['a missing file', ['policy', 'check', `./${ODD}`]],
+  ])('is escaped in the error about %s', async (_what, argv) => {
+    const { code, err } = await shell.run(argv);
+    expect(code).toBe(2);
+    expect(err).toContain(String.raw`a\u{1b}[2J\u{202e}\u{d}\u{a}next: b`);
+    expect(err.replaceAll('\n', '')).not.toMatch(/\p{C}/u);
+  });
+});
+
+it.each(textForms(''))('reads a profile saved as %s', async (form) => {
+  const profile = readFileSync(shell.path('.lastmile/client/payments.json'), 'utf8');
+  const saved = shell.path('.lastmile/client/saved.json');
+  writeFileSync(saved, new Map(textForms(`${profile}\n`)).get(form));
+  shell.answers('GenerateRandom', { random: Buffer.from('abc'), log: { origin: 'o', leafIndex: 1 } });
+  const run = await shell.run(['random', '3', '--as', 'saved']).finally(() => rmSync(saved));
+  expect(run).toMatchObject({ code: 0, out: 'abc' });
 });

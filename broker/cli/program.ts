@@ -4,7 +4,8 @@ import { Command, CommanderError } from 'commander';
 import { VERSION } from '../telemetry/version.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import { type CliContext, EXIT } from './shared/context.ts';
-import { json, write } from './shared/output.ts';
+import { onIgnoredOptions } from './shared/dropped.ts';
+import { json, printable, printableLines, write } from './shared/output.ts';
 import { VERBS } from './verbs.ts';
 
 const EXIT_CODES = `
@@ -22,8 +23,13 @@ Exit codes:
  * The `lastmile` command. Parsing throws CommanderError, CliError or LastmileError: see `runCli`.
  *
  * @param verb the one command to load; the others are only listed for help and suggestions. Default: load all
+ * @param argv the command line that usage errors may quote
  */
-export async function buildProgram(context: CliContext, verb?: string): Promise<Command> {
+export async function buildProgram(
+  context: CliContext,
+  verb?: string,
+  argv: readonly string[] = [],
+): Promise<Command> {
   const program = new Command('lastmile')
     .description(
       'Uses keys on HSMs as an attested workload, and operates the broker that stands before them.',
@@ -32,12 +38,14 @@ export async function buildProgram(context: CliContext, verb?: string): Promise<
     .exitOverride()
     .showHelpAfterError('(--help has an example)')
     .configureOutput({
-      writeOut: (text) => context.stdout.write(text),
-      writeErr: (text) => context.stderr.write(text),
+      writeOut: (text) => context.stdout.write(printableLines(text)),
+      writeErr: (text) => context.stderr.write(printableLines(text)),
+      outputError: (text, writeErr) => writeErr(escapeQuotedLines(text, argv)),
       getOutHelpWidth: () => 100,
       getErrHelpWidth: () => 100,
     })
     .addHelpText('after', EXIT_CODES);
+  if (context.warn !== undefined) onIgnoredOptions(program, context.warn);
   for (const { group, summaries, load } of VERBS) {
     program.commandsGroup(group);
     if (verb === undefined || Object.hasOwn(summaries, verb)) (await load())(program, context);
@@ -59,27 +67,45 @@ function withoutHelpOfOthers(program: Command, argv: readonly string[]): readonl
   return argv;
 }
 
+/** Escapes the line breaks that a message quotes from the command line, which could pass for lines of our own. */
+function escapeQuotedLines(text: string, argv: readonly string[]): string {
+  // In parts, because a message may quote only the value of `--name=value`, or a normalized path.
+  const parts = argv.flatMap((word) => word.split(/[=/]/)).filter((part) => part.includes('\n'));
+  return parts.reduce(
+    (escaped, part) => escaped.replaceAll(printable(part, '\n'), () => printable(part)),
+    printable(text, '\n'),
+  );
+}
+
 /**
  * Runs one command line and returns its exit code. Failures are written to standard error: what failed, the reason,
- * what to do next; with `--json` as `{"error": …}`.
+ * what to do next; with `--json` as `{"error": …}`, in one document with `warnings`.
  *
  * @param argv without the interpreter and the script
  * @throws what is neither a refusal nor a usage error: a bug, with its stack
  */
 export async function runCli(context: CliContext, argv: readonly string[]): Promise<number> {
   const confirmations = new Confirmations();
+  const isJson = argv.includes('--json');
+  const warnings = new Set<string>();
+  const warn = (warning: string): void => {
+    if (!isJson && !warnings.has(warning)) context.stderr.write(`warning: ${printable(warning)}\n`);
+    warnings.add(warning);
+  };
   // On standard error, so that a command's own output has the same form with and without a cluster.
   const end = async (failure?: { readonly json: object; readonly text: string }): Promise<void> => {
-    const ofCluster = confirmations.json();
-    if (failure === undefined && ofCluster === undefined) return;
-    const text = argv.includes('--json')
-      ? json({ ...failure?.json, ...ofCluster })
-      : confirmations.text() + (failure?.text ?? '');
+    const report = {
+      ...failure?.json,
+      ...confirmations.json(),
+      ...(isJson && warnings.size > 0 ? { warnings: [...warnings] } : {}),
+    };
+    if (Object.keys(report).length === 0) return;
+    const text = isJson ? json(report) : confirmations.text() + escapeQuotedLines(failure?.text ?? '', argv);
     await write(context.stderr, text);
   };
   try {
     const verb = argv.find((word) => word !== 'help' && !word.startsWith('-')) ?? '';
-    const program = await buildProgram({ ...context, onConfirmation: confirmations.hear }, verb);
+    const program = await buildProgram({ ...context, warn, onConfirmation: confirmations.hear }, verb, argv);
     await program.parseAsync([...withoutHelpOfOthers(program, argv)], { from: 'user' });
     confirmations.requireAll();
     await end();

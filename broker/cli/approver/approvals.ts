@@ -124,7 +124,7 @@ Example:
         return;
       }
       const approval = await get(context, flags, id);
-      if (flags.signingInput === true) await write(context.stdout, approval.act);
+      if (flags.signingInput === true) await write(context.stdout, Buffer.from(approval.act));
       else await write(context.stdout, flags.json === true ? json(approval) : approvalText(approval));
     });
   withConnection(command, context);

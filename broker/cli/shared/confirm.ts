@@ -2,6 +2,7 @@
 
 import { createInterface } from 'node:readline/promises';
 import { type CliContext, CliError, EXIT } from './context.ts';
+import { printableLines } from './output.ts';
 
 interface Question {
   /** `--yes` was given. */
@@ -20,7 +21,7 @@ export async function confirm(context: CliContext, prompt: Question): Promise<vo
     throw new CliError(EXIT.usage, 'nobody is there to be asked', { advice: prompt.advice });
   const terminal = createInterface({ input: context.stdin, output: context.stderr });
   try {
-    const answer = await terminal.question(`${prompt.question} Write yes: `);
+    const answer = await terminal.question(`${printableLines(prompt.question)} Write yes: `);
     if (answer.trim() !== 'yes') throw new CliError(EXIT.failed, prompt.otherwise);
   } finally {
     terminal.close();

@@ -1,6 +1,6 @@
 /** Connects a command to its broker, by profile or by options. */
 
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { lastmile } from '../../advice/command.ts';
@@ -8,6 +8,8 @@ import type { LastmileClient } from '../../client/client.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { ConnectOptions } from '../../client/transport/transport.ts';
+import { InputFileError } from '../../text/decode.ts';
+import { readTextSync } from '../../text/read-file.ts';
 import { type CliContext, CliError, EXIT } from './context.ts';
 import { checkedProfile, identityOf, needed, type Profile } from './profile.ts';
 
@@ -143,9 +145,7 @@ function connectOptions(
   if (flags[other] !== undefined) {
     const whose =
       listener === 'target' ? 'workloads, at --target' : 'operators, auditors and approvers, at --control';
-    throw new CliError(EXIT.usage, `--${other} would change nothing: this command is for ${whose}`, {
-      advice: 'leave it out',
-    });
+    context.warn?.(`ignoring --${other}: this command is for ${whose}`);
   }
   const given = {
     [listener]: flags[listener],
@@ -191,8 +191,9 @@ function readProfile(context: CliContext, flags: ConnectionFlags, listener: 'tar
 function parseProfile(file: string, instance: string): unknown {
   let text: string;
   try {
-    text = readFileSync(file, 'utf8');
+    text = readTextSync(file);
   } catch (cause) {
+    if (cause instanceof InputFileError) throw cause;
     const names = profileNames(instance);
     throw new CliError(
       EXIT.usage,

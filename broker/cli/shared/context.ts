@@ -15,6 +15,8 @@ export interface CliContext {
   readonly cwd: string;
   /** Of `runCli`: hears at which brokers of a cluster a change is in force. */
   readonly onConfirmation?: (confirmation: Confirmation__Output) => void;
+  /** Set by `runCli`. Prints a warning on standard error, once; with `--json`, under `warnings` when the command ends. */
+  readonly warn?: (warning: string) => void;
   /** Runs the broker until it is told to stop. */
   serve(configPath: string): Promise<void>;
   /** What makes certificate profiles of this policy file unusable, and what soon will, where it stands. */

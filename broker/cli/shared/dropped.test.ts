@@ -1,11 +1,11 @@
+import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
-
-/** F9: an option that would change nothing is refused before anything is asked, by name. */
 
 let shell: CommandLine;
 beforeAll(async () => {
   shell = await CommandLine.start();
+  writeFileSync(shell.path('p.yaml'), 'version: 1\nrules: []\n');
 });
 afterAll(() => shell.stop());
 beforeEach(() => shell.forgetWhatWas());
@@ -13,14 +13,10 @@ beforeEach(() => shell.forgetWhatWas());
 const IMPORT = ['keys', 'import', 'k', '--purpose', 'sign', '--algorithm', 'ES256', '--token', 'a'];
 const OFFLINE = { policy: ['policy', 'check', 'p.yaml'], verify: ['audit', 'verify', '--directory', 'd'] };
 
-describe('F9: options that would change nothing', () => {
+describe('an option without effect', () => {
   it.each([
     ['--mechanism', [...IMPORT, '--cka-id', '01', '--mechanism', 'aes-kwp']],
     ['--unwrapping-key', [...IMPORT, '--label', 'x', '--unwrapping-key', '01']],
-    [
-      '--narrow',
-      [...IMPORT, '--wrapped', 'w', '--unwrapping-key', '01', '--mechanism', 'aes-kw', '--narrow'],
-    ],
     ['--encoding', ['sign', 'k', 'p.yaml', '--as', 'payments', '--json', '--encoding', 'hex']],
     ['--encoding', ['random', '8', '--as', 'payments', '--json', '--encoding', 'hex']],
     ['--out', ['mac', 'k', 'p.yaml', '--as', 'payments', '--verify', 'p.yaml', '--out', 'x']],
@@ -31,37 +27,58 @@ describe('F9: options that would change nothing', () => {
     ['--instance', ['init', '--directory', 'd', '--instance', 'i']],
     ['--as', [...OFFLINE.policy, '--as', 'operator']],
     ['--timeout', [...OFFLINE.verify, '--timeout', '7']],
-    ['--control', ['policy', 'simulate', 'p.yaml', '--directory', 'd', '--control', 'x:1']],
+    ['--control', ['policy', 'simulate', 'p.yaml', '--directory', 'd', '--control', '127.0.0.1:1']],
     ['--as', ['policy', 'suggest', '--directory', 'd', '--as', 'auditor']],
     [
       '--as',
       ['policy', 'explain', '--workload', 'w', '--operation', 'random', '--policy', 'p.yaml', '--as', 'a'],
     ],
-    ['--control', ['sign', 'k', 'p.yaml', '--as', 'payments', '--algorithm', 'ES256', '--control', 'x:1']],
-    ['--target', ['status', '--target', 'x:1']],
+    [
+      '--control',
+      ['sign', 'k', 'p.yaml', '--as', 'payments', '--algorithm', 'ES256', '--control', '127.0.0.1:1'],
+    ],
+    ['--target', ['status', '--target', '127.0.0.1:1']],
     ['--signing-input', ['approvals', 'show', 'id', '--attachment', 'f', '--signing-input']],
     ['--json', ['approvals', 'show', 'id', '--signing-input', '--json']],
     ['--yes', ['approvals', 'approve', 'id', '--signature', 's', '--yes']],
-  ])('F9: %s is refused in %j', async (option, argv) => {
+    ['--instance', [...OFFLINE.verify, '--instance', 'i']],
+  ])('%s gets a warning and does not change the outcome of %j', async (option, argv) => {
     const run = await shell.run(argv);
-    expect(run.code).toBe(2);
-    expect(run.err).toContain(`${option} would change nothing: `);
-    expect(run.out).toBe('');
-    expect(shell.seen).toBeUndefined();
+    const warnings = argv.includes('--json') ? JSON.parse(run.err).warnings.join('\n') : run.err;
+    expect(warnings).toContain(`ignoring ${option}: `);
+    const isFlag = ['--json', '--yes', '--signing-input'].includes(option);
+    const without = await shell.run(argv.toSpliced(argv.indexOf(option), isFlag ? 1 : 2));
+    expect([run.code, run.out]).toEqual([without.code, without.out]);
+    expect(without.err).not.toContain('ignoring');
   });
 
-  it('F9: of several, each is named; what has a use is not', async () => {
-    const argv = [
-      ...IMPORT,
-      '--cka-id',
-      '01',
-      '--mechanism',
-      'aes-kwp',
-      '--unwrapping-key',
-      '02',
+  it('leaves one JSON document on each stream with --json', async () => {
+    shell.answers('GenerateRandom', { random: Buffer.from('abc'), log: { origin: 'o', leafIndex: 1 } });
+    const run = await shell.run(
+      'random 3 --as payments --json --encoding hex --control 127.0.0.1:1'.split(' '),
+    );
+    expect([run.code, JSON.parse(run.out).random]).toEqual([0, 'YWJj']);
+    expect(JSON.parse(run.err)).toEqual({
+      warnings: [expect.stringMatching(/^ignoring --encoding/), expect.stringMatching(/^ignoring --control/)],
+    });
+  });
+
+  it('is named together with the others, and without those that have an effect', async () => {
+    const options = ['--cka-id', '01', '--mechanism', 'aes-kwp', '--unwrapping-key', '02', '--narrow'];
+    const { err } = await shell.run([...IMPORT, ...options]);
+    expect(err).toMatch(/^warning: ignoring --unwrapping-key, --mechanism: /);
+  });
+
+  it.each([
+    [
       '--narrow',
-    ];
-    const { err } = await shell.run(argv);
-    expect(err).toMatch(/--unwrapping-key, --mechanism would change nothing/);
+      [...IMPORT, '--wrapped', 'w', '--unwrapping-key', '01', '--mechanism', 'aes-kw', '--narrow'],
+    ],
+    ['--with-next', ['public-key', 'k', '--as', 'payments', '--with-next']],
+    ['--origins-key', [...OFFLINE.verify, '--origins-key', 'k']],
+  ])('%s is refused in %j, where no release ignored it', async (option, argv) => {
+    const run = await shell.run(argv);
+    expect(run).toMatchObject({ code: 2, out: '' });
+    expect(run.err).toContain(`${option} would change nothing: `);
   });
 });

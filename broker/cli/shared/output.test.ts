@@ -1,5 +1,7 @@
+import { PassThrough } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { expect, it } from 'vitest';
-import { csvRecord, json } from './output.ts';
+import { csvRecord, json, printable, write } from './output.ts';
 
 it('JSON has nothing that a terminal obeys or hides, and reads back the same', () => {
   const claims = { 'name\u{202e}': '\u{9b}2J \u{1b}[0m \\\u{7f} \u{e0041} \n é' };
@@ -11,4 +13,11 @@ it('a CSV record is one line, and no cell of it is a formula', () => {
   expect(csvRecord([-1, 'a,"b"', '=1+1', ' @x', 'a;-2', 'a-b', '\t=1\n'])).toBe(
     `-1,"a,""b""",'=1+1,' @x,"a;'-2",a-b,\\u{9}=1\\u{a}\r\n`,
   );
+});
+
+it('write escapes every string once, keeps its layout, and leaves bytes exact', async () => {
+  const stream = new PassThrough();
+  await write(stream, `a\u001b\r\t${printable('\u009b')}\r\n\n`);
+  await write(stream, Buffer.from('\u001b'));
+  expect(await text(stream.end())).toBe('a\\u{1b}\\u{d}\t\\u{9b}\r\n\n\u001b');
 });

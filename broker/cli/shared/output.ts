@@ -76,9 +76,22 @@ function fromBuffer(item: unknown): unknown {
   return item;
 }
 
-/** Resolves when the stream has taken the bytes. */
+/** `printable` for whole lines: keeps tabs and line ends. Text that is escaped already stays as it is. */
+export function printableLines(text: string): string {
+  return text
+    .split('\r\n')
+    .map((part) => printable(part, '\n\t'))
+    .join('\r\n');
+}
+
+/**
+ * Resolves when the stream has taken the content. A string is always escaped, so pass data that must stay exact as bytes.
+ * Use `printable` too for a value that must not start a line of its own.
+ */
 export function write(stream: Writable, content: string | Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
-    stream.write(content, (error) => (error ? reject(error) : resolve()));
+    stream.write(typeof content === 'string' ? printableLines(content) : content, (error) =>
+      error ? reject(error) : resolve(),
+    );
   });
 }

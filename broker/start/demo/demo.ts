@@ -5,6 +5,7 @@ import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
+import { visible } from '../../../policy/names/visible.ts';
 import { CliError, type DemoOptions, EXIT } from '../../cli/shared/context.ts';
 import { GatewayError } from '../../gateway/parent/listening-sockets.ts';
 import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT, hasInstance } from '../../init/instance.ts';
@@ -29,7 +30,7 @@ function warningsOnly(): Log {
 export async function demonstrate(options: DemoOptions, stdout: NodeJS.WritableStream): Promise<void> {
   const log = warningsOnly();
   const { directory } = options;
-  const shown = relative(process.cwd(), directory) || '.';
+  const shown = visible(relative(process.cwd(), directory)) || '.';
   // From here on, so that whoever ends the start is told the same as whoever ends the service.
   const stopped = signalled(['SIGTERM', 'SIGINT', 'SIGHUP']);
   let isStopped = false;

@@ -1,5 +1,5 @@
 import { createHash, createHmac, createPublicKey, randomBytes, verify } from 'node:crypto';
-import { appendFile, writeFile } from 'node:fs/promises';
+import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
@@ -130,15 +130,6 @@ describe('F9: a private key without a public key object', () => {
   it('F9: an option that does not apply is refused, before the token is asked', async () => {
     const ckaId = newId();
     const spki = await place({ make: 'pair', type: 'ec', ckaId, narrow: true });
-    const file = join(instance.directory, 'pub.pem');
-    await writeFile(file, pemOf(spki));
-    const run = (...more: string[]) =>
-      runLastmile([
-        ...['keys', 'import', 'legacy/refused', '--purpose', 'sign', '--algorithm', 'ES256', '--token', 'a'],
-        ...['--cka-id', ckaId, ...more, '--instance', instance.directory],
-      ]);
-    await expect(run('--mechanism', 'aes-kwp')).rejects.toThrow('--mechanism would change nothing');
-    await expect(run('--unwrapping-key', '01')).rejects.toThrow('--unwrapping-key would change nothing');
     const secret = { key: 'legacy/mac', ckaId, algorithms: ['HS256'], publicKeyPem: pemOf(spki) };
     expect((await refusal(bring(secret))).message).toContain('HS256 keys have none');
     const created = admin.admin('CreateKey', { key: 'legacy/ec', algorithms: ['ES256'], modulusBits: 3072 });
