@@ -1,6 +1,5 @@
 /** The public halves of a key: one, or several where it could not be replicated and is another key on each of its tokens. */
 
-import { lastmile } from '../advice/command.ts';
 import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from './key-catalog.ts';
 
 export interface SeveralKeys {
@@ -8,12 +7,6 @@ export interface SeveralKeys {
   readonly id: string;
   /** SubjectPublicKeyInfo, DER. */
   readonly publicKeys: readonly Uint8Array[];
-}
-
-/** What is said wherever there is room for one. */
-export function severalKeys(id: string, count: number): string {
-  const key = id.slice(0, id.lastIndexOf('#'));
-  return `${id} is another key on each of its tokens, and each signs: ${count} public keys, of which a verifier needs all; ask for all of them: ${lastmile`public-key ${key} --format jwks`}, or \`--all\` for each in PEM`;
 }
 
 /** A key that could not be replicated is another on each token, all of them published. */

@@ -181,13 +181,8 @@ describe('GetPublicKey', () => {
     }
   });
 
-  it('F2: of a key that is another on each token it gives all or, where there is room for one, none', async () => {
+  it('gives all JWKs of a key that differs per token, and all PEM blocks with `all`', async () => {
     await fixture.create('app/k', 'Ed25519');
-    const refused = await failureOf(ask('GetPublicKey', { key: 'app/k' }));
-    expect(refused).toMatchObject({ reason: 'REQUEST_INVALID' });
-    expect(refused.message).toMatch(
-      /app\/k#1 is another key on each of its tokens.* 2 public keys.*--format jwks.*--all/,
-    );
     const found = await ask('GetPublicKey', { key: 'app/k', all: true });
     const jwk = JSON.parse(found['jwk'] as string);
     expect(jwk).toMatchObject({ kty: 'OKP', crv: 'Ed25519', kid: found['kid'], alg: 'Ed25519' });
@@ -202,6 +197,7 @@ describe('GetPublicKey', () => {
       jwk.x,
       others[0].x,
     ]);
+    expect(await ask('GetPublicKey', { key: 'app/k' })).toEqual({ ...found, pem: blocks[0] });
   });
 
   it('gives an ML-DSA key as RFC 9964 has it, with the thumbprint that jose makes of it', async () => {

@@ -224,10 +224,11 @@ export function keyUseHandlers(
     },
 
     GetPublicKey: async (caller, call, payload) => {
-      const found = await keyUse.lookup.publicKey(caller, call, publicKeyRequest.decode(payload));
+      const request = publicKeyRequest.decode(payload);
+      const found = await keyUse.lookup.publicKey(caller, call, request);
       const [first, ...others] = found.keys;
       return publicKeyResponse({
-        pem: found.keys.map(({ pem }) => pem).join(''),
+        pem: request.all ? found.keys.map(({ pem }) => pem).join('') : first.pem,
         jwk: JSON.stringify(first.jwk),
         kid: first.kid,
         version: found.version.version,

@@ -21,7 +21,7 @@ export function addPublicKey(program: Command, context: CliContext): void {
   const command = program
     .command('public-key')
     .description(
-      'The public half of a key that you may use. What a module cannot replicate (Ed25519) is another key on each token, and each of them signs: one public key would verify only some signatures, so it is refused unless all are taken.',
+      'Print the public key of a key that you may use. A key that the tokens cannot replicate (Ed25519) differs per token, and each of them signs: give verifiers all of them, with --format jwks or --all.',
     )
     .argument('<key>', 'key name, such as payments/jwt')
     .option('--key-version <n>', 'pin a version', positiveInteger)
@@ -50,24 +50,28 @@ export function addPublicKey(program: Command, context: CliContext): void {
       '\nExamples:\n  lastmile public-key payments/jwt --as payments --out key.pem\n  lastmile public-key payments/jwt --as payments --format jwks --with-next --accepts ES256 --accepts ES384\n',
     )
     .action(async (key: string, flags: Flags, asGiven: Command) => {
-      if (flags.json === true && flags.out === undefined)
-        refuseGiven(asGiven, ['format'], '--json prints every form');
+      const isAllForms = flags.json === true && flags.out === undefined;
+      if (isAllForms) refuseGiven(asGiven, ['format'], '--json prints every form');
       else if (flags.format !== 'jwks')
         refuseGiven(asGiven, ['withNext'], 'only --format jwks has room for two versions');
-      if (flags.all === true && flags.format === 'jwk')
+      if (flags.all === true && flags.format === 'jwk' && !isAllForms)
         throw new CliError(EXIT.usage, '--format jwk has room for one key', {
           advice: '--format jwks is the set of all',
         });
       const { accepts, withNext = false } = flags;
-      const all = flags.all === true || flags.format === 'jwks';
+      const all = flags.all === true || (flags.format === 'jwks' && !isAllForms);
       const publicKey = await asWorkload(context, flags, (client) =>
         client.getPublicKey({ key, all, accepts, withNext, ...pinned(flags.keyVersion) }),
       );
-      if (flags.json === true && flags.out === undefined) {
+      if (isAllForms) {
         await write(context.stdout, json({ key, ...publicKey }));
         return;
       }
       const { pem, jwk, otherJwks } = publicKey;
+      if (otherJwks.length > 0 && !all)
+        context.warn?.(
+          `${key} differs per token: this is one of ${otherJwks.length + 1} public keys, and it verifies only some signatures; get all with --format jwks or --all`,
+        );
       const keys = [jwk, ...otherJwks, ...(withNext ? (publicKey.next?.jwks ?? []) : [])];
       const forms = { pem: () => pem, jwk: () => json(jwk), jwks: () => json({ keys }) };
       await writeOutput(context, flags.out, [Buffer.from(forms[flags.format]())]);

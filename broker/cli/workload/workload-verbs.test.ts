@@ -306,9 +306,12 @@ describe('mac, random, public-key', () => {
       };
     });
     const run = (...args: string[]) => shell.run(['public-key', 'k', '--as', 'payments', ...args]);
-    await run();
+    expect(await run()).toMatchObject({
+      code: 0,
+      err: expect.stringMatching(/^warning: .*one of 2 public keys/),
+    });
     expect(asked).toMatchObject({ all: false });
-    expect((await run('--all')).out).toBe('ONE\nTWO\n');
+    expect(await run('--all')).toMatchObject({ out: 'ONE\nTWO\n', err: '' });
     expect(asked).toMatchObject({ all: true });
     asked = {};
     expect(JSON.parse((await run('--format', 'jwks')).out)).toEqual({ keys: [{ kid: '1' }, { kid: '2' }] });

@@ -8,7 +8,6 @@ import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog, KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
-import { severalKeys } from '../../keys/public-keys.ts';
 import { PURPOSE_OF } from '../key-fitness.ts';
 import { acceptsProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
@@ -26,7 +25,6 @@ interface Published {
 interface PublicKeyRequest {
   readonly key: string;
   readonly version: number;
-  readonly all: boolean;
   readonly accepts?: readonly string[];
   /** The caller reads `next`. One that does not say so may be older than that field, and has not seen the next version. */
   readonly withNext?: boolean;
@@ -54,7 +52,7 @@ export class KeyLookup {
     this.#consumers = consumers;
   }
 
-  /** `all`: several are taken. Otherwise a key that has several is refused: one verifies only some of its signatures. */
+  /** All public keys of the version: where it differs per token, one of them verifies only some of its signatures. */
   publicKey(caller: Caller, call: Call, request: PublicKeyRequest): Promise<Published> {
     return this.#steps.recorded(async () => {
       const use = this.#steps.use(caller, call, {
@@ -84,8 +82,6 @@ export class KeyLookup {
       const [first, ...rest] = publishedKeysOf(version);
       if (first === undefined)
         throw new Refused(use, new Failure('REQUEST_INVALID', 'the key has no public half'));
-      if (rest.length > 0 && !request.all)
-        throw new Refused(use, new Failure('REQUEST_INVALID', severalKeys(version.id, 1 + rest.length)));
       const newest = this.#catalog.versions(version.name).at(-1);
       const next =
         request.version === 0 && newest?.state === 'pre-activation'

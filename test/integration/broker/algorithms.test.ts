@@ -186,7 +186,7 @@ describe('Ed25519', () => {
       provenance: 'created',
       provenOn: ['a', 'b'],
     });
-    expect(await refusal(client.getPublicKey({ key }))).toMatchObject({ reason: 'REQUEST_INVALID' });
+    expect((await client.getPublicKey({ key })).otherJwks).toHaveLength(1);
     const published = await client.getPublicKey({ key, all: true });
     expect(published.otherJwks).toHaveLength(1);
     const jwks = [published.jwk, published.otherJwks[0]!] as JWK[];
