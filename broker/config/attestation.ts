@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { quoteSource } from '../../policy/source/source-issue.ts';
 import { canMeet, templateObjection } from '../identity/oidc/id-template.ts';
 import { type Issuer, type JwksSource, PRESETS } from '../identity/oidc/issuer.ts';
+import { toEgress } from './egress.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { leadsTo } from './places.ts';
 import type { ConfigDocument } from './schema.ts';
@@ -17,6 +18,13 @@ const claim = z
   .string()
   .regex(/^(?!__proto__$)[!-z~]{1,128}$/, 'must be the name of a claim, or a JSON Pointer');
 
+/** These carry or locate a key, or change how a JWS is processed, so ignoring them is not safe. */
+const RESERVED_HEADERS = ['crit', 'b64', 'cty', 'enc', 'zip', 'jku', 'jwk', 'x5c', 'x5u'];
+const extraHeader = z
+  .string()
+  .regex(/^[!-~]{1,128}$/, 'must be the name of a header parameter')
+  .refine((name) => !RESERVED_HEADERS.includes(name), `must be none of ${RESERVED_HEADERS.join(', ')}`);
+
 const issuer = z.strictObject({
   name: z
     .string()
@@ -29,23 +37,40 @@ const issuer = z.strictObject({
     .optional()
     .describe('`iss` of its JWTs, exactly. Default for `github` and `gitlab`: that of the public service.'),
   audience: audience.optional().describe('Instead of `attestation.audience`, where the issuer dictates it.'),
+  extra_audiences: z
+    .array(audience)
+    .max(32)
+    .optional()
+    .describe(
+      'Other values that `aud` may have beside the broker’s, such as Keycloak’s `account`. Each of those services could present a bearer token here.',
+    ),
+  extra_headers: z
+    .array(extraHeader)
+    .max(16)
+    .optional()
+    .describe('Other header parameters that its JWTs may have, such as Clerk’s `cat`. They are ignored.'),
   jwks_file: leadsTo('jwks', text())
     .optional()
     .describe('File with its public keys, a JWK Set. Watched. This or `jwks_url`.'),
   jwks_url: text()
     .optional()
     .describe(
-      '`https://…` of its JWK Set; `http://` for loopback addresses in development. Redirects are not followed. `github` and `gitlab` have a default.',
+      '`https://…` of its JWK Set; `http://` for loopback addresses in development. Redirects are not followed. `github` and `gitlab` have a default; other types use OpenID discovery at `issuer`.',
     ),
   jwks_ca: leadsTo('roots', text())
     .optional()
     .describe(
       'PEM file with the roots that `jwks_url` is trusted by, instead of the public ones. Read at each fetch.',
     ),
+  jwks_token_file: leadsTo('password', text())
+    .optional()
+    .describe(
+      'File of mode 0400 or 0600 with a bearer token for discovery and `jwks_url`, as a Kubernetes API server needs. Read at each fetch.',
+    ),
   jwks_refresh: duration({ min: '1s', max: '1d' })
     .prefault('5m')
     .describe(
-      'How often `jwks_url` is fetched. An unknown `kid` has it fetched sooner, at most once in 10 seconds.',
+      'How often `jwks_url` is fetched. A JWT that no known key has signed has it fetched sooner, at most once in 10 seconds.',
     ),
   jwks_max_age: duration({ min: '2s', max: '7d' })
     .prefault('1d')
@@ -133,10 +158,12 @@ export function toAttestation(document: ConfigDocument, at: (path: string) => st
     selfSigned: attestation.self_signed,
     jwtSvid: attestation.jwt_svid,
     issuers: attestation.issuers.map((written) => {
-      const { name, type, jwks_file: file, jwks_ca: ca } = written;
+      const { name, type, jwks_file: file, jwks_ca: ca, jwks_token_file: token } = written;
       const preset = PRESETS[type];
       const issuer = written.issuer ?? preset.issuer ?? '';
-      const url = file === undefined ? preset.jwksPath && `${issuer}${preset.jwksPath}` : undefined;
+      const isDiscovered = (file ?? written.jwks_url ?? preset.jwksPath) === undefined;
+      const path = preset.jwksPath ?? '/.well-known/openid-configuration';
+      const url = file === undefined ? `${issuer.replace(/\/$/, '')}${path}` : undefined;
       return {
         name,
         type,
@@ -149,12 +176,17 @@ export function toAttestation(document: ConfigDocument, at: (path: string) => st
         vouchesFor: written.vouches_for,
         maxLifetimeMs: written.max_lifetime,
         rebindsPerHour: written.rebind === 'same-pod' ? written.rebinds_per_hour : undefined,
+        extraAudiences: written.extra_audiences,
+        extraHeaders: written.extra_headers,
         jwks: {
           file: file && at(file),
           url: written.jwks_url ?? url,
           caFile: ca && at(ca),
           refreshMs: written.jwks_refresh,
           maxAgeMs: written.jwks_max_age,
+          discoveryOf: isDiscovered ? issuer : undefined,
+          tokenFile: token && at(token),
+          egress: file === undefined ? toEgress(document.egress) : undefined,
         },
       };
     }),
@@ -177,10 +209,16 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
     )
       add('is the name of a trust domain, which issues SVIDs', 'name');
     if (issuer.issuer === '') add('needs `issuer`, the `iss` of its JWTs');
-    if ((jwks.file === undefined) === (jwks.url === undefined))
+    if (jwks.file !== undefined && jwks.url !== undefined)
       add('needs exactly one of `jwks_file` and `jwks_url`');
-    if (jwks.url !== undefined) add(urlFinding(jwks.url, document.profile), 'jwks_url');
-    else if (jwks.caFile !== undefined) add('applies to `jwks_url` only', 'jwks_ca');
+    if (jwks.url === undefined) {
+      if (jwks.caFile !== undefined) add('applies to `jwks_url` only', 'jwks_ca');
+      if (jwks.tokenFile !== undefined) add('applies to `jwks_url` only', 'jwks_token_file');
+    } else if (jwks.discoveryOf === undefined) add(urlFinding(jwks.url, document.profile), 'jwks_url');
+    else if (urlFinding(jwks.url, document.profile) !== undefined)
+      add('needs `jwks_file` or `jwks_url`: OpenID discovery needs an `issuer` that begins with https://');
+    if (issuer.extraAudiences?.includes(issuer.audience))
+      add('must list only other audiences than the broker’s', 'extra_audiences');
     if (jwks.maxAgeMs <= jwks.refreshMs) add('`jwks_max_age` must be longer than `jwks_refresh`');
     add(templateObjection(issuer.spiffeId, document.trust_domain), 'spiffe_id');
     if (owners?.every((claim) => issuer.require[claim] === undefined))
@@ -199,6 +237,11 @@ function clash(one: Issuer, other: Issuer): FileFinding {
   // One JWT must never be both: whoever was handed a subject's token could pass as that workload.
   if (one.issuer === other.issuer && (one.vouchesFor === other.vouchesFor || one.audience === other.audience))
     return `has the same \`issuer\` as ${name}, which needs another \`vouches_for\` and another \`audience\``;
+  if (
+    one.issuer === other.issuer &&
+    (one.extraAudiences?.includes(other.audience) || other.extraAudiences?.includes(one.audience))
+  )
+    return `has the same \`issuer\` as ${name}, so neither may list the other’s \`audience\` in \`extra_audiences\``;
   if ([one.vouchesFor, other.vouchesFor].includes('subjects') && canMeet(one.spiffeId, other.spiffeId))
     return `its \`spiffe_id\` can give the same IDs as that of ${name}: subjects need IDs of their own`;
   return undefined;

@@ -11,11 +11,13 @@ import { commandName } from '../advice/command.ts';
 import { readWitnessPolicyFile, type WitnessPolicyFile } from '../audit/witness/policy-file.ts';
 import type { Destination } from '../courier/protocol.ts';
 import type { SinkConfig } from '../courier/sink-protocol.ts';
+import type { Egress } from '../egress/proxy.ts';
 import type { LogLevel } from '../telemetry/log.ts';
 import { type AttestationConfig, toAttestation } from './attestation.ts';
 import type { Settings } from './changes.ts';
 import { checkDocument } from './checks.ts';
 import { type ClusterConfig, toCluster } from './cluster.ts';
+import { toEgress } from './egress.ts';
 import type { FileFinding, Findings } from './files.ts';
 import { lookAtPlaces } from './files.ts';
 import { type HttpsListenerConfig, toDestination, toHttpsListener } from './pages-and-courier.ts';
@@ -67,6 +69,8 @@ export interface LastmileConfig {
   readonly courier:
     | { readonly destinations: readonly Destination[]; readonly giveUpAfterMs: number }
     | undefined;
+  /** Undefined: outbound connections are direct. */
+  readonly egress?: Egress | undefined;
   /** SPIFFE IDs. */
   readonly administrators: readonly string[];
   readonly attestation: AttestationConfig;
@@ -260,6 +264,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       destinations: document.courier.destinations.map((destination) => toDestination(destination, at)),
       giveUpAfterMs: document.courier.give_up_after,
     },
+    egress: toEgress(document.egress),
     administrators: document.administrators,
     attestation: toAttestation(document, at),
     policy: at(document.policy),

@@ -26,7 +26,6 @@ it.each([
   ['otlp: { url: "http://10.0.0.1:4318" }', 'only for loopback'],
   ['otlp: { url: "grpc://otel.example:4317" }', 'begins with https://'],
   ['otlp: { url: "https://me:secret@otel.example" }', 'holds a secret'],
-  ['otlp: { url: "https://otel.example/v1/traces" }', 'must end before'],
   ['otlp: { url: "https://otel.example", key: a }', 'go together'],
   ['otlp: { url: "http://127.0.0.1:4318", ca: a }', 'only for https://'],
   ['otlp: { url: "https://otel.example", metrics: false }', 'would be sent nothing'],

@@ -11,6 +11,7 @@ import { PROFILE_NAMES } from '../../hsm-adapters/profiles/profiles.ts';
 import { commandName } from '../advice/command.ts';
 import { attestationSchema } from './attestation.ts';
 import { clusterSchema } from './cluster.ts';
+import { egressSchema } from './egress.ts';
 import { destinationSchema, witnessesSchema } from './pages-and-courier.ts';
 import { credential, leadsTo, path, program } from './places.ts';
 import { reconciliationSchema } from './reconciliation.ts';
@@ -297,6 +298,7 @@ export const configSchema = z.strictObject({
     .describe(
       'Tells others that approvals wait for them, were given or refused, and that emergency access was used.',
     ),
+  egress: egressSchema,
   tokens: z.array(token).min(1).max(64).describe('The HSM tokens that hold keys. One worker process each.'),
   reconciliation: reconciliationSchema,
   cluster: clusterSchema,

@@ -226,12 +226,7 @@ export function checkOtlp({ otlp, traces }: TelemetryDocument, findings: Finding
     return;
   }
   const at = ['telemetry', 'otlp'];
-  const hasSignal = /\/v1\/(traces|metrics|logs)\/?$/.test(URL.parse(otlp.url)?.pathname ?? '');
-  findings.add(
-    [...at, 'url'],
-    urlFinding(otlp.url, 'otlp', 'traces and metrics') ??
-      (hasSignal ? 'must end before `/v1/…`: `/v1/traces` and `/v1/metrics` are appended' : undefined),
-  );
+  findings.add([...at, 'url'], urlFinding(otlp.url, 'otlp', 'traces and metrics'));
   if ((otlp.certificate === undefined) !== (otlp.key === undefined))
     findings.add(at, '`certificate` and `key` go together');
   for (const key of ['ca', 'certificate', 'key'] as const)

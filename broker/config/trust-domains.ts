@@ -2,6 +2,8 @@
 
 import { z } from 'zod';
 import { parseSpiffeId, SpiffeIdError } from '../../policy/names/spiffe-id.ts';
+import type { Egress } from '../egress/proxy.ts';
+import { type egressSchema, toEgress } from './egress.ts';
 import type { Findings } from './files.ts';
 import { leadsTo } from './places.ts';
 
@@ -66,6 +68,7 @@ export const workloadApiSchema = z
   );
 
 interface Document {
+  readonly egress?: z.output<typeof egressSchema>;
   readonly trust_domain: string;
   readonly trust_bundle?: string | undefined;
   readonly trust_domains: z.output<typeof trustDomainsSchema>;
@@ -79,7 +82,12 @@ export interface TrustDomainConfig {
   readonly file: { readonly key: string; readonly path: string } | undefined;
   /** With `spiffeId` the profile is `https_spiffe`. */
   readonly endpoint?:
-    | { readonly url: string; readonly ca: TrustDomainConfig['file']; readonly spiffeId: string | undefined }
+    | {
+        readonly url: string;
+        readonly ca: TrustDomainConfig['file'];
+        readonly spiffeId: string | undefined;
+        readonly egress: Egress | undefined;
+      }
     | undefined;
 }
 
@@ -96,6 +104,7 @@ export function toTrustDomains(
       url: endpoint.url,
       ca: named(`trust_domains[${name}].endpoint.ca`, endpoint.ca),
       spiffeId: endpoint.spiffe_id,
+      egress: toEgress(document.egress),
     },
   }));
   const own = listed.find(({ name }) => name === document.trust_domain) ?? {

@@ -5,7 +5,7 @@ import type { SinkConfig } from './sink-protocol.ts';
 /** `telemetry.otlp` of lastmile.yaml, as far as the courier needs it. */
 export interface CollectorConfig
   extends Pick<SinkConfig, 'caFile' | 'certificateFile' | 'keyFile' | 'headersFile' | 'timeoutMs'> {
-  /** Without `/v1/traces` and `/v1/metrics`. */
+  /** The base URL, to which each signal's path is appended. */
   readonly url: string;
 }
 
@@ -20,6 +20,8 @@ export interface OtlpPost {
 export interface OtlpOutcome {
   /** Spans or data points that the collector has said it does not keep. */
   readonly rejected?: number;
+  /** Why it rejected them, as the end of a message. */
+  readonly quotedReason?: string;
   /** The HTTP status, where it was not a success. */
   readonly status?: number | undefined;
   /** Absent: the collector took the request. */

@@ -1,5 +1,6 @@
 /** The frames between broker and courier, and the configuration that the courier starts with. */
 
+import type { Egress } from '../egress/proxy.ts';
 import type { NoticeType } from './notice.ts';
 import type { CollectorConfig } from './otlp-protocol.ts';
 import type { SinkConfig, SinkSource } from './sink-protocol.ts';
@@ -78,6 +79,7 @@ export interface CourierConfiguration {
     | { readonly urls: readonly string[]; readonly caFile: string | undefined; readonly timeoutMs: number }
     | undefined;
   readonly collector?: CollectorConfig | undefined;
+  readonly egress?: Egress | undefined;
   /** Certificates and secrets that its services read. */
   readonly serviceFiles?: readonly string[];
 }

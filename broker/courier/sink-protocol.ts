@@ -55,4 +55,6 @@ export interface QueueState {
   readonly isFull: boolean;
   /** Why the last attempt to deliver failed; empty when it did not, absent before this process has made one. */
   readonly failure?: string | undefined;
+  /** The entries that an OTLP receiver has rejected since this process started, or else its last warning. */
+  readonly warning?: string | undefined;
 }

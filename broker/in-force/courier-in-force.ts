@@ -170,6 +170,7 @@ function configurationOf(config: LastmileConfig): CourierConfiguration {
       timeoutMs: config.witnesses.timeoutMs,
     },
     collector: config.telemetry.otlp?.collector,
+    egress: config.egress,
     serviceFiles: filesOf(config).flatMap(({ yaml, path }) => (yaml[0] === 'courier' ? [] : [path])),
   };
 }

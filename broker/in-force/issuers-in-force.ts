@@ -14,14 +14,18 @@ import { JwtAppraiser } from '../identity/attest/parent/jwt-appraiser.ts';
 import { VerifierProcess } from '../identity/attest/parent/verifier-process.ts';
 import type { Fetch } from '../identity/fetch/protocol.ts';
 import { MAX_JWKS_BYTES } from '../identity/jwt/jwks.ts';
+import { readJwksUri } from '../identity/oidc/discovery.ts';
 import type { JwksSource } from '../identity/oidc/issuer.ts';
 import { type HeldKeys, JwksCache } from '../identity/oidc/jwks-cache.ts';
 import type { Log } from '../telemetry/log.ts';
+import { decodeText } from '../text/decode.ts';
 import type { TlsInForce } from './tls-in-force.ts';
 
 interface IssuersOptions {
   readonly config: LastmileConfig;
-  readonly tls: Pick<TlsInForce, 'bundles' | 'follow'> & { readonly fetcher: { readonly fetch: Fetch } };
+  readonly tls: Pick<TlsInForce, 'bundles' | 'follow' | 'missedJwtKey'> & {
+    readonly fetcher: { readonly fetch: Fetch };
+  };
   readonly log: Log;
   /** For tests. */
   readonly timers?: Timers;
@@ -80,11 +84,15 @@ export class IssuersInForce implements ConfigPart {
   }
 
   warnings(): readonly string[] {
-    const found = this.#issuers().flatMap(({ issuer, cache: { keys, problem } }) => {
+    const found = this.#issuers().flatMap(({ issuer, cache: { keys, problem, skipped } }) => {
       const at = `attestation.issuers[${issuer.name}]`;
-      if (keys.length === 0)
-        return [`${at}: its JWTs are refused: ${problem || 'its JWK Set has no usable key'}`];
-      return problem === '' ? [] : [`${at}: its last keys stay in force for \`jwks_max_age\`: ${problem}`];
+      if (keys.length === 0) {
+        const unusable = ['its JWK Set has no usable key', ...skipped.map(({ message }) => message)];
+        return [`${at}: its JWTs are refused: ${problem || unusable.join('; ')}`];
+      }
+      const lines = skipped.flatMap(({ message, isExpected }) => (isExpected ? [] : `${at}: ${message}`));
+      if (problem !== '') lines.push(`${at}: its last keys stay in force for \`jwks_max_age\`: ${problem}`);
+      return lines;
     });
     if (
       this.#attestation.jwtSvid &&
@@ -139,25 +147,34 @@ export class IssuersInForce implements ConfigPart {
     );
   }
 
-  async #load({ file = '', url, caFile }: JwksSource): Promise<Buffer> {
+  async #load(source: JwksSource): Promise<Buffer> {
+    const { file = '', url, caFile, tokenFile, discoveryOf, egress } = source;
     if (url === undefined) return await this.#read('jwks', file);
-    const ca = caFile && (await this.#read('roots', caFile)).toString();
-    return await this.#options.tls.fetcher
-      .fetch(url, {
-        ca,
-        maxBytes: MAX_JWKS_BYTES,
-        timeoutMs: FETCH_LIMIT_MS,
-      })
+    const ca = caFile && decodeText(await this.#read('roots', caFile), caFile);
+    const token = tokenFile && decodeText(await this.#read('password', tokenFile), tokenFile).trim();
+    if (token !== undefined && !/^[!-~]+$/.test(token))
+      throw new Error(`${tokenFile} must contain one bearer token and nothing else`);
+    const get = (from: string, bearerToken: string | undefined) =>
+      this.#options.tls.fetcher
+        .fetch(from, { ca, bearerToken, egress, maxBytes: MAX_JWKS_BYTES, timeoutMs: FETCH_LIMIT_MS })
+        .catch((cause: Error) => {
+          // Node advises an option of its own, which nobody can give the fetcher.
+          throw new Error(
+            cause.message.replace(/; if the root CA is installed.*/, '; name its root in `jwks_ca`'),
+            { cause },
+          );
+        });
+    if (discoveryOf === undefined) return await get(url, token);
+    const uri = await get(url, token)
+      .then((document) => readJwksUri(document, discoveryOf))
       .catch((cause: Error) => {
-        // Node advises an option of its own, which nobody can give the fetcher.
-        throw new Error(
-          cause.message.replace(/; if the root CA is installed.*/, '; name its root in `jwks_ca`'),
-          { cause },
-        );
+        throw new Error(`OpenID discovery: ${cause.message}`, { cause });
       });
+    // A Kubernetes API server names itself by another address. Only `jwks_ca` shows that it is the same party.
+    return await get(uri.href, ca !== undefined || uri.origin === new URL(url).origin ? token : undefined);
   }
 
-  async #read(kind: 'jwks' | 'roots', path: string): Promise<Buffer> {
+  async #read(kind: 'jwks' | 'roots' | 'password', path: string): Promise<Buffer> {
     const { bytes, problem } = await readContent(path, MAX_JWKS_BYTES);
     if (bytes === undefined) throw new Error(problem);
     const objection = objectionTo({ kind, path, key: '', yaml: [] }, this.#options.config);
@@ -195,9 +212,20 @@ export class IssuersInForce implements ConfigPart {
     const { audience, jwtSvid } = this.#attestation;
     const warnings = this.warnings();
     for (const warning of warnings) if (!this.#told.includes(warning)) log('warn', warning);
-    this.#told = warnings;
+    const notes = this.#issuers().flatMap(({ issuer, cache }) =>
+      cache.skipped.flatMap(({ message, isExpected }) =>
+        isExpected ? `attestation.issuers[${issuer.name}]: ${message}` : [],
+      ),
+    );
+    for (const note of notes) if (!this.#told.includes(note)) log('info', note);
+    this.#told = [...warnings, ...notes];
     this.#record();
-    return this.appraiser.trust({ audience, bundles: jwtSvid ? tls.bundles : [], issuers: this.#issuers() });
+    return this.appraiser.trust({
+      audience,
+      bundles: jwtSvid ? tls.bundles : [],
+      issuers: this.#issuers(),
+      missedBundleKey: (trustDomain) => tls.missedJwtKey(trustDomain),
+    });
   }
 
   /** Nothing waits for the entry: a withdrawn key ends at once, and entries that rest on a new key come after it. */

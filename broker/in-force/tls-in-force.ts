@@ -221,6 +221,11 @@ export class TlsInForce {
     return Promise.all(this.#sources.trust.domains.map(({ endpoint }) => endpoint?.refresh()));
   }
 
+  /** No known key of this trust domain has signed a JWT-SVID: refreshes its bundle if that comes from an endpoint. */
+  async missedJwtKey(trustDomain: string): Promise<void> {
+    await this.#sources.trust.domains.find(({ config }) => config.name === trustDomain)?.endpoint?.missed();
+  }
+
   /** Reads the files now. */
   look(): Promise<void> {
     return this.#watched.look();
@@ -293,6 +298,9 @@ export class TlsInForce {
       ...empty.map(
         ({ bundle, source }) =>
           `${source.key}: no authority of ${bundle.trustDomain} is known: all its SVIDs are refused`,
+      ),
+      ...this.#inForce.flatMap(({ bundle: { skippedKeys = [] }, source }) =>
+        skippedKeys.map((line) => `${source.key}: ${line}`),
       ),
       ...this.endings().flatMap((ending) => endingWarning(ending, now) ?? []),
     ];

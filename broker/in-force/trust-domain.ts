@@ -69,7 +69,7 @@ export class TrustDomain {
   startOver(): void {
     const { name, endpoint } = this.config;
     if (endpoint === undefined) return;
-    const { url, spiffeId } = endpoint;
+    const { url, spiffeId, egress } = endpoint;
     const server = () =>
       spiffeId === undefined ? this.ca?.value : this.bundleOf(parseSpiffeId(spiffeId).trustDomain);
     const source = hash('sha256', JSON.stringify([name, url, spiffeId, this.file?.sha256]));
@@ -78,6 +78,7 @@ export class TrustDomain {
       ...this.#context,
       url,
       spiffeId,
+      egress,
       ca: () => server()?.roots.join(''),
       first: this.file?.value ?? emptyBundle(name),
       file: join(this.#context.directory, `${source}.json`),

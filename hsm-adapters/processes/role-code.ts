@@ -109,6 +109,7 @@ export const METRICS_CODE: RoleCode = {
 export const FETCHER_CODE: RoleCode = {
   program: 'broker/identity/fetch/child/fetcher',
   own: [
+    'broker/egress/',
     'broker/identity/fetch/child/',
     'broker/identity/fetch/protocol',
     'broker/identity/identity',
@@ -181,6 +182,7 @@ export const VERIFIER_CODE: RoleCode = {
     'broker/identity/attest/protocol',
     'broker/identity/jwt/',
     'broker/identity/oidc/',
+    'broker/text/decode',
     'hsm-adapters/processes/',
     'policy/names/',
   ],
@@ -193,6 +195,8 @@ export const COURIER_CODE: RoleCode = {
     'broker/courier/child/',
     'broker/courier/notice',
     'broker/courier/protocol',
+    'broker/egress/',
+    'broker/text/',
     'hsm-adapters/processes/',
   ],
   packages: [],

@@ -39,6 +39,8 @@ const CALLER = [
 const ACT = 'broker/approvals/act/';
 /** What a PIN command is called, for whoever writes that name or reads an earlier version's. */
 const PIN_COMMAND = 'hsm-adapters/pin-command-name.ts';
+/** The proxy settings. Unlike the rest of its folder, it opens no connection. */
+const PROXY = 'broker/egress/proxy.ts';
 const PROCESSES = 'hsm-adapters/processes/';
 
 const any = 'any' as const;
@@ -103,6 +105,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/proto/': { local: ['broker/proto/'], packages: ['protobufjs'], builtins: any },
   // Files, for whoever holds some: their ways, modes and content. It knows nothing of what is in them.
   'broker/files/': { local: [], packages: [], builtins: any },
+  'broker/egress/': { local: [], packages: [], builtins: any },
   'broker/failure/': { local: [...ADAPTER, ENTRY, ...CONTRACT], packages: [], builtins: [] },
   'broker/verify/': {
     local: [...ADAPTER, 'policy/names/', `${PROCESSES}modest-memory.ts`],
@@ -130,6 +133,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/identity/identity.ts',
       'broker/identity/x509/',
       'broker/identity/fetch/protocol.ts',
+      'broker/identity/jwt/jwks.ts',
+      PROXY,
       FILES,
     ],
     packages: [],
@@ -148,7 +153,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/identity/jwt/': { local: ['policy/names/', FAILURE], packages: [], builtins: ['node:crypto'] },
   'broker/identity/oidc/': {
-    local: ['broker/identity/jwt/', 'policy/names/', FAILURE, PROCESSES],
+    local: ['broker/identity/jwt/', 'policy/names/', PROXY, FAILURE, PROCESSES],
     packages: [],
     builtins: ['node:util'],
   },
@@ -167,6 +172,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   },
   'broker/identity/fetch/': {
     local: [
+      'broker/egress/',
       'broker/identity/fetch/protocol.ts',
       'broker/identity/x509/',
       'policy/names/',
@@ -565,9 +571,10 @@ export const RULES: Readonly<Record<string, Rule>> = {
     packages: [],
     builtins: any,
   },
-  'broker/courier/': { local: [], packages: [], builtins: [] },
+  'broker/courier/': { local: [PROXY], packages: [], builtins: [] },
   'broker/courier/child/': {
     local: [
+      'broker/egress/',
       'broker/courier/child/',
       'broker/courier/sink-protocol.ts',
       'broker/courier/otlp-protocol.ts',
@@ -668,6 +675,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
     local: [
       // The witness policy is read with it, and comes into force with it.
       'broker/audit/witness/policy-file.ts',
+      PROXY,
       // What it can say of issuers.
       'broker/identity/oidc/',
       // What lastmile.yaml can say of destinations.
@@ -782,6 +790,11 @@ const RESERVED: readonly { readonly target: string; readonly importers: readonly
       'broker/identity/oidc/mapped-claims.ts',
     ],
   },
+  // The broker itself opens no outbound connection.
+  ...['broker/egress/connect.ts', 'broker/egress/http-client.ts'].map((target) => ({
+    target,
+    importers: ['broker/egress/', 'broker/courier/child/', 'broker/identity/fetch/child/'],
+  })),
   { target: 'broker/courier/child/', importers: ['broker/courier/child/'] },
   { target: 'hsm-adapters/pkcs11/', importers: ['hsm-adapters/pkcs11/'] },
 ];

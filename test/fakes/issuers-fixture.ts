@@ -38,6 +38,8 @@ export async function openIssuers(
     [github, gitlab, kubelet, people].map(({ name, jwks }) => [name, jwks]),
   );
   const fetched: string[] = [];
+  /** The options of the last fetch of each URL. */
+  const requests = new Map<string, object>();
   const lines: string[] = [];
   const clock = new FakeClock();
   let authorities: readonly Authority[] = [];
@@ -48,9 +50,11 @@ export async function openIssuers(
       follower = next as () => unknown;
       return () => undefined;
     },
+    missedJwtKey: async (_trustDomain: string): Promise<void> => undefined,
     fetcher: {
-      async fetch(url: string) {
+      async fetch(url: string, options: object) {
         fetched.push(url);
+        requests.set(url, options);
         return Buffer.from(
           await (served.get(new URL(url).host) ?? Promise.reject(new Error('ECONNREFUSED'))),
         );
@@ -79,6 +83,8 @@ export async function openIssuers(
     appraiser: inForce.appraiser,
     served,
     fetched,
+    requests,
+    tls,
     lines,
     clock,
     /** JWK Sets by trust domain. */

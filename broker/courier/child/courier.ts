@@ -1,11 +1,12 @@
 /** The program of the courier: configured through its pipe, it takes notices and reports what became of them. */
 
-import { readFileSync } from 'node:fs';
 import {
   connectToParent,
   dropPrivileges,
   readChildArguments,
 } from '../../../hsm-adapters/processes/child-side.ts';
+import { InputFileError } from '../../text/decode.ts';
+import { readTextSync } from '../../text/read-file.ts';
 import { type Notice, readNotice } from '../notice.ts';
 import { type CourierConfiguration, CourierFrame, type Destination } from '../protocol.ts';
 import { Dispatcher } from './dispatcher.ts';
@@ -92,12 +93,13 @@ function readCredentials({
 }: Extract<Destination, { kind: 'webhook' }>): Credentials {
   try {
     return {
-      secrets: readSecrets(readFileSync(secretFile, 'utf8')),
-      ca: caFile === undefined ? undefined : readFileSync(caFile, 'utf8'),
+      secrets: readSecrets(readTextSync(secretFile)),
+      ca: caFile === undefined ? undefined : readTextSync(caFile),
     };
   } catch (cause) {
-    const { code, message } = cause as NodeJS.ErrnoException;
-    throw new Error(`destination ${name}: ${secretFile} ${code ?? message}`, { cause });
+    const { code, message, path = secretFile } = cause as NodeJS.ErrnoException;
+    const why = cause instanceof InputFileError ? message : `${path} ${code ?? message}`;
+    throw new Error(`destination ${name}: ${why}`, { cause });
   }
 }
 
@@ -111,7 +113,7 @@ function start(configuration: CourierConfiguration, credentials: ReadonlyMap<str
     deliver: (destination, notice) => {
       if (destination.kind === 'hook') return runHook(destination, notice);
       const { secrets = [], ca } = credentials.get(destination.name) ?? {};
-      return postWebhook(destination, secrets, ca, notice, Date.now());
+      return postWebhook(destination, secrets, ca, notice, Date.now(), configuration.egress);
     },
     outcome: (outcome) =>
       channel.send(CourierFrame.Outcome, opened.size, Buffer.from(JSON.stringify(outcome))),

@@ -1,19 +1,21 @@
 /** The courier's service for an OpenTelemetry collector: posts what the broker has encoded (OTLP/HTTP), and keeps nothing. */
 
+import type { Egress } from '../../egress/proxy.ts';
 import type { CollectorConfig, OtlpOutcome, OtlpPost } from '../otlp-protocol.ts';
 import type { CourierConfiguration } from '../protocol.ts';
-import { DeliveryError, reasonOf } from './outbound/delivery-error.ts';
+import { DeliveryError, quoteReceiver, reasonOf } from './outbound/delivery-error.ts';
 import type { CourierService } from './service.ts';
 import { readIfNamed, secureContextOf } from './sinks/exporter.ts';
 import { post, readHeaders, StatusError } from './sinks/http.ts';
+import { readPartialSuccess, signalUrl } from './sinks/otlp.ts';
 
 type Poster = (request: OtlpPost, body: Buffer) => Promise<OtlpOutcome>;
 
 /** @throws Error in a trial, when the collector's files are of no use; otherwise each attempt says so */
-export function otlpService({ collector }: CourierConfiguration, isTrial: boolean): CourierService {
+export function otlpService({ collector, egress }: CourierConfiguration, isTrial: boolean): CourierService {
   if (collector === undefined) return { methods: {} };
   try {
-    const poster = posterOf(collector);
+    const poster = posterOf(collector, egress);
     const underWay = new Set<Promise<OtlpOutcome>>();
     const counted: Poster = (request, body) => {
       const attempt = poster(request, body).finally(() => underWay.delete(attempt));
@@ -29,39 +31,26 @@ export function otlpService({ collector }: CourierConfiguration, isTrial: boolea
   }
 }
 
-function posterOf(collector: CollectorConfig): Poster {
+function posterOf(collector: CollectorConfig, egress: Egress | undefined): Poster {
   const options = {
-    headers: {
-      ...readHeaders(readIfNamed(collector.headersFile) ?? ''),
-      'content-type': 'application/x-protobuf',
-    },
-    secureContext: secureContextOf(collector),
+    egress,
+    tls: { secureContext: secureContextOf(collector) },
+    headers: { 'content-type': 'application/x-protobuf' },
+    secretHeaders: readHeaders(readIfNamed(collector.headersFile) ?? ''),
     timeoutMs: collector.timeoutMs,
   };
+  // A headers file shared with a sink cannot change the encoding of these signals.
+  delete options.secretHeaders['content-type'];
   return async ({ signal }, body) => {
-    const url = new URL(collector.url);
-    url.pathname = `${url.pathname.replace(/\/$/, '')}/v1/${signal}`;
     try {
-      return { rejected: rejectedIn(await post(url, body, options)) };
+      const { rejected, reason } = readPartialSuccess(
+        await post(signalUrl(collector.url, signal), body, options),
+      );
+      return { rejected, quotedReason: quoteReceiver(reason, options.secretHeaders) };
     } catch (error) {
       if (!(error instanceof DeliveryError)) return { failure: reasonOf(error as Error) };
       const status = error instanceof StatusError ? error.status : undefined;
       return { failure: error.message, status, retryAfterMs: error.retryAfterMs };
     }
   };
-}
-
-/** `partial_success.rejected_spans` or `….rejected_data_points`: field 1 of field 1 in the answers of both signals. */
-function rejectedIn(answer: Buffer): number {
-  let at = 0;
-  const varint = (): number => {
-    let value = 0;
-    for (let weight = 1; at < answer.length && weight < 2 ** 49; weight *= 128) {
-      const byte = answer[at++]!;
-      value += (byte & 127) * weight;
-      if (byte < 128) break;
-    }
-    return value;
-  };
-  return varint() === 0x0a && varint() > 0 && varint() === 0x08 ? varint() : 0;
 }

@@ -2,6 +2,7 @@
 
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { Egress } from '../../egress/proxy.ts';
 import type { CourierConfiguration } from '../protocol.ts';
 import type { SinkConfig, SinkPut, SinkSource } from '../sink-protocol.ts';
 import { DeliveryError } from './outbound/delivery-error.ts';
@@ -14,11 +15,11 @@ import { Sender } from './sinks/sender.ts';
 const QUEUES = 'sinks';
 
 /** @throws Error in a trial, when the files of a sink are of no use; otherwise that sink alone fails */
-export function sinkService({ sinks }: CourierConfiguration, isTrial: boolean): CourierService {
+export function sinkService({ sinks, egress }: CourierConfiguration, isTrial: boolean): CourierService {
   const senders = new Map(
     sinks?.all.map((sink) => {
       const queue = new BatchQueue(join(QUEUES, sink.name), sink.queueBytes);
-      return [sink.name, new Sender(sink, queue, exporterOf(sink, sinks.source, isTrial))];
+      return [sink.name, new Sender(sink, queue, exporterOf(sink, sinks.source, egress, isTrial))];
     }),
   );
   return {
@@ -34,9 +35,14 @@ export function sinkService({ sinks }: CourierConfiguration, isTrial: boolean): 
   };
 }
 
-function exporterOf(sink: SinkConfig, source: SinkSource, isTrial: boolean): Exporter {
+function exporterOf(
+  sink: SinkConfig,
+  source: SinkSource,
+  egress: Egress | undefined,
+  isTrial: boolean,
+): Exporter {
   try {
-    return openExporter(sink, source);
+    return openExporter(sink, source, egress);
   } catch (cause) {
     const { message } = cause as Error;
     if (isTrial) throw new Error(`sink ${sink.name}: ${message}`, { cause });

@@ -1,8 +1,8 @@
 /** Delivers a notice by HTTPS, signed as Standard Webhooks says. */
 
 import { createHmac } from 'node:crypto';
-import { request as requestHttp } from 'node:http';
-import { request as requestHttps } from 'node:https';
+import { request } from '../../egress/http-client.ts';
+import type { Egress } from '../../egress/proxy.ts';
 import { bodyOf, type Notice } from '../notice.ts';
 import type { WebhookDestination } from '../protocol.ts';
 import { DeliveryError, reasonOf, retryAfter } from './outbound/delivery-error.ts';
@@ -45,42 +45,28 @@ function signatures(secrets: readonly Secret[], id: string, timestampSeconds: nu
  * @param now milliseconds of the Unix epoch, for the signature: receivers refuse what is old
  * @throws DeliveryError
  */
-export function postWebhook(
+export async function postWebhook(
   destination: WebhookDestination,
   secrets: readonly Secret[],
   ca: string | undefined,
   notice: Notice,
   now: number,
+  egress?: Egress,
 ): Promise<void> {
-  const url = new URL(destination.url);
   const body = bodyOf(notice);
   const timestamp = Math.floor(now / 1000);
-  const request = url.protocol === 'https:' ? requestHttps : requestHttp;
-  return new Promise((resolve, reject) => {
-    const sent = request(url, {
-      method: 'POST',
-      agent: false,
-      ...(ca === undefined ? {} : { ca }),
-      signal: AbortSignal.timeout(destination.timeoutMs),
-      maxHeaderSize: 16 * 1024,
-      headers: {
-        'content-type': 'application/json',
-        'content-length': Buffer.byteLength(body),
-        'user-agent': 'lastmile-courier',
-        'webhook-id': notice.id,
-        'webhook-timestamp': String(timestamp),
-        'webhook-signature': signatures(secrets, notice.id, timestamp, body),
-      },
-    });
-    sent.on('response', (response) => {
-      // What it says beyond its status is not read.
-      response.on('error', () => undefined);
-      response.destroy();
-      const { statusCode = 0 } = response;
-      if (statusCode >= 200 && statusCode < 300) resolve();
-      else reject(new DeliveryError(`status ${statusCode}`, retryAfter(response.headers['retry-after'])));
-    });
-    sent.on('error', (error: NodeJS.ErrnoException) => reject(new DeliveryError(reasonOf(error))));
-    sent.end(body);
+  const headers = {
+    'content-type': 'application/json',
+    'user-agent': 'lastmile-courier',
+    'webhook-id': notice.id,
+    'webhook-timestamp': String(timestamp),
+    'webhook-signature': signatures(secrets, notice.id, timestamp, body),
+  };
+  const options = { egress, tls: { ca }, headers, body, timeoutMs: destination.timeoutMs };
+  // The body of the response is not read.
+  const response = await request(new URL(destination.url), options, (head) => head).catch((error: Error) => {
+    throw new DeliveryError(reasonOf(error));
   });
+  if (response.status < 200 || response.status > 299)
+    throw new DeliveryError(`status ${response.status}`, retryAfter(response.headers['retry-after']));
 }

@@ -1,8 +1,7 @@
 /** Carries `add-checkpoint` requests (c2sp.org/tlog-witness) to witnesses, and their answers back unread. */
 
-import { readFileSync } from 'node:fs';
-import { type IncomingMessage, request as requestHttp } from 'node:http';
-import { request as requestHttps } from 'node:https';
+import { request } from '../../egress/http-client.ts';
+import { readTextSync } from '../../text/read-file.ts';
 import type { CourierConfiguration } from '../protocol.ts';
 import { reasonOf } from './outbound/delivery-error.ts';
 import { checkRoots } from './outbound/roots.ts';
@@ -13,39 +12,24 @@ const MAX_ANSWER_BYTES = 32 << 10;
 
 /** Nothing is queued: the next checkpoint says all that a lost one did. */
 export function openWitnesses(
-  { witnesses }: Pick<CourierConfiguration, 'witnesses'>,
+  { witnesses, egress }: Pick<CourierConfiguration, 'witnesses' | 'egress'>,
   isTrial = false,
 ): CourierService {
   if (witnesses === undefined) return { methods: {} };
   const { urls, caFile, timeoutMs } = witnesses;
-  const ca = caFile === undefined ? undefined : readFileSync(caFile, 'utf8');
+  const ca = caFile === undefined ? undefined : readTextSync(caFile);
   if (isTrial && ca !== undefined) checkRoots(ca, "the witnesses'");
   const addCheckpoint = async ({ url }: { readonly url: string }, body: Buffer) => {
     if (!urls.includes(url)) throw new Error('the courier knows no such witness');
-    const signal = AbortSignal.timeout(timeoutMs);
-    const answer = await post(new URL(`${url.replace(/\/$/, '')}/add-checkpoint`), body, {
-      ca,
-      signal,
-    }).catch((cause: Error) => {
-      throw new Error(reasonOf(signal.aborted ? signal.reason : cause), { cause });
+    const answer = await request(
+      new URL(`${url.replace(/\/$/, '')}/add-checkpoint`),
+      { egress, tls: { ca }, headers: { 'user-agent': 'lastmile-courier' }, body, timeoutMs },
+      async ({ status, read }) => ({ status, body: await read(MAX_ANSWER_BYTES) }),
+    ).catch((cause: Error) => {
+      throw new Error(reasonOf(cause), { cause });
     });
-    if (answer === undefined) throw new Error('its answer is too long');
-    return answer;
+    if (answer.body.length > MAX_ANSWER_BYTES) throw new Error('its answer is too long');
+    return { status: answer.status, body: answer.body.toString('utf8') };
   };
   return { methods: { 'witness.add-checkpoint': addCheckpoint } };
-}
-
-/** Follows no redirect. Undefined: the answer is too long. */
-async function post(url: URL, body: Buffer, options: { ca: string | undefined; signal: AbortSignal }) {
-  const request = url.protocol === 'https:' ? requestHttps : requestHttp;
-  const sent = request(url, { ...options, method: 'POST', headers: { 'user-agent': 'lastmile-courier' } });
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    sent.on('response', resolve).on('error', reject).end(body);
-  });
-  let answer = Buffer.alloc(0);
-  for await (const piece of response) {
-    answer = Buffer.concat([answer, piece]);
-    if (answer.length > MAX_ANSWER_BYTES) return undefined;
-  }
-  return { status: response.statusCode, body: answer.toString('utf8') };
 }

@@ -48,7 +48,7 @@ export interface Shown {
 export type Answer =
   | Shown
   | { readonly reason: string; readonly message: string }
-  /** The name of an issuer, none of whose keys fits: it may have a new one. */
+  /** The name of an issuer or a trust domain, none of whose keys fits: it may have a new one. */
   | { readonly unknownKeyOf: string };
 
 export const MAX_JWT_SVID_LIFETIME_MS = 86_400_000;

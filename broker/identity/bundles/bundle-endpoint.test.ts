@@ -44,6 +44,12 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
+test('unknown JWT keys cause one fetch in 10 seconds', async () => {
+  answer = `\ufeff${bundleJson([a])}`;
+  for (let second = 0; second < 20; second++, vi.advanceTimersByTime(1000)) await endpoint.missed();
+  expect([fetches, endpoint.bundle.jwtAuthorities]).toEqual([2, [a]]);
+});
+
 test.each([
   ['a lower sequence number', bundleJson([b], 4), 'is 4, and 5 is in force'],
   ['no sequence number any more', bundleJson([b]), 'is missing'],

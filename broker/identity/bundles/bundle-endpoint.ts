@@ -3,7 +3,9 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import type { Egress } from '../../egress/proxy.ts';
 import { replaceFile } from '../../files/replace-file.ts';
+import { decodeText } from '../../text/decode.ts';
 import type { Fetch } from '../fetch/protocol.ts';
 import { checkSize, readSpiffeBundle, type SpiffeBundle } from './spiffe-bundle.ts';
 import { authoritiesOf, type BundleSummary, checkSequence, narrowed, summaryOf } from './succession.ts';
@@ -11,6 +13,7 @@ import { authoritiesOf, type BundleSummary, checkSequence, narrowed, summaryOf }
 interface EndpointOptions {
   readonly url: string;
   readonly spiffeId: string | undefined;
+  readonly egress?: Egress | undefined;
   /** PEM roots of the server as they are now; undefined: the public ones. */
   readonly ca: () => string | undefined;
   /** In force until one is fetched. */
@@ -26,6 +29,8 @@ const LIMITS = { maxBytes: 1 << 20, timeoutMs: 5_000 };
 /** `spiffe_refresh_hint` counts within these. */
 const REFRESH_MS = { least: 30_000, withoutHint: 300_000, most: 3_600_000 };
 const FIRST_RETRY_MS = 2_000;
+/** Between two fetches that JWT-SVIDs cause. */
+const MISS_PAUSE_MS = 10_000;
 
 export class BundleEndpoint {
   bundle: SpiffeBundle;
@@ -40,6 +45,7 @@ export class BundleEndpoint {
   #failures = 0;
   #running: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
+  #missPause: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(options: EndpointOptions) {
@@ -84,15 +90,24 @@ export class BundleEndpoint {
     return this.#running;
   }
 
+  /** No known key has signed a JWT-SVID, so the bundle may be stale. Only the request that causes the fetch waits for it. */
+  async missed(): Promise<void> {
+    if (this.#missPause !== undefined) return;
+    this.#missPause = setTimeout(() => {
+      this.#missPause = undefined;
+    }, MISS_PAUSE_MS).unref();
+    await this.refresh();
+  }
+
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#timer);
   }
 
   async #fetch(): Promise<void> {
-    const { url, spiffeId, ca, fetch, changed } = this.#options;
+    const { url, spiffeId, egress, ca, fetch, changed } = this.#options;
     const roots = ca();
-    const text = (await fetch(url, { ...LIMITS, spiffeId, ca: roots })).toString('utf8');
+    const text = decodeText(await fetch(url, { ...LIMITS, spiffeId, egress, ca: roots }), 'the bundle');
     if (this.#isClosed) return;
     // The root that has vouched for the server may have been taken away meanwhile.
     if (ca() !== roots) return await this.#fetch();

@@ -45,6 +45,30 @@ describe('a bundle', () => {
     expect(read(bundleJson(keys))).toMatchObject({ roots: [], jwtAuthorities: [] });
   });
 
+  test('treats null and empty members as absent, and may begin with a byte-order mark', () => {
+    const keys = [x509, jwt].map((key) => ({ d: null, key_ops: [], oth: [], x5c: null, n: '', ...key }));
+    const text = `\ufeff${JSON.stringify({ keys, spiffe_sequence: null, spiffe_refresh_hint: null })}`;
+    const { roots, ...rest } = readBundleFile('example.org', text);
+    expect(roots).toHaveLength(1);
+    expect(rest).toMatchObject({ jwtAuthorities: [jwt], sequence: undefined, skippedKeys: [] });
+  });
+
+  test('names each skipped key with its reason, within a bound', () => {
+    const weak = {
+      kty: 'RSA',
+      kid: 'weak',
+      use: 'jwt-svid',
+      e: 'AQAB',
+      n: Buffer.alloc(128, 255).toString('base64url'),
+    };
+    expect(read(bundleJson([{ ...jwt, use: 'sig' }, { ...x509, x5c: [] }, weak])).skippedKeys).toEqual([
+      'key "one" is skipped: `use` is not x509-svid or jwt-svid',
+      'key 2 is skipped: it lacks `x5c`',
+      'key "weak" is skipped: it has 1024 bits; it must have 2048 to 8192',
+    ]);
+    expect(read(bundleJson(Array(20).fill({}))).skippedKeys.slice(16)).toEqual(['4 more keys are skipped']);
+  });
+
   test('ignores a key without `x5c`, and every certificate but the first', () => {
     const lists = [undefined, [], [...x509.x5c, ...x509Key(theirs).x5c, 7]];
     const { roots } = read(bundleJson(lists.map((x5c) => ({ ...x509, x5c }))));

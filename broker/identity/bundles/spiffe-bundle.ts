@@ -2,6 +2,7 @@
 
 import { createPublicKey } from 'node:crypto';
 import { IdentityError } from '../identity.ts';
+import { describeSkipped, readKey, withoutEmptyMembers } from '../jwt/jwks.ts';
 import { type TrustBundle, trustBundleFromPem, trustBundleOf } from '../x509/trust-bundle.ts';
 
 /** A public JWK that signs JWT-SVIDs: `kty`, `kid`, `use: jwt-svid` and the key's parameters, nothing else. */
@@ -13,12 +14,15 @@ export interface SpiffeBundle extends TrustBundle {
   readonly sequence?: bigint | undefined;
   /** `spiffe_refresh_hint`, in milliseconds. */
   readonly refreshHintMs?: number | undefined;
+  /** One line for each key that is not used, with the reason. */
+  readonly skippedKeys?: readonly string[];
 }
 
 type Members = Readonly<Record<string, unknown>>;
 
 const KEY_TYPES: readonly unknown[] = ['EC', 'RSA', 'OKP'];
 const MAX_JWT_AUTHORITIES = 64;
+const MAX_SKIPPED_LISTED = 16;
 /** Room for RSA with 8192 bits and a long `kid`. */
 const MAX_JWK_LENGTH = 2048;
 /** A partner's bundle is read on the broker's event loop, where a megabyte of tiny values would take most of a second. */
@@ -59,7 +63,7 @@ export function readBundleFile(trustDomain: string, text: string): SpiffeBundle 
 }
 
 /**
- * Keys of an unknown `kty` or `use` are ignored. A bundle without usable keys is valid, and vouches for nobody.
+ * Keys of an unknown `kty` or `use` are skipped. A bundle without usable keys is valid, and vouches for nobody.
  *
  * @param defaultUse for keys without `use`: the JWT bundles of the Workload API are plain JWK Sets
  * @throws IdentityError
@@ -67,10 +71,11 @@ export function readBundleFile(trustDomain: string, text: string): SpiffeBundle 
 export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?: 'jwt-svid'): SpiffeBundle {
   const document = parse(text);
   // Go writes an empty list as null.
-  const keys = document['keys'] === null ? [] : document['keys'];
-  if (!Array.isArray(keys) || !keys.every(isObject)) throw refused('has no list of JWKs in `keys`');
+  const written = document['keys'] === null ? [] : document['keys'];
+  if (!Array.isArray(written) || !written.every(isObject)) throw refused('has no list of JWKs in `keys`');
+  const keys = written.map((key): Members => ({ use: defaultUse, ...withoutEmptyMembers(key) }));
   const usedFor = (wanted: string) =>
-    keys.filter(({ kty, use = defaultUse }) => use === wanted && KEY_TYPES.includes(kty));
+    keys.filter(({ kty, use }) => use === wanted && KEY_TYPES.includes(kty));
   const forJwt = usedFor('jwt-svid');
   if (forJwt.length > MAX_JWT_AUTHORITIES) throw refused(`has more than ${MAX_JWT_AUTHORITIES} JWT keys`);
   const jwtAuthorities = forJwt.map(jwtAuthority);
@@ -82,7 +87,26 @@ export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?:
     jwtAuthorities,
     sequence: integer(document, 'spiffe_sequence'),
     refreshHintMs: hint === undefined ? undefined : Number(hint) * 1000,
+    skippedKeys: skippedKeys(keys),
   };
+}
+
+function skippedKeys(keys: readonly Members[]): readonly string[] {
+  const lines = keys.flatMap((key, index) => {
+    const why = whySkipped(key);
+    return why === undefined ? [] : describeSkipped(key, index, why);
+  });
+  const more = lines.splice(MAX_SKIPPED_LISTED).length;
+  return more === 0 ? lines : [...lines, `${more} more keys are skipped`];
+}
+
+function whySkipped(key: Members): string | undefined {
+  const { kty, use, x5c } = key;
+  if (use !== 'x509-svid' && use !== 'jwt-svid') return '`use` is not x509-svid or jwt-svid';
+  if (!KEY_TYPES.includes(kty)) return '`kty` is not RSA, EC or OKP';
+  if (use === 'x509-svid') return x5c === undefined ? 'it lacks `x5c`' : undefined;
+  const usable = readKey(jwtAuthority(key));
+  return typeof usable === 'string' ? usable : undefined;
 }
 
 /** Whole numbers become `bigint`: a sequence number has 64 bits. */
@@ -91,8 +115,10 @@ function parse(text: string): Members {
     throw refused(`has more than ${MAX_VALUES} JSON values`);
   let document: unknown;
   try {
-    document = JSON.parse(text, (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
-      /^\d{1,20}$/.test(source) ? BigInt(source) : value,
+    document = JSON.parse(
+      text.replace(/^\ufeff/, ''),
+      (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
+        /^\d{1,20}$/.test(source) ? BigInt(source) : value,
     );
   } catch (cause) {
     throw refused('is not JSON', cause);
@@ -102,7 +128,7 @@ function parse(text: string): Members {
 }
 
 function integer(document: Members, name: string): bigint | undefined {
-  const value = document[name];
+  const value = document[name] ?? undefined;
   if (value === undefined || typeof value === 'bigint') return value;
   throw refused(`has a \`${name}\` that is not a whole number`);
 }
@@ -116,7 +142,7 @@ function firstCertificate({ x5c = [] }: Members): Buffer[] {
 
 function jwtAuthority(jwk: Members): JwtAuthority {
   const { kid } = jwk;
-  if (typeof kid !== 'string' || kid === '') throw refused('has a JWT key without `kid`');
+  if (typeof kid !== 'string') throw refused('has a JWT key without `kid`');
   if ('d' in jwk) throw refused('has a private key');
   let authority: JwtAuthority;
   try {

@@ -1,5 +1,7 @@
 /** What the broker and the fetcher say to each other. The fetcher gets bundles and JWKS, as the broker opens no connection. */
 
+import type { Egress } from '../../egress/proxy.ts';
+
 export const FetchFrame = {
   /** To the fetcher: a `FetchRequest` as JSON. */
   Get: 1,
@@ -14,6 +16,9 @@ interface FetchOptions {
   readonly ca?: string | undefined;
   /** Profile `https_spiffe`: the server must show an X.509-SVID with this ID under `ca`; its host name is not checked. */
   readonly spiffeId?: string | undefined;
+  /** Sent in `Authorization`. */
+  readonly bearerToken?: string | undefined;
+  readonly egress?: Egress | undefined;
   /** Of the body; at most 2 MiB. */
   readonly maxBytes: number;
   /** For everything from the name lookup to the last byte. */

@@ -8,6 +8,7 @@ export interface CompactJwt {
   readonly text: string;
   readonly alg: string;
   readonly kid: string | undefined;
+  readonly headerNames: readonly string[];
   readonly claims: JsonObject;
 }
 
@@ -34,7 +35,14 @@ export function invalid(message: string, cause?: unknown): Failure {
   return new Failure('EVIDENCE_INVALID', message, { cause });
 }
 
-/** @throws Failure EVIDENCE_INVALID */
+/** Quotes a value of a JWT for a message. The broker accepts only short, printable ASCII from the verifier. */
+export function quoted(value: unknown): string {
+  return JSON.stringify(value)
+    .slice(0, 80)
+    .replace(/[^ -~]/g, '?');
+}
+
+/** Follow it with `checkHeader` once the issuer is known. @throws Failure EVIDENCE_INVALID */
 export function readJwt(text: string, kind: keyof typeof HEADERS): CompactJwt {
   const parts = text.split('.', 4);
   const decoded = parts.map((part) => Buffer.from(part, 'base64url'));
@@ -42,17 +50,28 @@ export function readJwt(text: string, kind: keyof typeof HEADERS): CompactJwt {
   if (parts.length !== 3 || decoded.some((bytes, i) => bytes.toString('base64url') !== parts[i]))
     throw invalid('the evidence is not a JWS in compact form: three parts of base64url, and no white space');
   const header = readObject(decoded[0]!, 'the header parameters');
-  const { members, types, algorithms } = HEADERS[kind];
+  const { types, algorithms } = HEADERS[kind];
   const { alg, kid, typ = 'JWT' } = header;
   if (typeof alg !== 'string' || !algorithms.includes(alg))
     throw invalid(`\`alg\` must be one of ${algorithms.join(', ')}`);
-  if (!Object.keys(header).every((name) => members.includes(name)))
-    throw invalid(`the header may have ${members.join(', ')} and nothing else`);
   if (typeof typ !== 'string' || !types.test(typ))
     throw invalid('`typ` says that this JWT is for another purpose');
   if (kid !== undefined && (typeof kid !== 'string' || !KID.test(kid)))
     throw invalid('`kid` must be 1 to 256 printable ASCII characters, and no path');
-  return { text, alg, kid, claims: readObject(decoded[1]!, 'the claims') };
+  return { text, alg, kid, headerNames: Object.keys(header), claims: readObject(decoded[1]!, 'the claims') };
+}
+
+/** @param extra `extra_headers` of the issuer. @throws Failure EVIDENCE_INVALID */
+export function checkHeader(
+  jwt: CompactJwt,
+  kind: keyof typeof HEADERS,
+  extra: readonly string[] = [],
+): void {
+  const { members } = HEADERS[kind];
+  const other = jwt.headerNames.find((name) => !members.includes(name) && !extra.includes(name));
+  if (other === undefined) return;
+  const extension = kind === 'oidc' ? " and the issuer's `extra_headers`" : '';
+  throw invalid(`the header has ${quoted(other)}, and may have only ${members.join(', ')}${extension}`);
 }
 
 function readObject(bytes: Uint8Array, what: string): JsonObject {

@@ -2,6 +2,7 @@
 
 import { createPublicKey, type KeyObject, type webcrypto } from 'node:crypto';
 import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
+import { decodeText } from '../../text/decode.ts';
 import { isJsonObject, type JsonObject, parseStrictJson } from './strict-json.ts';
 
 export interface IssuerKey {
@@ -11,8 +12,21 @@ export interface IssuerKey {
   readonly jwk: webcrypto.JsonWebKey;
 }
 
+export interface SkippedKey {
+  /** Names the key and the reason. */
+  readonly message: string;
+  /** True for an encryption key, which many issuers publish beside their signing keys. */
+  readonly isExpected: boolean;
+}
+
 export const MAX_JWKS_BYTES = 256 * 1024;
 const MAX_KEYS = 64;
+
+const PUBLIC_PARAMETERS: ReadonlyMap<unknown, readonly string[]> = new Map([
+  ['RSA', ['n', 'e']],
+  ['EC', ['crv', 'x', 'y']],
+  ['OKP', ['crv', 'x']],
+]);
 
 /** By `crv`; of RSA, by `kty`. */
 export const JWS_ALGORITHMS: ReadonlyMap<unknown, readonly string[]> = new Map([
@@ -26,40 +40,81 @@ export const JWS_ALGORITHMS: ReadonlyMap<unknown, readonly string[]> = new Map([
 /**
  * Keys that are not for signatures, or cannot be used, are left out (RFC 7517, section 5): none may remain.
  *
+ * @param onSkipped called for each key that is left out
  * @throws Error that says why this is no JWK Set
  */
-export function readJwks(bytes: Uint8Array): readonly IssuerKey[] {
+export function readJwks(bytes: Uint8Array, onSkipped?: (key: SkippedKey) => void): readonly IssuerKey[] {
   if (bytes.length > MAX_JWKS_BYTES) throw new Error(`the JWK Set is larger than ${MAX_JWKS_BYTES} bytes`);
-  const document = parseStrictJson(bytes, { what: 'the keys', maxDepth: 8, integers: false });
-  const keys = isJsonObject(document) ? document['keys'] : undefined;
+  const document = readJsonDocument(bytes, 'the JWK Set', 'the keys');
+  const keys = document['keys'] === null ? [] : document['keys'];
   if (!Array.isArray(keys)) throw new Error('the JWK Set has no list in `keys`');
   if (keys.length > MAX_KEYS) throw new Error(`the JWK Set has more than ${MAX_KEYS} keys`);
-  return keys.filter(isJsonObject).flatMap((jwk) => {
+  return keys.flatMap((written, index) => {
+    const jwk = isJsonObject(written) ? withoutEmptyMembers(written) : {};
     const { use = 'sig', key_ops: operations = ['verify'] } = jwk;
-    return use === 'sig' && Array.isArray(operations) && operations.includes('verify')
-      ? (issuerKey(jwk) ?? [])
-      : [];
+    const isForSignatures = use === 'sig' && Array.isArray(operations) && operations.includes('verify');
+    const key = isForSignatures ? readKey(jwk) : '`use` or `key_ops` says that it is not for signatures';
+    if (typeof key !== 'string') return [key];
+    onSkipped?.({ message: describeSkipped(jwk, index, key), isExpected: use === 'enc' });
+    return [];
   });
 }
 
-/** Undefined for a key that is malformed, symmetric, too weak, or published with its private half. */
+/** A JSON object as editors save it and servers send it. Any other value has no members. @throws Error */
+export function readJsonDocument(bytes: Uint8Array, name: string, what: string): JsonObject {
+  const text = Buffer.from(decodeText(bytes, name, 'refuse'));
+  const document = parseStrictJson(text, { what, maxDepth: 8, integers: false });
+  return isJsonObject(document) ? document : {};
+}
+
+/** Serializers such as .NET's write `null`, `""` or `[]` for a member that a key does not have. */
+export function withoutEmptyMembers<T>(jwk: Readonly<Record<string, T>>): Record<string, T> {
+  const isEmpty = (value: T) =>
+    value === null || value === '' || (Array.isArray(value) && value.length === 0);
+  return Object.fromEntries(Object.entries(jwk).filter(([, value]) => !isEmpty(value)));
+}
+
+/** Names a key by its `kid`, or else by its position in `keys`. */
+export function describeSkipped(
+  { kid }: Readonly<Record<string, unknown>>,
+  index: number,
+  why: string,
+): string {
+  const name = typeof kid === 'string' ? `"${kid.slice(0, 64).replace(/[^ -~]/g, '?')}"` : index + 1;
+  return `key ${name} is skipped: ${why}`;
+}
+
+/** Undefined for a key that `readKey` refuses. */
 export function issuerKey(written: JsonObject): IssuerKey | undefined {
-  const { kid, alg, d } = written;
-  if (d !== undefined || (kid !== undefined && (typeof kid !== 'string' || kid.length > 256)))
-    return undefined;
+  const key = readKey(written);
+  return typeof key === 'string' ? undefined : key;
+}
+
+/** Returns the reason instead for a key that is malformed, symmetric, too weak, or published with its private key. */
+export function readKey(written: JsonObject): IssuerKey | string {
+  const { kid, kty, alg, d, e } = written;
+  if (d !== undefined) return 'it contains the private key (`d`)';
+  if (kid !== undefined && (typeof kid !== 'string' || kid.length > 256))
+    return '`kid` is not a string of at most 256 characters';
+  const required = PUBLIC_PARAMETERS.get(kty);
+  if (required === undefined) return '`kty` is not RSA, EC or OKP';
+  const missing = required.filter((name) => written[name] === undefined);
+  if (missing.length > 0) return `it lacks \`${missing.join('` and `')}\``;
   // Node takes quadratic time to tell a long exponent. 44 characters are more than the 256 bits that are accepted.
-  if (typeof written['e'] === 'string' && written['e'].length > 44) return undefined;
+  if (typeof e === 'string' && e.length > 44) return 'its exponent is too large';
   let key: KeyObject;
   try {
     key = createPublicKey({ key: written, format: 'jwk' });
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === undefined) throw error;
-    return undefined;
+    return 'its parameters are not a valid public key';
   }
   const { modulusLength = 0, publicExponent = 0n } = key.asymmetricKeyDetails ?? {};
-  if (key.asymmetricKeyType === 'rsa' && rsaProblem(modulusLength, publicExponent) !== undefined)
-    return undefined;
+  const weakness = key.asymmetricKeyType === 'rsa' ? rsaProblem(modulusLength, publicExponent) : undefined;
+  if (weakness !== undefined) return `it ${weakness}`;
   const jwk = key.export({ format: 'jwk' });
-  const algorithms = JWS_ALGORITHMS.get(jwk.crv ?? jwk.kty)?.filter((name) => name === (alg ?? name)) ?? [];
-  return algorithms.length === 0 ? undefined : { kid, algorithms, jwk };
+  const supported = JWS_ALGORITHMS.get(jwk.crv ?? jwk.kty);
+  if (supported === undefined) return `the curve ${jwk.crv} is not supported`;
+  const algorithms = supported.filter((name) => name === (alg ?? name));
+  return algorithms.length === 0 ? `\`alg\` is not one of ${supported.join(', ')}` : { kid, algorithms, jwk };
 }

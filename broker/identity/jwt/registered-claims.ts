@@ -1,7 +1,7 @@
 /** Checks when a JWT counts, for which audience, and in whose hands: RFC 7519 (4.1), RFC 7800, RFC 8693 (4.1, 4.4). */
 
 import { Failure } from '../../failure/failure.ts';
-import { invalid } from './compact-jwt.ts';
+import { invalid, quoted } from './compact-jwt.ts';
 import { isJsonObject, type JsonObject, type JsonValue } from './strict-json.ts';
 
 /** How far the issuer's clock may be ahead. `exp` gets no allowance: a bearer token's binding is kept just until then. */
@@ -29,16 +29,23 @@ export function checkTimes(claims: JsonObject, now: number, maxLifetimeMs: numbe
 /**
  * One audience only: any other that is named could show the JWT here. The issuer binds it to a key by `AUDIENCE#JKT` or `cnf`.
  *
+ * @param extraAudiences `extra_audiences` of the issuer: allowed beside `audience`, never in its place
  * @throws Failure EVIDENCE_WRONG_AUDIENCE, EVIDENCE_WRONG_HOLDER, EVIDENCE_INVALID
  */
 export function checkHolder(
   { aud, cnf }: JsonObject,
   audience: string,
   { jkt, certificateSha256 }: { readonly jkt: string; readonly certificateSha256: string },
+  extraAudiences: readonly unknown[] = [],
 ): { readonly isBearer: boolean } {
-  const only: unknown = Array.isArray(aud) && aud.length === 1 ? aud[0] : aud;
-  if (typeof only !== 'string' || only.split('#', 1)[0] !== audience)
-    throw new Failure('EVIDENCE_WRONG_AUDIENCE', `\`aud\` must be ${audience} and nothing else`);
+  const audiences: readonly unknown[] = Array.isArray(aud) ? aud : [aud];
+  const only = audiences.find((one) => typeof one === 'string' && one.split('#', 1)[0] === audience);
+  if (only === undefined) throw wrongAudience(`\`aud\` must name ${audience}, but is ${quoted(aud ?? null)}`);
+  const other = audiences.find((one) => one !== only && !extraAudiences.includes(one));
+  if (other !== undefined)
+    throw wrongAudience(
+      `\`aud\` also names ${quoted(other)}, and may have only ${audience} and an OIDC issuer's \`extra_audiences\``,
+    );
   if (only !== audience && only !== `${audience}#${jkt}`)
     throw wrongHolder('`aud` names another key after `#`');
   if (cnf === undefined) return { isBearer: only === audience };
@@ -74,6 +81,10 @@ export function checkActors(claims: JsonObject, actor: string | undefined): read
       throw wrongHolder(`\`${name}\` of the subject's token does not name the caller's SPIFFE ID`);
   }
   return actors.slice(1);
+}
+
+function wrongAudience(message: string): Failure {
+  return new Failure('EVIDENCE_WRONG_AUDIENCE', message);
 }
 
 function wrongHolder(message: string): Failure {

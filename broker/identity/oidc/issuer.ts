@@ -1,5 +1,7 @@
 /** An OIDC issuer as lastmile.yaml describes it, and what is known of GitHub Actions, GitLab CI and Kubernetes. */
 
+import type { Egress } from '../../egress/proxy.ts';
+
 /** All that decides whether a JWT of this issuer is accepted, and what it shows, apart from the issuer's keys. */
 export interface Issuer {
   readonly name: string;
@@ -17,6 +19,10 @@ export interface Issuer {
   readonly maxLifetimeMs: number;
   /** Set by `rebind: same-pod`. */
   readonly rebindsPerHour?: number | undefined;
+  /** Other audiences that a JWT may name beside `audience`. */
+  readonly extraAudiences?: readonly string[] | undefined;
+  /** Other header parameters that a JWT may have. They are ignored. */
+  readonly extraHeaders?: readonly string[] | undefined;
 }
 
 /** Where an issuer's keys come from. Exactly one of `file` and `url`; paths are absolute. */
@@ -26,6 +32,11 @@ export interface JwksSource {
   readonly caFile?: string | undefined;
   readonly refreshMs: number;
   readonly maxAgeMs: number;
+  /** If set, `url` is the OpenID discovery document of this issuer, which names the JWK Set. */
+  readonly discoveryOf?: string | undefined;
+  readonly tokenFile?: string | undefined;
+  /** Part of the source, so that a reload tries a changed proxy before it applies it. */
+  readonly egress?: Egress | undefined;
 }
 
 interface Preset {

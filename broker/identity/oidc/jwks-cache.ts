@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Timers } from '../../../hsm-adapters/processes/child-process.ts';
-import { type IssuerKey, readJwks } from '../jwt/jwks.ts';
+import { type IssuerKey, readJwks, type SkippedKey } from '../jwt/jwks.ts';
 import type { JwksSource } from './issuer.ts';
 
 /** What the old broker of an upgrade has loaded, and how long ago. */
@@ -16,7 +16,7 @@ interface JwksCacheOptions {
   /** Gets the JWK Set, within a time limit of its own. */
   readonly load: () => Promise<Uint8Array>;
   readonly timers: Timers;
-  /** `keys` or `problem` has changed. */
+  /** `keys`, `skipped` or `problem` has changed. */
   readonly changed: () => void;
 }
 
@@ -26,6 +26,8 @@ const MAX_WAITING = 256;
 
 export class JwksCache {
   keys: readonly IssuerKey[] = [];
+  /** The keys that the last successful load left out. */
+  skipped: readonly SkippedKey[] = [];
   /** Why the last load failed; empty when it did not. */
   problem = '';
   readonly #options: JwksCacheOptions;
@@ -55,7 +57,7 @@ export class JwksCache {
     await this.#shared();
   }
 
-  /** A stranger's JWT names an unknown key. Waits for a load, unless there was one lately or too many wait already. */
+  /** No known key has signed a JWT. Waits for a load, unless there was one lately or too many wait already. */
   async missed(): Promise<void> {
     if (this.#waiting >= MAX_WAITING) return;
     if (this.#loading === undefined) {
@@ -84,15 +86,16 @@ export class JwksCache {
   async #load(): Promise<void> {
     const { source, load, timers } = this.#options;
     this.#cancelRefresh?.();
+    const skipped: SkippedKey[] = [];
     const found = await load()
-      .then(readJwks)
+      .then((bytes) => readJwks(bytes, (key) => skipped.push(key)))
       .catch((error: Error) => error);
     if (this.#isClosed) return;
     const pauseMs = found instanceof Error ? Math.min(PAUSE_MS, source.refreshMs) : source.refreshMs;
     this.#cancelRefresh = timers.after(pauseMs, () => void this.#shared());
     if (found instanceof Error) return this.#set(this.keys, found.message || 'it cannot be loaded');
     this.#expireFrom(0);
-    this.#set(found, '');
+    this.#set(found, '', skipped);
   }
 
   /** Whoever keeps the JWK Set away must not keep a withdrawn key in force for good. */
@@ -105,9 +108,9 @@ export class JwksCache {
     );
   }
 
-  #set(keys: readonly IssuerKey[], problem: string): void {
-    if (problem === this.problem && isDeepStrictEqual(keys, this.keys)) return;
-    [this.keys, this.problem] = [keys, problem];
+  #set(keys: readonly IssuerKey[], problem: string, skipped = this.skipped): void {
+    if (isDeepStrictEqual([keys, problem, skipped], [this.keys, this.problem, this.skipped])) return;
+    [this.keys, this.problem, this.skipped] = [keys, problem, skipped];
     this.#options.changed();
   }
 }

@@ -38,8 +38,7 @@ it.each([
 });
 
 it.each([
-  [200, '{"partialSuccess":{"rejectedLogRecords":"2"}}', { message: 'the collector rejected 2 records' }],
-  [200, '<html>Sign in</html>', { message: 'the answer is not OTLP in JSON' }],
+  [400, '{"message":"too old"}', { message: 'status 400: "too old"' }],
   [302, '', { message: 'status 302' }],
   [413, '', { message: 'status 413' }],
   [429, '', { retryAfterMs: 7_000 }],
@@ -50,6 +49,40 @@ it.each([
   await expect(
     send({ format: 'otlp', url: `http://127.0.0.1:${await portOf(server)}` }),
   ).rejects.toMatchObject(error);
+});
+
+it.each([
+  ['OK', [], undefined],
+  ['{"partialSuccess":{"rejectedLogRecords":"2","errorMessage":"old"}}', [[2, ': "old"']], undefined],
+  ['{"partialSuccess":{"rejectedLogRecords":5}}', [[5, '']], 'accepted no record'],
+  ['<html>Sign in</html>', [[0, expect.stringContaining('HTML page')]], 'HTML page'],
+])(
+  'the answer 200 %s is final, unless a mandatory sink stored nothing',
+  async (answer, warnings, failure) => {
+    const server = createHttpServer((_request, response) => response.end(answer));
+    const sink = { format: 'otlp', url: `http://127.0.0.1:${await portOf(server)}` };
+    const warned = [];
+    await openExporter(sinkOf(sink), SOURCE)(ENTRIES, (...warning) => warned.push(warning));
+    expect(warned).toEqual(warnings);
+    const mandatory = await send({ ...sink, isMandatory: true }).catch(({ message }) => message);
+    expect(mandatory).toEqual(failure && expect.stringContaining(failure));
+  },
+);
+
+it.each([
+  ['/otlp', ['/otlp', '/otlp/v1/logs', '/otlp/v1/logs']],
+  ['/ingest', ['/ingest', '/ingest']],
+])('an OTLP sink at %s finds the endpoint for logs', async (path, expected) => {
+  const paths = [];
+  const server = createHttpServer(({ url }, response) => {
+    paths.push(url);
+    response.writeHead(url === expected.at(-1) ? 200 : 404).end();
+  });
+  const url = `http://127.0.0.1:${await portOf(server)}${path}`;
+  const exporter = openExporter(sinkOf({ format: 'otlp', url }), SOURCE);
+  await exporter(ENTRIES);
+  await exporter(ENTRIES);
+  expect(paths).toEqual(expected);
 });
 
 it('HTTPS checks the receiver, shows the client certificate, and halves what is too large', async () => {

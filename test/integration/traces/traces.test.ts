@@ -322,13 +322,12 @@ describe('a collector', () => {
     await untilStatus(admin, ({ warnings }) => !warnings.join().includes('take traces'));
   });
 
-  it('that keeps only some has the others counted, and its words are not repeated', async () => {
+  it('that keeps only some has the others counted, and its reason shown', async () => {
     collector.misbehave = (response) => response.end(partialSuccess(2));
     await sign();
     expect(await warning(/take traces/)).toMatch(
-      /it rejects some; 2 spans were dropped since the start; its own log says why$/,
+      /it rejects some: "words of the collector"; 2 spans were dropped since the start; its own log says why$/,
     );
-    expect(instance.output()).not.toContain('words of the collector');
     collector.misbehave = undefined;
   });
 

@@ -1,78 +1,38 @@
 /** Delivers by HTTP POST: OTLP/HTTP, and JSON lines. */
 
-import {
-  type IncomingMessage,
-  request as requestHttp,
-  validateHeaderName,
-  validateHeaderValue,
-} from 'node:http';
-import { request as requestHttps } from 'node:https';
-import type { SecureContext } from 'node:tls';
-import { DeliveryError, retryAfter } from '../outbound/delivery-error.ts';
+import { validateHeaderName, validateHeaderValue } from 'node:http';
+import { type HttpRequest, request } from '../../../egress/http-client.ts';
+import { DeliveryError, quoteReceiver, retryAfter } from '../outbound/delivery-error.ts';
+import { readErrorMessage } from './otlp.ts';
 
 /** The receiver has answered, and not with a success. */
 export class StatusError extends DeliveryError {
   readonly status: number;
 
-  constructor(status: number, retryAfterMs: number | undefined) {
-    super(`status ${status}`, retryAfterMs);
+  constructor(status: number, quotedReason: string, retryAfterMs: number | undefined) {
+    super(`status ${status}${quotedReason}`, retryAfterMs);
     this.status = status;
   }
 }
 
-interface Post {
-  readonly headers: Readonly<Record<string, string>>;
-  readonly secureContext: SecureContext;
-  readonly timeoutMs: number;
+interface Post extends HttpRequest {
+  /** From `headers_file`. They override `headers`. */
+  readonly secretHeaders: Readonly<Record<string, string>>;
 }
 
 const MAX_ANSWER_BYTES = 64 * 1024;
 
 /** Returns the beginning of a 2xx answer. Redirects are not followed. @throws DeliveryError, or the system's error */
-export async function post(
-  url: URL,
-  body: string | Buffer,
-  { headers, secureContext, timeoutMs }: Post,
-): Promise<Buffer> {
-  const options = {
-    method: 'POST',
-    agent: false,
-    secureContext,
-    signal: AbortSignal.timeout(timeoutMs),
-    headers: { 'user-agent': 'lastmile-courier', ...headers, 'content-length': Buffer.byteLength(body) },
-  };
-  const request = (url.protocol === 'https:' ? requestHttps : requestHttp)(url, options);
-  try {
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      request.on('response', resolve).on('error', reject).end(body);
-      request.on('close', () => reject(new DeliveryError('the receiver closed the connection early')));
-    });
-    const { statusCode = 0 } = response;
-    if (statusCode < 200 || statusCode > 299)
-      throw new StatusError(statusCode, retryAfter(response.headers['retry-after']));
-    let answer = Buffer.alloc(0);
-    for await (const chunk of response) {
-      answer = Buffer.concat([answer, chunk]);
-      if (answer.length > MAX_ANSWER_BYTES) break;
-    }
-    return answer;
-  } finally {
-    request.destroy();
-  }
-}
-
-/** @throws DeliveryError unless `answer` is an ExportLogsServiceResponse that rejects no record */
-export function requireAllAccepted(answer: string): void {
-  let rejected: number;
-  try {
-    const { partialSuccess } = JSON.parse(answer || '{}') as {
-      partialSuccess?: { rejectedLogRecords?: unknown };
-    };
-    rejected = Number(partialSuccess?.rejectedLogRecords ?? 0);
-  } catch {
-    throw new DeliveryError('the answer is not OTLP in JSON');
-  }
-  if (rejected !== 0) throw new DeliveryError(`the collector rejected ${rejected} records`);
+export function post(url: URL, body: string | Buffer, options: Post): Promise<Buffer> {
+  const { secretHeaders } = options;
+  const headers = { 'user-agent': 'lastmile-courier', ...options.headers, ...secretHeaders };
+  return request(url, { ...options, headers, body }, async ({ status, headers, read }) => {
+    if (status >= 200 && status < 300) return await read(MAX_ANSWER_BYTES);
+    // The status counts even if the body breaks off.
+    const answer = await read(MAX_ANSWER_BYTES).catch(() => Buffer.alloc(0));
+    const reason = quoteReceiver(readErrorMessage(answer, headers['content-type']), secretHeaders);
+    throw new StatusError(status, reason, retryAfter(headers['retry-after']));
+  });
 }
 
 /** Lines of `Name: value`. @throws Error that quotes none of them */

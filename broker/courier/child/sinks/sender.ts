@@ -4,7 +4,7 @@ import type { QueueState, SinkConfig } from '../../sink-protocol.ts';
 import { DeliveryError, reasonOf } from '../outbound/delivery-error.ts';
 import type { BatchQueue } from './batch-queue.ts';
 import type { Exporter } from './exporter.ts';
-import { toSentEntry } from './formats.ts';
+import { type SentEntry, toSentEntry } from './formats.ts';
 
 /** Entries of one delivery. A stream waits before it closes, and makes up for that with more at a time. */
 const DELIVERY_BYTES = { stream: 8 << 20, other: 1 << 20 } as const;
@@ -23,6 +23,9 @@ export class Sender {
   #failures = 0;
   #failure: string | undefined;
   #isFinishing = false;
+  /** Since this process started. OTLP does not say which records were rejected, so the leaves are those of the requests. */
+  #rejected: { readonly count: number; readonly firstLeaf: number } | undefined;
+  #warning: string | undefined;
 
   constructor(sink: SinkConfig, queue: BatchQueue, exporter: Exporter) {
     this.#sink = sink;
@@ -35,7 +38,7 @@ export class Sender {
   /** See `SinkPut`. @throws Error when the queue cannot be used */
   async put(after: string | undefined, body: Buffer): Promise<QueueState> {
     try {
-      return { ...(await this.#queue.put(after, body)), failure: this.#failure };
+      return { ...(await this.#queue.put(after, body)), failure: this.#failure, warning: this.#warning };
     } catch (cause) {
       throw new Error(`its queue cannot be written: ${reasonOf(cause as Error)}`, { cause });
     } finally {
@@ -66,11 +69,23 @@ export class Sender {
       const entries = next.entries
         .map(toSentEntry)
         .filter(({ fields }) => fields.leaf >= this.#sink.firstLeaf);
-      if (entries.length > 0) await this.#export(entries);
+      if (entries.length > 0) await this.#export(entries, (count, why) => this.#warn(entries, count, why));
       [this.#failure, this.#failures] = ['', 0];
       this.#bytes = Math.min(Math.max(2 * this.#bytes, 1 << 16), this.#mostBytes);
       await this.#queue.delivered(next.position);
     }
+  }
+
+  #warn(entries: readonly SentEntry[], rejected: number, quotedReason: string): void {
+    if (rejected === 0) {
+      if (this.#rejected === undefined)
+        this.#warning = `the collector accepts entries with a warning${quotedReason}`;
+      return;
+    }
+    const { count = 0, firstLeaf = entries[0]!.fields.leaf } = this.#rejected ?? {};
+    this.#rejected = { count: count + rejected, firstLeaf };
+    const leaves = `${firstLeaf} to ${entries.at(-1)!.fields.leaf}`;
+    this.#warning = `the collector rejected ${count + rejected} of the entries ${leaves}, which are not sent again${quotedReason}`;
   }
 
   #failed(error: Error): void {

@@ -1,7 +1,6 @@
 /** Delivers over TCP or TLS, where no receiver acknowledges anything. */
 
-import { connect as connectTcp, isIP } from 'node:net';
-import { connect as connectTls, type SecureContext } from 'node:tls';
+import { type ConnectOptions, connect } from '../../../egress/connect.ts';
 import { DeliveryError } from '../outbound/delivery-error.ts';
 
 const LINGER_MS = 100;
@@ -18,29 +17,25 @@ const LINGER_MS = 100;
 export async function sendStream(
   url: URL,
   text: string,
-  secureContext: SecureContext,
+  options: ConnectOptions,
   timeoutMs: number,
 ): Promise<void> {
-  const host = url.hostname.replace(/^\[|\]$/g, '');
-  const address = { host, port: Number(url.port) };
-  const isTls = url.protocol === 'tls:';
   const began = performance.now();
-  const socket = isTls
-    ? connectTls({ ...address, secureContext, ...(isIP(host) === 0 ? { servername: host } : {}) })
-    : connectTcp(address);
+  const signal = AbortSignal.timeout(timeoutMs);
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  const limit = setTimeout(() => reject(new DeliveryError('no answer in time')), timeoutMs);
+  const socket = await connect(url, options, signal).catch((error: Error) => {
+    throw error.name === 'AbortError' ? new DeliveryError('no answer in time') : error;
+  });
   let hasClosed = false;
   const close = (): void => {
     hasClosed = true;
     socket.end();
   };
-  socket.once(isTls ? 'secureConnect' : 'connect', () => {
-    const lingerMs = Math.min(LINGER_MS + 2 * (performance.now() - began), timeoutMs / 2);
-    // Timers run before sockets are polled: with setImmediate, a close that has arrived already is seen first.
-    socket.write(text, () => setTimeout(() => setImmediate(close), lingerMs));
-  });
-  socket.on('error', reject);
+  const lingerMs = Math.min(LINGER_MS + 2 * (performance.now() - began), timeoutMs / 2);
+  // Timers run before sockets are polled: with setImmediate, a close that has arrived already is seen first.
+  socket.write(text, () => setTimeout(() => setImmediate(close), lingerMs));
+  socket.on('error', (error) => reject(signal.aborted ? new DeliveryError('no answer in time') : error));
+  socket.on('close', () => reject(new DeliveryError('the receiver closed the connection early')));
   socket.on('end', () =>
     hasClosed ? resolve() : reject(new DeliveryError('the receiver closed the connection early')),
   );
@@ -48,7 +43,6 @@ export async function sendStream(
   try {
     await promise;
   } finally {
-    clearTimeout(limit);
     socket.destroy();
   }
 }

@@ -127,12 +127,12 @@ export class OtlpQueue {
     this.#sending = undefined;
   }
 
-  #settle({ items }: Batch, { failure, status, rejected: some = 0 }: OtlpOutcome): void {
+  #settle({ items }: Batch, { failure, status, rejected: some = 0, quotedReason = '' }: OtlpOutcome): void {
     const rejected = failure === undefined ? Math.min(some, items) : items;
     this.counts.exported += items - rejected;
     this.counts.dropped.rejected += rejected;
     this.#failures = 0;
-    if (rejected > 0) this.#troubled(failure ?? 'it rejects some', adviceOn(status ?? 200));
+    if (rejected > 0) this.#troubled(failure ?? `it rejects some${quotedReason}`, adviceOn(status ?? 200));
     else if (this.#trouble !== undefined) {
       this.#options.log('info', 'the collector takes telemetry again', { signal: this.#options.signal });
       this.#trouble = undefined;
@@ -173,10 +173,18 @@ function adviceOn(status: number | undefined): string {
 }
 
 function readOutcome(answer: unknown): OtlpOutcome {
-  const { rejected, status, failure, retryAfterMs } = Object(answer) as Record<string, unknown>;
+  const {
+    rejected,
+    quotedReason = '',
+    status,
+    failure,
+    retryAfterMs,
+  } = Object(answer) as Record<string, unknown>;
   const count = (value: unknown) => (Number.isSafeInteger(value) ? Math.max(0, Number(value)) : undefined);
   if (typeof failure === 'string')
     return { failure: printable(failure), status: count(status), retryAfterMs: count(retryAfterMs) };
   const some = count(rejected);
-  return some === undefined ? { failure: 'the courier’s answer is malformed' } : { rejected: some };
+  if (some === undefined || typeof quotedReason !== 'string')
+    return { failure: 'the courier’s answer is malformed' };
+  return { rejected: some, quotedReason: printable(quotedReason) };
 }

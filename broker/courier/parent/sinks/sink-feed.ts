@@ -34,6 +34,8 @@ const LINE_FEED = Buffer.from('\n');
 /** A key use never calls this: entries are read back after they are durable, and only while the queue has room. */
 export class SinkFeed {
   config: SinkConfig;
+  /** The last `warning` of the queue. It outlasts the courier's process. */
+  warning = '';
   readonly #sources: FeedSources;
   /** Undefined until the courier has answered. */
   #queue: QueueState | undefined;
@@ -135,6 +137,10 @@ export class SinkFeed {
   async #take(answer: unknown, sent?: { readonly leaf: number; readonly salt: string }): Promise<QueueState> {
     const { reader } = this.#sources;
     const queue = readQueueState(answer);
+    if (queue.warning !== undefined && queue.warning !== this.warning) {
+      this.warning = queue.warning;
+      this.#sources.log('warn', 'a sink may lack entries', { sink: this.config.name, why: this.warning });
+    }
     let resume = this.#resume;
     if (sent !== undefined && queue.last?.salt === sent.salt) resume = sent.leaf + 1;
     else if (queue.last?.salt !== this.#queue?.last?.salt) resume = await this.#resumeAfter(queue);
@@ -194,11 +200,18 @@ function* batchesOf(entries: readonly Uint8Array[]): Generator<readonly Uint8Arr
 }
 
 function readQueueState(answer: unknown): QueueState {
-  const { last, firstLeaf, bytes, isFull, failure } = (answer ?? {}) as QueueState;
+  const { last, firstLeaf, bytes, isFull, failure, warning } = (answer ?? {}) as QueueState;
   const { leaf, salt, time } = last === undefined ? { leaf: 0, salt: '', time: '' } : last;
   const isWellFormed =
     [leaf, firstLeaf ?? 0, bytes].every((count) => Number.isSafeInteger(count) && count >= 0) &&
-    [salt, time, failure ?? ''].every((text) => typeof text === 'string');
+    [salt, time, failure ?? '', warning ?? ''].every((text) => typeof text === 'string');
   if (!isWellFormed) throw new Error('the courier does not say what is queued');
-  return { last, firstLeaf, bytes, isFull: isFull === true, failure: failure && printable(failure) };
+  return {
+    last,
+    firstLeaf,
+    bytes,
+    isFull: isFull === true,
+    failure: failure && printable(failure),
+    warning: warning && printable(warning),
+  };
 }

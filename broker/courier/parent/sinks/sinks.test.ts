@@ -19,6 +19,7 @@ let log: Sequencer;
 let directory: string;
 let received: number[];
 let isDown: boolean;
+let rejected: number;
 let retryAfterMs: number | undefined;
 let sender: Sender | undefined;
 let sinks: Sinks | undefined;
@@ -28,7 +29,7 @@ beforeEach(async () => {
   fixture = new AuditLogFixture();
   log = await fixture.open();
   directory = mkdtempSync(join(tmpdir(), 'lastmile-sink-'));
-  [received, isDown, retryAfterMs] = [[], false, undefined];
+  [received, isDown, rejected, retryAfterMs] = [[], false, 0, undefined];
   put = ({ after }, body) => sender!.put(after, Buffer.from(body ?? []));
 });
 afterEach(async () => {
@@ -46,7 +47,9 @@ async function stop(): Promise<void> {
 async function start(changes: Partial<SinkConfig> = {}): Promise<Sinks> {
   await stop();
   const config = sinkOf({ intervalMs: 5, ...changes });
-  sender = new Sender(config, new BatchQueue(directory, config.queueBytes), async (entries) => {
+  sender = new Sender(config, new BatchQueue(directory, config.queueBytes), async (entries, warn) => {
+    if (rejected > 0) warn(rejected, ': "too old"');
+    rejected = 0;
     if (isDown) throw new DeliveryError('ECONNREFUSED', retryAfterMs);
     received.push(...entries.map(({ fields }) => fields.leaf));
   });
@@ -68,6 +71,19 @@ const batchFiles = () =>
     .filter((file) => file.endsWith('.jsonl'))
     .sort()
     .map((file) => join(directory, file));
+
+it('reports rejected entries, does not send them again, and goes on', async () => {
+  await grow(5);
+  rejected = 2;
+  await start();
+  await caughtUp();
+  await grow(5);
+  await caughtUp();
+  expect(received).toEqual(range(0));
+  expect(sinks.warnings()).toEqual([
+    expect.stringMatching(/^sink siem: the collector rejected 2 of the entries 0 to \d+, .*: "too old"$/),
+  ]);
+});
 
 it('sends published and unpublished entries once and in order, across a restart', async () => {
   await grow(600);

@@ -76,6 +76,7 @@ export class Sinks {
       const consequence = feed.isOverdue ? '; key use is stopped' : `; key use stops at ${maxLagMs / 1000} s`;
       if (status.state === 'failing' || status.state === 'behind')
         found.push(describe(status) + (isMandatory ? consequence : ''));
+      if (feed.warning !== '') found.push(`sink ${name}: ${feed.warning}`);
       if (status.missed > 0)
         found.push(`sink ${name} lacks ${status.missed} entries that were pruned before it had them`);
       if (firstLeaf > this.#sources.reader.size)

@@ -3,7 +3,7 @@
 import { compactVerify, errors, type JWK } from 'jose';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../../failure/failure.ts';
-import { type CompactJwt, invalid, readJwt } from '../../jwt/compact-jwt.ts';
+import { type CompactJwt, checkHeader, invalid, readJwt } from '../../jwt/compact-jwt.ts';
 import { checkActors, checkHolder, checkTimes } from '../../jwt/registered-claims.ts';
 import { mapClaims } from '../../oidc/mapped-claims.ts';
 import { type Answer, type Authority, MAX_JWT_SVID_LIFETIME_MS, type Question } from '../protocol.ts';
@@ -38,17 +38,16 @@ async function appraise(question: Question, authorities: readonly Authority[]): 
       `${kind === 'oidc' ? 'JWTs with this `iss`' : 'JWT-SVIDs of this trust domain'} are not accepted for ${role}s`,
     );
   const { name, issuer, audience } = authority;
+  checkHeader(jwt, kind, issuer?.extraHeaders);
   const keys = authority.keys.filter(
     ({ kid, algorithms }) => kid === (jwt.kid ?? kid) && algorithms.includes(jwt.alg),
   );
   if (keys.length > MAX_KEYS_TRIED) throw invalid(`the JWT needs a \`kid\`: ${name} has many keys`);
   const signer = await signerOf(jwt, keys);
-  if (signer === undefined) {
-    if (issuer !== undefined && (keys.length === 0 || jwt.kid === undefined)) return { unknownKeyOf: name };
-    throw untrusted(`no key of ${name} has signed the JWT`);
-  }
+  // Also under a known `kid`: some issuers replace a key and keep its name.
+  if (signer === undefined) return { unknownKeyOf: name };
   const times = checkTimes(claims, now, issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
-  const holder = checkHolder(claims, audience, question);
+  const holder = checkHolder(claims, audience, question, issuer?.extraAudiences);
   // Its holder is the actor, who would pass as `sub` itself.
   if (role === 'workload' && act !== undefined)
     throw new Failure('EVIDENCE_WRONG_HOLDER', "a JWT with `act` is a subject's token, not the caller's own");

@@ -33,7 +33,7 @@ const ANSWER = z.union([
     reason: z.enum(REASONS.filter((reason) => reason.startsWith('EVIDENCE_'))),
     message: z.string().regex(/^[ -~]{1,512}$/),
   }),
-  z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9-]{1,63}$/) }),
+  z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/) }),
 ]);
 
 /** @throws Error for what is no `Answer` */

@@ -20,6 +20,8 @@ interface Trusted {
     readonly jwtAuthorities: readonly JsonObject[];
   }[];
   readonly issuers: readonly { readonly issuer: Issuer; readonly cache: JwksCache }[];
+  /** Called when no key of a trust domain has signed a JWT-SVID. Refreshes its bundle, within a rate limit. */
+  readonly missedBundleKey?: (trustDomain: string) => Promise<void> | undefined;
 }
 
 const MAX_JWT_BYTES = 16 * 1024;
@@ -91,7 +93,7 @@ export class JwtAppraiser implements Appraiser {
     }
     const name = answer.unknownKeyOf;
     const cache = this.#trusted.issuers.find(({ issuer }) => issuer.name === name)?.cache;
-    if (mayRepeat) await cache?.missed();
+    if (mayRepeat) await (question.kind === 'oidc' ? cache?.missed() : trusted.missedBundleKey?.(name));
     if (mayRepeat && this.#trusted !== trusted) return await this.#ask(question, false);
     if (cache !== undefined && (cache.problem !== '' || cache.keys.length === 0))
       throw new Failure('EVIDENCE_UNVERIFIABLE', `the keys of ${name} are not available now`);

@@ -1,4 +1,4 @@
-/** The program of the fetcher: gets the URLs that the broker names. It has no file, no key and no secret. */
+/** The program of the fetcher: gets the URLs that the broker names. It has no file and no key; its only secrets are the tokens of `jwks_token_file`. */
 
 import {
   connectToParent,

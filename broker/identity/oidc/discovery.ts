@@ -1,0 +1,18 @@
+/** Finds an issuer's JWK Set in its OpenID discovery document (OpenID Connect Discovery 1.0, section 4). */
+
+import { readJsonDocument } from '../jwt/jwks.ts';
+
+/** @throws Error if the document is for another issuer, or does not name the JWK Set by a URL as secure as the issuer's */
+export function readJwksUri(bytes: Uint8Array, expectedIssuer: string): URL {
+  const { issuer, jwks_uri: uri } = readJsonDocument(bytes, 'the document', 'the metadata');
+  if (issuer !== expectedIssuer) {
+    const found = JSON.stringify(issuer ?? null)
+      .slice(0, 200)
+      .replace(/[^ -~]/g, '?');
+    throw new Error(`the document has the \`issuer\` ${found}, not "${expectedIssuer}"`);
+  }
+  const url = typeof uri === 'string' ? URL.parse(uri) : null;
+  if (url === null || !['https:', new URL(expectedIssuer).protocol].includes(url.protocol))
+    throw new Error('the document has no `jwks_uri` that begins with https://');
+  return url;
+}
