@@ -1,6 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { relative } from 'node:path';
 import { defineConfig, type Plugin, type TestProjectInlineConfiguration } from 'vitest/config';
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /** Unit tests that replace modules or process-wide state, and so need a process of their own. */
 const ISOLATED = [
@@ -39,6 +40,17 @@ function startingFromBuild(modules: RegExp): Plugin {
 const THREADS = startingFromBuild(/\/broker\/(policy-in-force\/reader|verify\/verifying-thread)\.ts$/);
 const CHILDREN = startingFromBuild(/\/hsm-adapters\/processes\/(isolation|role-code)\.ts$/);
 
+/** Files that take minutes. A fresh clone has no timings, and would start these small files last. */
+const LONGEST =
+  /\/(cluster\/(checker|demo)|rotate-all|advisory|images|release|kill|killed-changes|module-faults|trouble|replaced-token|approvals\/approvals)\.test\.ts$/;
+
+class LongestFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId }: TestSpecification): number => (LONGEST.test(moduleId) ? 0 : 1);
+    return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
+  }
+}
+
 function project(
   name: string,
   test: TestProjectInlineConfiguration['test'],
@@ -54,6 +66,7 @@ export default defineConfig({
     pool: 'forks',
     // Many tests wait for a timer or another process, so one file for each processor would leave them idle.
     maxWorkers: Math.ceil(availableParallelism() * 1.5),
+    sequence: { sequencer: LongestFirst },
     passWithNoTests: false,
     // These only end a test that hangs. No test may depend on the machine's speed.
     testTimeout: 300_000,

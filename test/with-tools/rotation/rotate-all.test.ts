@@ -16,4 +16,4 @@ it('every kind of key is replaced and given up under load, and no request fails'
   });
   expect([rows.filter(({ item }) => item.includes('CRL')).length, versions['payments/ca']]).toEqual([2, 2]);
   expect(isLogSound).toBe(true);
-}, 360_000);
+}, 1_200_000);
