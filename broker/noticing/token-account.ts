@@ -174,8 +174,8 @@ export class TokenAccount {
     this.#listKeys();
     // Objects of other applications on the same token are theirs to use.
     const counted = new Map([...this.#accounts.keys()].map((ckaId) => [ckaId, 0]));
-    const { cursor, isNew, unreadableLines } = await log.read(this.#cursor, (serial, ckaId) => {
-      const before = serial === this.serial ? counted.get(ckaId) : undefined;
+    const { cursor, isNew, unreadableLines } = await log.read(this.#cursor, this.serial, (ckaId) => {
+      const before = counted.get(ckaId);
       if (before !== undefined) counted.set(ckaId, before + 1);
     });
     // No wait from here on: a record has cursor and balances both from before this reading, or both from after it.

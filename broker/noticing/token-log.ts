@@ -17,12 +17,39 @@ interface LogReading {
   readonly unreadableLines: number;
 }
 
-type OnUse = (serial: string, ckaId: string) => void;
+type OnUse = (ckaId: string) => void;
+/** Returns false for a line that cannot be read. */
+type OnLine = (line: string) => boolean;
 
 const TAIL_BYTES = 1024;
 /** What one turn of the event loop parses, and the longest line. */
 const CHUNK_BYTES = 64 * 1024;
-const LINE = /^\S+[ \t]+(\S+)[ \t]+([0-9A-Fa-f]+|-)(?:\s|$)/;
+/** A later field of a time that is written with spaces: a clock, an offset, a zone, a month, or a day, year or fraction. */
+const TIME_PART =
+  /^(?:\d\d?:\d\d\S*|[+-]\d\d:?(?:\d\d)?|\d{1,9}(?:z|[+-][\d:]+)?|z|utc|gmt|[a-z]{1,3}[sde]t|[ap]m|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)$/;
+const CKA_ID = /^(?:[0-9a-f]+|[0-9a-f]{2}(?::[0-9a-f]{2})+|-)$/;
+
+const normalised = (field: string): string => field.toLowerCase().replace(/^0x/, '');
+
+/** Reports the use in a line if it is of the token `serial`. @returns false if the line cannot be read */
+function readLine(line: string, serial: string, onUse: OnUse): boolean {
+  const fields = (line.match(/[^\s,;"[\]]+/g) ?? []).map(normalised);
+  const isBeforeId = (at: number): boolean => CKA_ID.test(fields[at + 1] ?? '');
+  let at = 1;
+  while (fields[at] !== serial && TIME_PART.test(fields[at] ?? '')) at++;
+  if (fields[at] === serial) {
+    if (isBeforeId(at)) onUse(fields[at + 1]!.replaceAll(':', ''));
+    return isBeforeId(at);
+  }
+  // A use of this token in an unknown layout must not pass for a line of another token.
+  if (fields.some((field, i) => field === serial && isBeforeId(i))) return false;
+  // The serial of another token may look like a part of a time.
+  return (
+    fields.length === 0 ||
+    fields[0]!.startsWith('#') ||
+    fields.some((_, i) => i > 0 && i <= at && isBeforeId(i))
+  );
+}
 
 /** The file up to where it ended when it was opened. */
 export class TokenLog implements AsyncDisposable {
@@ -47,17 +74,18 @@ export class TokenLog implements AsyncDisposable {
     return new TokenLog(path, file, stats.size);
   }
 
-  /** The whole lines after `from`. Where the file was rotated, the rest of `PATH.1` comes first. */
-  async read(from: Cursor | undefined, onUse: OnUse): Promise<LogReading> {
+  /** Reports the uses of the token `serial` in the whole lines after `from`. Where the file was rotated, the rest of `PATH.1` comes first. */
+  async read(from: Cursor | undefined, serial: string, onUse: OnUse): Promise<LogReading> {
+    const onLine: OnLine = (line) => readLine(line, normalised(serial), onUse);
     if (from === undefined) return await this.#skip();
-    if (await this.#has(from)) return await this.#lines(from.offset, onUse);
+    if (await this.#has(from)) return await this.#lines(from.offset, onLine);
     await using rotated = await TokenLog.open(`${this.#path}.1`).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOENT') throw error;
       return undefined;
     });
     if (rotated === undefined || !(await rotated.#has(from))) return await this.#skip();
-    const rest = await rotated.#lines(from.offset, onUse);
-    const next = await this.#lines(0, onUse);
+    const rest = await rotated.#lines(from.offset, onLine);
+    const next = await this.#lines(0, onLine);
     // Until the new file has a line, its writer may still be writing to the old one.
     if (next.cursor.offset === 0) return rest;
     return { ...next, unreadableLines: rest.unreadableLines + next.unreadableLines };
@@ -68,22 +96,23 @@ export class TokenLog implements AsyncDisposable {
   }
 
   async #skip(): Promise<LogReading> {
-    const { cursor } = await this.#lines(Math.max(0, this.#size - CHUNK_BYTES), () => undefined);
+    const { cursor } = await this.#lines(Math.max(0, this.#size - CHUNK_BYTES), () => true);
     return { cursor, isNew: true, unreadableLines: 0 };
   }
 
-  async #lines(from: number, onUse: OnUse): Promise<LogReading> {
+  async #lines(from: number, onLine: OnLine): Promise<LogReading> {
     let offset = from;
     let unreadableLines = 0;
     for (;;) {
       const chunk = await this.#bytes(offset, Math.min(this.#size, offset + CHUNK_BYTES));
-      const end = chunk.lastIndexOf('\n') + 1 || (chunk.length === CHUNK_BYTES ? CHUNK_BYTES : 0);
+      const lastBreak = Math.max(chunk.lastIndexOf('\n'), chunk.lastIndexOf('\r'));
+      const end = lastBreak + 1 || (chunk.length === CHUNK_BYTES ? CHUNK_BYTES : 0);
       if (end === 0) break;
-      for (const line of chunk.toString('latin1', 0, end).split('\n')) {
-        const fields = LINE.exec(line);
-        if (fields !== null) onUse(fields[1]!, fields[2]!.toLowerCase());
-        else if (line.trim() !== '') unreadableLines += 1;
-      }
+      // The fields are ASCII, so dropping byte-order marks and single NULs also decodes UTF-16 from any offset.
+      const text = chunk
+        .toString('latin1', 0, end)
+        .replaceAll(/\xef\xbb\xbf|\xff\xfe|\xfe\xff|(?<!\0)\0(?!\0)/g, '');
+      for (const line of text.split(/[\r\n]/)) if (!onLine(line)) unreadableLines += 1;
       offset += end;
     }
     return { cursor: { offset, tail: await this.#tail(offset) }, isNew: false, unreadableLines };
