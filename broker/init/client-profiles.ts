@@ -1,9 +1,11 @@
 /** Client profiles: where a broker is met, and as whom, for `--as NAME`. */
 
-import { readdir, readFile } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { createFile, isFileMissing, replaceFile } from '../files/replace-file.ts';
+import { decodeText, InputFileError } from '../text/decode.ts';
+import { readBytes } from '../text/read-file.ts';
 import { BROKER_DNS_NAME, BROKER_ID } from './demo-identities.ts';
 import { InitError } from './init-error.ts';
 
@@ -76,7 +78,7 @@ export async function createClientProfile(directory: string, name: string, reach
 export async function followReach(directory: string, reach: Reach): Promise<readonly string[]> {
   const changed: string[] = [];
   for (const name of await profileNames(directory)) {
-    const bytes = await readFile(fileOf(directory, name));
+    const bytes = await readBytes(fileOf(directory, name));
     const profile = parseOurs(bytes, name);
     if (profile === undefined) continue;
     const { target, control, brokerId, brokerDnsName, trustBundle, maintained, ...own } = profile;
@@ -92,7 +94,7 @@ export async function maintainedAddresses(
   directory: string,
 ): Promise<{ readonly workloads: string; readonly control: string } | undefined> {
   for (const name of await profileNames(directory)) {
-    const { target, control } = parseOurs(await readFile(fileOf(directory, name)), name) ?? {};
+    const { target, control } = parseOurs(await readBytes(fileOf(directory, name)), name) ?? {};
     if (typeof target === 'string' && typeof control === 'string') return { workloads: target, control };
   }
   return undefined;
@@ -117,9 +119,9 @@ async function profileNames(directory: string): Promise<readonly string[]> {
 function parseOurs(bytes: Buffer, name: string): Record<string, unknown> | undefined {
   let parsed: unknown;
   try {
-    parsed = JSON.parse(bytes.toString('utf8'));
+    parsed = JSON.parse(decodeText(bytes, name));
   } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
+    if (!(error instanceof SyntaxError || error instanceof InputFileError)) throw error;
     return undefined;
   }
   if (typeof parsed !== 'object' || parsed === null) return undefined;

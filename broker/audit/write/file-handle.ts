@@ -1,5 +1,6 @@
 /** The part of Node's file handles that the log writes through, with errors in the words of `Storage`. */
 
+import { InputFileError } from '../../text/decode.ts';
 import { StorageError, type StorageReason } from './storage.ts';
 
 /** What is used of a `FileHandle` that is open for writing. */
@@ -45,6 +46,7 @@ export async function told<T>(path: string, work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (cause) {
+    if (cause instanceof InputFileError) throw cause;
     const code = cause instanceof Error && 'code' in cause ? String(cause.code) : 'unknown';
     throw new StorageError(REASONS[code] ?? 'failed', `${path}: ${code}`, cause);
   }

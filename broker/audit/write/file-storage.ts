@@ -1,11 +1,23 @@
 /** `Storage` in a directory of a local file system. */
 
 import { constants } from 'node:fs';
-import { type FileHandle, mkdir, open, readdir, readFile, rename, rm, stat, statfs } from 'node:fs/promises';
+import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
+import { readBytes } from '../../text/read-file.ts';
 import { told, writeWhole } from './file-handle.ts';
 import { ReservingFile } from './reserving-file.ts';
 import { type AppendFile, type DurableFile, type Storage, StorageError } from './storage.ts';
+
+const MAX_NOTE_FILE_BYTES = 1 << 20;
+const MAX_LOG_FILE_BYTES = 256 << 20;
+
+/** Reads a file of a log or of a copy. @param path relative to the log's directory @throws InputFileError above the size limit */
+export function readLogFile(file: string, path: string): Promise<Buffer> {
+  return readBytes(
+    file,
+    path === 'checkpoint' || path === 'treehead' ? MAX_NOTE_FILE_BYTES : MAX_LOG_FILE_BYTES,
+  );
+}
 
 /** The log's directory on a local file system. Files are 0600, directories 0700. */
 export class FileStorage implements Storage {
@@ -48,7 +60,7 @@ export class FileStorage implements Storage {
   }
 
   async read(path: string): Promise<Uint8Array> {
-    return await told(path, readFile(this.#at(path)));
+    return await told(path, readLogFile(this.#at(path), path));
   }
 
   async rename(from: string, to: string): Promise<void> {

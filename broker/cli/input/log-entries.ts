@@ -1,6 +1,6 @@
 /** Reads the entries of a log from a moment on, through its broker or from a directory. */
 
-import { readdir, readFile } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
@@ -13,9 +13,11 @@ import {
   requireTile,
 } from '../../audit/tlog/published.ts';
 import { splitBundle, TILE_WIDTH } from '../../audit/tlog/tile.ts';
+import { readLogFile } from '../../audit/write/file-storage.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { isFileMissing } from '../../files/replace-file.ts';
+import { InputFileError } from '../../text/decode.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { isUnsigned } from './verifier-key.ts';
 
@@ -76,11 +78,12 @@ export function publishedIn(context: CliContext, directory: string): ReadableEnt
       return await reading;
     } catch (cause) {
       if (isFileMissing(cause)) return undefined;
+      if (cause instanceof InputFileError) throw cause;
       const { code } = cause as NodeJS.ErrnoException;
       throw new CliError(EXIT.usage, `cannot read ${join(directory, path)}: ${code}`, { cause });
     }
   };
-  const read: ReadPublished = (path) => unlessAbsent(path, readFile(join(root, path)));
+  const read: ReadPublished = (path) => unlessAbsent(path, readLogFile(join(root, path), path));
   return {
     read,
     ifMissing:

@@ -16,7 +16,8 @@ interface Flags extends ConnectionFlags {
   readonly der?: boolean;
 }
 
-const MAX_SIGNATURE_BYTES = 4096;
+/** The broker's limit. An ML-DSA-87 signature has 4627 bytes. */
+const MAX_SIGNATURE_BYTES = 5120;
 
 export function addVerify(program: Command, context: CliContext): void {
   const command = program

@@ -1,16 +1,18 @@
 /** The file `manifest.json`, which is written last and names everything else in a backup. deploy/backup.md has the format. */
 
-import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { CliError, EXIT } from '../../cli/shared/context.ts';
 import { isFileMissing } from '../../files/replace-file.ts';
 import { VERSION } from '../../telemetry/version.ts';
+import { readBytes } from '../../text/read-file.ts';
 
 export const MANIFEST = 'manifest.json';
 export const FORMAT = 'lastmile-backup-v1';
 export const STATE_FILE = 'state/state.db';
 export const ANOTHER_COPY = 'take another copy of this backup, or the backup before it';
+/** A manifest has a record for each tile of the log. This is just below the longest string that V8 can parse. */
+const MAX_MANIFEST_BYTES = 500 << 20;
 
 const manifestSchema = z.object({
   format: z.literal(FORMAT),
@@ -34,7 +36,7 @@ export async function readManifest(directory: string): Promise<Manifest> {
   const file = join(directory, MANIFEST);
   let value: unknown;
   try {
-    value = JSON.parse(await readFile(file, 'utf8'));
+    value = JSON.parse((await readBytes(file, MAX_MANIFEST_BYTES)).toString());
   } catch (cause) {
     if (isFileMissing(cause))
       throw new CliError(

@@ -1,7 +1,5 @@
 /** All that can still be read of the log that a restore ends: a copy of its directory, and after that a sink's lines. */
 
-import { createReadStream } from 'node:fs';
-import { createInterface } from 'node:readline';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
 import { TREE_HEAD } from '../../audit/publish/publisher.ts';
@@ -13,6 +11,7 @@ import { FileStorage } from '../../audit/write/file-storage.ts';
 import { SEGMENTS } from '../../audit/write/segment.ts';
 import { filesIn, type Storage, StorageError } from '../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../cli/shared/context.ts';
+import { readLines } from '../../text/read-lines.ts';
 
 export interface OldEntry {
   readonly leafIndex: number;
@@ -66,6 +65,8 @@ async function* entriesInDirectory({ storage, recovered }: OldLog): AsyncGenerat
   for (const { body } of recovered.batches) yield* splitBundle(body);
 }
 
+const MAX_LINE_LENGTH = 16 << 20;
+
 /** Sinks deliver in order and at least once, and a crash can leave half a line, whose entry then follows whole. */
 async function* entriesInLines(file: string, origin: string, after: Uint8Array): AsyncGenerator<OldEntry> {
   const refused = (what: string): CliError =>
@@ -77,10 +78,7 @@ async function* entriesInLines(file: string, origin: string, after: Uint8Array):
   let next = end + 1;
   let number = 0;
   let isOfLog = false;
-  for await (const line of createInterface({
-    input: createReadStream(file),
-    crlfDelay: Number.POSITIVE_INFINITY,
-  })) {
+  for await (const line of readLines(file, MAX_LINE_LENGTH)) {
     number++;
     const sent = sentIn(line);
     if (sent?.origin !== origin) continue;

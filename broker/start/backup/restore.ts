@@ -30,6 +30,7 @@ import { LogRows } from '../../state/log-rows.ts';
 import { portOf } from '../../state/port.ts';
 import { isOfCluster } from '../../state/shared/of-cluster.ts';
 import { Replica } from '../../state/shared/replica.ts';
+import { readText } from '../../text/read-file.ts';
 import { configureRetention } from '../audit/retaining.ts';
 import { verifierKeysIn } from '../signed-log.ts';
 import { checkLogFormat, claimLogFormat } from '../upgrade/log-format.ts';
@@ -313,5 +314,5 @@ function catalogOf(store: StateStore): Promise<KeyCatalog> {
 }
 
 async function treeOf(directory: string): Promise<TreeHead> {
-  return parseTreeHead(await readFile(join(directory, TREE_HEAD), 'utf8'));
+  return parseTreeHead(await readText(join(directory, TREE_HEAD)));
 }
