@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises';
+import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { syncDirectory } from '../../files/replace-file.ts';
 import { decodeText, InputFileError } from '../../text/decode.ts';
@@ -10,6 +10,9 @@ import { readBytes } from '../../text/read-file.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { write } from '../shared/output.ts';
 import { ByteSource } from './byte-source.ts';
+import { copyAttributes } from './file-attributes.ts';
+
+const OWNER_ONLY = 0o600;
 
 /** @param file a path, or `-` or undefined for standard input */
 export function openInput(context: CliContext, file: string | undefined): ByteSource {
@@ -42,6 +45,22 @@ export async function readTextFile(context: CliContext, file: string, maxBytes: 
   return decodeText(await readWhole(context, file, maxBytes), `\`${file}\``);
 }
 
+/** The exact bytes of a file, or of standard input for `-` or undefined. @throws CliError with exit code 2 */
+export function readInput(context: CliContext, file: string | undefined, maxBytes: number): Promise<Buffer> {
+  if (file !== undefined && file !== '-') return readWhole(context, file, maxBytes);
+  return readAtMost(openInput(context, file), maxBytes, `standard input is larger than ${maxBytes} bytes`);
+}
+
+/** The name of an input in messages. */
+export function inputName(file: string | undefined): string {
+  return file === undefined || file === '-' ? 'standard input' : file;
+}
+
+/** Like `readInput`, decoded by `decodeText`. @throws CliError or InputFileError, both with exit code 2 */
+export async function readTextInput(context: CliContext, file: string, maxBytes: number): Promise<string> {
+  return decodeText(await readInput(context, file, maxBytes), inputName(file));
+}
+
 /** All of an input that is sent as it is. */
 export async function readAtMost(source: ByteSource, maxBytes: number, tooLarge: string): Promise<Buffer> {
   const content = await source.read(maxBytes + 1);
@@ -60,7 +79,7 @@ function cannotRead(file: string, cause: unknown): CliError {
  * then. Standard output cannot be taken back; there, what came before a failure has been written.
  *
  * @param file a path, or `-` or undefined for standard output
- * @param mode of a new file; a plaintext is for its owner alone
+ * @param mode of a new file. An existing file keeps its mode, unless this is 0600, as for a plaintext
  * @returns bytes written
  */
 export async function writeOutput(
@@ -79,8 +98,11 @@ export async function writeOutput(
   }
   try {
     const path = resolve(context.cwd, file);
-    if (await isRegularOrAbsent(path))
-      return await replace(path, mode, async (file) => {
+    const existing = await stat(path).catch(() => undefined);
+    // Devices and pipes, such as /dev/stdout, are written to as they are. A symbolic link stays, and its target is replaced.
+    if (existing?.isFile() ?? true)
+      return await replace(existing ? await realpath(path) : path, mode, async (file) => {
+        if (existing !== undefined && mode !== OWNER_ONLY) await file.chmod(existing.mode & 0o777);
         const written = await writeAll(file, content);
         // What it replaces is gone with the power, were its own bytes not on disk.
         await file.sync();
@@ -105,12 +127,13 @@ interface Beginning {
 }
 
 /**
- * Puts in the place of a file the same with another beginning, its owner and its permissions.
+ * Replaces a file atomically by a copy with another beginning and the same owner, mode, ACL and extended attributes. The
+ * modification time changes, so that backup tools notice the new content.
  *
  * @param path absolute, and no link
  * @param look undefined: it stays as it is
  * @returns whether it was replaced
- * @throws CliError when somebody else has written or moved it meanwhile: then it stays as they left it; or what `look` and `make`
+ * @throws CliError for a file with hard links, which a replacement would split, and when somebody else has written or moved it meanwhile: then it stays as they left it; or what `look` and `make`
  *   throw
  */
 export async function rewriteBeginning(
@@ -122,6 +145,14 @@ export async function rewriteBeginning(
     const before = await file.stat({ bigint: true });
     const beginning = await look(file);
     if (beginning === undefined) return false;
+    if (before.nlink > 1)
+      throw new CliError(
+        EXIT.failed,
+        `it has ${before.nlink} hard links, and the others would keep the old content`,
+        {
+          advice: `\`find -samefile\` lists them: replace them by copies or symbolic links, then run this again`,
+        },
+      );
     const assertSame = async (): Promise<void> => {
       const now = await stat(path, { bigint: true }).catch(() => undefined);
       if (now?.ino !== before.ino || now.size !== before.size || now.mtimeNs !== before.mtimeNs)
@@ -129,10 +160,11 @@ export async function rewriteBeginning(
     };
     const mode = Number(before.mode) & 0o7777;
     const from = (start: number): Content => file.createReadStream({ start, autoClose: false });
-    await replace(path, mode, async (written) => {
+    await replace(path, OWNER_ONLY, async (written) => {
       await written.chown(Number(before.uid), Number(before.gid));
-      await written.chmod(mode);
       await writeAll(written, from(0));
+      await copyAttributes(file, written);
+      await written.chmod(mode);
       await written.sync();
       await assertSame();
       const anew = await beginning.make();
@@ -191,14 +223,4 @@ async function writeAll(handle: FileHandle, content: Content): Promise<number> {
     written += piece.length;
   }
   return written;
-}
-
-/** False for devices and pipes, such as /dev/stdout, which are written to as they are. */
-async function isRegularOrAbsent(path: string): Promise<boolean> {
-  try {
-    return (await stat(path)).isFile();
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === undefined) throw error;
-    return true;
-  }
 }

@@ -1,6 +1,8 @@
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import {
   chmodSync,
+  linkSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -92,7 +94,7 @@ describe('re-encrypt', () => {
     const run = ['re-encrypt', 'archive', '--key', 'app/box', '--as', 'payments', '--json'];
     const first = await shell.run(run);
     expect(first).toMatchObject({ code: 0, err: '' });
-    expect(JSON.parse(first.out)).toEqual({ reEncrypted: 2, upToDate: 1, others: 3, failed: 0 });
+    expect(JSON.parse(first.out)).toEqual({ reEncrypted: 2, upToDate: 1, others: 3, failed: 0, skipped: 0 });
     expect([versionIn('archive/small'), versionIn('archive/other')]).toEqual([2, 1]);
     expect(statSync(shell.path('archive/small')).mode & 0o777).toBe(0o640);
     expect(readFileSync(shell.path('archive/new')).equals(newest)).toBe(true);
@@ -131,6 +133,30 @@ describe('re-encrypt', () => {
     active = 2;
     expect(await shell.run(['re-encrypt', 'link', '--as', 'payments'])).toMatchObject({ code: 0 });
     expect(versionIn('real')).toBe(2);
+  });
+
+  it('names and counts the symbolic links that lead out of the given paths', async () => {
+    for (const name of ['tree', 'volume']) mkdirSync(shell.path(name));
+    for (const name of ['tree/new', 'volume/old']) await encrypt('app/box', name, Buffer.from('x'));
+    symlinkSync('../volume', shell.path('tree/2025'));
+    symlinkSync('new', shell.path('tree/latest'));
+    execFileSync('mkfifo', [shell.path('tree/pipe')]);
+    active = 2;
+    const first = await shell.run(['re-encrypt', 'tree', '--as', 'payments']);
+    expect(first).toMatchObject({ code: 5, out: expect.stringMatching(/^1 .* 1 left alone, 1 skipped/) });
+    expect(first.err).toContain('tree/2025: skipped');
+    const again = await shell.run(['re-encrypt', 'tree', 'tree/2025', 'tree/latest', '--as', 'payments']);
+    expect(again).toMatchObject({ code: 0, out: expect.stringMatching(/^1 encrypted anew, 1 were/) });
+    expect(versionIn('volume/old')).toBe(2);
+  });
+
+  it('refuses to split hard links', async () => {
+    await encrypt('app/box', 'first', Buffer.from('x'));
+    linkSync(shell.path('first'), shell.path('second'));
+    active = 2;
+    const run = await shell.run(['re-encrypt', 'first', '--as', 'payments']);
+    expect(run).toMatchObject({ code: 1, err: expect.stringContaining('2 hard links') });
+    expect([versionIn('first'), statSync(shell.path('first')).nlink]).toEqual([1, 2]);
   });
 
   it.each([
@@ -227,7 +253,7 @@ describe('re-encrypt', () => {
     const run = await shell.run(['re-encrypt', 'busy', '--as', 'payments', '--json']);
     expect([run.code, JSON.parse(run.out)]).toEqual([
       0,
-      { reEncrypted: 2, upToDate: 0, others: 0, failed: 0 },
+      { reEncrypted: 2, upToDate: 0, others: 0, failed: 0, skipped: 1 },
     ]);
     expect(versionIn('busy/.lastmile-0123456789ab')).toBe(1);
   });

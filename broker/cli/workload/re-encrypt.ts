@@ -2,7 +2,7 @@
 
 import type { Dirent } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import type { Command } from 'commander';
 import { commandName } from '../../advice/command.ts';
@@ -12,6 +12,7 @@ import { parseCiphertext } from '../../keys/ciphertext.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import { ByteSource } from '../input/byte-source.ts';
 import { EnvelopeError, readHeader, rewrappedHeader, wrappingAssociatedData } from '../input/envelope.ts';
+import { canCopyAttributes } from '../input/file-attributes.ts';
 import { rewriteBeginning, UNFINISHED } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
@@ -30,26 +31,35 @@ interface Counts {
   /** No ciphertexts, or of another key than the one that was named. */
   others: number;
   failed: number;
+  /** Symbolic links that lead out of the given paths, and temporary files of another run. */
+  skipped: number;
 }
+
+type Outcome = Exclude<keyof Counts, 'failed' | 'skipped'>;
 
 /** The broker's own ciphertexts: 64 KiB of plaintext and what describes it. */
 const MAX_CIPHERTEXT_BYTES = 128 * 1024;
 /** So many files wait for the broker at a time. */
 const AT_ONCE = 16;
 const PROGRESS_EVERY = 1000;
+const SKIPPED = {
+  link: 'a symbolic link whose target is missing or outside the given paths',
+  temporary: 'a temporary file of a running or interrupted command',
+} as const;
 
 export function addReEncrypt(program: Command, context: CliContext): void {
   const command = program
     .command('re-encrypt')
     .description(
-      `Encrypts files that ${commandName('encrypt')} made anew, in place, where their key has a newer active version. What is in them is not seen here. Of a directory, all files below it; others than ciphertexts are left alone. Run it again after an interruption: what is done is not done twice.`,
+      `Encrypts files that ${commandName('encrypt')} made anew, in place, where their key has a newer active version. What is in them is not seen here. Of a directory, all files below it; others than ciphertexts are left alone. Exit code 5 if a symbolic link leads out of the given paths. Run it again after an interruption: what is done is not done twice.`,
     )
     .argument('<path...>', 'files and directories')
     .option('--key <name>', 'only what is encrypted with this key')
     .option('--associated-data <text>', 'the same as when they were encrypted')
     .addHelpText('after', '\nExample:\n  lastmile re-encrypt archive/ --key payments/data --as payments\n')
     .action(async (paths: readonly string[], flags: Flags) => {
-      const counts: Counts = { reEncrypted: 0, upToDate: 0, others: 0, failed: 0 };
+      const counts: Counts = { reEncrypted: 0, upToDate: 0, others: 0, failed: 0, skipped: 0 };
+      let links = 0;
       await asWorkload(context, flags, async (client) => {
         const keys = await client.listKeys();
         const active = new Map(keys.map(({ key, activeVersion }) => [key, activeVersion]));
@@ -57,19 +67,34 @@ export function addReEncrypt(program: Command, context: CliContext): void {
         const worker = async (): Promise<void> => {
           for (let next = await files.next(); next.done !== true; next = await files.next()) {
             const found = next.value;
+            if (found.skip !== undefined) {
+              counts.skipped++;
+              if (found.skip === 'link') links++;
+              await write(context.stderr, `${printable(found.path)}: skipped: ${SKIPPED[found.skip]}\n`);
+              continue;
+            }
             await count(context, counts, found.path, () => reEncrypt(context, client, active, found, flags));
           }
         };
         await Promise.all(Array.from({ length: AT_ONCE }, worker));
       });
-      const { reEncrypted, upToDate, others, failed } = counts;
+      const { reEncrypted, upToDate, others, failed, skipped } = counts;
+      if (reEncrypted > 0 && !(await canCopyAttributes()))
+        await write(
+          context.stderr,
+          'warning: GNU cp is missing, so ACLs and extended attributes were not kept\n',
+        );
       await write(
         context.stdout,
         flags.json === true
           ? json(counts)
-          : `${reEncrypted} encrypted anew, ${upToDate} were under the active version, ${others} left alone\n`,
+          : `${reEncrypted} encrypted anew, ${upToDate} were under the active version, ${others} left alone${skipped > 0 ? `, ${skipped} skipped` : ''}\n`,
       );
       if (failed > 0) throw new CliError(EXIT.failed, `${failed} could not be encrypted anew`);
+      if (links > 0)
+        throw new CliError(EXIT.incomplete, `symbolic links that were not followed: ${links}`, {
+          advice: 'files behind them may still use an old key version: add each link as an argument',
+        });
     });
   withConnection(withAsking(command), context);
 }
@@ -79,7 +104,7 @@ async function count(
   { stderr }: CliContext,
   counts: Counts,
   file: string,
-  run: () => Promise<Exclude<keyof Counts, 'failed'>>,
+  run: () => Promise<Outcome>,
 ): Promise<void> {
   try {
     counts[await run()]++;
@@ -100,21 +125,35 @@ async function count(
 interface Found {
   readonly path: string;
   readonly problem?: unknown;
+  readonly skip?: keyof typeof SKIPPED;
+  /** A pipe, socket or device. It stores no ciphertext, and opening it could block. */
+  readonly isSpecial?: boolean;
 }
 
 async function* filesIn({ cwd }: CliContext, paths: readonly string[]): AsyncGenerator<Found, undefined> {
+  const roots = new Set<string>();
   for (const path of paths) {
     // A file that is replaced by its name stays what it is, and where it is.
     const real = await realpath(resolve(cwd, path)).catch((cause: NodeJS.ErrnoException) => {
       throw new CliError(EXIT.usage, `cannot read \`${path}\`: ${cause.code}`, { cause });
     });
-    if ((await stat(real)).isDirectory()) yield* filesBelow(real);
-    else yield { path: real };
+    roots.add(real);
+  }
+  for (const root of roots) {
+    if (root !== dirname(root) && isWithin(dirname(root), roots)) continue;
+    const stats = await stat(root);
+    if (stats.isDirectory()) yield* filesBelow(root, roots);
+    else yield { path: root, isSpecial: !stats.isFile() };
   }
   return undefined;
 }
 
-async function* filesBelow(directory: string): AsyncGenerator<Found> {
+function isWithin(path: string, roots: ReadonlySet<string>): boolean {
+  return roots.has(path) || (path !== dirname(path) && isWithin(dirname(path), roots));
+}
+
+/** Follows no symbolic link: anyone who can write to the directory could point one at any file. */
+async function* filesBelow(directory: string, roots: ReadonlySet<string>): AsyncGenerator<Found> {
   let entries: Dirent[];
   try {
     entries = await readdir(directory, { withFileTypes: true });
@@ -124,8 +163,12 @@ async function* filesBelow(directory: string): AsyncGenerator<Found> {
   }
   for (const entry of entries) {
     const path = join(directory, entry.name);
-    if (entry.isDirectory()) yield* filesBelow(path);
-    else if (entry.isFile() && !UNFINISHED.test(entry.name)) yield { path };
+    if (entry.isDirectory()) yield* filesBelow(path, roots);
+    else if (entry.isSymbolicLink()) {
+      const target = await realpath(path).catch(() => undefined);
+      if (target === undefined || !isWithin(target, roots)) yield { path, skip: 'link' };
+    } else if (UNFINISHED.test(entry.name)) yield { path, skip: 'temporary' };
+    else yield { path, isSpecial: !entry.isFile() };
   }
 }
 
@@ -133,10 +176,11 @@ async function reEncrypt(
   context: CliContext,
   client: LastmileClient,
   active: ReadonlyMap<string, number>,
-  { path, problem }: Found,
+  { path, problem, isSpecial }: Found,
   flags: Flags,
-): Promise<Exclude<keyof Counts, 'failed'>> {
+): Promise<Outcome> {
   if (problem !== undefined) throw problem;
+  if (isSpecial === true) return 'others';
   const associatedData = Buffer.from(flags.associatedData ?? '');
   let isUpToDate = false;
   const isReplaced = await rewriteBeginning(path, async (file) => {
