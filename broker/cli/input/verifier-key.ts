@@ -10,8 +10,16 @@ import type { GetCheckpointResponse__Output } from '../../proto/gen/lastmile/v1/
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { collect } from './arguments.ts';
 import { readTextFile } from './files.ts';
+import { type ListKind, parseList } from './list.ts';
 
 const MAX_FILE_BYTES = 16_384;
+// A key's name may contain any character but a space and `+`, so a line that is one key is never split.
+const isKey = (text: string): boolean => /^[^\s+"']+\+[0-9a-f]{8}\+[A-Za-z0-9+/]+=*$/.test(text);
+const VERIFIER_KEYS: ListKind = {
+  isColumn: (key) => /^(?:verifier|v)keys?$/.test(key),
+  wholeLine: (value) => (isKey(value) ? { value } : undefined),
+  isValue: isKey,
+};
 
 /** What one of them signed is the log's, until a key list retires it. */
 export function verifierKeyOption(description: string): Option {
@@ -56,7 +64,7 @@ export function namedVerifierKeys({
 }
 
 /**
- * The log's verifier keys (C2SP signed-note vkeys) as they were given: each itself, or as `@FILE` one a line.
+ * The log's verifier keys (C2SP signed-note vkeys) as they were given: each itself, or as `@FILE` with a list of them.
  * @returns undefined when none was given
  * @throws CliError with exit code 2 when one is none
  */
@@ -69,10 +77,10 @@ export async function givenVerifierKeys(
   for (const text of given) {
     if (!text.startsWith('@')) keys.push(checked(text));
     else {
-      const file = await readTextFile(context, text.slice(1), MAX_FILE_BYTES);
-      const lines = file.split('\n').map((line) => line.trim());
-      keys.push(...lines.filter((line) => line !== '').map(checked));
-      if (keys.length === 0) throw new CliError(EXIT.usage, `\`${text.slice(1)}\` has no verifier key`);
+      const file = text.slice(1);
+      const items = parseList(await readTextFile(context, file, MAX_FILE_BYTES), file, VERIFIER_KEYS);
+      if (items.length === 0) throw new CliError(EXIT.usage, `\`${file}\` has no verifier key`);
+      keys.push(...items.map(({ value }) => checked(value)));
     }
   }
   return keys;

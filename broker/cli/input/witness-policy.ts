@@ -8,7 +8,7 @@ import {
   type WitnessPolicy,
 } from '../../audit/tlog/witness/policy.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
-import { readWhole } from './files.ts';
+import { readTextFile } from './files.ts';
 import { givenVerifierKeys } from './verifier-key.ts';
 
 export interface TrustFlags {
@@ -33,9 +33,9 @@ export function witnessPolicyOption(): Option {
 export async function givenTrust(context: CliContext, flags: TrustFlags): Promise<GivenTrust> {
   const verifierKeys = await givenVerifierKeys(context, flags.verifierKey);
   if (flags.witnessPolicy === undefined) return { verifierKeys, witnessPolicy: undefined };
-  const file = await readWhole(context, flags.witnessPolicy, MAX_WITNESS_POLICY_BYTES);
+  const text = await readTextFile(context, flags.witnessPolicy, MAX_WITNESS_POLICY_BYTES);
   try {
-    const witnessPolicy = parseWitnessPolicy(file.toString('utf8'));
+    const witnessPolicy = parseWitnessPolicy(text);
     const { logs } = witnessPolicy;
     return { verifierKeys: verifierKeys ?? (logs.length === 0 ? undefined : logs), witnessPolicy };
   } catch (cause) {

@@ -9,6 +9,7 @@ import type { RevokeCertificatesRequest } from '../../proto/gen/lastmile/v1/Revo
 import type { RevokeCertificatesResponse__Output } from '../../proto/gen/lastmile/v1/RevokeCertificatesResponse.ts';
 import { MAX_REVOKED, REASON_CODES } from '../../proto/revocation.ts';
 import { collect, count, positiveInteger } from '../input/arguments.ts';
+import { derItems } from '../input/der-items.ts';
 import { readWhole } from '../input/files.ts';
 import { moment } from '../input/moment.ts';
 import { confirm } from '../shared/confirm.ts';
@@ -86,7 +87,7 @@ function addRevoke(certificates: Command, context: CliContext): void {
     .description(
       'Revokes certificates for good: those that are named, or all that the options select. Ends when the CRLs that list them are served.',
     )
-    .argument('[file...]', 'certificates, PEM or DER; of a chain, the first alone')
+    .argument('[file...]', 'certificates, PEM or DER; the CA certificates of a chain are left out')
     .addOption(new Option('--serial <hex>', 'may be repeated').argParser(collect).default([], 'none'))
     .requiredOption('--reason <text>', 'goes into the log')
     .addOption(
@@ -104,7 +105,7 @@ function addRevoke(certificates: Command, context: CliContext): void {
       const { reason, reasonCode, dryRun = false } = flags;
       const common = { selection: selectionOf(flags), reason, reasonCode, dryRun };
       const ders: Uint8Array[] = [];
-      for (const file of files) ders.push(await certificateIn(context, file));
+      for (const file of files) ders.push(...(await certificatesToRevoke(context, file)));
       const named = [
         ...chunks(flags.serial, MAX_REVOKED.serials).map((serials) => ({ ...common, serials })),
         ...chunks(ders, MAX_REVOKED.certificates).map((some) => ({ ...common, certificates: some })),
@@ -191,13 +192,39 @@ function tableOf(certificates: readonly IssuedCertificate__Output[]): string {
   return rows.length === 0 ? '' : table(['SERIAL', 'NAME', 'ISSUER', 'WORKLOAD', 'EXPIRES', 'REVOKED'], rows);
 }
 
-async function certificateIn(context: CliContext, file: string): Promise<Uint8Array> {
-  const content = await readWhole(context, file, MAX_FILE_BYTES);
-  try {
-    return new X509Certificate(content).raw;
-  } catch (cause) {
-    throw new CliError(EXIT.usage, `${printable(file)} is no certificate in PEM or DER`, { cause });
+/** Every certificate in a file except the CAs that accompany them as a chain. Each block that is left out is reported. */
+async function certificatesToRevoke(context: CliContext, file: string): Promise<Uint8Array[]> {
+  const items = derItems(await readWhole(context, file, MAX_FILE_BYTES), file);
+  const none = `${printable(file)} is no certificate in PEM or DER`;
+  const blocks = items.map(({ label, der }) => {
+    try {
+      return label?.endsWith('CERTIFICATE') === false ? undefined : new X509Certificate(der);
+    } catch (cause) {
+      throw new CliError(EXIT.usage, none, { cause });
+    }
+  });
+  const all = blocks.filter((block) => block !== undefined);
+  const [first] = all;
+  if (first === undefined) throw new CliError(EXIT.usage, none);
+  // Revocation is permanent, so a CA is revoked only from a file that starts with it and holds nothing that it could have issued.
+  const isIssuer = (ca: X509Certificate) => all.some((one) => !one.raw.equals(ca.raw) && one.checkIssued(ca));
+  if (first.ca && (isIssuer(first) || all.some(({ ca }) => !ca)))
+    throw new CliError(
+      EXIT.usage,
+      `${printable(file)} starts with a CA certificate, so it is ambiguous what to revoke`,
+      {
+        advice: 'put the certificate to revoke first or in a file of its own, or name it with --serial',
+      },
+    );
+  const chosen = all.filter(
+    (one) => !one.ca || (first.ca && (one === first || !(isIssuer(one) || one.checkIssued(one)))),
+  );
+  for (const [i, block] of blocks.entries()) {
+    if (block !== undefined && chosen.includes(block)) continue;
+    const what = block === undefined ? items[i]!.label : `CA certificate ${block.serialNumber}`;
+    await write(context.stderr, `${printable(file)}: block ${i + 1} (${what}) is left out\n`);
   }
+  return [...new Map(chosen.map(({ fingerprint256, raw }) => [fingerprint256, raw])).values()];
 }
 
 function chunks<T>(items: readonly T[], size: number): T[][] {

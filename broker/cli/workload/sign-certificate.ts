@@ -2,8 +2,10 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { CertificateApplicant } from '../../client/client.ts';
+import { decodeText } from '../../text/decode.ts';
 import { collect, pinned, positiveInteger, seconds } from '../input/arguments.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
+import { derItems } from '../input/der-items.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
@@ -96,13 +98,11 @@ async function applicantOf(
         advice: 'make the CSR with them, as `openssl req -addext subjectAltName=…` does',
       });
     }
-    return { csr: pemOrDer(await readWhole(context, csr, MAX_INPUT_BYTES)) };
+    return { csr: await pemOrDer(context, csr, 'CERTIFICATE REQUEST') };
   }
   return {
     publicKey:
-      flags.publicKey === undefined
-        ? 'self'
-        : pemOrDer(await readWhole(context, flags.publicKey, MAX_INPUT_BYTES)),
+      flags.publicKey === undefined ? 'self' : await pemOrDer(context, flags.publicKey, 'PUBLIC KEY'),
     subject,
     dnsNames: dns,
     uris: uri,
@@ -113,8 +113,15 @@ async function applicantOf(
 }
 
 /** DER of both begins with the tag of a SEQUENCE, which no PEM does. */
-function pemOrDer(content: Buffer): Uint8Array | string {
-  return content[0] === 0x30 ? content : content.toString('latin1');
+async function pemOrDer(context: CliContext, file: string, label: string): Promise<Uint8Array | string> {
+  const content = await readWhole(context, file, MAX_INPUT_BYTES);
+  if (content[0] === 0x30) return content;
+  const { length } = derItems(content, file).filter((item) => item.label?.endsWith(label));
+  if (length > 1)
+    throw new CliError(EXIT.usage, `${file} has ${length} ${label} blocks, and one certificate is issued`, {
+      advice: 'save each block in a file of its own',
+    });
+  return decodeText(content, file).replaceAll(/^[ \t]*#.*/gm, '');
 }
 
 function names(flags: string): Option {

@@ -1,11 +1,12 @@
 /** `lastmile sign-jwt`: signs a JWT of claims. */
 
 import { type Command, Option } from 'commander';
+import { decodeText } from '../../text/decode.ts';
 import { pinned, positiveInteger, seconds } from '../input/arguments.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
-import { openInput, readAtMost, writeOutput } from '../input/files.ts';
+import { inputName, openInput, readAtMost, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import type { CliContext } from '../shared/context.ts';
+import { type CliContext, CliError, EXIT } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags, AskingFlags {
@@ -18,6 +19,16 @@ interface Flags extends ConnectionFlags, AskingFlags {
 }
 
 const MAX_CLAIMS_BYTES = 16 * 1024;
+
+/** The broker parses the claims and serialises them again, so their encoding is not part of what is signed. */
+async function readClaims(context: CliContext, file: string | undefined): Promise<Buffer> {
+  const tooLarge = 'claims are over 16 KiB';
+  // UTF-16 with CRLF takes up to four times the bytes of the same text in UTF-8.
+  const bytes = await readAtMost(openInput(context, file), 4 * MAX_CLAIMS_BYTES, tooLarge);
+  const claims = Buffer.from(decodeText(bytes, inputName(file), 'refuse'));
+  if (claims.length > MAX_CLAIMS_BYTES) throw new CliError(EXIT.usage, tooLarge);
+  return claims;
+}
 
 export function addSignJwt(program: Command, context: CliContext): void {
   const command = program
@@ -43,7 +54,7 @@ export function addSignJwt(program: Command, context: CliContext): void {
       '\nExamples:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments\n  echo \'{"aud":"https://bank.example"}\' | lastmile sign-jwt payments/statements --lifetime 15m --as payments\n\nWhere a rule counts uses, name the request, so that a lost answer can be had again:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments --request-id 7d444840-9dc0-11d1-b245-5ffdce74fad2\n',
     )
     .action(async (key: string, file: string | undefined, flags: Flags) => {
-      const claims = await readAtMost(openInput(context, file), MAX_CLAIMS_BYTES, 'claims are over 16 KiB');
+      const claims = await readClaims(context, file);
       const input = {
         key,
         ...pinned(flags.keyVersion),

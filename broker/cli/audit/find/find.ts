@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { lastmile } from '../../../advice/command.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { type Coverage, firstEntries, type Questions } from '../../../audit/question/questions.ts';
+import { withListOptions } from '../../input/list.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
@@ -30,7 +31,10 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     )
     .option('--file <files...>', 'what was signed or named in an in-toto statement; or a ciphertext')
     .option('--digest <digests...>', 'the same by its SHA-256, in hex or base64')
-    .option('--digests <files...>', 'many of those, as sha256sum writes them; - is standard input')
+    .option(
+      '--digests <files...>',
+      'many of those, as sha256sum writes them, or as CSV or JSON; - is standard input',
+    )
     .addOption(formatOption())
     .addHelpText(
       'after',
@@ -50,7 +54,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
       }
       requireMade(findings, coverage);
     });
-  withFilterOptions(withLogOptions(command, context));
+  withFilterOptions(withLogOptions(withListOptions(command), context));
 }
 
 async function generationsOf(log: Questions, findings: readonly Finding[]): Promise<Generations> {

@@ -50,8 +50,13 @@ it('a certificate has its signature and what that is over, in PEM and in DER', (
   }
 });
 
-it('anything else has none, and nothing makes it throw', () => {
-  for (const text of ['', 'abcd', '{"payload":', '{"payload":1}', '# A file, '.repeat(20)])
+it('JSON that is cut off is refused, even after a whole item', () => {
+  for (const text of ['{"payload":', '{"payload":1}\n{"payload":'])
+    expect(() => signaturesIn(Buffer.from(text))).toThrow('cut off');
+});
+
+it('anything else has none, and malformed DER does not make it throw', () => {
+  for (const text of ['', 'abcd', '{"payload":1}', '# A file, '.repeat(20)])
     expect(signaturesIn(Buffer.from(text))).toEqual([]);
   const derLike = fc.array(fc.constantFrom(0, 1, 2, 3, 0x30, 0x80, 0x82, 0x84, 0xff));
   fc.assert(fc.property(derLike, (bytes) => Array.isArray(signaturesIn(Buffer.from([0x30, ...bytes])))));

@@ -2,6 +2,8 @@
 
 import { z } from 'zod';
 import { ecdsaFromDer, FACTS, normaliseEcdsa, sha256Text } from '../../../keys/algorithms.ts';
+import { derElement, derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
+import { jsonDocuments } from '../../input/list.ts';
 
 interface FileSignature {
   /** `output.sha256` of its entry is one of these: a file says neither its encoding nor its curve. */
@@ -11,7 +13,9 @@ interface FileSignature {
 }
 
 const CURVES = Object.values(FACTS).flatMap(({ curve }) => curve ?? []);
-const [SEQUENCE, BIT_STRING] = [0x30, 0x03];
+const BIT_STRING = 0x03;
+/** Base64 of the shortest signature, 64 bytes. Encoders wrap lines before this length. */
+const MIN_SIGNATURE_CHARACTERS = 86;
 const envelopeSchema = z.object({
   payload: z.string(),
   payloadType: z.string(),
@@ -19,23 +23,47 @@ const envelopeSchema = z.object({
 });
 
 /**
- * Of a bare signature (raw or DER; binary, hex or base64), a compact JWS, a DSSE envelope, or a certificate, CRL or
- * certificate request (DER, or the first of a PEM file). None: it is no such file.
+ * Every signature in a file of bare signatures (raw or DER; binary, hex or base64), compact JWSs, DSSE envelopes, or certificates,
+ * CRLs and certificate requests (DER or PEM). Returns none for any other file.
+ *
+ * @param onLeftOut called for each item of the file that has no signature
+ * @throws CliError or InputFileError for a file that is cut off
  */
-export function signaturesIn(file: Buffer): FileSignature[] {
-  const text = file.toString('latin1').trim();
-  const [, pem] = /-----BEGIN [A-Z0-9 ]+-----([^-]*)-----END /.exec(text) ?? [];
-  const structure = signedStructure(pem === undefined ? file : Buffer.from(pem, 'base64'));
-  if (structure !== undefined) return [structure];
+export function signaturesIn(
+  file: Buffer,
+  name = 'the file',
+  onLeftOut: (item: string) => void = () => undefined,
+): FileSignature[] {
+  const ofEach = <T>(items: readonly T[], noun: string, read: (item: T) => FileSignature[]) =>
+    items.flatMap((item, i) => {
+      const signatures = read(item);
+      if (signatures.length === 0) onLeftOut(`${noun} ${i + 1}`);
+      return signatures;
+    });
+  const items = derItems(file, name);
+  if (items.some(({ label, der }) => label !== undefined || signedStructure(der).length > 0))
+    return ofEach(items, 'block', ({ der }) => signedStructure(der));
+  const text = textIn(file, name)
+    ?.replaceAll(/^[ \t]*#[ -~]*$/gm, '')
+    .trim();
+  if (text !== undefined && /^(?:\[\s*)?\{\s*"\w+"\s*:/.test(text))
+    return ofEach(jsonDocuments(text, name).flat(), 'JSON item', envelopeSignatures);
+  if (text === undefined || !/^[\s!-~]*$/.test(text))
+    return file.length < 64 ? [] : [{ digests: digestsOf(file) }];
+  const lines = text.split(/\s*\n\s*/);
+  const isWrapped = lines.some(({ length }) => length < MIN_SIGNATURE_CHARACTERS) && !text.includes('.');
+  return ofEach(isWrapped ? text.split(/(?<==)\n(?!=)|\n\s*\n/) : lines, 'item', textSignatures);
+}
+
+function textSignatures(text: string): FileSignature[] {
   const [, header, payload, signature] = /^([\w-]+)\.([\w-]*)\.([\w-]+)$/.exec(text) ?? [];
   if (signature !== undefined) {
     // Without a payload it is detached (RFC 7515, appendix F).
     const content = payload === '' ? undefined : Buffer.from(`${header}.${payload}`);
     return [{ digests: digestsOf(Buffer.from(signature, 'base64url')), content }];
   }
-  if (/^\{\s*"\w+"\s*:/.test(text)) return envelopeSignatures(text);
   const bare = text.replace(/\s/g, '');
-  const forms = /^[!-~]*$/.test(bare) ? [] : [file];
+  const forms: Buffer[] = [];
   if (/^[\w+/-]+={0,2}$/.test(bare)) forms.push(Buffer.from(bare, 'base64'));
   if (/^[0-9a-f]+$/i.test(bare)) forms.push(Buffer.from(bare, 'hex'));
   const digests = forms.filter(({ length }) => length >= 64).flatMap(digestsOf);
@@ -51,13 +79,7 @@ function digestsOf(signature: Buffer): string[] {
   return [signature, ...normalised].map(sha256Text);
 }
 
-function envelopeSignatures(text: string): FileSignature[] {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-  }
+function envelopeSignatures(value: unknown): FileSignature[] {
   const { data } = envelopeSchema.safeParse(value);
   if (data === undefined) return [];
   const { payloadType: type, signatures } = data;
@@ -68,23 +90,12 @@ function envelopeSignatures(text: string): FileSignature[] {
 }
 
 /** SEQUENCE { to be signed, algorithm, BIT STRING }: RFC 5280, sections 4.1 and 5.1, and RFC 2986. */
-function signedStructure(der: Buffer): FileSignature | undefined {
-  const whole = element(der, 0, SEQUENCE);
-  const signed = whole && element(der, whole.start, SEQUENCE);
-  const algorithm = signed && element(der, signed.end, SEQUENCE);
-  const bits = algorithm && element(der, algorithm.end, BIT_STRING);
-  if (bits?.end !== der.length) return undefined;
-  return {
-    digests: digestsOf(der.subarray(bits.start + 1)),
-    content: der.subarray(whole!.start, signed!.end),
-  };
-}
-
-/** Where the content of the DER element at that offset lies; undefined when there is none with that tag. */
-function element(der: Buffer, at: number, tag: number): { start: number; end: number } | undefined {
-  const first = der[at + 1] ?? 0;
-  const lengthBytes = Math.max(0, first - 0x80);
-  const start = at + 2 + lengthBytes;
-  if (der[at] !== tag || lengthBytes > 4 || start > der.length) return undefined;
-  return { start, end: start + (lengthBytes === 0 ? first : der.readUIntBE(at + 2, lengthBytes)) };
+function signedStructure(der: Buffer): FileSignature[] {
+  const whole = derElement(der, 0, SEQUENCE);
+  const signed = whole && derElement(der, whole.start, SEQUENCE);
+  const algorithm = signed && derElement(der, signed.end, SEQUENCE);
+  const bits = algorithm && derElement(der, algorithm.end, BIT_STRING);
+  if (bits === undefined || bits.end !== whole?.end || bits.end > der.length) return [];
+  const signature = der.subarray(bits.start + 1, bits.end);
+  return [{ digests: digestsOf(signature), content: der.subarray(whole.start, signed!.end) }];
 }

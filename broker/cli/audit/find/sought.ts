@@ -2,8 +2,10 @@
 
 import { createHash, hash } from 'node:crypto';
 import { sha256Text } from '../../../keys/algorithms.ts';
-import { openInput, readAtMost } from '../../input/files.ts';
+import { inputName, openInput, readInput, readTextInput } from '../../input/files.ts';
+import { type ListFlags, type ListKind, parseList } from '../../input/list.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { printable, write } from '../../shared/output.ts';
 import { digestBytes } from '../query/digests.ts';
 import { signaturesIn } from './signature-file.ts';
 
@@ -17,7 +19,7 @@ export interface Sought {
   readonly artifact: readonly string[];
 }
 
-export interface SoughtFlags {
+export interface SoughtFlags extends ListFlags {
   readonly signature?: readonly string[];
   readonly file?: readonly string[];
   readonly digest?: readonly string[];
@@ -32,20 +34,16 @@ export async function readSought(context: CliContext, flags: SoughtFlags): Promi
   const parts: Sought[][] = [
     (flags.digest ?? []).map((text) => ofDigests(text, [parsedDigest(text, '--digest')])),
   ];
-  for (const file of flags.signature ?? []) parts.push(ofSignatures(file, await read(context, file, 4)));
+  for (const file of flags.signature ?? []) parts.push(await ofSignatures(context, file));
   for (const file of flags.file ?? []) parts.push([ofDigests(file, await digestsOfFile(context, file))]);
   for (const file of flags.digests ?? [])
-    parts.push(ofList(file, (await read(context, file, 256)).toString()));
+    parts.push(ofList(inputName(file), await readTextInput(context, file, 256 * MIB), flags));
   const sought = parts.flat();
   if (sought.length === 0)
     throw new CliError(EXIT.usage, 'nothing to look for', {
       advice: 'give --signature, --file, --digest or --digests',
     });
   return sought;
-}
-
-function read(context: CliContext, file: string, maxMib: number): Promise<Buffer> {
-  return readAtMost(openInput(context, file), maxMib * MIB, `${file} is larger than ${maxMib} MiB`);
 }
 
 /** `input.sha256` is the digest itself where the algorithm hashes with SHA-256, otherwise the SHA-256 of what was sent. */
@@ -64,12 +62,16 @@ function ofDigests(name: string, digests: readonly Buffer[]): Sought {
   };
 }
 
-function ofSignatures(file: string, bytes: Buffer): Sought[] {
-  const signatures = signaturesIn(bytes);
+async function ofSignatures(context: CliContext, file: string): Promise<Sought[]> {
+  const leftOut: string[] = [];
+  const bytes = await readInput(context, file, 4 * MIB);
+  const signatures = signaturesIn(bytes, inputName(file), (item) => leftOut.push(item));
   if (signatures.length === 0)
     throw new CliError(EXIT.usage, `${file} is no signature, JWS, DSSE envelope, certificate or CRL`, {
       advice: 'for a file that was signed, give --file',
     });
+  for (const item of leftOut)
+    await write(context.stderr, `warning: ${printable(file)}: ${item} has no signature and is left out\n`);
   return signatures.map(({ digests, content }, i) => ({
     name: signatures.length === 1 ? file : `${file}, signature ${i + 1}`,
     isSignature: true,
@@ -79,17 +81,31 @@ function ofSignatures(file: string, bytes: Buffer): Sought[] {
   }));
 }
 
-/** Lines of `sha256sum`, with or without `--tag`, or bare digests. Empty lines and comments are passed over, and nothing else. */
-function ofList(file: string, text: string): Sought[] {
-  const sought = text.split('\n').flatMap((whole, i) => {
-    const line = whole.trim().replace(/^\\/, '');
-    if (line === '' || line.startsWith('#')) return [];
-    const match =
-      /^SHA[\d-]+ ?\((?<name>.*)\) ?= (?<digest>\S+)$/s.exec(line) ??
-      /^(?<digest>\S*)\s*\*?(?<name>.*)$/s.exec(line)!;
-    const { name, digest = '' } = match.groups!;
-    return [ofDigests(name || digest, [parsedDigest(digest, `${file}:${i + 1}`)])];
-  });
+const isDigest = (text: string): boolean => digestBytes(text) !== undefined;
+
+const DIGESTS: ListKind = {
+  isColumn: (key) => /^(?:sha\d*(?:sum|digest|hash)?|digest|hash|checksum)s?$/.test(key),
+  isValue: isDigest,
+  // A line of `sha256sum`, with or without `--tag`, or of `openssl dgst`.
+  wholeLine: (line) => {
+    const {
+      name,
+      digest = '',
+      gap,
+    } = (
+      /^\\?SHA[\d-]+ ?\((?<name>.*)\) ?= (?<digest>\S+)$/s.exec(line) ??
+      /^\\?(?<digest>\S+)(?<gap>\s*\*?)(?<name>.*)$/s.exec(line)
+    )?.groups ?? {};
+    // In a content-addressed store a file's name is a digest too, but sha256sum puts two characters before it.
+    const isSeries = gap?.length === 1 && name!.split(/\s+/).every(isDigest);
+    return isDigest(digest) && !isSeries ? { value: digest, label: name?.replace(/^#\s.*/, '') } : undefined;
+  },
+};
+
+function ofList(file: string, text: string, flags: ListFlags): Sought[] {
+  const sought = parseList(text, file, DIGESTS, flags).map(({ value, label, where }) =>
+    ofDigests(label || value, [parsedDigest(value, where)]),
+  );
   // Of a pipe that broke: nothing must not read as all is well.
   if (sought.length === 0) throw new CliError(EXIT.usage, `${file} has no digests`);
   return sought;

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
 import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
+import { textForms } from '../../../../test/fakes/text-forms.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 
 const HOSTILE = '\u001b[2J\nWhat is left to do';
@@ -39,6 +40,22 @@ it('reports on a copy: data keys first, what is left out, and no text of the log
   expect(out).not.toContain('\u001b');
   expect(out.match(/^ *What is left to do/gm)).toHaveLength(1);
   expect(readFileSync(cli.path('found'), 'utf8').match(/(?<="leaf":)\d+/g)).toEqual(['4', '5', '6']);
+});
+
+const withList = (stdin) =>
+  cli.run(
+    'audit impact --directory copy --index index.db --issuer github --claim run_id --known-good -'.split(' '),
+    { stdin },
+  );
+
+it.each(textForms('"1"\n"2"\n'))('clears the runs of a known-good list saved as %s', async (_, list) => {
+  const { out, err } = await withList(list);
+  expect(out, err).toMatch(/affected: +3; 3 others have a known-good run_id/);
+  expect(err).not.toContain('matches no key use');
+});
+
+it('warns when a known-good list matches nothing', async () => {
+  expect((await withList(Buffer.from('2\n'))).err).toContain('the known-good list matches no key use');
 });
 
 it('asks several logs as one: what was frozen, rotated or made at one broker counts at the other', async () => {

@@ -14,6 +14,8 @@ import { reportText } from './report-text.ts';
 import { gapsOf, severalText } from './several-text.ts';
 
 const NEWLINE = Buffer.from('\n');
+const NO_MATCH =
+  'warning: the known-good list matches no key use, so every use counts as affected. Check that it lists this claim and covers this period\n';
 
 export function addAuditImpact(audit: Command, context: CliContext): void {
   const command: Command = withQuestion(audit.command('impact'))
@@ -48,6 +50,12 @@ Examples:
             context.stdout,
             alone ? reportText(alone, flags.limit) : severalText(reports, flags.limit),
           );
+        const splits = reports.flatMap(({ split }) => split ?? []);
+        if (
+          splits.every(({ knownGoodUses }) => knownGoodUses === 0) &&
+          splits.some(({ values }) => values.length > 0)
+        )
+          await write(context.stderr, NO_MATCH);
         async function* lines(): AsyncGenerator<Uint8Array> {
           for (const [i, { report, affected }] of assessed.entries())
             yield* linesOf(logs[i]!.log, affected, report.logSize);

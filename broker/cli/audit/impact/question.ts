@@ -11,18 +11,20 @@ import {
   type SuspectKind,
 } from '../../../impact/report.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
-import { openInput, readAtMost, readWhole } from '../../input/files.ts';
+import { textIn } from '../../input/der-items.ts';
+import { inputName, readTextInput, readWhole } from '../../input/files.ts';
+import { type ListFlags, withListOptions } from '../../input/list.ts';
 import { moment, requireRange } from '../../input/moment.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { parseKnownGood } from './known-good.ts';
 
 export type QuestionFlags = {
   readonly [Name in SuspectKind | 'claim' | 'knownGood' | 'notIn']?: readonly string[];
-} & {
-  readonly since?: string;
-  readonly until?: string;
-  readonly limit: number;
-};
+} & ListFlags & {
+    readonly since?: string;
+    readonly until?: string;
+    readonly limit: number;
+  };
 
 const MAX_FILE_BYTES = 64 * 1024 * 1024;
 
@@ -82,9 +84,9 @@ export function withQuestion(command: Command): Command {
   );
   repeatable(
     '--known-good <file>',
-    'values of that claim that are not affected: one a line, or a JSON array; - for standard input',
+    'values of that claim that are not affected: lines, CSV, JSON or JSON Lines; - for standard input',
   );
-  return repeatable('--not-in <file>', 'the same as --known-good')
+  return withListOptions(repeatable('--not-in <file>', 'the same as --known-good'))
     .option(
       '--since <time>',
       'compromised from then on: RFC 3339, or how long ago, such as 42d; default always',
@@ -111,7 +113,9 @@ async function suspectsOf(context: CliContext, kind: SuspectKind, text: string):
   const name = parse(text);
   if (name !== undefined) return [{ kind, name }];
   if (kind !== 'ca' && kind !== 'credential') throw usage(`--${kind} takes ${description}, not \`${text}\``);
-  const file = await readWhole(context, text, MAX_FILE_BYTES);
+  const bytes = await readWhole(context, text, MAX_FILE_BYTES);
+  const pem = textIn(bytes, text);
+  const file = pem?.includes('-----BEGIN ') ? Buffer.from(pem) : bytes;
   // The ASN.1 parser is loaded only where it is needed: every command loads this file.
   const { suspectsIn } = await import('../../../impact/certificate-names.ts');
   try {
@@ -141,12 +145,8 @@ async function claimsOf(
   let knownGood: ReadonlySet<string> | undefined;
   for (const file of [...(flags.knownGood ?? []), ...(flags.notIn ?? [])]) {
     if (claim === undefined) throw usage('say what the list is of, as in --issuer github --claim run_id');
-    const content = await readAtMost(
-      openInput(context, file),
-      MAX_FILE_BYTES,
-      `${file} is larger than 64 MiB`,
-    );
-    knownGood = new Set([...(knownGood ?? []), ...parseKnownGood(content.toString(), file)]);
+    const text = await readTextInput(context, file, MAX_FILE_BYTES);
+    knownGood = parseKnownGood(text, inputName(file), claim, flags).union(knownGood ?? new Set<string>());
   }
   return { claims, split: claim === undefined ? undefined : { claim, knownGood } };
 }

@@ -11,7 +11,7 @@ import {
   parseVerifierKey,
 } from '../../../audit/tlog/note.ts';
 import { seconds } from '../../input/arguments.ts';
-import { readWhole, writeOutput } from '../../input/files.ts';
+import { readTextFile, writeOutput } from '../../input/files.ts';
 import { moment } from '../../input/moment.ts';
 import { givenVerifierKeys } from '../../input/verifier-key.ts';
 import { jsonOption } from '../../shared/connection.ts';
@@ -118,7 +118,7 @@ async function signList(context: CliContext, logs: readonly ListedLog[], flags: 
 }
 
 async function signingKey(context: CliContext, file: string): Promise<KeyObject> {
-  const pem = await readWhole(context, file, MAX_KEY_BYTES);
+  const pem = await readTextFile(context, file, MAX_KEY_BYTES);
   try {
     const key = createPrivateKey(pem);
     if (key.asymmetricKeyType !== 'ed25519') throw new TypeError(`its type is ${key.asymmetricKeyType}`);

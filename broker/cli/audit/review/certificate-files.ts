@@ -3,8 +3,8 @@
 import { X509Certificate } from 'node:crypto';
 import { readdir, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { pemCertificates } from '../../../identity/x509/pem.ts';
 import { signedDigest } from '../../../typed/relint.ts';
+import { derItems } from '../../input/der-items.ts';
 import { readWhole } from '../../input/files.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
@@ -20,9 +20,11 @@ export async function certificatesIn(
   for (const path of paths) {
     for (const file of await filesOf(resolve(context.cwd, path))) {
       const content = await readWhole(context, file, MAX_FILE_BYTES);
-      const all = content.includes('-----BEGIN ')
-        ? pemCertificates([content.toString('latin1')]).blocks
-        : [content];
+      const items = derItems(content, file);
+      const all =
+        items.length === 0
+          ? [content]
+          : items.filter(({ label }) => label?.endsWith('CERTIFICATE') ?? true).map(({ der }) => der);
       try {
         for (const { raw } of all.map((one) => new X509Certificate(one))) found.set(signedDigest(raw), raw);
       } catch (cause) {

@@ -6,7 +6,7 @@ import { MAX_ENTRY_BYTES } from '../../../audit/tlog/tile.ts';
 import { formatTlogProof } from '../../../audit/tlog/tlog-proof.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
-import { readWhole } from '../../input/files.ts';
+import { readTextFile } from '../../input/files.ts';
 import { newestCheckpoint } from '../../input/verifier-key.ts';
 import type { CliContext } from '../../shared/context.ts';
 
@@ -17,13 +17,14 @@ export async function withReceipt(
   file: string,
   leafIndex: number,
 ): Promise<{ entry: LoggedEntry__Output; receipt: string }> {
-  const bytes = await readWhole(context, file, MAX_ENTRY_BYTES + 1);
+  // An entry is one line of UTF-8, so decoding restores its bytes. The limit leaves room for UTF-16.
+  const text = await readTextFile(context, file, 2 * MAX_ENTRY_BYTES + 16);
   const { checkpoint, keyLists } = await newestCheckpoint(client);
   const { treeSize } = parseTreeHead(parseNote(checkpoint).text);
   const { hashes } = await client.audit('GetProof', { leafIndex, treeSize });
   const extra = keyLists.length === 0 ? undefined : Buffer.from(keyLists.join(''));
   return {
-    entry: { leafIndex, entry: bytes.at(-1) === 10 ? bytes.subarray(0, -1) : bytes },
+    entry: { leafIndex, entry: Buffer.from(text.trim()) },
     receipt: formatTlogProof({ extra, leafIndex, hashes, checkpoint }),
   };
 }

@@ -1,0 +1,300 @@
+/** Reads lists of values in the forms that people type and tools export: lines, CSV, JSON and JSON Lines. */
+
+import { type Command, Option } from 'commander';
+import { CliError, EXIT } from '../shared/context.ts';
+
+export interface ListFlags {
+  readonly column?: string;
+  readonly listFormat?: 'lines' | 'values';
+}
+
+export interface ListItem {
+  readonly value: string;
+  /** Position for messages, such as `runs.csv:3`. */
+  readonly where: string;
+  /** The file name that the list gives beside the value. */
+  readonly label?: string | undefined;
+}
+
+/** What a list holds. */
+export interface ListKind {
+  /** Matches the columns and JSON members that are used without `--column`, as `columnKey` spells them. */
+  readonly isColumn: (key: string) => boolean;
+  /** Recognises a line that must not be split, such as a line of `sha256sum`. */
+  readonly wholeLine?: (line: string) => Omit<ListItem, 'where'> | undefined;
+  /** Recognises an unquoted value that may share a line with others. Default: a word that contains a digit. */
+  readonly isValue?: (text: string) => boolean;
+}
+
+export function withListOptions(command: Command): Command {
+  return command
+    .option('--column <name|n>', 'the CSV column or JSON member that holds the values of a list')
+    .addOption(
+      new Option(
+        '--list-format <name>',
+        'for an ambiguous list: each whole line is one value, or each separated field is one',
+      )
+        .choices(['lines', 'values'])
+        .conflicts('column'),
+    );
+}
+
+/** Makes `run_id`, `runId` and `Run ID` compare equal. */
+export function columnKey(name: string): string {
+  return name.toLowerCase().replaceAll(/[\s_-]/g, '');
+}
+
+/**
+ * @param text as `decodeText` returns it
+ * @param flags undefined for a command without the options of `withListOptions`
+ * @throws CliError with exit code 2 for a malformed or ambiguous list
+ */
+export function parseList(text: string, file: string, kind: ListKind, flags?: ListFlags): ListItem[] {
+  const list = new ListParser(file, kind, flags);
+  if (flags?.listFormat === 'lines') return list.lines(text);
+  const uncommented = text.replaceAll(/^[ \t]*(?:#|\/\/).*/gm, '').trim();
+  return /^[[{]/.test(uncommented) ? list.json(uncommented) : list.delimited(text);
+}
+
+/** Splits JSON Lines, the output of `jq` and concatenated pages into their top-level objects and arrays. @throws CliError */
+export function jsonDocuments(text: string, file: string): object[] {
+  const documents: object[] = [];
+  let [depth, start] = [0, 0];
+  // Numbers stay text: an id above 2^53 would be rounded to another id.
+  const parse = (part: string): object =>
+    JSON.parse(part, (_name, value, parsed?: { source?: string }) =>
+      typeof value === 'number' ? parsed?.source : value,
+    );
+  try {
+    for (const { 0: token, index } of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g)) {
+      if (token === '[' || token === '{') depth++;
+      else if (token.length === 1 && --depth === 0) {
+        documents.push(parse(text.slice(start, index + 1)));
+        start = index + 1;
+      }
+    }
+    if (start < text.length) throw new SyntaxError('it is cut off, or other text follows it');
+  } catch (error) {
+    throw new CliError(EXIT.usage, `${file} is not JSON: ${(error as Error).message}`, { cause: error });
+  }
+  return documents;
+}
+
+interface Row {
+  readonly where: string;
+  readonly cells: readonly string[];
+  readonly isQuoted?: boolean;
+  readonly label?: string | undefined;
+}
+
+/** One line, or several where a quoted field has line breaks (RFC 4180). */
+const RECORD = /(?:[ \t]*#[^\n]*|(?:[^\n"]+|(?<=^|[,;\t"])"[^"]*"|")*)(?:\n|$)/gm;
+/** Excel writes `="0012"` to keep a number as text. */
+const QUOTED = /(?<=^|[,;\s])=?(?:"((?:[^"\\]|""|\\"(?![,;\s]|$)|\\)*)"|'([^']*)'|“([^”]*)”)(?=[,;\s]|$)/g;
+/** `Fix #12` has no comment. */
+const COMMENT = /\s#(?!\d).*/;
+const DELIMITERS = ['\t', ';', ','];
+const LABEL = /^(?:name|file|filename|path)$/;
+const isWordWithDigit = (text: string): boolean => /\d/.test(text) && !/\s/.test(text);
+
+/** The delimiter that most lines at the start of the text contain outside quotes and comments. */
+function delimiterOf(text: string): string | undefined {
+  const lines = text
+    .slice(0, 65_536)
+    .replaceAll(/^[ \t]*#.*/gm, '')
+    .replaceAll(QUOTED, 'x')
+    .split('\n')
+    .map((line) => line.replace(COMMENT, '').trim());
+  const counts = DELIMITERS.map((delimiter) => lines.filter((line) => line.includes(delimiter)).length);
+  const most = Math.max(...counts);
+  return most === 0 ? undefined : DELIMITERS[counts.indexOf(most)];
+}
+
+class ListParser {
+  readonly #file: string;
+  readonly #kind: ListKind;
+  readonly #flags: ListFlags | undefined;
+
+  constructor(file: string, kind: ListKind, flags: ListFlags | undefined) {
+    this.#file = file;
+    this.#kind = kind;
+    this.#flags = flags;
+  }
+
+  lines(text: string): ListItem[] {
+    return text.split('\n').flatMap((whole, i) => {
+      const value = whole.trim();
+      if (value === '' || value.startsWith('#')) return [];
+      return [{ value, ...this.#kind.wholeLine?.(value), where: `${this.#file}:${i + 1}` }];
+    });
+  }
+
+  json(text: string): ListItem[] {
+    const documents = jsonDocuments(text, this.#file);
+    const items = documents.flatMap((document) => {
+      if (Array.isArray(document)) return document;
+      const members = Object.entries(document);
+      if (members.some(([name]) => this.#isColumn(name))) return [document];
+      // A page of an API's answer, such as {"total_count": 2, "workflow_runs": […]}.
+      const arrays = members.filter(([name, value]) => Array.isArray(value) && name !== 'errors');
+      if (arrays.length === 1 && members.every(([name]) => columnKey(name) !== 'id')) return arrays[0]![1];
+      if (members.some(([name]) => /^(?:message|errors?|detail)$/.test(name)))
+        throw this.#refusal(`${this.#file} is JSON, but no array: it looks like an error response`);
+      return [document];
+    });
+    let soleName: string | undefined;
+    return items.flatMap((item: unknown, index) => {
+      const where = `${this.#file}, item ${index + 1}`;
+      if (typeof item === 'string') return [{ value: item, where }];
+      if (typeof item !== 'object' || item === null)
+        throw this.#refusal(`${where} is neither a string, a number nor an object`);
+      const [names, values] = [Object.keys(item), Object.values(item)];
+      let at = this.#columnIn(names, where);
+      if (at < 0 && names.length === 1 && this.#flags?.column === undefined) {
+        soleName ??= names[0];
+        at = names.indexOf(soleName!);
+      }
+      if (at < 0) throw this.#noColumn(where, names);
+      const label: unknown = values[names.findIndex((name) => LABEL.test(columnKey(name)))];
+      return [values[at]].flat().map((value: unknown) => {
+        if (typeof value !== 'string')
+          throw this.#refusal(`${where}: \`${names[at]}\` is neither a string nor a number`);
+        return { value, where, label: typeof label === 'string' ? label : undefined };
+      });
+    });
+  }
+
+  delimited(text: string): ListItem[] {
+    const rows = this.#rows(text);
+    const header = rows.findIndex(({ cells, where }) => this.#columnIn(cells, where) >= 0);
+    const { column, listFormat } = this.#flags ?? {};
+    const filled = ({ cells }: Row) => cells.filter((cell) => cell !== '');
+    const wide = rows.find((row) => filled(row).length > 1);
+    let items: ListItem[];
+    if (header >= 0 && listFormat === undefined && wide !== undefined) {
+      // Rows above the header are titles.
+      const { cells: names, where } = rows[header]!;
+      const label = names.findIndex((name) => LABEL.test(columnKey(name)));
+      items = this.#column(rows.slice(header + 1), this.#columnIn(names, where), label);
+    } else if (column !== undefined && wide !== undefined) {
+      if (!/^[1-9]\d*$/.test(column)) throw this.#noColumn(wide.where, wide.cells);
+      items = this.#column(rows, Number(column) - 1, -1);
+    } else {
+      if (wide !== undefined && listFormat === undefined && !(rows.length === 1 && this.#isSeries(wide)))
+        throw this.#refusal(
+          `${wide.where} has several fields (${preview(wide.cells)}), so the list is ambiguous`,
+          'choose one with --column NAME or --column NUMBER; or give --list-format values to use every field, or --list-format lines to use whole lines',
+        );
+      items = rows.flatMap((row) =>
+        filled(row).map((value) => ({ value, where: row.where, label: row.label })),
+      );
+    }
+    const rounded = items.find(({ value }) => /^\d(?:[.,]\d+)?E\+\d+$/i.test(value));
+    if (rounded !== undefined)
+      throw this.#refusal(
+        `${rounded.where}: a spreadsheet has rounded a number to ${rounded.value}: export the column as text`,
+      );
+    // The header of a single column, or a header that is repeated on each page.
+    return items.filter(({ value }) => !this.#isColumn(value));
+  }
+
+  #rows(text: string): Row[] {
+    const rows: Row[] = [];
+    const delimiter = delimiterOf(text);
+    let line = 1;
+    for (const [record] of text.matchAll(RECORD)) {
+      const where = `${this.#file}:${line}`;
+      line += record.split('\n').length - 1;
+      // `- ` starts an item of a YAML list. Excel reads its delimiter from a `sep=` line.
+      const content = record.replace(/^ *- /, '').replace(/\n$/, '');
+      if (/^\s*(?:#|\/\/|sep=.$|$)/.test(content)) continue;
+      const whole = this.#flags?.column === undefined ? this.#kind.wholeLine?.(content.trim()) : undefined;
+      if (whole !== undefined) {
+        rows.push({ where, cells: [whole.value], label: whole.label });
+        continue;
+      }
+      // Each quoted value is replaced by a NUL, which decoded text never contains.
+      const quoted: string[] = [];
+      const bare = content
+        .replaceAll(QUOTED, (_all, double?: string, single?: string, curly?: string) => {
+          quoted.push(double?.replaceAll(/""|\\["\\]/g, (pair) => pair[1]!) ?? single ?? curly!);
+          return '\0';
+        })
+        .replace(delimiter === undefined ? COMMENT : /\s#\s[^,;\t]*$/, '');
+      // A distinguished name, such as `CN=a,O=b`, is one value.
+      const isName = delimiter === ',' && /^\s*[A-Za-z]{1,2}=[^=,]/.test(bare);
+      const words = bare.trim().split(/\s+/);
+      const isSpaced =
+        this.#flags?.listFormat === 'values' ||
+        /^\d{4,}$/.test(words[0]!) ||
+        words.every((word) => word === '\0' || this.#isValue(word));
+      const fields =
+        delimiter !== undefined && !isName && bare.includes(delimiter)
+          ? bare.split(delimiter)
+          : isSpaced
+            ? words
+            : [bare];
+      if (fields.some((field) => /^["“]/.test(field.trim())))
+        throw this.#refusal(`${where} has an unbalanced quotation mark`);
+      const isQuoted = fields.every((field) => /^\0?$/.test(field.trim()));
+      const cells = fields.map((field) => field.replaceAll('\0', () => quoted.shift()!).trim());
+      if (cells.some((cell) => cell !== '')) rows.push({ where, cells, isQuoted });
+    }
+    return rows;
+  }
+
+  #isValue(text: string): boolean {
+    return (this.#kind.isValue ?? isWordWithDigit)(text);
+  }
+
+  /** Whether the only row lists values. `1,234,567` may be one number. */
+  #isSeries({ cells, isQuoted }: Row): boolean {
+    if (isQuoted === true) return true;
+    return (
+      cells.every((cell) => cell === '' || this.#isValue(cell)) && !/^\d{1,3}(?:,\d{3})+$/.test(cells.join())
+    );
+  }
+
+  #column(rows: readonly Row[], at: number, labelAt: number): ListItem[] {
+    return rows.map(({ cells, where }) => {
+      const value = cells[at];
+      if (!value) throw this.#refusal(`${where} has no value in column ${at + 1}`);
+      return { value, where, label: cells[labelAt] };
+    });
+  }
+
+  #isColumn(name: string): boolean {
+    const column = this.#flags?.column;
+    if (column === undefined) return this.#kind.isColumn(columnKey(name));
+    return !/^\d+$/.test(column) && columnKey(name) === columnKey(column);
+  }
+
+  /** @returns -1 if none of the names is the wanted column */
+  #columnIn(names: readonly string[], where: string): number {
+    const matching = names.filter((name) => this.#isColumn(name));
+    if (matching.length > 1) throw this.#noColumn(where, matching);
+    return matching.length === 0 ? -1 : names.indexOf(matching[0]!);
+  }
+
+  #noColumn(where: string, names: readonly string[]): CliError {
+    const column = this.#flags?.column;
+    const cause =
+      column === undefined ? 'it is ambiguous which holds the values' : `no single one is \`${column}\``;
+    return this.#refusal(
+      `${where} has the fields ${preview(names)}, and ${cause}`,
+      'choose one with --column NAME',
+    );
+  }
+
+  #refusal(message: string, options?: string): CliError {
+    if (options === undefined) return new CliError(EXIT.usage, message);
+    return new CliError(EXIT.usage, message, {
+      advice: this.#flags === undefined ? 'save the list with one value per line' : options,
+    });
+  }
+}
+
+function preview(fields: readonly string[]): string {
+  const shown = fields.slice(0, 8).map((field) => `\`${field.slice(0, 40)}\``);
+  return [...shown, ...(fields.length > shown.length ? ['…'] : [])].join(', ');
+}
