@@ -12,6 +12,7 @@ const FOREIGN =
   /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|expose-gc|no-parallel-scavenge|no-allocation-site-pretenuring|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check|cap-add|user|volume)$/;
 /** Options of docker, kubectl and systemctl, in the files that write their command lines. */
 const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
+  'broker/cli/input/file-attributes.ts': /^--(attributes-only|(no-)?preserve)$/,
   'broker/init/production/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
   'broker/init/production/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,

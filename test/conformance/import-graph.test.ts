@@ -47,6 +47,8 @@ describe('the import graph', () => {
       'broker/cli/approver/approver-signature.ts',
       // Likewise, in an auditor's.
       'broker/cli/audit/review/linters.ts',
+      // A command runs cp on two of the user's own files.
+      'broker/cli/input/file-attributes.ts',
       // The courier was started so itself, and may not look at its descriptors.
       'broker/courier/child/hook.ts',
       // As a workload, to show that openssl agrees.

@@ -2,7 +2,7 @@
 
 import { decodeText, InputFileError } from '../../text/decode.ts';
 
-export interface DerItem {
+interface DerItem {
   /** The PEM label. Undefined in a DER file. */
   readonly label?: string;
   readonly der: Buffer;

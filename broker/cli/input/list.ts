@@ -8,7 +8,7 @@ export interface ListFlags {
   readonly listFormat?: 'lines' | 'values';
 }
 
-export interface ListItem {
+interface ListItem {
   readonly value: string;
   /** Position for messages, such as `runs.csv:3`. */
   readonly where: string;
@@ -68,7 +68,7 @@ export function jsonDocuments(text: string, file: string): object[] {
   try {
     for (const { 0: token, index } of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g)) {
       if (token === '[' || token === '{') depth++;
-      else if (token.length === 1 && --depth === 0) {
+      else if (token.length === 1 && depth-- === 1) {
         documents.push(parse(text.slice(start, index + 1)));
         start = index + 1;
       }
@@ -90,7 +90,8 @@ interface Row {
 /** One line, or several where a quoted field has line breaks (RFC 4180). */
 const RECORD = /(?:[ \t]*#[^\n]*|(?:[^\n"]+|(?<=^|[,;\t"])"[^"]*"|")*)(?:\n|$)/gm;
 /** Excel writes `="0012"` to keep a number as text. */
-const QUOTED = /(?<=^|[,;\s])=?(?:"((?:[^"\\]|""|\\"(?![,;\s]|$)|\\)*)"|'([^']*)'|“([^”]*)”)(?=[,;\s]|$)/g;
+const QUOTED =
+  /(?<=^|[,;\s])=?(?:"((?:[^"\\]|""|\\"(?![,;\s]|$)|\\){0,65536})"|'([^']{0,1024})'|“([^”]{0,1024})”)(?=[,;\s]|$)/g;
 /** `Fix #12` has no comment. */
 const COMMENT = /\s#(?!\d).*/;
 const DELIMITERS = ['\t', ';', ','];
@@ -237,7 +238,8 @@ class ListParser {
       if (fields.some((field) => /^["“]/.test(field.trim())))
         throw this.#refusal(`${where} has an unbalanced quotation mark`);
       const isQuoted = fields.every((field) => /^\0?$/.test(field.trim()));
-      const cells = fields.map((field) => field.replaceAll('\0', () => quoted.shift()!).trim());
+      let next = 0;
+      const cells = fields.map((field) => field.replaceAll('\0', () => quoted[next++]!).trim());
       if (cells.some((cell) => cell !== '')) rows.push({ where, cells, isQuoted });
     }
     return rows;
