@@ -52,9 +52,7 @@ export async function buildTree(
       recursive: true,
       filter: (from) => basename(from) !== 'node_modules',
     });
-  // The bundler resolves links, and node_modules may be one.
-  const installed = realpathSync(join(source, 'node_modules'));
-  return packages.map((directory) => join('node_modules', relative(installed, directory)));
+  return packages.map((directory) => relative(realpathSync(source), directory));
 }
 
 function licences(directories: readonly string[]): string {
