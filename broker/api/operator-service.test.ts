@@ -313,10 +313,11 @@ describe('a token', () => {
     });
   });
 
-  it('is not drained when that cannot be put on record', async () => {
+  it('is drained although that cannot be logged yet, and is not undrained then', async () => {
     fillAfter(0);
-    await expect(admin('DrainToken', { token: 'one', reason: 'firmware' })).rejects.toThrow('no space left');
-    expect(fixture.token.state).toBe('ready');
+    await expect(admin('DrainToken', { token: 'one', reason: 'firmware' })).rejects.toThrow('not logged yet');
+    await expect(admin('UndrainToken', { token: 'one', reason: 'done' })).rejects.toThrow('no space left');
+    expect(fixture.token.state).toBe('draining');
   });
 
   it('is shown with its load, its errors and what its flags say of the PIN', async () => {

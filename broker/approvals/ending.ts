@@ -8,7 +8,9 @@
 
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
+import { isDiskFull } from '../failure/disk-full.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/approval-rows.ts';
+import { notDurable } from '../state/restriction-writes.ts';
 import { type AskingQuota, howEnded } from './asking-quota.ts';
 import { type Actor, closeDraft, OPERATIONS } from './logged/approval-entries.ts';
 import {
@@ -78,7 +80,14 @@ export class Endings {
     let isCounted = others !== undefined;
     const orIfUsed =
       others && `it was ${ending.state} after its last use was taken: nothing more is done under it`;
-    return this.insist(name, async () => {
+    let isLogged = false;
+    const log = async (): Promise<void> => {
+      const operation = ending.state === 'rejected' ? OPERATIONS.reject : OPERATIONS.withdraw;
+      if (!isLogged)
+        await appended(audit, closeDraft(operation, row.id, act, actor, approver, ending.reason));
+      isLogged = true;
+    };
+    const closing = this.insist(name, async () => {
       open.closings.add(name);
       // Once its uses have run it is too late. Whether an earlier call has closed it, the store says all the same.
       const states = open.out.size > 0 ? UNSETTLED_STATES : OPEN_STATES;
@@ -95,9 +104,14 @@ export class Endings {
       if (isClosed !== true) return false;
       if (!isCounted) quota.countEnding(act, at, howEnded(ending.state, ending.reason));
       isCounted = true;
-      const operation = ending.state === 'rejected' ? OPERATIONS.reject : OPERATIONS.withdraw;
-      await appended(audit, closeDraft(operation, row.id, act, actor, approver, ending.reason));
+      await log();
       return true;
+    });
+    return closing.catch(async (error: unknown) => {
+      if (others !== undefined || !open.closings.has(name) || !isDiskFull(error)) throw error;
+      // `closings` blocks the approval in memory. After a restart only the entry shows that its row is out of date.
+      await Promise.allSettled([log()]);
+      throw notDurable(`the approval is ${ending.state}`, error);
     });
   }
 

@@ -303,6 +303,26 @@ describe('an approval that somebody has perhaps rejected', () => {
     },
   );
 
+  it('is rejected at once and on record when the disk is full, and stored when there is room', async () => {
+    const id = await approvedFor(grant);
+    let isFull = false;
+    const isAway = (method: string): boolean => {
+      if (method === 'close' && isFull) throw Object.assign(new Error('disk is full'), { errcode: 13 });
+      return false;
+    };
+    await reach({ turns: () => 0, isAway });
+    isFull = true;
+    expect(await failureOf(reject(id))).toMatchObject({
+      performed: 'yes',
+      message: expect.stringContaining('disk is full'),
+    });
+    await failureOf(fixture.service.take(grant));
+    expect(rejections()).toHaveLength(1);
+    isFull = false;
+    await fixture.service.tick();
+    expect([(await fixture.seen(id)).state, rejections().length]).toEqual(['rejected', 1]);
+  });
+
   it('is rejected on record once, also when that is tried again, and when the log was away', async () => {
     const id = await approvedFor(grant);
     let isLost = false;

@@ -4,6 +4,7 @@ import { visible } from '../../policy/names/visible.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { AuditError, type AuditLog, type EntryDraft } from '../audit/entry/entry.ts';
 import { BOUNDS } from '../audit/entry/entry-format.ts';
+import { isDiskFull, whyNotStored } from '../failure/disk-full.ts';
 import { Failure } from '../failure/failure.ts';
 import type { ApprovalRow } from '../state/approval-rows.ts';
 import { contentProof } from './act/act.ts';
@@ -101,7 +102,8 @@ export async function answered<T>(answer: Promise<T>): Promise<T> {
 
 export function asFailure(cause: unknown): Failure {
   if (cause instanceof Failure) return cause;
-  return new Failure('BUSY', 'the state of approvals cannot be reached now', { cause });
+  const message = isDiskFull(cause) ? whyNotStored(cause) : 'the state of approvals cannot be reached now';
+  return new Failure('BUSY', message, { cause });
 }
 
 /** Writes an entry; its leaf index. @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT */

@@ -11,7 +11,7 @@ import {
 import { CrlRows } from '../state/certificates/crl-rows.ts';
 import type { UnsentCertificateRows } from '../state/certificates/unsent-certificate-rows.ts';
 import { coalesced } from './coalesced.ts';
-import { Crl, type CrlOptions } from './crl.ts';
+import { Crl, type CrlOptions, type UnstoredRevocations } from './crl.ts';
 import { Feed } from './feed.ts';
 import { IssuerKeys } from './issuer-keys.ts';
 
@@ -43,6 +43,7 @@ interface Gateway {
 export class Certificates {
   readonly store: CertificateStore;
   readonly keys: IssuerKeys;
+  readonly unstored: UnstoredRevocations = new Set();
   readonly #options: CertificatesOptions;
   readonly #crls = new Map<string, Crl>();
   readonly #issued: IssuedCertificate[] = [];
@@ -92,7 +93,7 @@ export class Certificates {
   async #takeCrls(): Promise<void> {
     for (const row of await this.#options.crlStore.all()) {
       const known = this.#crls.get(row.path);
-      if (known === undefined) this.#crls.set(row.path, new Crl(this.#options, this.keys, row, row));
+      if (known === undefined) this.#crls.set(row.path, new Crl(this.#options, this, row, row));
       else known.take(row);
     }
   }
@@ -204,7 +205,7 @@ export class Certificates {
     for (const [path, { issuer, version }] of signers) {
       const authorityKeyId = Buffer.from(issuer.keyIdentifier).toString('hex');
       const owner = { path, key: version.name, version: version.version, authorityKeyId };
-      if (!this.#crls.has(path)) this.#crls.set(path, new Crl(this.#options, this.keys, owner));
+      if (!this.#crls.has(path)) this.#crls.set(path, new Crl(this.#options, this, owner));
     }
     for (const [path, crl] of this.#crls) crl.signer = signers.get(path);
   }

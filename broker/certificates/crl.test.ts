@@ -134,7 +134,7 @@ describe('an issuer', () => {
   });
 
   it.each([
-    ['it is deactivated', () => ca.bring(1, 'deactivated')],
+    ['it is destroy-scheduled', () => ca.bring(1, 'destroy-scheduled')],
     ['no profile', () => Object.assign(ca, { policy: policyOf('version: 1') })],
   ])(
     'has its last CRL served to its end, with a warning while its certificates live: %s',
@@ -149,6 +149,21 @@ describe('an issuer', () => {
       ]);
       await ca.pass(30 * 24 * HOUR);
       expect(warnings()).toBe('');
+    },
+  );
+
+  it.each(['suspended', 'deactivated'] as const)(
+    'that is %s beside an active version signs CRLs until its last certificate expires',
+    async (state) => {
+      await ca.administration.prepareNext('ca', []);
+      await ca.bring(2, 'active');
+      await ca.bring(1, state);
+      await revokeLeaf();
+      expect(await ca.verdict(leaf)).toBe('revoked');
+      await ca.pass(25 * HOUR);
+      expect([await ca.crlText(leaf), warnings()]).toEqual([expect.stringContaining(leaf.serialNumber), '']);
+      await ca.pass(30 * 24 * HOUR);
+      expect([await ca.verdict(leaf), warnings()]).toEqual(['404', '']);
     },
   );
 

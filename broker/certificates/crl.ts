@@ -6,8 +6,9 @@
  */
 
 import { lastmile } from '../advice/command.ts';
+import { isDiskFull } from '../failure/disk-full.ts';
 import type { OwnSigning } from '../keyuse/operations/own-signing.ts';
-import type { CertificateStore } from '../state/certificates/certificate-rows.ts';
+import type { CertificateStore, RevokedCertificate } from '../state/certificates/certificate-rows.ts';
 import type { CrlRow, CrlStore } from '../state/certificates/crl-rows.ts';
 import type { Cluster } from '../state/shared/cluster.ts';
 import type { Log } from '../telemetry/log.ts';
@@ -34,6 +35,9 @@ export interface CrlOptions {
   readonly log: Log;
 }
 
+/** Revocations that are in effect and not stored yet, one element per request. CRLs list them too. */
+export type UnstoredRevocations = Set<readonly RevokedCertificate[]>;
+
 type Owner = Pick<CrlRow, 'path' | 'key' | 'version' | 'authorityKeyId'>;
 
 export class Crl {
@@ -44,6 +48,9 @@ export class Crl {
   problem = '';
   readonly #options: CrlOptions;
   readonly #keys: IssuerKeys;
+  readonly #unstored: UnstoredRevocations;
+  /** The unstored revocations that the current CRL lists. */
+  #listed: ReadonlySet<RevokedCertificate> = new Set();
   #row: CrlRow | undefined;
   /** Of the last one that was signed, whether or not the store then took it. */
   #number: number;
@@ -56,12 +63,13 @@ export class Crl {
 
   constructor(
     options: CrlOptions,
-    keys: IssuerKeys,
+    { keys, unstored }: { readonly keys: IssuerKeys; readonly unstored: UnstoredRevocations },
     { path, key, version, authorityKeyId }: Owner,
     row?: CrlRow,
   ) {
     this.#options = options;
     this.#keys = keys;
+    this.#unstored = unstored;
     this.owner = { path, key, version, authorityKeyId };
     this.#row = row;
     this.#number = row?.number ?? 0;
@@ -81,7 +89,7 @@ export class Crl {
     this.#number = Math.max(this.#number, row.number);
   }
 
-  /** No further CRL will come, so that verifiers who check will refuse the certificates of this key. */
+  /** The key will never issue again, so holders should renew its certificates. */
   get isEnding(): boolean {
     return !['pre-activation', 'active', 'suspended'].includes(this.signer?.version.state ?? '');
   }
@@ -113,9 +121,12 @@ export class Crl {
   async #renew(isAsked: boolean): Promise<string> {
     const { store, signing, clock, cluster } = this.#options;
     const { signer } = this;
-    if (signer === undefined || this.isEnding || this.#keys.isCompromised(this.owner)) return this.#ending();
+    if (signer === undefined || this.#keys.isCompromised(this.owner)) return this.#ending();
     const { issuer, version, profile } = signer;
+    if (this.isEnding && version.state !== 'deactivated') return this.#ending();
     if (version.state === 'pre-activation') return '';
+    // A version that is out of use signs only for as long as its certificates live.
+    if (version.state !== 'active' && (await this.#lastExpiry(true)) < clock.now()) return '';
     const objection = signing.objection({ operation: 'sign-crl', version });
     if (objection !== undefined) return this.#unsigned(objection.message);
     // Before the revocations: those that another broker's CRL has are in the state before it.
@@ -127,7 +138,8 @@ export class Crl {
     const isSteward = cluster?.isSteward !== false;
     // Brokers whose clocks or policies differ are not to replace each other's for ever.
     const isOther = isSteward && (age < 0 || lastsMs !== validityMs);
-    if (row?.covers === covers && !isOther && age < lastsMs / 2) {
+    const isListed = this.#unstoredOf(signer).every((one) => this.#listed.has(one));
+    if (row?.covers === covers && isListed && !isOther && age < lastsMs / 2) {
       this.#signFrom = undefined;
       return '';
     }
@@ -138,12 +150,17 @@ export class Crl {
     return '';
   }
 
+  #unstoredOf({ issuer }: IssuerKey): readonly RevokedCertificate[] {
+    return [...this.#unstored].flat().filter(({ issuerName }) => issuerName === issuer.nameDigest);
+  }
+
   async #sign(
-    { issuer, version, profile }: IssuerKey,
+    signer: IssuerKey,
     covers: number,
     validityMs: number,
     before: CrlRow | undefined,
   ): Promise<void> {
+    const { issuer, version, profile } = signer;
     const { store, crlStore, cluster, signing, audit, clock, numberFloor = 0 } = this.#options;
     const [{ crlEntries, tbsCrl }, { signed }] = await Promise.all([
       import('./tbs-crl.ts'),
@@ -154,14 +171,20 @@ export class Crl {
     const nextUpdate = signedAt + validityMs;
     // An entry stays until it has been on a CRL from after the certificate's expiry (RFC 5280, section 3.3).
     const liveAt = Math.min(thisUpdate - validityMs, this.#row?.signedAt ?? thisUpdate);
+    const unstored = this.#unstoredOf(signer);
+    // Each serial is listed once, and its first revocation stands.
+    const missing = new Map(unstored.toReversed().map((one) => [one.serial, one]));
     const pages: Uint8Array[] = [];
     let revoked = 0;
     for (let after: number | undefined = 0; after !== undefined; await new Promise(setImmediate)) {
       const rows = await store.revokedAfter(issuer.nameDigest, liveAt, after, PAGE);
       pages.push(crlEntries(rows, thisUpdate));
       revoked += rows.length;
+      for (const { serial } of rows) missing.delete(serial);
       after = rows[PAGE - 1]?.change as number | undefined;
     }
+    pages.push(crlEntries([...missing.values()], thisUpdate));
+    revoked += missing.size;
     // Each CRL has an entry before it is served: the size of the log grows from one to the next, whatever the state has lost.
     const number = Math.max(numberFloor + audit.size, this.#number + 1);
     const jose = version.algorithms[0]!;
@@ -185,7 +208,15 @@ export class Crl {
       revoked,
       der: signed(message, jose, signature),
     };
-    if (await crlStore.put(row, cluster && (before?.number ?? 0))) return this.take(row);
+    const isCurrent = await crlStore.put(row, cluster && (before?.number ?? 0)).catch((error: unknown) => {
+      // A full disk must not keep a revocation from verifiers. In a cluster the store decides between brokers' CRL numbers.
+      if (cluster !== undefined || !isDiskFull(error)) throw error;
+      return true;
+    });
+    if (isCurrent) {
+      this.#listed = new Set(unstored);
+      return this.take(row);
+    }
     const other = cluster && (await crlStore.all()).find(({ path }) => path === row.path);
     if (other === undefined) throw new Error('the state has a CRL with a higher number');
     // Another broker came first, perhaps without the revocation that this one was signed for.
@@ -193,13 +224,19 @@ export class Crl {
     await this.#renew(true);
   }
 
+  /** When the last certificate of this key expires; 0 if there is none. */
+  async #lastExpiry(withRevoked: boolean): Promise<number> {
+    const { store } = this.#options;
+    const { authorityKeyId } = this.owner;
+    const ofRevoked = withRevoked ? await store.lastExpiry(authorityKeyId, true) : 0;
+    return Math.max(ofRevoked, await store.lastExpiry(authorityKeyId, false));
+  }
+
   /** Of a key that signs no CRL any more: that is a problem for as long as its certificates live. */
   async #ending(): Promise<string> {
-    const { store, clock } = this.#options;
-    const { key, version, authorityKeyId } = this.owner;
-    const ofRevoked = this.served === undefined ? 0 : await store.lastExpiry(authorityKeyId, true);
-    const last = Math.max(ofRevoked, await store.lastExpiry(authorityKeyId, false));
-    if (last < clock.now()) return '';
+    const { key, version } = this.owner;
+    const last = await this.#lastExpiry(this.served !== undefined);
+    if (last < this.#options.clock.now()) return '';
     const id = `${key}@${version}`;
     const live = `its certificates live until ${new Date(last).toISOString()}`;
     if (this.#keys.isCompromised(this.owner))

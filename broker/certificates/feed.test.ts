@@ -60,7 +60,7 @@ it('knows the certificate of RFC 9773, section 4.1, by the identifier there and 
 it.each([
   ['it is revoked', () => ca.revoke({ certificates: [leaf.raw] })],
   ['its issuer is compromised', () => ca.bring(1, 'compromised')],
-  ['its issuer signs no more CRLs', () => ca.bring(1, 'deactivated')],
+  ['its issuer is deactivated', () => ca.bring(1, 'deactivated')],
 ])('suggests a window in the past when %s, and for no other certificate', async (_when, change) => {
   await ca.certify(await ca.administration.prepareNext('ca', []));
   await ca.bring(2, 'active');

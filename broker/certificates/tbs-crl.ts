@@ -1,6 +1,6 @@
 /** The bytes of a CRL that are signed (RFC 5280, section 5.1). Times are milliseconds of the Unix epoch. */
 
-import type { CertificateRow } from '../state/certificates/certificate-rows.ts';
+import type { RevokedCertificate } from '../state/certificates/certificate-rows.ts';
 import { encoded, integer, sequence, tagged } from '../typed/der.ts';
 import type { Issuer } from '../typed/issuer.ts';
 import { algorithmIdentifier } from '../typed/x509-algorithms.ts';
@@ -37,7 +37,7 @@ export function tbsCrl({ issuer, jose, number, thisUpdate, nextUpdate, entries }
 }
 
 /** Members of revokedCertificates. The reason `unspecified` is said by leaving the code out (section 5.3.1). */
-export function crlEntries(rows: readonly CertificateRow[], thisUpdate: number): Uint8Array {
+export function crlEntries(rows: readonly RevokedCertificate[], thisUpdate: number): Uint8Array {
   return Buffer.concat(
     rows.map(({ serial, revokedAt, reasonCode }) => {
       const reason =

@@ -1,6 +1,7 @@
 /** Changes between two entries of the log: that one is begun, and how it ended. */
 
 import { AuditError, type AuditLog, type EntryDraft, type EntryValue } from '../audit/entry/entry.ts';
+import { namingFullDisk } from './disk-full.ts';
 import { asFailure, Failure } from './failure.ts';
 
 /** Adds to the detail of the entry that says how a change ended. */
@@ -35,7 +36,7 @@ export async function recordedChange<T>(
     const failure =
       error instanceof AuditError
         ? new Failure(error.reason, error.message, { performed: 'unknown', cause: error })
-        : asFailure(error);
+        : namingFullDisk(asFailure(error));
     const { reason, performed, metadata } = failure;
     try {
       await audit.append({ ...common, reason, performed, detail: { ...ended, ...metadata } });

@@ -29,13 +29,15 @@ function objectOf({ takenOffAt: _, ...object }: TokenObjectRow): TokenObject {
   return object;
 }
 
-/** The row as it will be once the journal has these restrictions: at the broker that was told of them they hold already. */
-export function restricted(row: KeyVersionRow, unsent: readonly CallOf<KeyRows>[]): KeyVersionRow {
-  let now = row;
-  for (const { method, parameters } of unsent) {
-    if (method !== 'restrict' || parameters[0] !== row.name || parameters[1] !== row.version) continue;
-    const [, , wanted, at] = parameters;
-    const state = stateAfterRestriction(now.state, wanted);
+/** The arguments of a `KeyRows.restrict` call. */
+export type KeyRestriction = Readonly<Parameters<KeyRows['restrict']>>;
+
+/** The version as it will be once these restrictions are stored. At the broker that received them they apply already. */
+export function restricted(version: KeyVersion, pending: readonly KeyRestriction[]): KeyVersion {
+  let now = version;
+  for (const [name, number, wanted, at] of pending) {
+    if (name !== version.name || number !== version.version) continue;
+    const state = stateAfterRestriction(now.state, wanted) as KeyState;
     if (state !== now.state) now = { ...now, state, stateSince: at };
     if (wanted.startsWith('compromised') && now.compromisedAt === '') now = { ...now, compromisedAt: at };
   }

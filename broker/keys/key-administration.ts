@@ -32,12 +32,13 @@ import { tokensFor } from './regions/tokens-for-key.ts';
 import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
 import { makeObjects, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
+import type { UnfinishedObjects } from './unfinished-objects.ts';
 
 const WRAP_MECHANISMS = ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'] as const;
 
 /**
  * Makes and binds keys. A key is in the catalog only after its objects are on their tokens, read back and proven
- * by use: a crash in between leaves objects that no catalog knows, never a key that is not there.
+ * by use: a crash in between leaves objects that `removeLeftovers` finds, never a key that is not there.
  *
  * One at a time: two creations of one name must not both find it free.
  */
@@ -48,6 +49,8 @@ export class KeyAdministration {
   readonly #encryptions: EncryptionCounter;
   readonly #onLogKey: () => Promise<void>;
   readonly #shared: OtherBrokers | undefined;
+  readonly #unfinished: UnfinishedObjects | undefined;
+  #isSweeping = false;
   #work: Promise<unknown> = Promise.resolve();
 
   /**
@@ -61,6 +64,7 @@ export class KeyAdministration {
     logKey: string,
     onLogKey: () => Promise<void> = async () => undefined,
     shared?: OtherBrokers,
+    unfinished?: UnfinishedObjects,
   ) {
     this.#catalog = catalog;
     this.#place = {
@@ -73,6 +77,22 @@ export class KeyAdministration {
     this.#encryptions = encryptions;
     this.#onLogKey = onLogKey;
     this.#shared = shared;
+    this.#unfinished = unfinished;
+  }
+
+  /** Removes the objects that interrupted operations left on tokens; `warnings` names the rest. Never rejects. */
+  async removeLeftovers(): Promise<void> {
+    const unfinished = this.#unfinished;
+    if (unfinished?.hasWork !== true || this.#isSweeping) return;
+    this.#isSweeping = true;
+    // Not `#inTurn`, which needs the cluster's database.
+    this.#work = this.#work.then(() => unfinished.sweep());
+    await this.#work;
+    this.#isSweeping = false;
+  }
+
+  warnings(): readonly string[] {
+    return this.#unfinished?.warnings() ?? [];
   }
 
   /** @throws Failure */
@@ -209,17 +229,20 @@ export class KeyAdministration {
       spec: request.spec,
       purpose: request.purpose,
     };
+    await this.#unfinished?.begin(request.name, number, named, tokens);
     const made: TokenAdapter[] = [];
     let isMade = false;
     try {
       const objects = await makeObjects(named, tokens, made);
       isMade = true;
-      return await this.#adopt(
+      const version = await this.#adopt(
         { ...request, number },
         objects,
         tokens.length > 1 && !isOnePerToken(request.spec) ? 'replicated' : 'created',
         state,
       );
+      await this.#unfinished?.end(named);
+      return version;
     } catch (error) {
       if (!mayBeInCatalog(error)) await removeObjects(named, made);
       throw toOperatorFailure(error, isMade ? undefined : made.at(-1));
@@ -257,12 +280,14 @@ export class KeyAdministration {
         const mechanism = WRAP_MECHANISMS.find((candidate) => candidate === source.mechanism);
         if (mechanism === undefined)
           throw new Failure('REQUEST_INVALID', `mechanism must be one of ${WRAP_MECHANISMS.join(', ')}`);
+        const number = await this.#catalog.nextNumber(request.name);
         const object: NewObject = {
           ckaId: randomBytes(16).toString('hex'),
-          label: `${request.name}#${await this.#catalog.nextNumber(request.name)}`,
+          label: `${request.name}#${number}`,
           spec: request.spec,
           purpose: request.purpose,
         };
+        await this.#unfinished?.begin(request.name, number, object, [token]);
         attributes = await token.administration.importWrapped({
           object,
           blob: source.blob,
@@ -285,7 +310,9 @@ export class KeyAdministration {
       const provenance = 'blob' in source ? 'imported' : 'bound';
       const state = options.isNext === true ? 'pre-activation' : 'active';
       const number = await this.#catalog.nextNumber(request.name);
-      return await this.#adopt({ ...exact, number }, [{ token, attributes }], provenance, state);
+      const version = await this.#adopt({ ...exact, number }, [{ token, attributes }], provenance, state);
+      if (unwrapped !== undefined) await this.#unfinished?.end(unwrapped);
+      return version;
     } catch (error) {
       if (unwrapped !== undefined && !mayBeInCatalog(error)) await removeObjects(unwrapped, [token]);
       throw toOperatorFailure(error);

@@ -6,9 +6,10 @@ import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../failure/failure.ts';
 import { KeyRows, type KeyStore, type KeyVersionRow, type RotationStep } from '../state/key-rows.ts';
+import { RestrictionWrites } from '../state/restriction-writes.ts';
 import type { Cluster } from '../state/shared/cluster.ts';
 import { sha256Text } from './algorithms.ts';
-import { fromRow, keysNamedIn, restricted } from './catalog-rows.ts';
+import { fromRow, type KeyRestriction, keysNamedIn, restricted } from './catalog-rows.ts';
 import { isCompromised, isInService, type KeyState } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
@@ -63,6 +64,9 @@ export class KeyCatalog {
   #changes = 0;
   /** Keys of which a version is being made that is used at once. */
   readonly #awaited = new Set<string>();
+  /** Restrictions that are in effect and not stored yet. They overlay every read of the store. */
+  readonly #unstored = new Set<KeyRestriction>();
+  #writes = new RestrictionWrites();
   #cluster: Cluster | undefined;
 
   /** @param rows what the store has */
@@ -73,6 +77,11 @@ export class KeyCatalog {
 
   static async open(store: KeyStore): Promise<KeyCatalog> {
     return new KeyCatalog(store, await store.all());
+  }
+
+  /** Sets the queue that retries a restriction which could not be stored. */
+  retryWith(writes: RestrictionWrites): void {
+    this.#writes = writes;
   }
 
   /** From now on it goes by other brokers too. Own changes are then read back: another's may have followed before their answer. */
@@ -87,16 +96,20 @@ export class KeyCatalog {
 
   /** What the store has now, of this key or of all. */
   async reload(name?: string): Promise<void> {
-    let rows: readonly KeyVersionRow[];
+    let versions: readonly KeyVersion[];
     let before: number;
     do {
       before = this.#changes;
       const unsent = this.#cluster?.unsent(KeyRows) ?? [];
-      rows = (await this.#store.all(name)).map((row) => restricted(row, unsent));
+      const pending = [
+        ...unsent.flatMap((call) => (call.method === 'restrict' ? [call.parameters] : [])),
+        ...this.#unstored,
+      ];
+      versions = (await this.#store.all(name)).map((row) => restricted(fromRow(row), pending));
       // What this broker has changed meanwhile is perhaps not in what was read: a compromised key would be active again.
     } while (this.#changes !== before);
     if (name === undefined) this.#byName.clear();
-    for (const row of rows) this.#remember(fromRow(row));
+    for (const version of versions) this.#remember(version);
     this.#changed(name);
   }
 
@@ -208,6 +221,9 @@ export class KeyCatalog {
   ): Promise<readonly KeyVersion[] | undefined> {
     const [first] = versions;
     if (first === undefined) return [];
+    // The store compares the expected states with its own, so it needs the pending restrictions first.
+    if ([...this.#unstored].some(([name]) => name === first.name)) await this.#writes.settle();
+    const before = this.#changes;
     const at = new Date().toISOString();
     const changes = [
       ...versions.map(({ version, state, stateSince }) => ({ version, from: state, since: stateSince, to })),
@@ -230,12 +246,13 @@ export class KeyCatalog {
       );
       if (!isDone) throw error;
     }
-    if (!isDone || this.#cluster !== undefined) {
-      await this.reload(this.#cluster && first.name);
+    // A restriction or a change of replicas may have arrived while the store was being written.
+    if (!isDone || this.#cluster !== undefined || this.#changes !== before) {
+      await this.reload(first.name);
       return isDone ? now : undefined;
     }
     for (const version of now) {
-      // A replica may have been bound or taken off while the store was asked.
+      // A replica may have been bound or taken off since the caller read the version.
       const { objects, takenOff } = this.find(version.name, version.version) ?? version;
       this.#remember({ ...version, objects, takenOff });
     }
@@ -244,16 +261,32 @@ export class KeyCatalog {
   }
 
   /**
-   * In a cluster: takes a version out of use, here at once. Without the database that holds here, over a restart too, and at the
-   * others when it is back. @returns what the version is now, which another broker may have changed first
+   * Takes a version out of use at once, then stores that. In a cluster without its database the change goes to the outbox.
+   *
+   * @returns the version's new value; in a cluster another broker may have changed it first
+   * @throws Failure see `RestrictionWrites.restrict`
    */
-  async restrict({ name, version }: KeyVersion, to: KeyState): Promise<KeyVersion> {
-    const sending = this.#store.restrict(name, version, to, new Date().toISOString());
-    const [sent] = await Promise.allSettled([sending, this.reload(name)]);
-    await this.reload(name);
-    const isKept = (error: unknown) => error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
-    if (sent.status === 'rejected' && !isKept(sent.reason)) throw sent.reason;
-    return this.find(name, version)!;
+  async restrict(current: KeyVersion, to: KeyState): Promise<KeyVersion> {
+    const { name, version, id } = current;
+    const restriction = [name, version, to, new Date().toISOString()] as const;
+    const applied = restricted(this.find(name, version) ?? current, [restriction]);
+    await this.#writes.restrict({
+      about: `key ${id} ${to}`,
+      outcome: `${id} is ${to}`,
+      apply: () => {
+        this.#unstored.add(restriction);
+        this.#remember(applied);
+        this.#changed(name);
+      },
+      write: async () => {
+        await this.#store.restrict(...restriction).catch((error: unknown) => {
+          if (!(error instanceof Failure && error.reason === 'STATE_UNAVAILABLE')) throw error;
+        });
+        this.#unstored.delete(restriction);
+        if (this.#cluster !== undefined) await this.reload(name);
+      },
+    });
+    return this.#cluster === undefined ? applied : this.find(name, version)!;
   }
 
   /** The token with this serial has a copy of `original`. Durable when it resolves, unless the store refuses: see `KeyRows.addReplica`. */

@@ -65,7 +65,7 @@ export async function makeObjects(
 export async function removeObjects(object: NewObject, tokens: readonly TokenAdapter[]): Promise<void> {
   for (const token of tokens) {
     await token.administration.destroy({ ckaId: object.ckaId, kind: kindOf(object) }).catch((error) => {
-      // What was never made is not there to remove; anything else the inventory will show as unknown to the catalog.
+      // What was never made is not there to remove; `UnfinishedObjects` retries anything else.
       if (!(error instanceof AdapterError)) throw error;
     });
   }

@@ -45,8 +45,9 @@ export class KeySettingsReplay implements Replayer {
   look(entry: Entry): void {
     if (entry.kind !== 'method' || entry.key === undefined) return;
     const stage = stageOf(entry);
-    const { state, version, begun, token } = entry.detail ?? {};
-    if (stage === 'made' || stage === 'not-made') this.#begun.delete(begun);
+    const { state, version, begun, token, durable } = entry.detail ?? {};
+    // A restriction that could not be stored ends without `settings`, so its first entry still counts.
+    if ((stage === 'made' && durable !== 'no') || stage === 'not-made') this.#begun.delete(begun);
     else if (stage === 'begun' && typeof version === 'number') {
       const change = { name: entry.key, version, ...placeOf(entry) };
       // The entry that begins `destroying` proves nothing: a freeze or `keys resume` can still come before the change. An entry

@@ -41,6 +41,7 @@ import {
   TokenReplay,
 } from './tokens.ts';
 import { UnsentFreezeReplay } from './unsent-freezes.ts';
+import { UnstoredRestrictionReplay } from './unstored-restrictions.ts';
 
 /** By which the state's own mark of the log is found. */
 const PROGRESS = 'state';
@@ -99,7 +100,7 @@ export async function replayState(options: ReplayOptions): Promise<void> {
     differences.unreadBefore = end;
   };
   const replayers = isShared
-    ? [...ownReplayersOf(store, labels), new UnsentFreezeReplay(store)]
+    ? [...ownReplayersOf(store, labels), new UnsentFreezeReplay(store), new UnstoredRestrictionReplay(store)]
     : replayersOf(store, labels);
   for await (const { entry } of reader.read(isOther ? 0 : progress, onGap)) {
     if (entry.leaf >= target) break;

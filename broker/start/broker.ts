@@ -109,6 +109,7 @@ export async function openCore(
   );
   const { cluster } = state;
   noteViewInEntries(audit, cluster);
+  catalog.retryWith(writes);
   await catalog.share(cluster);
   // Policy and key use ask for approvals, and those go by the clock of key use: nobody is asked before all are there.
   let approvals: ApprovalService | undefined;
@@ -246,6 +247,7 @@ export async function openCore(
   opened.defer(() => probe.close());
   const witnessing = opened.use(await LogWitnesses.open({ config, signedLog, pagesAndCourier, log }));
   await witnessing.start(() => signedLog.connectSigner(keys), prepared?.handedOverSize !== undefined);
+  await onTokens.administration.removeLeftovers();
   void reconciling.reconciler.schedule();
   const { rotations, plans } = opened.use(
     await openRotating({
@@ -268,7 +270,11 @@ export async function openCore(
   });
   opened.defer(() => destructions.close());
   opened.use(new DormantRules(deciding));
-  opened.adopt(setInterval(() => keys.proveAgain(), PROVE_AGAIN_MS).unref(), clearInterval);
+  const retryOnTokens = (): void => {
+    keys.proveAgain();
+    void onTokens.administration.removeLeftovers();
+  };
+  opened.adopt(setInterval(retryOnTokens, PROVE_AGAIN_MS).unref(), clearInterval);
   const publishing = openPublishing(opened, {
     ...deciding,
     config,

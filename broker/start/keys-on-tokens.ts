@@ -11,6 +11,7 @@ import { distinctPublicKeys } from '../keys/public-keys.ts';
 import { Regions } from '../keys/regions/regions.ts';
 import type { SharedKeys } from '../keys/shared/shared-keys.ts';
 import { TokenKeys } from '../keys/token-keys.ts';
+import { UnfinishedObjects } from '../keys/unfinished-objects.ts';
 import { issuerObjection } from '../policy-in-force/issuer-terms.ts';
 import type { EncryptionStore } from '../state/encryption-rows.ts';
 import type { Freezes } from '../state/freezes.ts';
@@ -93,6 +94,13 @@ export function keysOnTokens(options: {
     config.audit.key,
     () => signedLog.connectSigner(keys),
     sharedKeys,
+    new UnfinishedObjects({
+      directory: config.state,
+      catalog,
+      keys,
+      audit: signedLog.audit,
+      isCluster: sharedKeys !== undefined,
+    }),
   );
   const lifecycle = new KeyLifecycle(
     catalog,

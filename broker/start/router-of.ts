@@ -68,6 +68,7 @@ export function routerOf(
         keys: parts.keys,
         certificates: parts.certificates,
         freezes: parts.freezes,
+        writes: parts.state.writes,
         encryptionsReserved: (name, version) => encryptions.reserved(name, version),
         audit,
         reader: audit.reader,

@@ -96,6 +96,11 @@ export class StateInStep {
     return state;
   }
 
+  /** The mark retries the writes that are queued here, once a second. */
+  get writes(): RestrictionWrites {
+    return this.#options.writes;
+  }
+
   /** Undefined: this broker is alone. */
   get cluster(): (Cluster & ClusterRepair) | undefined {
     return this.#membership?.member;

@@ -7,13 +7,13 @@ import { lastmile } from '../advice/command.ts';
 import type { Gateway } from '../gateway/parent/gateway-supervisor.ts';
 import { REFUSALS } from '../gateway/protocol.ts';
 import { severalKeysIn } from '../keys/public-keys.ts';
-import type { Rotations } from '../keys/rotation/rotations.ts';
 import { issuerKeyWarnings, issuerWarnings } from '../policy-in-force/issuer-terms.ts';
 import type { KeyUseMethod } from '../proto/methods.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { quorumWarnings } from '../status/quorums.ts';
+import { rotationWarnings } from '../status/rotations.ts';
 import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
 import { wrongHolderWarnings } from '../status/wrong-holders.ts';
 import { VERSION } from '../telemetry/version.ts';
@@ -70,7 +70,7 @@ export class StatusReport {
       found.push('processes not isolated: start the broker as root, and each gets a user of its own');
     }
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
-    found.push(...residencyWarnings(catalog, keys));
+    found.push(...residencyWarnings(catalog, keys), ...this.#parts.administration.warnings());
     found.push(...this.#parts.reconciling.warnings());
     const held = (custody: Custody): string =>
       tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
@@ -199,14 +199,6 @@ export class StatusReport {
 
 function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
-}
-
-function rotationWarnings(rotations: Pick<Rotations, 'list'>): readonly string[] {
-  const waiting = rotations.list().filter(({ problem }) => problem !== '');
-  const [first] = waiting;
-  if (first === undefined) return [];
-  const others = waiting.length === 1 ? '' : `, and of ${waiting.length - 1} more keys`;
-  return [`the rotation of ${first.key}${others} waits: ${first.problem}; ${lastmile`keys rotation list`}`];
 }
 
 function processStatus(

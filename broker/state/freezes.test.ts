@@ -72,7 +72,7 @@ describe('Freezes', () => {
   it('is in force though it could not be made durable, and says so', async () => {
     const freezes = freezesIn(store);
     store.close();
-    await expect(freezes.put(row('key', 'a'))).rejects.toThrow('only its entry in the log keeps the freeze');
+    await expect(freezes.put(row('key', 'a'))).rejects.toThrow('only the audit log keeps the change');
     expect(freezes.isFrozen('key', 'a')).toBe(true);
     store = new StateStore(':memory:');
   });

@@ -1,7 +1,6 @@
 /** The freezes in force: of workloads, keys, tokens, trust domains, credentials, approvers, issuers, subjects and rules. */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
-import { Failure } from '../failure/failure.ts';
 import type { FreezeRow, FreezeStore } from './freeze-rows.ts';
 import type { RestrictionWrites } from './restriction-writes.ts';
 
@@ -115,14 +114,13 @@ export class Freezes {
    * @throws Failure when it is in force, and not known to be in the state: that is written again until it is. Meanwhile its
    *   entry alone outlives the broker
    */
-  async put(row: FreezeRow): Promise<void> {
-    const subject = subjectOf(row);
-    this.#hold(row);
-    try {
-      await this.#writes.forbid(`freeze ${subject}`, () => this.#store.put(row));
-    } catch (cause) {
-      throw notDurable(cause);
-    }
+  put(row: FreezeRow): Promise<void> {
+    return this.#writes.restrict({
+      about: `freeze ${subjectOf(row)}`,
+      outcome: 'frozen',
+      apply: () => this.#hold(row),
+      write: () => this.#store.put(row),
+    });
   }
 
   /**
@@ -153,14 +151,6 @@ export class Freezes {
   list(): readonly FreezeRow[] {
     return [...this.#rows.values()];
   }
-}
-
-export function notDurable(cause: unknown): Failure {
-  return new Failure(
-    'AUDIT_UNAVAILABLE',
-    'frozen, but the state cannot be written, which is tried again: until then only its entry in the log keeps the freeze over a restart of the broker',
-    { performed: 'yes', metadata: { durable: 'no' }, cause },
-  );
 }
 
 export function subjectOf({ kind, subject }: FreezeRow): string {

@@ -1,5 +1,8 @@
 /** Writes of what forbids something, and the order in which they and other work about the same are done. */
 
+import { whyNotStored } from '../failure/disk-full.ts';
+import { Failure } from '../failure/failure.ts';
+
 /** Work about the same thing is done one after the other, in the order in which it was asked for. */
 export class SerialWork {
   /** The last that was asked for about each; never rejects. */
@@ -30,6 +33,25 @@ export class SerialWork {
   }
 }
 
+interface Restriction {
+  /** Writes with the same value are stored in order, and a later one replaces the retry of an earlier one. */
+  readonly about: string;
+  /** For the error message: `token a is drained`. */
+  readonly outcome: string;
+  readonly apply: () => void;
+  /** Must be idempotent. */
+  readonly write: () => Promise<unknown>;
+}
+
+/** The answer to a restrictive change that is in effect but not stored. Recovery finds its audit entry by `durable: no`. */
+export function notDurable(outcome: string, cause: unknown): Failure {
+  return new Failure(
+    'AUDIT_UNAVAILABLE',
+    `${outcome}, but ${whyNotStored(cause)}: the change is in effect, and the write is retried; until it succeeds, only the audit log keeps the change over a restart`,
+    { performed: 'yes', metadata: { durable: 'no' }, cause },
+  );
+}
+
 /**
  * Writes of what forbids something. It holds in memory whether or not the store can be reached; what the store may lack is
  * written again until it has it.
@@ -53,6 +75,20 @@ export class RestrictionWrites {
       await write();
       this.#found(about, write);
     });
+  }
+
+  /**
+   * The path of every restrictive change that an operator asks for: `apply` makes it effective in memory, then `write` stores it.
+   *
+   * @throws Failure `notDurable` when the write fails. The change stays in effect, and `settle` retries the write
+   */
+  async restrict({ about, outcome, apply, write }: Restriction): Promise<void> {
+    apply();
+    try {
+      await this.forbid(about, write);
+    } catch (cause) {
+      throw notDurable(outcome, cause);
+    }
   }
 
   /** The store may have lost it: the next `settle` writes it. */
@@ -83,13 +119,16 @@ export class RestrictionWrites {
   /** Waits for what is under way and writes what the store may lack. @throws when it cannot be written */
   async settle(): Promise<void> {
     await this.#work.settled();
+    const errors: unknown[] = [];
+    // One write that keeps failing must not hold back the others.
     for (const [about, write] of [...this.#missing]) {
       await this.inTurn(about, async () => {
         if (this.#missing.get(about) !== write) return;
         await write();
         this.#found(about, write);
-      });
+      }).catch((error: unknown) => errors.push(error));
     }
+    if (errors.length > 0) throw errors[0];
   }
 
   /** The store has it, unless something else was said meanwhile. */

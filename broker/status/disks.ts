@@ -7,7 +7,7 @@ const MIB = 1024 * 1024;
 
 const CONSEQUENCES = {
   log: 'refusals are answered AUDIT_UNAVAILABLE, and key use stops when it is full',
-  state: 'freezes, approvals and changes of keys fail when it is full',
+  state: 'approvals and new keys fail when it is full, and restrictions are not stored',
 } as const;
 
 /** Measured now, for each directory that has less room than the log keeps for allowed operations. */

@@ -299,12 +299,18 @@ export class ConfiguredTokens {
    */
   drain(name: string, check: () => void): Promise<number> {
     const token = this.#named(name);
-    // On disk first: an operator who was told that it is out takes it apart. The two in turn: what the state says last is so.
+    // In turn with `undrain`, so that memory and state end with the same value.
     return this.#writes.inTurn(DRAINS, async () => {
       check();
-      await this.#store.putDrain(name);
-      token.drain();
-      await this.workers.shared?.tokens.drain(token);
+      await this.#writes.restrict({
+        about: `drain ${name}`,
+        outcome: `token ${name} is drained`,
+        apply: () => token.drain(),
+        write: async () => {
+          await this.#store.putDrain(name);
+          await this.workers.shared?.tokens.drain(token);
+        },
+      });
       return token.inFlight;
     });
   }
@@ -316,8 +322,10 @@ export class ConfiguredTokens {
       // Only the drain has firmware and mode compared: without it the next broker would log in.
       if (token.stranger !== undefined && token.stranger === token.knownSerial)
         throw new Failure('CONFLICT', `token ${name} stays drained: ${token.advice}`);
-      await this.workers.shared?.tokens.undrain(token);
-      await this.#store.removeDrain(name);
+      await this.#writes.allow(`drain ${name}`, async () => {
+        await this.workers.shared?.tokens.undrain(token);
+        await this.#store.removeDrain(name);
+      });
       token.undrain();
     });
   }

@@ -290,6 +290,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
   'broker/keys/regions/': { local: [FAILURE, ...ADAPTER], packages: [], builtins: [] },
   'broker/keys/': {
     local: [
+      // The list of unfinished token objects is a file.
+      FILES,
       'broker/keys/regions/',
       'broker/verify/',
       'broker/state/',
@@ -518,6 +520,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/approvals/',
       'broker/audit/',
       'broker/verify/',
+      'broker/state/restriction-writes.ts',
       'broker/state/freezes.ts',
       'broker/state/certificates/',
       `${PROCESSES}transient-map.ts`,

@@ -19,6 +19,7 @@ import { StateStore } from '../../broker/state/database.ts';
 import type { Freezes } from '../../broker/state/freezes.ts';
 import { asPort } from '../../broker/state/port.ts';
 import { RequestRows } from '../../broker/state/request-rows.ts';
+import { RestrictionWrites } from '../../broker/state/restriction-writes.ts';
 import { freshnessOf } from '../../broker/state/shared/freshness.ts';
 import { SqliteWriter } from '../../broker/state/writes.ts';
 import type { Log, LogLevel } from '../../broker/telemetry/log.ts';
@@ -93,6 +94,7 @@ export interface LogLine {
 export class KeyUseFixture {
   readonly store = new StateStore(':memory:');
   readonly log = new FakeLog();
+  readonly writes = new RestrictionWrites();
   readonly lines: LogLine[] = [];
   readonly warnings: string[] = [];
   policy: PolicySet = policyOf(POLICY);
@@ -126,6 +128,7 @@ export class KeyUseFixture {
   ) {
     this.tokens = tokenNames.map((name) => new FakeToken(name));
     this.catalog = catalogIn(this.store);
+    this.catalog.retryWith(this.writes);
     this.freezes = freezesIn(this.store);
     this.minDecrypt = minDecryptIn(this.store, this.catalog);
     this.consumers = consumersIn(this.store);

@@ -20,6 +20,7 @@ roles:
 
 const NO_ROTATIONS: OperatorServices['rotations'] = {
   list: () => [],
+  consumersAwaitedBy: () => '',
   begin: () => Promise.reject(new Error('not asked here')),
   pause: () => Promise.reject(new Error('not asked here')),
   rollBack: () => Promise.reject(new Error('not asked here')),

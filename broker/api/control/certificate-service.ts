@@ -1,5 +1,6 @@
 /** Admin's methods on the issuers of certificate profiles, and on what they have issued. */
 
+import { randomUUID } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
 import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/question/questions.ts';
@@ -15,6 +16,7 @@ import type {
   CertificateFilter,
   CertificateRow,
   Revocation,
+  RevokedCertificate,
 } from '../../state/certificates/certificate-rows.ts';
 import { invalid } from '../../typed/invalid.ts';
 import { instant, requireExactNames } from './filter-values.ts';
@@ -30,10 +32,13 @@ const MAX_REVOCATION_BYTES = BOUNDS.detail - 2048;
 const MAX_CRL_WAIT_MS = 30_000;
 const REASON_NAMES = new Map([...REASON_CODES].map(([name, code]) => [code, name]));
 
-export interface CertificateServices extends Pick<OperatorMethodsServices, 'keyUse'> {
+export interface CertificateServices extends Pick<OperatorMethodsServices, 'keyUse' | 'writes'> {
   readonly policy: () => PolicySet;
   readonly catalog: KeyCatalog;
-  readonly certificates: Pick<Certificates, 'store' | 'keys' | 'refreshWithin' | 'crls' | 'settled'>;
+  readonly certificates: Pick<
+    Certificates,
+    'store' | 'unstored' | 'keys' | 'refreshWithin' | 'crls' | 'settled'
+  >;
   readonly clock: { now(): number };
 }
 
@@ -105,13 +110,22 @@ export function serveCertificates(
       // The log would leave it out, and an older state could not be put right.
       if (Buffer.byteLength(JSON.stringify(revocation)) > MAX_REVOCATION_BYTES)
         throw invalid('these are more than one entry of the log has room for: name fewer, or one issuer');
+      // Half of the time that is left: the caller is to hear that the revocation holds, whatever becomes of the CRLs.
+      const publish = (): Promise<boolean> =>
+        certificates.refreshWithin(
+          Math.max(0, Math.min(MAX_CRL_WAIT_MS, (call.answerBy - performance.now()) / 2)),
+        );
+      const revoked = fresh.map((one) => ({ ...one, revokedAt: at, reasonCode }));
       const done =
         fresh.length === 0
           ? undefined
-          : await change(permission, { why, revocation }, () => revoke(services, revocation));
-      // Half of the time that is left: the caller is to hear that the revocation holds, whatever becomes of the CRLs.
-      const waitMs = Math.max(0, Math.min(MAX_CRL_WAIT_MS, (call.answerBy - performance.now()) / 2));
-      const isPublished = page.continueBefore === 0 && (await certificates.refreshWithin(waitMs));
+          : await change(permission, { why, revocation }, () => revoke(services, revocation, revoked), {
+              isRestrictive: true,
+            }).catch(async (error: unknown) => {
+              if (error instanceof Failure && error.performed === 'yes') await publish();
+              throw error;
+            });
+      const isPublished = page.continueBefore === 0 && (await publish());
       return {
         ...page,
         certificates: found.map((one) =>
@@ -131,21 +145,34 @@ export function serveCertificates(
   );
 }
 
-async function revoke({ certificates }: CertificateServices, revocation: Revocation): Promise<number> {
-  try {
-    return await certificates.store.revoke(revocation);
-  } catch (cause) {
-    if (cause instanceof Failure && cause.reason === 'STATE_UNAVAILABLE')
-      throw new Failure(
-        cause.reason,
-        'no CRL can have them without the shared database: this broker keeps the revocation, and sends it when that is back',
-        { performed: 'unknown', cause },
-      );
-    throw new Failure('BUSY', 'the state cannot be written: revoke them again', {
-      performed: 'unknown',
-      cause,
-    });
-  }
+/** @returns how many were not revoked before */
+async function revoke(
+  { certificates, writes }: CertificateServices,
+  revocation: Revocation,
+  revoked: readonly RevokedCertificate[],
+): Promise<number> {
+  let count = 0;
+  let unsent: Failure | undefined;
+  await writes.restrict({
+    about: `revocation ${randomUUID()}`,
+    outcome: 'the certificates are revoked',
+    apply: () => certificates.unstored.add(revoked),
+    write: async () => {
+      try {
+        count = await certificates.store.revoke(revocation);
+      } catch (error) {
+        if (!(error instanceof Failure && error.reason === 'STATE_UNAVAILABLE')) throw error;
+        unsent = error;
+      }
+      certificates.unstored.delete(revoked);
+    },
+  });
+  if (unsent === undefined) return count;
+  throw new Failure(
+    unsent.reason,
+    'no CRL can have them without the shared database: this broker keeps the revocation, and sends it when that is back',
+    { performed: 'unknown', cause: unsent },
+  );
 }
 
 /** What one call is about. @throws Failure REQUEST_INVALID */

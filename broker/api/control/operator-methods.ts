@@ -1,12 +1,15 @@
 /** What the methods of Admin and Audit have in common: permission first, and an entry for what is done. */
 
+import { randomUUID } from 'node:crypto';
 import type { MethodDecision, PolicySet } from '../../../policy/decision.ts';
-import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
+import { AuditError, type AuditLog, type EntryDraft, type EntryValue } from '../../audit/entry/entry.ts';
 import type { Call } from '../../consumption/repeat/call.ts';
+import { isDiskFull } from '../../failure/disk-full.ts';
 import { Failure } from '../../failure/failure.ts';
 import { type Note, recordedChange } from '../../failure/recorded-change.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { AdminMethod, AuditMethod } from '../../proto/methods.ts';
+import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { Handler } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 import type { KeyUse } from '../workload/key-use.ts';
@@ -17,6 +20,7 @@ export interface OperatorMethodsServices extends ConfinementServices {
   readonly keyUse: Pick<KeyUse, 'standing' | 'foresight' | 'ownSigning'>;
   readonly audit: Pick<AuditLog, 'origin' | 'failure' | 'append' | 'appendRefusal'>;
   readonly generation: () => number;
+  readonly writes: RestrictionWrites;
 }
 
 /** A call that the policy allows. */
@@ -27,6 +31,13 @@ export interface Permission {
 }
 
 type Detail = { readonly [name: string]: EntryValue | undefined };
+
+interface ChangeOptions {
+  readonly key?: string;
+  readonly kind?: 'freeze' | 'unfreeze' | 'token';
+  /** The change only takes away. It is made even while the audit log cannot be written, and is logged afterwards. */
+  readonly isRestrictive?: boolean;
+}
 
 /** How methods of Admin and Audit are served, whatever they do. */
 export interface OperatorMethods {
@@ -45,7 +56,7 @@ export interface OperatorMethods {
     permission: Permission,
     detail: Detail,
     run: (note: Note) => T | Promise<T>,
-    more?: { key?: string; kind?: 'freeze' | 'unfreeze' | 'token' },
+    more?: ChangeOptions,
   ): Promise<{ readonly value: T; readonly leafIndex: number }>;
   /** Puts a look into the log on record, to be awaited before anything of it is answered. Resolves to its leaf index. */
   look(permission: Permission, detail: Detail): Promise<number>;
@@ -101,10 +112,44 @@ export function operatorMethods(
     permission: Permission,
     detail: Detail,
     run: (note: Note) => T | Promise<T>,
-    more: { key?: string; kind?: 'freeze' | 'unfreeze' | 'token' } = {},
+    { isRestrictive = false, ...more }: ChangeOptions = {},
   ): Promise<{ readonly value: T; readonly leafIndex: number }> {
-    if (more.kind !== 'freeze' && services.audit.failure !== undefined) throw services.audit.failure;
-    return await recordedChange(services.audit, { ...entryOf(permission), ...more, detail }, run);
+    const draft = { ...entryOf(permission), ...more, detail };
+    try {
+      if (more.kind !== 'freeze' && services.audit.failure !== undefined) throw services.audit.failure;
+      return await recordedChange(services.audit, draft, run);
+    } catch (error) {
+      // An AuditError means that the first entry failed, and so `run` was not called.
+      if (!isRestrictive || !(error instanceof AuditError) || error.reason !== 'AUDIT_UNAVAILABLE')
+        throw error;
+      return await restrictUnlogged(draft, run, error);
+    }
+  }
+
+  /** Makes a restrictive change while the audit log is unavailable, and queues its entries. Always throws. */
+  async function restrictUnlogged(
+    draft: EntryDraft,
+    run: (note: Note) => unknown,
+    cause: AuditError,
+  ): Promise<never> {
+    let detail = { ...draft.detail, appliedAt: new Date().toISOString() };
+    let unstored: Failure | undefined;
+    try {
+      await run((more) => {
+        detail = { ...detail, ...more };
+      });
+    } catch (error) {
+      if (!(error instanceof Failure) || error.performed === 'no') throw error;
+      unstored = error;
+    }
+    services.writes.forbidAgain(`entry ${randomUUID()}`, () =>
+      recordedChange(services.audit, { ...draft, detail }, (note) => note(unstored?.metadata ?? {})),
+    );
+    throw new Failure(
+      'AUDIT_UNAVAILABLE',
+      `${unstored?.message ?? 'the change is in effect'}; it is not logged yet, because the audit log cannot be written${isDiskFull(cause) ? ' (its disk is full)' : ''}. Do not restart the broker before it is`,
+      { performed: unstored?.performed ?? 'yes', metadata: { ...unstored?.metadata }, cause },
+    );
   }
 
   async function look(permission: Permission, detail: Detail): Promise<number> {

@@ -60,7 +60,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
       permission,
       { token: bounded(token), why: bounded(reason), ...(stranded === 0 ? {} : { stranded }) },
       () => services.drainToken(token, () => requireStranded(services, token, stranded)),
-      { kind: 'token' },
+      { kind: 'token', isRestrictive: true },
     );
     return { log: position(leafIndex), inFlight: value };
   });

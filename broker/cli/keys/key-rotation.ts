@@ -15,7 +15,7 @@ interface RotateFlags extends ConnectionFlags, RotationFlags {
 
 const CHANGES = {
   pause: ['PauseRotation', 'Does no further step until `resume`.'],
-  resume: ['ResumeRotation', 'Goes on with what is due.'],
+  resume: ['ResumeRotation', 'Continues a paused rotation, or one that has stopped waiting for workloads.'],
   'roll-back': [
     'RollBackRotation',
     'Ends it, and uses the version before again where the next one was in use already.',
@@ -107,8 +107,11 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
   }
 }
 
-function waitsFor({ paused, problem, awaited, plan, step }: Rotation__Output): string {
-  if (paused) return `an operator: it is paused${plan === '' ? '' : `, or its plan ${plan} is`}`;
+function waitsFor({ key, paused, problem, awaited, plan, step }: Rotation__Output): string {
+  if (paused) {
+    const ofPlan = plan === '' ? '' : `, or its plan ${plan} is`;
+    return `an operator: it is paused${ofPlan}; ${lastmile`keys rotation resume ${key} --reason '…'`} continues it`;
+  }
   return step === 'queued' ? `its turn: ${lastmile`rotate status ${plan}`}` : problem || awaited;
 }
 
@@ -121,9 +124,9 @@ function describe(rotation: Rotation__Output | null): string {
   const waiting = waitsFor(rotation);
   const next = {
     queued: 'nothing is made yet',
-    prepare: 'its next version is made',
-    activate: `version ${version} is made and handed out, and used from ${dueAt} on`,
-    deactivate: `version ${version} is used; the one before makes nothing new from ${dueAt} on`,
+    prepare: 'its next version is not created yet',
+    activate: `version ${version} is published and not in use yet; it is activated at ${dueAt} at the earliest`,
+    deactivate: `version ${version} is in use; the previous one is deactivated at ${dueAt} at the earliest`,
   }[step];
   return `${key}: ${next ?? step}${waiting === '' ? '' : `; it waits${waiting === rotation.problem ? ':' : ' for'} ${printable(waiting)}`}`;
 }

@@ -171,7 +171,7 @@ describe('keys', () => {
     shell.answers('RotateKey', { rotation, log: LOG });
     const rotate = await shell.run(['keys', 'rotate', 'app/a', '--reason', 'old', '--keep', '7d']);
     expect(rotate.out).toBe(
-      'app/a: version 2 is made and handed out, and used from 2026-12-24T08:00:00.000Z on\n',
+      'app/a: version 2 is published and not in use yet; it is activated at 2026-12-24T08:00:00.000Z at the earliest\n',
     );
     expect(shell.seen).toMatchObject({ key: 'app/a', reason: 'old', keepSeconds: 604_800, noWait: false });
     expect(shell.seen).not.toHaveProperty('_overlapSeconds');

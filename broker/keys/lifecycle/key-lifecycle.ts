@@ -91,7 +91,7 @@ export class KeyLifecycle {
    * In force for the next request, for what waits and for open streams when it resolves, and durable.
    *
    * @param during the step of a rotation that does this: in a cluster it is not done once that is paused or over
-   * @throws Failure as `check` does
+   * @throws Failure as `check` does; with `performed: yes` for a restriction that is in effect but not stored yet
    */
   async change(
     transition: Transition,
@@ -110,7 +110,8 @@ export class KeyLifecycle {
     for (;;) {
       const current = this.check(transition, name, version, remaining);
       const to = stateAfter(transition, current);
-      if (shared !== undefined && remaining === 0 && isRestriction(transition, current)) {
+      // In a cluster only the store can tell whether `remaining` is still active.
+      if ((shared === undefined || remaining === 0) && isRestriction(transition, current)) {
         const now = await this.#catalog.restrict(current, to);
         if (now.state === to) return now;
         continue;

@@ -5,6 +5,7 @@ import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
 import { asPort } from '../../state/port.ts';
 import { ConsumerRows } from '../../state/rotation/consumer-rows.ts';
 import { RotationRows } from '../../state/rotation/rotation-rows.ts';
+import { rotationWarnings } from '../../status/rotations.ts';
 import { KeyConsumers } from '../consumers/key-consumers.ts';
 import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import { Rotations, type RotationsOptions } from './rotations.ts';
@@ -67,11 +68,23 @@ describe('a rotation', () => {
     await pass(1);
     expect([current(), problem()]).toEqual([
       1,
-      `${VERIFIER} does not know version 2, and may until 2030-01-02T01:00:00.000Z`,
+      expect.stringContaining(`${VERIFIER} does not know version 2, and may until 2030-01-02T01:00:00.000Z`),
     ]);
     consumers.looked(VERIFIER, slow, KEY, 2);
     await pass(1);
     expect([current(), rotations.list()]).toEqual([2, []]);
+  });
+
+  it('says from its start whom it awaits, until when, and which command proceeds', async () => {
+    const awaited = /verifier does not know version 2.*until 2030-01-02T01:00.*keys activate app\/sign@2/;
+    consumers.looked(VERIFIER, {}, KEY, 1);
+    expect(rotations.consumersAwaitedBy(await rotations.begin(asked))).toMatch(awaited);
+    expect(rotationWarnings(rotations)).toEqual([expect.stringMatching(awaited)]);
+    await pass(HOUR);
+    expect((await rotations.pause(KEY, false)).problem).toMatch(awaited);
+    await options.lifecycle.change('activate', KEY, 2);
+    await pass(15_000);
+    expect([current(), rotationWarnings(rotations)]).toEqual([2, []]);
   });
 
   it('stops when they have not looked in time, names them, and goes on when an operator says so', async () => {

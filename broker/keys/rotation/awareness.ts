@@ -34,18 +34,44 @@ export class Unaware extends Failure {
 
 /** @throws Unaware; Failure when another broker does not say */
 export async function waitForConsumers(row: RotationRow, options: AwarenessOptions): Promise<void> {
-  const { catalog, consumers, sharedUses, terms, clock } = options;
-  const { key, version, waitMs } = row;
+  const since = lookbackStart(row, options);
+  if (since === undefined) return;
+  const { sharedUses } = options;
+  const elsewhere = sharedUses === undefined ? [] : await sharedUses.unawareOf(row.key, row.version, since);
+  const awaited = awaitedConsumers(row, options, elsewhere);
+  if (awaited !== '') throw new Unaware(awaited, hasStopped(row, options.clock.now()));
+}
+
+/** Workloads that fetched the key since then count. Undefined: this rotation waits for none. */
+function lookbackStart(
+  { key, waitMs }: RotationRow,
+  { catalog, terms, clock }: AwarenessOptions,
+): number | undefined {
   // Nobody has to get used to what takes the place of none.
-  if (waitMs === undefined || catalog.find(key, 0) === undefined) return;
-  const { lookbackMs = LOOKBACK_MS, afterLimit = 'stop' } = terms(key)?.rotation ?? {};
-  const since = clock.now() - lookbackMs;
-  const elsewhere = sharedUses === undefined ? [] : await sharedUses.unawareOf(key, version, since);
+  if (waitMs === undefined || catalog.find(key, 0) === undefined) return undefined;
+  return clock.now() - (terms(key)?.rotation.lookbackMs ?? LOOKBACK_MS);
+}
+
+/**
+ * Says which workloads hold up the activation, until when, and which command proceeds without them. Empty: none does.
+ *
+ * @param elsewhere the answers of the cluster's other brokers
+ */
+export function awaitedConsumers(
+  row: RotationRow,
+  options: AwarenessOptions,
+  elsewhere: readonly ReturnType<KeyConsumers['unawareOf']>[] = [],
+): string {
+  const { consumers, terms, clock } = options;
+  const { key, version, waitMs = 0 } = row;
+  const since = lookbackStart(row, options);
+  if (since === undefined) return '';
   const all = [consumers.unawareOf(key, version, since), ...elsewhere];
   const workloads = [...new Set(all.flatMap((one) => one.workloads))].sort();
   const hasOthers = all.some((one) => one.hasOthers);
   const isOver = hasStopped(row, clock.now());
-  if ((workloads.length === 0 && !hasOthers) || (isOver && afterLimit === 'activate')) return;
+  const goesOn = terms(key)?.rotation.afterLimit === 'activate';
+  if ((workloads.length === 0 && !hasOthers) || (isOver && goesOn)) return '';
   const more = workloads.length - NAMED;
   const who = [
     ...workloads.slice(0, NAMED),
@@ -53,12 +79,10 @@ export async function waitForConsumers(row: RotationRow, options: AwarenessOptio
     ...(hasOthers ? ['others than are remembered'] : []),
   ];
   const what = `${who.join(', ')} ${who.length === 1 && !hasOthers ? 'does' : 'do'} not know version ${version}`;
-  throw new Unaware(
-    isOver
-      ? `${what}, and the time for it is over: ${lastmile`keys rotation resume ${key} --reason '…'`} goes on without them`
-      : `${what}, and may until ${new Date(dueAt(row) + waitMs).toISOString()}`,
-    isOver,
-  );
+  if (isOver)
+    return `${what}, and the time for it is over: ${lastmile`keys rotation resume ${key} --reason '…'`} goes on without them`;
+  const until = new Date(dueAt(row) + waitMs).toISOString();
+  return `${what}, and may until ${until}, when the rotation ${goesOn ? 'goes on' : 'stops'}; resuming does not end this wait, ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`;
 }
 
 /** What an operator resumes after that time goes on without those who do not know the next version. */

@@ -117,7 +117,7 @@ export const DEEDS: Record<
       const made = madeWith(earlier, uses);
       // Nobody knows how long what it made lives: an operator ends it.
       if (row.keepMs === undefined && !made.isAllExpiring) continue;
-      // Whatever `keep` says: deactivated, it would sign no CRL, and verifiers would refuse its certificates.
+      // Whatever `keep` says: once it is deactivated, renewalInfo tells all its holders to renew at once.
       const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
       if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.now() - clock.doubtMs())
         // Never the last one: the next may be given up meanwhile.

@@ -6,13 +6,14 @@
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../advice/command.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
+import { isDiskFull, whyNotStored } from '../../failure/disk-full.ts';
 import { Failure } from '../../failure/failure.ts';
 import { SerialWork } from '../../state/restriction-writes.ts';
 import { givesWay, type RotationRow, type RotationStore } from '../../state/rotation/rotation-rows.ts';
 import type { Cluster } from '../../state/shared/cluster.ts';
 import type { Log } from '../../telemetry/log.ts';
 import { beginDue } from './automatic.ts';
-import { pausedOrResumed, Unaware } from './awareness.ts';
+import { awaitedConsumers, pausedOrResumed, Unaware } from './awareness.ts';
 import { bring, DEEDS, type DeedOptions, type LogKeySteps, type Wait } from './deeds.ts';
 import { type LostVersion, planOf, type RotationRequest, restarted, URGENT } from './plan.ts';
 import { SharedRotations } from './shared-rotations.ts';
@@ -136,6 +137,17 @@ export class Rotations {
   }
 
   /**
+   * The workloads that would hold up the activation if it were due now, as a sentence; empty if there are none. It covers the
+   * overlap, during which `problem` is still empty. In a cluster it names this broker's callers only.
+   */
+  consumersAwaitedBy({ key, version, step, isPaused }: Rotation): string {
+    const { catalog, logKey } = this.#options;
+    const row = this.#rows.get(key);
+    if (row === undefined || step !== 'activate' || isPaused || key === logKey?.key) return '';
+    return catalog.find(key, version)?.state === 'pre-activation' ? awaitedConsumers(row, this.#options) : '';
+  }
+
+  /**
    * Durable when it resolves, and its first step is done, or what it waits for is known.
    *
    * @throws Failure REQUEST_INVALID when there is no such key, or verifiers may not have its next version by then; CONFLICT
@@ -183,7 +195,8 @@ export class Rotations {
    * is none; where it was the next one itself, another is made. Resolves when that is done, or it is known what it waits for; never
    * rejects: the version is given up, whatever becomes of this.
    */
-  async replaceLost({ version, wasActive, hurryMs, ...lost }: LostVersion): Promise<void> {
+  async replaceLost(request: LostVersion): Promise<void> {
+    const { version, wasActive, hurryMs, ...lost } = request;
     const { store, catalog, clock, log } = this.#options;
     const { key } = lost;
     try {
@@ -205,18 +218,25 @@ export class Rotations {
       if (isPlanned) await this.#attend(key);
     } catch (error) {
       log('error', 'a key that was given up is not replaced', { key, error: String(error) });
+      if (isDiskFull(error)) setTimeout(() => this.#isClosed || this.replaceLost(request), RETRY_MS).unref();
     }
   }
 
-  /** @throws Failure CONFLICT when the key does not rotate */
-  pause(key: string, isPaused: boolean): Promise<Rotation> {
-    return this.#work.inTurn(key, async () => {
+  /**
+   * Resuming resolves when the due steps are done, or it is known what they wait for.
+   *
+   * @throws Failure CONFLICT when the key does not rotate
+   */
+  async pause(key: string, isPaused: boolean): Promise<Rotation> {
+    const changed = await this.#work.inTurn(key, async () => {
       const before = this.#rowOf(key);
       const row = pausedOrResumed(before, isPaused, this.#options.clock.now());
       await this.#change(row, before);
       this.#wake(key, 0);
-      return this.#described(row);
+      return row;
     });
+    if (!isPaused && changed.step !== 'queued') await this.#attend(key);
+    return this.#described(this.#rows.get(key) ?? changed);
   }
 
   /**
@@ -330,7 +350,11 @@ export class Rotations {
           // Another broker has changed it under the step.
           if (this.#rows.get(key) !== row) continue;
           const isSayable = error instanceof Failure || error instanceof AuditError;
-          const problem = isSayable ? error.message : 'internal error';
+          const problem = isSayable
+            ? error.message
+            : isDiskFull(error)
+              ? whyNotStored(error)
+              : 'internal error';
           const isNew = this.#problems.get(key) !== problem;
           if (isNew) log('warn', 'a rotation waits', { key, step: row.step, why: told(error) });
           if (error instanceof Unaware && error.isStopped && !this.#stopped.has(row)) {

@@ -25,10 +25,13 @@ import { TokenReach } from '../token-reach.ts';
 import { attempt, withHistory } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';
 
-/** A pre-active key may prove its possession, and nothing else (NIST SP 800-57 part 1, section 7.1). */
+/**
+ * A pre-active key may prove its possession, and nothing else (NIST SP 800-57 part 1, section 7.1). A version that no longer
+ * issues still signs CRLs, or verifiers would refuse its live certificates.
+ */
 const STATES: Readonly<Record<'sign-csr' | 'sign-crl', readonly KeyState[]>> = {
   'sign-csr': ['pre-activation', 'active'],
-  'sign-crl': ['active'],
+  'sign-crl': ['active', 'suspended', 'deactivated'],
 };
 const SUBJECT = 'lastmile';
 const ATTEMPT_MS = 5000;
@@ -73,7 +76,9 @@ export class OwnSigning {
     if (isReservedKeyName(name) || version.purpose !== 'sign')
       return conflict(`${name} is no key for an issuer`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
-    if (!STATES[operation].includes(state)) return conflict(`${id} is ${state}`);
+    // A rollback suspends a version and puts another in its place. Suspending the last active one stops the issuer.
+    const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;
+    if (!STATES[operation].includes(state) || isStopped) return conflict(`${id} is ${state}`);
     if (!freezes.isFrozen('key', name)) return undefined;
     return conflict(`${name} is frozen: ${lastmile`unfreeze key ${name} --reason '…'`} lifts that`);
   }

@@ -37,6 +37,8 @@ export interface CertificateRow extends IssuedCertificate {
   readonly reasonCode: number;
 }
 
+export type RevokedCertificate = Omit<CertificateRow, 'change'>;
+
 /** One step of `lastmile certificates revoke`; `detail.revocation` of its entries. */
 export type Revocation = {
   readonly at: number;

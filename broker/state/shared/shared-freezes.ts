@@ -3,7 +3,7 @@
 import { Failure } from '../../failure/failure.ts';
 import type { StateStore } from '../database.ts';
 import { type FreezeRow, FreezeRows, type FreezeStore } from '../freeze-rows.ts';
-import { Freezes, notDurable, subjectOf } from '../freezes.ts';
+import { Freezes, subjectOf } from '../freezes.ts';
 import { portOf } from '../port.ts';
 import type { RestrictionWrites } from '../restriction-writes.ts';
 import type { Cluster } from './cluster.ts';
@@ -74,10 +74,14 @@ export class SharedFreezes extends Freezes implements Disposable {
   /** Resolves also when the database is away: it holds here then, over a restart too, and `Cluster.confirmed` names nobody. */
   override async put(row: FreezeRow): Promise<void> {
     const subject = subjectOf(row);
-    this.#unkept.set(subject, row);
-    this.holdOnly([...this.list(), row]);
-    try {
-      await this.#writes.forbid(`freeze ${subject}`, async () => {
+    await this.#writes.restrict({
+      about: `freeze ${subject}`,
+      outcome: 'frozen',
+      apply: () => {
+        this.#unkept.set(subject, row);
+        this.holdOnly([...this.list(), row]);
+      },
+      write: async () => {
         try {
           await this.#port.put(row);
         } catch (error) {
@@ -86,10 +90,8 @@ export class SharedFreezes extends Freezes implements Disposable {
         }
         if (this.#unkept.get(subject) === row) this.#unkept.delete(subject);
         this.#read();
-      });
-    } catch (cause) {
-      throw notDurable(cause);
-    }
+      },
+    });
   }
 
   /** @throws Failure STATE_UNAVAILABLE: it holds until the journal is seen to have its lifting */

@@ -126,6 +126,14 @@ it.each<[string, () => unknown]>([
   ]);
 });
 
+it('a drain takes effect although the state cannot be written', async () => {
+  const token = await open();
+  store.sql('PRAGMA query_only = ON').run();
+  await expect(tokens.drain('a', () => undefined)).rejects.toMatchObject({ performed: 'yes' });
+  store.sql('PRAGMA query_only = OFF').run();
+  expect(token.state).toBe('draining');
+});
+
 it('a token in service can be renamed, but not back once it is drained', async () => {
   await open();
   expect((await reload({ name: 'b' })).state).toBe('ready');

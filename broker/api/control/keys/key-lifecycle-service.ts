@@ -72,6 +72,9 @@ export function serveKeyLifecycle(
         const before = services.catalog.find(key, version);
         const toBe = before === undefined ? TRANSITIONS[way].to : stateAfter(way, before);
         let wasActive = false;
+        const replace = async (): Promise<void> => {
+          if (isReplaced) await services.rotations.replaceLost({ ...lost, wasActive });
+        };
         using waits = new DisposableStack();
         const { value, leafIndex } = await change(
           permission,
@@ -96,9 +99,13 @@ export function serveKeyLifecycle(
                 return services.lifecycle.change(way, key, version);
               },
             ),
-          { key: bounded(key) },
-        );
-        if (isReplaced) await services.rotations.replaceLost({ ...lost, wasActive });
+          { key: bounded(key), isRestrictive: transition !== 'activate' && transition !== 'resume' },
+        ).catch(async (error: unknown) => {
+          // The version is out of use although that is not stored or logged yet.
+          if (error instanceof Failure && error.performed === 'yes') await replace();
+          throw error;
+        });
+        await replace();
         return {
           version: await describeVersion(value, services),
           log: position(leafIndex),

@@ -14,7 +14,10 @@ import { nextAlgorithm } from './next-algorithm.ts';
 export interface RotationServices extends AgreementServices {
   readonly catalog: KeyCatalog;
   readonly consumers: KeyConsumers;
-  readonly rotations: Pick<Rotations, 'begin' | 'list' | 'pause' | 'rollBack' | 'replaceLost'>;
+  readonly rotations: Pick<
+    Rotations,
+    'begin' | 'consumersAwaitedBy' | 'list' | 'pause' | 'rollBack' | 'replaceLost'
+  >;
 }
 
 /** Ten years. */
@@ -25,8 +28,10 @@ export function serveKeyRotations(
   services: RotationServices,
 ): void {
   const { rotations } = services;
+  const describe = (rotation: Rotation): object =>
+    describeRotation({ ...rotation, problem: rotation.problem || rotations.consumersAwaitedBy(rotation) });
 
-  serve('Admin', 'ListRotations', () => ({ rotations: rotations.list().map(describeRotation) }));
+  serve('Admin', 'ListRotations', () => ({ rotations: rotations.list().map(describe) }));
 
   serve<RotateKeyRequest__Output>('Admin', 'RotateKey', async (request, permission) => {
     const { key, reason, noWait } = request;
@@ -71,7 +76,7 @@ export function serveKeyRotations(
         ),
       { key: bounded(key) },
     );
-    return { rotation: describeRotation(value), log: position(leafIndex) };
+    return { rotation: describe(value), log: position(leafIndex) };
   });
 
   const CHANGES = {
@@ -88,7 +93,7 @@ export function serveKeyRotations(
         const { value, leafIndex } = await change(permission, { why: bounded(reason) }, () => run(key), {
           key: bounded(key),
         });
-        return { rotation: describeRotation(value), log: position(leafIndex) };
+        return { rotation: describe(value), log: position(leafIndex) };
       },
     );
   }

@@ -1,0 +1,94 @@
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { KeyRows } from '../state/key-rows.ts';
+import { KeyAdministration } from './key-administration.ts';
+import { UnfinishedObjects } from './unfinished-objects.ts';
+
+const KEY = 'app/k';
+let fixture: KeyUseFixture;
+let directory: string;
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-unfinished-'));
+  fixture = new KeyUseFixture();
+  await fixture.create(KEY, 'ES256');
+});
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await fixture.close();
+  rmSync(directory, { recursive: true });
+});
+
+async function start(isCluster = false): Promise<KeyAdministration> {
+  const { catalog, keys, encryptions, log: audit } = fixture;
+  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit, isCluster });
+  const started = new KeyAdministration(
+    catalog,
+    keys,
+    encryptions,
+    'lastmile/log',
+    undefined,
+    undefined,
+    unfinished,
+  );
+  await started.removeLeftovers();
+  return started;
+}
+
+/** Prepares version 2 and stops for good, like a killed process, just before or after the catalog records it. */
+async function killWhilePreparing(when: 'before' | 'after'): Promise<void> {
+  const add = fixture.catalog.add.bind(fixture.catalog);
+  const killed = Promise.withResolvers<void>();
+  vi.spyOn(fixture.catalog, 'add').mockImplementationOnce(async (version) => {
+    if (when === 'after') await add(version);
+    killed.resolve();
+    await new Promise(() => undefined);
+  });
+  void (await start()).prepareNext(KEY, []);
+  await killed.promise;
+}
+const objects = () => fixture.tokens.map((token) => token.objects.length);
+
+it('the next start removes and logs the objects of an interrupted creation', async () => {
+  await killWhilePreparing('before');
+  expect(objects()).toEqual([2, 2]);
+  const started = await start();
+  expect([objects(), started.warnings(), readdirSync(directory)]).toEqual([[1, 1], [], []]);
+  expect(fixture.log.of('token').filter(({ performed }) => performed === 'yes')).toHaveLength(2);
+  await started.prepareNext(KEY, []);
+  expect([objects(), readdirSync(directory)]).toEqual([[2, 2], []]);
+});
+
+it('keeps objects that the catalog recorded just before the kill', async () => {
+  await killWhilePreparing('after');
+  await start();
+  expect([objects(), readdirSync(directory)]).toEqual([[2, 2], []]);
+});
+
+it('reports an object on a token that is away, and removes it when the token is back', async () => {
+  await killWhilePreparing('before');
+  fixture.token.setState('down');
+  const started = await start();
+  expect([objects(), started.warnings()]).toEqual([[2, 1], [expect.stringContaining('app/k#2')]]);
+  fixture.token.setState('ready');
+  await started.removeLeftovers();
+  expect([objects(), started.warnings()]).toEqual([[1, 1], []]);
+});
+
+it('only reports a version that the audit log knows and the state has lost', async () => {
+  await killWhilePreparing('before');
+  new KeyRows(fixture.store).putLostVersion(KEY, 2);
+  expect((await start()).warnings()).toHaveLength(2);
+  expect(objects()).toEqual([2, 2]);
+});
+
+it('in a cluster waits until the version exists with other objects', async () => {
+  await killWhilePreparing('before');
+  const started = await start(true);
+  expect([objects(), started.warnings().length]).toEqual([[2, 2], 2]);
+  await started.prepareNext(KEY, []);
+  await started.removeLeftovers();
+  expect([objects(), started.warnings()]).toEqual([[2, 2], []]);
+});

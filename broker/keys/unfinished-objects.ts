@@ -1,0 +1,156 @@
+/**
+ * Tracks token objects from before they are created until the catalog has them, so that a crash in between leaves no unknown
+ * private key on a token.
+ *
+ * The list is a file beside `state.db` and not a table: a backup taken during a creation must not carry it, because restoring
+ * that backup would destroy a key that went into use afterwards.
+ */
+
+import { readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { AdapterError, type NewObject, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import type { AuditLog } from '../audit/entry/entry.ts';
+import { namingFullDisk } from '../failure/disk-full.ts';
+import { asFailure } from '../failure/failure.ts';
+import { recordedChange } from '../failure/recorded-change.ts';
+import { isFileMissing, replaceFile } from '../files/replace-file.ts';
+import { kindOf } from './expected-attributes.ts';
+import { everyObject, type KeyCatalog } from './key-catalog.ts';
+import { isLoggedIn, type TokenKeys } from './token-keys.ts';
+
+const FILE = 'unfinished-objects.json';
+
+interface Unfinished {
+  readonly key: string;
+  readonly version: number;
+  readonly ckaId: string;
+  readonly kind: 'private' | 'secret';
+  readonly serial: string;
+}
+
+interface UnfinishedOptions {
+  /** The state directory. */
+  readonly directory: string;
+  readonly catalog: KeyCatalog;
+  readonly keys: Pick<TokenKeys, 'tokenOf'>;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly isCluster: boolean;
+}
+
+/** Used by nothing else: `sweep` runs in `KeyAdministration`'s turn. */
+const REF = 0xffff_fffc;
+
+/** `begin`, `end` and `sweep` must not overlap, and `sweep` must not run while a key is being created. */
+export class UnfinishedObjects {
+  readonly #options: UnfinishedOptions;
+  #objects: readonly Unfinished[] | undefined;
+  #warnings: readonly string[] = [];
+
+  constructor(options: UnfinishedOptions) {
+    this.#options = options;
+  }
+
+  /** False once the list is known to be empty. */
+  get hasWork(): boolean {
+    return this.#objects?.length !== 0;
+  }
+
+  /** One line for each object that the last `sweep` had to leave. */
+  warnings(): readonly string[] {
+    return this.#warnings;
+  }
+
+  /** Durable when it resolves. Call it before any token is asked. @throws Failure */
+  async begin(
+    key: string,
+    version: number,
+    object: NewObject,
+    tokens: readonly TokenAdapter[],
+  ): Promise<void> {
+    const common = { key, version, ckaId: object.ckaId, kind: kindOf(object) };
+    try {
+      await this.#write([
+        ...(await this.#read()),
+        ...tokens.map(({ info }) => ({ ...common, serial: info!.serial })),
+      ]);
+    } catch (error) {
+      throw namingFullDisk(asFailure(error));
+    }
+  }
+
+  /** The catalog has the object. Never rejects: if the file cannot be written, the next `sweep` finds the object in the catalog. */
+  async end({ ckaId }: NewObject): Promise<void> {
+    await this.#write((this.#objects ?? []).filter((one) => one.ckaId !== ckaId)).catch(() => undefined);
+  }
+
+  /** Removes the listed objects that the catalog does not have, and reports those it cannot remove. Never rejects. */
+  async sweep(): Promise<void> {
+    const warnings: string[] = [];
+    try {
+      const listed = await this.#read();
+      const left: Unfinished[] = [];
+      for (const object of listed) {
+        const obstacle = await this.#remove(object).catch(String);
+        if (obstacle === undefined) continue;
+        left.push(object);
+        const { key, version, serial, ckaId } = object;
+        warnings.push(
+          `an interrupted operation may have left an unused key ${key}#${version} (CKA_ID ${ckaId}) on the token with serial ${serial}; it is not removed yet: ${obstacle}`,
+        );
+      }
+      if (left.length < listed.length) await this.#write(left);
+    } catch (error) {
+      warnings.push(`${this.#file}, the list of unfinished key creations, cannot be used: ${String(error)}`);
+    }
+    this.#warnings = warnings;
+  }
+
+  /** @returns why the object has to stay on the list; undefined when it is gone or belongs to a key */
+  async #remove({ key, version, ckaId, kind, serial }: Unfinished): Promise<string | undefined> {
+    const { catalog, keys, audit, isCluster } = this.#options;
+    if (catalog.all().some((one) => everyObject(one).some((object) => object.ckaId === ckaId)))
+      return undefined;
+    const token = keys.tokenOf(serial);
+    if (token === undefined || !isLoggedIn(token)) return 'the token is not available';
+    try {
+      await token.administration.bind(REF, { ckaId, kind });
+      token.administration.release(REF);
+    } catch (error) {
+      if (error instanceof AdapterError && error.reason === 'KEY_MISSING_ON_TOKEN') return undefined;
+      throw error;
+    }
+    // Once the catalog has this version with other objects, these can never become part of it.
+    if (catalog.find(key, version) === undefined) {
+      if (isCluster) return 'the shared database may still record it; create that version again';
+      if ((await catalog.nextNumber(key)) > version)
+        return "the audit log knows that version, so it may have been used; import it, or remove it with the token's tools";
+    }
+    const detail = { token: serial, version, ckaId };
+    await recordedChange(
+      audit,
+      { kind: 'token', subject: 'lastmile', operation: 'remove-unfinished', key, decision: 'allow', detail },
+      () => token.administration.destroy({ ckaId, kind }),
+    );
+    return undefined;
+  }
+
+  get #file(): string {
+    return join(this.#options.directory, FILE);
+  }
+
+  async #read(): Promise<readonly Unfinished[]> {
+    try {
+      this.#objects ??= JSON.parse(await readFile(this.#file, 'utf8')) as readonly Unfinished[];
+    } catch (error) {
+      if (!isFileMissing(error)) throw error;
+      this.#objects = [];
+    }
+    return this.#objects;
+  }
+
+  async #write(objects: readonly Unfinished[]): Promise<void> {
+    if (objects.length === 0) await rm(this.#file, { force: true });
+    else await replaceFile(this.#file, JSON.stringify(objects));
+    this.#objects = objects;
+  }
+}
