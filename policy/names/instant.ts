@@ -1,5 +1,5 @@
 /** Moments as people write them: in policies, cases, questions and on the command line. */
-const RFC_3339 = /^\d{4}-\d\d-\d\dT\d\d:\d\d:[0-5]\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)$/;
+const RFC_3339 = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:[0-6]\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/i;
 
 /**
  * Milliseconds since 1970 of a moment as RFC 3339 has it, with its offset, such as `2026-11-21T08:00:00Z`; undefined for
@@ -8,7 +8,9 @@ const RFC_3339 = /^\d{4}-\d\d-\d\dT\d\d:\d\d:[0-5]\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:
 export function parseInstant(text: string): number | undefined {
   if (!RFC_3339.test(text)) return undefined;
   try {
-    return Temporal.Instant.from(text).epochMilliseconds;
+    const at = Temporal.Instant.from(text.replace(/(\.\d{9})\d+/, '$1')).epochMilliseconds;
+    // A leap second is the last second of a UTC day. It counts as the second before it.
+    return text.slice(17, 19) === '60' && at % 86_400_000 < 86_399_000 ? undefined : at;
   } catch (error) {
     // Such a day, hour or offset does not exist.
     if (error instanceof RangeError) return undefined;

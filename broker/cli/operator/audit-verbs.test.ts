@@ -81,7 +81,6 @@ describe('F11: times are taken as the help says, or not at all', () => {
     ['--since', '5'],
     ['--since', '2026-02-30'],
     ['--since', 'week 1'],
-    ['--since', '2026-11-20T08:00:00'],
     ['--until', '2026-02-30T00:00:00Z'],
     ['--until', '1.5h'],
     ['--until', '-2h'],

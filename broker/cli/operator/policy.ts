@@ -11,6 +11,7 @@ import type { PolicyFinding__Output } from '../../proto/gen/lastmile/v1/PolicyFi
 import { addBlastRadius } from '../audit/review/blast-radius.ts';
 import { collect, count } from '../input/arguments.ts';
 import { readTextFile, readWhole } from '../input/files.ts';
+import { absoluteTime } from '../input/moment.ts';
 import { policyOf } from '../input/policy-file.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
@@ -138,7 +139,7 @@ function addExplain(policy: Command, context: CliContext): void {
     .addOption(new Option('--operation <name>', 'for what').choices(OPERATIONS).makeOptionMandatory())
     .option('--key <name>', 'with which key; not for random', '')
     .option('--algorithm <name>', 'JOSE name', '')
-    .option('--at <time>', 'when, RFC 3339 with its offset; default now')
+    .option('--at <time>', 'when: RFC 3339 or a date; default now', absoluteTime)
     .option('--doubt-ms <n>', 'how far that may be wrong', count)
     .addOption(
       new Option('--content <kind>', 'what is handed in').choices([

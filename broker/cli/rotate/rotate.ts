@@ -6,6 +6,7 @@ import { parseInstant } from '../../../policy/names/instant.ts';
 import { lastmile } from '../../advice/command.ts';
 import type { RotationPlan__Output } from '../../proto/gen/lastmile/v1/RotationPlan.ts';
 import { positiveInteger } from '../input/arguments.ts';
+import { parseTime } from '../input/moment.ts';
 import { type RotationFlags, rotationSettings, withRotationOptions } from '../keys/rotation-options.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
@@ -154,7 +155,7 @@ function settingsOf(selectors: string[], flags: Flags) {
   const { atMost = 0, withUnknown = false, again = false } = flags;
   return {
     ...rotationSettings(flags),
-    selectors,
+    selectors: selectors.map(withRfc3339),
     atMost: Math.min(atMost, 2 ** 31),
     deadline: flags.deadline ?? '',
     withUnknown,
@@ -173,16 +174,23 @@ function named(
   const found =
     byId.length === words.length
       ? byId
-      : plans.filter(({ selectors }) => selectors.join('\n') === words.join('\n'));
+      : plans.filter(({ selectors }) => selectors.join('\n') === words.map(withRfc3339).join('\n'));
   if (found.length > 0) return found;
   throw new CliError(EXIT.failed, 'there is no such plan', {
     advice: `${lastmile`rotate status`} lists them`,
   });
 }
 
+/** The broker reads `made-before=` as RFC 3339 only. Such a selector stays as typed, because it identifies a plan. */
+function withRfc3339(selector: string): string {
+  const text = /^made-before=(.+)$/.exec(selector)?.[1] ?? '';
+  const at = parseInstant(text) === undefined ? parseTime(text) : undefined;
+  return at === undefined ? selector : `made-before=${new Date(at).toISOString()}`;
+}
+
 function deadline(text: string): string {
   const within = parseDuration(text);
-  const at = new Date(within === undefined ? (parseInstant(text) ?? Number.NaN) : Date.now() + within);
+  const at = new Date(within === undefined ? (parseTime(text) ?? Number.NaN) : Date.now() + within);
   if (Number.isNaN(at.getTime()))
     throw new InvalidArgumentError('Give a time such as 2026-11-20T18:00:00Z, or how long from now: 8h, 2d.');
   return at.toISOString();
