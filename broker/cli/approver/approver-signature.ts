@@ -6,6 +6,7 @@ import { resolve } from 'node:path';
 import { JWS_TYPE, SSHSIG_NAMESPACE } from '../../approvals/act/act.ts';
 import { readTextFile } from '../input/files.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { printableLines } from '../shared/output.ts';
 
 /** As ApproveRequest takes it. */
 type MadeSignature = { readonly sshsig: string } | { readonly jws: string };
@@ -50,7 +51,7 @@ function sshSign(context: CliContext, key: string, document: string): Promise<st
     child.stderr.on('data', (chunk: Buffer) => {
       complaints.push(chunk);
       // What an authenticator asks for is for the person in front of it.
-      if (/touch|confirm|PIN/i.test(chunk.toString())) context.stderr.write(chunk);
+      if (/touch|confirm|PIN/i.test(chunk.toString())) context.stderr.write(printableLines(chunk.toString()));
     });
     child.on('error', (cause) =>
       reject(
