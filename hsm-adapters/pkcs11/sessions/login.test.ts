@@ -2,6 +2,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { textForms } from '../../../test/fakes/text-forms.ts';
 import { Pin, PinError } from './login.ts';
 
 describe('PIN', () => {
@@ -11,7 +12,7 @@ describe('PIN', () => {
   });
   afterAll(() => fs.rmSync(directory, { recursive: true }));
 
-  function read(content: string): Pin {
+  function read(content: string | Buffer): Pin {
     const file = path.join(directory, 'pin');
     fs.writeFileSync(file, content);
     return Pin.read({ file });
@@ -21,9 +22,15 @@ describe('PIN', () => {
     ['1234\n', '1234'],
     ['1234', '1234'],
     ['12 34\r\n', '12 34'],
-    ['1234\n\n', '1234\n'],
+    [' 12\r3\n4\t \n', ' 12\r3\n4\t '],
+    ['1234\n\r', '1234\n'],
+    ['\ufeff\ufeff1234', '\ufeff1234'],
   ])('reads %j as %j', (content, pin) => {
     expect(read(content).use((text) => text)).toBe(pin);
+  });
+
+  it.each(textForms('größe 1\n'))('reads the same PIN from %s', (_, bytes) => {
+    expect(read(bytes).use((text) => text)).toBe('größe 1');
   });
 
   it('can be used once, also when that fails', () => {
@@ -45,6 +52,9 @@ describe('PIN', () => {
   it.each([
     ['', 'empty'],
     ['\n', 'empty'],
+    ['\ufeff\r\n', 'empty'],
+    [Buffer.from('1234\r\n', 'utf16le'), 'without a byte-order mark'],
+    [Buffer.from('fffe3100ff', 'hex'), 'not valid UTF-16'],
     ['7'.repeat(1025), 'more than 1024 bytes'],
   ])('refuses %j', (content, message) => {
     expect(() => read(content)).toThrow(message);

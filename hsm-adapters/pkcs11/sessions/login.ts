@@ -28,7 +28,7 @@ export class Pin {
     this.#bytes = bytes;
   }
 
-  /** Reads a file, or a descriptor to its end. One line feed at the end is not part of the PIN. */
+  /** Reads a file, or a descriptor to its end. A byte-order mark and final line ends are not part of the PIN. */
   static read(source: WorkerStart['pin']): Pin {
     const descriptor = 'file' in source ? openFile(source.file) : source.descriptor;
     const buffer = Buffer.allocUnsafeSlow(MAX_PIN_BYTES + 1);
@@ -40,10 +40,7 @@ export class Pin {
         length += read;
         if (length === buffer.length) throw new PinError(`the PIN has more than ${MAX_PIN_BYTES} bytes`);
       }
-      if (length > 0 && buffer[length - 1] === 0x0a) length -= 1;
-      if (length > 0 && buffer[length - 1] === 0x0d) length -= 1;
-      if (length === 0) throw new PinError('the PIN is empty');
-      return new Pin(Buffer.from(new Uint8Array(buffer.subarray(0, length)).buffer));
+      return new Pin(pinIn(buffer.subarray(0, length)));
     } catch (error) {
       if (error instanceof PinError) throw error;
       throw new PinError(`the PIN cannot be read: ${errorCode(error)}`, { cause: error });
@@ -76,6 +73,32 @@ export class Pin {
   forget(): void {
     this.#spent = true;
     this.#bytes.fill(0);
+  }
+}
+
+/**
+ * A copy of the PIN in UTF-8. This does not use `decodeText`, which would change a CR inside a PIN and keep UTF-8 input in
+ * a string that cannot be zeroed. Spaces and all inner bytes are kept. A PIN that itself ends in LF is written with a final CR.
+ */
+function pinIn(content: Buffer): Buffer {
+  const mark = content.length < 2 ? 0 : content.readUInt16BE();
+  const isUtf16 = mark === 0xfffe || mark === 0xfeff;
+  if (isUtf16 && content.length % 2 !== 0)
+    throw new PinError('the PIN is not valid UTF-16: save it as UTF-8');
+  if (mark === 0xfeff) content.swap16();
+  const bytes = isUtf16 ? Buffer.from(content.toString('utf16le')) : content;
+  try {
+    const start = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? 3 : 0;
+    const lineEnds = bytes.at(-1) === 0x0a ? [0x0a, 0x0d] : [0x0d];
+    const end = bytes.findLastIndex((byte) => !lineEnds.includes(byte)) + 1;
+    if (end <= start) throw new PinError('the PIN is empty');
+    const pin = bytes.subarray(start, end);
+    // Refused here, so that it does not cost one of the token's login attempts.
+    if (pin.length >= 4 && [0, 1].some((half) => pin.every((byte, i) => i % 2 !== half || byte === 0)))
+      throw new PinError('the PIN is UTF-32, or UTF-16 without a byte-order mark: save it as UTF-8');
+    return Buffer.from(new Uint8Array(pin).buffer);
+  } finally {
+    bytes.fill(0);
   }
 }
 
