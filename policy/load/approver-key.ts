@@ -97,6 +97,10 @@ function withoutLeadingZeros(bytes: Uint8Array): Uint8Array {
 /** One line of authorized_keys without options (RFC 4253, section 6.6; PROTOCOL.u2f of OpenSSH). */
 function readSshKey(line: string): ReadApproverKey {
   const [type = '', encoded = ''] = line.trim().split(/[ \t]+/);
+  if (line.endsWith('\n') && !line.trimEnd().includes('\n'))
+    throw new ApproverKeyError(
+      'must be one line, and a YAML block (`|` or `>`) adds a line break: write `|-`, or put the key after `publicKey:`',
+    );
   if (/[\r\n]/.test(line)) throw new ApproverKeyError('must be one line');
   const blob = base64(encoded);
   if (blob === undefined) throw new ApproverKeyError('is no line of a public key file');

@@ -113,6 +113,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
   if (!composed.ok) return refused(composed.issues);
 
   const report = new Report(composed.places, options.isInForce === true);
+  (options.isInForce === true ? report.tolerated : report.issues).push(...composed.nearMisses);
   const { document, tenants } = composed;
   const tenantOf = (id: string): Tenant | undefined => tenants.find((tenant) => isIdOf(tenant, id));
   const operators = [

@@ -1,6 +1,7 @@
 /** Holds a file against a schema, and places what is wrong where it stands. */
 
 import { z } from 'zod';
+import { NO_SEPARATORS } from './near-misses.ts';
 import { formatPath, type YamlPath, type YamlSource } from './source.ts';
 import { nearestName, quoteSource, type SourceIssue } from './source-issue.ts';
 
@@ -12,9 +13,13 @@ type ReadSource<T> =
 interface ReadSourceOptions {
   /** Names that this version does not know yet and later ones do: refused by that reason, never ignored. */
   readonly notYet?: ReadonlySet<string> | undefined;
+  /** Receives the near misses of a file that fits the schema. Without it, they refuse the file. */
+  readonly nearMisses?: SourceIssue[] | undefined;
 }
 
 const MAX_ISSUES = 50;
+/** Free text, which may begin with any character. */
+const PROSE: readonly unknown[] = ['description', 'owner', 'name'];
 
 export function readSource<S extends z.ZodType>(
   source: YamlSource,
@@ -22,8 +27,19 @@ export function readSource<S extends z.ZodType>(
   options: ReadSourceOptions = {},
 ): ReadSource<z.output<S>> {
   const parsed = schema.safeParse(source.value);
-  if (parsed.success) return { ok: true, value: parsed.data };
-  return { ok: false, issues: zodIssuesToPositions(source, schema, parsed.error.issues, options) };
+  const nearMisses = source.nearMisses((path, value) => {
+    const expected = schemaAt(schema, path);
+    if (typeof value === 'number') return expected instanceof z.ZodNumber && expected.isInt;
+    return expected !== undefined && !(expected instanceof z.ZodUnknown) && !PROSE.includes(path.at(-1));
+  });
+  if (parsed.success && (nearMisses.length === 0 || options.nearMisses !== undefined)) {
+    options.nearMisses?.push(...nearMisses);
+    return { ok: true, value: parsed.data };
+  }
+  const others = zodIssuesToPositions(source, schema, parsed.error?.issues ?? [], options).filter(
+    ({ path }) => !nearMisses.some((one) => one.path === path),
+  );
+  return { ok: false, issues: [...nearMisses, ...others] };
 }
 
 /** In the order of the file, at most 50. */
@@ -67,7 +83,7 @@ function convert(
       const expected = TYPE_NAMES[issue.expected] ?? issue.expected;
       if (value === undefined) return [source.issue(path, `${name} is missing`, { at: 'key', expected })];
       const quotes = expected === 'text' && (typeof value === 'number' || typeof value === 'boolean');
-      const advice = quotes ? '; put it in quotes' : '';
+      const advice = quotes ? '; put it in quotes' : quotingAdvice(value, issue.expected);
       return [source.issue(path, `${name} is ${describe(value)}${advice}`, { expected })];
     }
     case 'invalid_value': {
@@ -77,6 +93,8 @@ function convert(
       if (value === undefined) return [source.issue(path, `${name} is missing`, { at: 'key', expected })];
       if (typeof value !== 'string')
         return [source.issue(path, `${name} is ${describe(value)}`, { expected })];
+      if (values.includes(value))
+        return [source.issue(path, `${name} is ${describe(value)}${REMOVE_QUOTES}`, { expected })];
       const message = options.notYet?.has(value)
         ? `${quoteSource(value)} is not supported by this version`
         : `${name} is ${quoteSource(value)}`;
@@ -111,6 +129,17 @@ const TYPE_NAMES: Readonly<Record<string, string>> = {
 };
 const UNITS: Readonly<Record<string, string>> = { string: ' characters', array: ' entries' };
 
+const REMOVE_QUOTES = '; remove the quotes';
+
+/** For a text where the schema wants a number or a boolean. */
+function quotingAdvice(value: unknown, expected: string): string {
+  if (typeof value !== 'string') return '';
+  if (expected === 'boolean') return /^(true|false)$/.test(value) ? REMOVE_QUOTES : '';
+  if (expected !== 'number' && expected !== 'int') return '';
+  if (/^\d{1,3}([\s,._'\u2019]\d{3}){1,6}$/.test(value)) return `; ${NO_SEPARATORS}`;
+  return /^\d+$/.test(value) ? REMOVE_QUOTES : '';
+}
+
 function describe(value: unknown): string {
   if (value === null) return 'empty';
   if (Array.isArray(value)) return 'a list';
@@ -121,6 +150,11 @@ function describe(value: unknown): string {
 
 /** The names that a schema knows at `path`; empty where it takes any. */
 function namesAt(schema: z.ZodType, path: YamlPath): string[] {
+  const at = schemaAt(schema, path);
+  return at instanceof z.ZodObject ? Object.keys(at.shape) : [];
+}
+
+function schemaAt(schema: z.ZodType, path: YamlPath): unknown {
   let at: unknown = schema;
   for (const step of [...path, undefined]) {
     at = unwrap(at);
@@ -128,9 +162,9 @@ function namesAt(schema: z.ZodType, path: YamlPath): string[] {
     if (at instanceof z.ZodObject) at = at.shape[step];
     else if (at instanceof z.ZodArray) at = at.element;
     else if (at instanceof z.ZodRecord) at = at.valueType;
-    else return [];
+    else return undefined;
   }
-  return at instanceof z.ZodObject ? Object.keys(at.shape) : [];
+  return at;
 }
 
 function unwrap(schema: unknown): unknown {

@@ -92,8 +92,10 @@ describe('refusals', () => {
   });
 
   it('invalid UTF-8 and UTF-16', () => {
-    expect(refusal(new Uint8Array([0x61, 0x3a, 0x20, 0xff]))).toContain('not UTF-8');
-    expect(refusal(new Uint8Array(Buffer.from('a: 1', 'utf16le')))).toContain('U+0000');
+    expect(refusal(new Uint8Array([0x61, 0x3a, 0x20, 0xff]))).toContain('not valid UTF-8');
+    expect(refusal(new Uint8Array(Buffer.from('a: 1', 'utf16le')))).toContain(
+      'UTF-16 without a byte-order mark',
+    );
   });
 
   it('more than its limit', () => {

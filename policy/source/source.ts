@@ -7,6 +7,8 @@
  */
 
 import { Composer, CST, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, type Node, Parser } from 'yaml';
+import { decodeText, InputFileError } from '../../broker/text/decode.ts';
+import { mayHaveNearMiss, specialIndent, valueNearMiss, withCause } from './near-misses.ts';
 import { type Place, readPlainYaml } from './plain-yaml.ts';
 import { quoteSource, type SourceIssue } from './source-issue.ts';
 
@@ -58,13 +60,14 @@ export class YamlSource {
     message: string,
     hints: { at?: 'key' | 'value'; expected?: string | undefined; nearest?: string | undefined } = {},
   ): SourceIssue {
-    const { line, col } = this.#position(this.#offset(path, hints.at ?? 'value'));
+    const offset = this.#offset(path, hints.at ?? 'value');
+    const { line, col } = this.#position(offset);
     return {
       file: this.file,
       line: Math.max(line, 1),
       column: Math.max(col, 1),
       path: formatPath(path),
-      message,
+      message: withCause(message, this.#text, offset),
       ...(hints.expected === undefined ? {} : { expected: hints.expected }),
       ...(hints.nearest === undefined ? {} : { nearest: hints.nearest }),
     };
@@ -89,8 +92,24 @@ export class YamlSource {
       line: Math.max(line, 1),
       column: Math.max(col, 1),
       path: formatPath(path),
-      message,
+      message: withCause(message, this.#text, start),
     };
+  }
+
+  /** Values that parse but are probably not what their author meant. @param applies false where any value is plausible */
+  nearMisses(applies: (path: YamlPath, value: unknown) => boolean): SourceIssue[] {
+    const found: SourceIssue[] = [];
+    const visit = ({ at = 0, parts }: Place, value: unknown, path: YamlPath): void => {
+      for (const [i, part] of (parts ?? []).entries()) {
+        const step = part.name ?? i;
+        visit(part, (value as Readonly<Record<string | number, unknown>>)[step], [...path, step]);
+      }
+      const why = valueNearMiss(value, this.#text.slice(at, at + 16));
+      if (why === undefined || found.length >= MAX_ISSUES || !applies(path, value)) return;
+      found.push({ ...this.issue(path, ''), message: `${quoteSource(formatPath(path))} ${why}` });
+    };
+    if (mayHaveNearMiss(this.#text)) visit(this.#root, this.value, []);
+    return found;
   }
 
   /** The value at `path`; undefined where there is none. */
@@ -144,8 +163,16 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
   const refuse = refusing(file);
 
   if (input.length > maxBytes) return refuse(1, 1, `the file is larger than ${maxBytes} bytes`);
-  const text = typeof input === 'string' ? input : decodeUtf8(input);
-  if (text === undefined) return refuse(1, 1, 'the file is not UTF-8 text');
+  let text: string;
+  try {
+    text =
+      typeof input === 'string'
+        ? input.replace(/^\ufeff/, '').replace(/\r\n?/g, '\n')
+        : decodeText(input, 'the file', 'refuse');
+  } catch (error) {
+    if (!(error instanceof InputFileError)) throw error;
+    return refuse(1, 1, error.message);
+  }
 
   const forbidden = FORBIDDEN.exec(text);
   if (forbidden !== null) {
@@ -159,8 +186,15 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
   }
 
   const plain = readPlainYaml(text);
-  if (plain === undefined) return parseWithPackage(text, file);
-  return { ok: true, source: new YamlSource(file, plain.value, plain, text) };
+  if (plain !== undefined) return { ok: true, source: new YamlSource(file, plain.value, plain, text) };
+  const parsed = parseWithPackage(text, file);
+  const indent = parsed.ok ? undefined : specialIndent(text);
+  if (parsed.ok || indent === undefined) return parsed;
+  const { line, col } = linesOf(text).linePos(indent.offset);
+  return {
+    ok: false,
+    issues: [{ file, line, column: col, path: '', message: indent.message }, ...parsed.issues],
+  };
 }
 
 function refusing(file: string | undefined): (line: number, column: number, message: string) => ParsedYaml {
@@ -173,7 +207,7 @@ export function parseWithPackage(text: string, file: string | undefined): Parsed
   const lines = new LineCounter();
   const at = (offset: number, message: string): ParsedYaml => {
     const { line, col } = lines.linePos(offset);
-    return refuse(Math.max(line, 1), Math.max(col, 1), message);
+    return refuse(Math.max(line, 1), Math.max(col, 1), withCause(message, text, offset));
   };
 
   // The parser is fed by hand so that depth is bounded before anything recurses, and so that what is never
@@ -231,7 +265,7 @@ export function parseWithPackage(text: string, file: string | undefined): Parsed
           line: Math.max(line, 1),
           column: Math.max(col, 1),
           path: '',
-          message: `not YAML: ${finding.message}`,
+          message: withCause(`not YAML: ${finding.message}`, text, finding.pos[0]),
         };
       }),
     };
@@ -245,7 +279,13 @@ export function parseWithPackage(text: string, file: string | undefined): Parsed
   const value = toPlain(root, [], (offset, path, message) => {
     if (issues.length >= MAX_ISSUES) return;
     const { line, col } = lines.linePos(offset);
-    issues.push({ file, line: Math.max(line, 1), column: Math.max(col, 1), path: formatPath(path), message });
+    issues.push({
+      file,
+      line: Math.max(line, 1),
+      column: Math.max(col, 1),
+      path: formatPath(path),
+      message: withCause(message, text, offset),
+    });
   });
   return issues.length > 0
     ? { ok: false, issues }
@@ -263,15 +303,6 @@ function placeOf(node: unknown, key?: unknown): Place {
     nameAt: isScalar(key) ? key.range?.[0] : undefined,
     parts,
   };
-}
-
-function decodeUtf8(bytes: Uint8Array): string | undefined {
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
-  } catch (error) {
-    if (error instanceof TypeError) return undefined;
-    throw error;
-  }
 }
 
 // Recursion is bounded by MAX_YAML_DEPTH.

@@ -31,6 +31,8 @@ interface Composed {
   /** Paths of the document to the files that have them. */
   readonly places: Places;
   readonly tenants: readonly Tenant[];
+  /** Earlier versions accepted these, so they do not refuse a policy that is already active. */
+  readonly nearMisses: readonly SourceIssue[];
 }
 
 export type ComposedPolicy = Composed | { readonly ok: false; readonly issues: readonly SourceIssue[] };
@@ -49,11 +51,12 @@ export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxByte
   const parsed = parseYamlSource(platform, { file: names.file, maxBytes });
   if (!parsed.ok) return parsed;
   const { source } = parsed;
-  const read = readSource(source, policySchema, { notYet: NOT_YET_IN_POLICY });
+  const nearMisses: SourceIssue[] = [];
+  const read = readSource(source, policySchema, { notYet: NOT_YET_IN_POLICY, nearMisses });
   if (!read.ok) return read;
   const document = read.value;
   if (document.tenants.length === 0 && files.length === 0)
-    return { ok: true, document, written: source.value as Values, places: source, tenants: [] };
+    return { ok: true, document, written: source.value as Values, places: source, tenants: [], nearMisses };
 
   const report = new Report(source, false);
   const tenants = loadTenants(document.tenants, report);
@@ -65,8 +68,8 @@ export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxByte
   const issues: SourceIssue[] = [];
   for (const tenant of tenants) {
     const text = files.find((one) => one.tenant === tenant.id)?.bytes ?? new Uint8Array();
-    if (text.length === 0) continue;
-    const part = readTenantFile(text, tenantFileName(names, tenant.id));
+    if (new TextDecoder().decode(text).trim() === '') continue;
+    const part = readTenantFile(text, tenantFileName(names, tenant.id), nearMisses);
     if ('issues' in part) {
       issues.push(...part.issues);
       continue;
@@ -84,6 +87,7 @@ export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxByte
     written: merged(parts.map((part) => part.source.value as Values)),
     places: placesIn(parts, source),
     tenants,
+    nearMisses,
   };
 }
 
@@ -91,10 +95,14 @@ export function tenantFileName({ file = '<input>', tenantFiles }: PolicyFileName
   return tenantFiles?.get(tenant) ?? `${file}#${tenant}`;
 }
 
-function readTenantFile(bytes: Uint8Array, file: string): Part | { readonly issues: readonly SourceIssue[] } {
+function readTenantFile(
+  bytes: Uint8Array,
+  file: string,
+  nearMisses: SourceIssue[],
+): Part | { readonly issues: readonly SourceIssue[] } {
   const parsed = parseYamlSource(bytes, { file, maxBytes: MAX_TENANT_BYTES });
   if (!parsed.ok) return parsed;
-  const read = readSource(parsed.source, tenantFileSchema, { notYet: NOT_YET_IN_POLICY });
+  const read = readSource(parsed.source, tenantFileSchema, { notYet: NOT_YET_IN_POLICY, nearMisses });
   return read.ok ? { source: parsed.source, document: read.value } : read;
 }
 

@@ -3,6 +3,7 @@
  * a line `--- # tenant ID`. The parts are cut apart before any is parsed, so that no quote or bracket reaches into the next.
  */
 
+import { decodeText, InputFileError } from '../../broker/text/decode.ts';
 import { PolicyError } from '../source/source-issue.ts';
 
 /** A hundred of them leave room in a policy for the platform's own. */
@@ -22,14 +23,17 @@ interface PolicyParts {
 const MARK = '--- # tenant ';
 const MARK_BYTES = new TextEncoder().encode(MARK);
 const NEWLINE = 0x0a;
+const RETURN = 0x0d;
 
 /** The line before a tenant's file. */
 export function markOf(tenant: string): string {
   return `${MARK}${tenant}`;
 }
 
-/** Views of `bytes`, not copies. */
-export function splitPolicy(bytes: Uint8Array): PolicyParts {
+/** Views of `policy`, or of its UTF-8 form if it is UTF-16. */
+export function splitPolicy(policy: Uint8Array): PolicyParts {
+  // The parser reports malformed UTF-16.
+  const bytes = asUtf8(policy) ?? policy;
   const marks = marksIn(bytes);
   const files = marks.map((at, i) => {
     const start = nextLine(bytes, at);
@@ -45,10 +49,16 @@ export function splitPolicy(bytes: Uint8Array): PolicyParts {
  * @param name of the file, for the issue
  * @throws PolicyError when the file has a line that would begin another tenant's
  */
-export function withTenantFile(policy: Uint8Array, file: TenantFile, name?: string): Uint8Array {
-  const [mark] = marksIn(file.bytes);
+export function withTenantFile(policy: Uint8Array, given: TenantFile, name?: string): Uint8Array {
+  const bytes = asUtf8(given.bytes);
+  if (bytes === undefined) {
+    const message = 'the file is not valid UTF-16 text: save it as UTF-8';
+    throw new PolicyError([{ file: name, line: 1, column: 1, path: '', message }]);
+  }
+  const file = { ...given, bytes };
+  const [mark] = marksIn(bytes);
   if (mark !== undefined) {
-    const line = file.bytes.subarray(0, mark).filter((byte) => byte === NEWLINE).length + 1;
+    const line = new TextDecoder().decode(bytes.subarray(0, mark)).split(/\r\n?|\n/).length;
     const message = `a tenant's file has no line that begins with \`${MARK.trimEnd()}\``;
     throw new PolicyError([{ file: name, line, column: 1, path: '', message }]);
   }
@@ -75,6 +85,17 @@ export function joinPolicy({ platform, files }: PolicyParts): Uint8Array {
   return whole;
 }
 
+/** The parts of one policy share one encoding. UTF-8 is returned unchanged; undefined for malformed UTF-16. */
+function asUtf8(bytes: Uint8Array): Uint8Array | undefined {
+  if (bytes[0] !== 0xff && bytes[0] !== 0xfe) return bytes;
+  try {
+    return new TextEncoder().encode(decodeText(bytes, 'the file', 'refuse'));
+  } catch (error) {
+    if (error instanceof InputFileError) return undefined;
+    throw error;
+  }
+}
+
 function marksIn(bytes: Uint8Array): number[] {
   const marks: number[] = [];
   for (let at = 0; at < bytes.length; at = nextLine(bytes, at)) {
@@ -84,5 +105,7 @@ function marksIn(bytes: Uint8Array): number[] {
 }
 
 function nextLine(bytes: Uint8Array, from: number): number {
-  return bytes.indexOf(NEWLINE, from) + 1 || bytes.length;
+  let end = from;
+  while (end < bytes.length && bytes[end] !== NEWLINE && bytes[end] !== RETURN) end++;
+  return Math.min(bytes.length, end + (bytes[end] === RETURN && bytes[end + 1] === NEWLINE ? 2 : 1));
 }

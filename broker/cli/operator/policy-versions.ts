@@ -1,7 +1,9 @@
 /** `lastmile policy history`, `show`, `propose` and `activate`: what was in force, and how another comes into force. */
 
+import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
 import { lastmileLine } from '../../advice/command.ts';
+import { decodeText } from '../../text/decode.ts';
 import { positiveInteger } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
@@ -11,6 +13,11 @@ import { addPolicyStages, followStage, type RolloutFlags, rolloutOf, withRollout
 
 /** Less than a message of the protocol. A larger policy is proposed from the file of the broker. */
 const MAX_PROPOSAL_BYTES = 1_000_000;
+
+/** UTF-8 keeps its byte-order mark and line ends, so that the output has the policy's hash. */
+function textOf(content: Buffer): string {
+  return isUtf8(content) ? content.toString('utf8') : decodeText(content, 'the policy');
+}
 
 interface HistoryFlags extends ConnectionFlags {
   readonly limit: number;
@@ -85,10 +92,9 @@ function addShow(policy: Command, context: CliContext): void {
         client.admin('GetPolicy', { policyHash: flags.hash ?? '' }),
       );
       if (flags.json === true)
-        await write(context.stdout, json({ policyHash, inForce, content: content.toString('utf8') }));
+        await write(context.stdout, json({ policyHash, inForce, content: textOf(content) }));
       if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
-      else if (flags.json !== true)
-        await write(context.stdout, printable(content.toString('utf8'), '\n\r\t'));
+      else if (flags.json !== true) await write(context.stdout, printable(textOf(content), '\n\r\t'));
     });
   withConnection(command, context);
 }

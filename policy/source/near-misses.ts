@@ -1,0 +1,67 @@
+/** Recognizes YAML that looks right and means something else, usually after a copy from a web page or a word processor. */
+
+const CURLY_QUOTE = /[\u2018-\u201f]/;
+const SPECIAL_SPACE = /[\u00a0\u2000-\u200b\u202f\u3000]/;
+const DOTTED_THOUSANDS = /[1-9]\d{0,2}\.\d{3}(?![\d.])/;
+const SUSPECT = new RegExp(`${CURLY_QUOTE.source}|${SPECIAL_SPACE.source}|[ [,:]${DOTTED_THOUSANDS.source}`);
+const LEADING_DOTTED_THOUSANDS = new RegExp(`^${DOTTED_THOUSANDS.source}`);
+const SPECIAL_INDENT = new RegExp(`^[ -]*${SPECIAL_SPACE.source}`, 'm');
+/** How far from an error its cause is searched. */
+const NEARBY = 120;
+
+export const NO_SEPARATORS = 'write the number without thousands separators';
+
+function characterCause(character: string): string | undefined {
+  const code = `U+${character.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')}`;
+  if (CURLY_QUOTE.test(character))
+    return `a curly quote (${code}), which is not a quotation mark in YAML: use straight quotes`;
+  return SPECIAL_SPACE.test(character)
+    ? `a non-breaking or other special space (${code}), which is not white space in YAML: use ordinary spaces`
+    : undefined;
+}
+
+/** A quick test that spares most files the search by `valueNearMiss`. */
+export function mayHaveNearMiss(text: string): boolean {
+  return SUSPECT.test(text);
+}
+
+/**
+ * Why a value that parses is probably not what its author meant.
+ *
+ * @param written the file's text from the start of the value
+ */
+export function valueNearMiss(value: unknown, written: string): string | undefined {
+  if (typeof value === 'number') {
+    const [number] = LEADING_DOTTED_THOUSANDS.exec(written) ?? [];
+    return number && `is \`${number}\`, which YAML reads as ${value}: ${NO_SEPARATORS}`;
+  }
+  if (typeof value !== 'string' || /^["'|>]/.test(written)) return undefined;
+  const last = value.slice(-1);
+  const cause =
+    characterCause(value.slice(0, 1)) ?? (SPECIAL_SPACE.test(last) ? characterCause(last) : undefined);
+  return cause && `has ${cause}`;
+}
+
+/** The first line that is indented with a special space. The parser reports such a line at other lines. */
+export function specialIndent(
+  text: string,
+): { readonly offset: number; readonly message: string } | undefined {
+  const found = SPECIAL_INDENT.exec(text);
+  if (found === null) return undefined;
+  const offset = found.index + found[0].length - 1;
+  return { offset, message: `the line is indented with ${characterCause(text.charAt(offset))}` };
+}
+
+/** `message`, followed by the likely cause if the line at `offset` shows one. */
+export function withCause(message: string, text: string, offset: number): string {
+  if (/^\d,\d{3}$/.test(text.slice(Math.max(0, offset - 2), offset + 3)))
+    return `a comma ends the value here: ${NO_SEPARATORS}`;
+  const before = text
+    .slice(Math.max(0, offset - NEARBY), offset)
+    .split('\n')
+    .at(-1);
+  const [after] = text.slice(offset, offset + NEARBY).split(/\n| #/);
+  const line = `${before}${after}`;
+  const [character] = CURLY_QUOTE.exec(line) ?? SPECIAL_SPACE.exec(line) ?? [];
+  return character === undefined ? message : `${message}; the line has ${characterCause(character)}`;
+}
