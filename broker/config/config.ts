@@ -1,7 +1,6 @@
 /** Reads lastmile.yaml and checks it: what the broker is configured with. */
 
 import { createHash } from 'node:crypto';
-import { readFileSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import type { PinReference, TokenConfig } from '../../hsm-adapters/adapter.ts';
 import { parseYamlSource, type YamlPath, type YamlSource } from '../../policy/source/source.ts';
@@ -13,6 +12,7 @@ import type { Destination } from '../courier/protocol.ts';
 import type { SinkConfig } from '../courier/sink-protocol.ts';
 import type { Egress } from '../egress/proxy.ts';
 import type { LogLevel } from '../telemetry/log.ts';
+import { readBytesSync } from '../text/read-file.ts';
 import { type AttestationConfig, toAttestation } from './attestation.ts';
 import type { Settings } from './changes.ts';
 import { checkDocument } from './checks.ts';
@@ -164,11 +164,8 @@ export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): L
 }
 
 function readBytes(path: string): Uint8Array {
-  const file = resolve(path);
   try {
-    if (statSync(file).size > MAX_CONFIG_BYTES)
-      throw new Error(`it is larger than ${MAX_CONFIG_BYTES} bytes`);
-    return readFileSync(file);
+    return readBytesSync(resolve(path), MAX_CONFIG_BYTES);
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
     throw new ConfigError(
@@ -176,6 +173,11 @@ function readBytes(path: string): Uint8Array {
       cause,
     );
   }
+}
+
+/** An issue about a file that the configuration names, at the key that names it. */
+export function issueAt({ file }: LastmileConfig, { key, yaml }: Place, message: string): SourceIssue {
+  return parse(readBytes(file), file, file).source.issue(yaml, `${key}: ${message}`);
 }
 
 function remedyFor(cause: unknown): string {

@@ -3,6 +3,8 @@
 import { type Judging, objectionTo } from '../config/files.ts';
 import type { Place } from '../config/places.ts';
 import { type FileContent, readContent } from '../files/file-content.ts';
+import { type PemPurpose, pemCertificates } from '../identity/x509/pem.ts';
+import { decodeText, InputFileError } from '../text/decode.ts';
 
 /** Files that are not to be used: what is wrong with them, for the operator. */
 export class NotTaken extends Error {
@@ -21,6 +23,8 @@ export async function readFiles(places: readonly Place[]): Promise<ReadonlyMap<s
 interface TakenFilesOptions<T> {
   readonly places: readonly [Place, ...Place[]];
   readonly judging: Judging;
+  /** Of the certificates in the first file. Default: `serverAuth`. */
+  readonly purpose?: PemPurpose;
   /**
    * What the texts of the files say.
    *
@@ -33,10 +37,16 @@ interface TakenFilesOptions<T> {
 /** What became of files that were looked at. `refused` comes once for each content and reason, and is then `kept`. */
 export type Outcome = 'kept' | 'taken' | 'refused' | 'put-back';
 
+interface Contents<T> {
+  readonly value: T;
+  readonly sha256: readonly string[];
+  readonly warnings: readonly string[];
+}
+
 /** What certain files say, as it was when they were last good. Files that cannot be used change nothing but `refusal`. */
 export class TakenFiles<T> {
   readonly #options: TakenFilesOptions<T>;
-  #inForce: { readonly value: T; readonly sha256: readonly string[] };
+  #inForce: Contents<T>;
   #refusal = '';
   #lastRefused = '';
 
@@ -53,6 +63,11 @@ export class TakenFiles<T> {
   /** Why the files are not what is in force, with a path in it; empty when they are. */
   get refusal(): string {
     return this.#refusal;
+  }
+
+  /** One for each PEM block of the first file that is not used. */
+  get warnings(): readonly string[] {
+    return this.#inForce.warnings;
   }
 
   get places(): readonly [Place, ...Place[]] {
@@ -91,23 +106,27 @@ export class TakenFiles<T> {
     return this.#options.places.map(({ path }) => files.get(path)?.sha256 ?? '');
   }
 
-  #read(
-    files: ReadonlyMap<string, FileContent>,
-    before: T | undefined,
-  ): { readonly value: T; readonly sha256: readonly string[] } {
-    const { places, judging, read } = this.#options;
-    const texts = places.map((place) => {
+  #read(files: ReadonlyMap<string, FileContent>, before: T | undefined): Contents<T> {
+    const { places, judging, read, purpose = 'serverAuth' } = this.#options;
+    const contents = places.map((place) => {
       const { bytes, problem } = files.get(place.path) ?? {
         bytes: undefined,
         problem: `${place.path} was not read`,
       };
       const objection = bytes === undefined ? problem : objectionTo(place, judging);
       if (objection !== undefined) throw new NotTaken(objection);
-      return bytes?.toString('utf8') ?? '';
+      return bytes ?? Buffer.alloc(0);
     });
     try {
-      return { value: read(texts, before), sha256: this.#digests(files) };
+      const texts = contents.map((bytes, i) => decodeText(bytes, places[i]!.path));
+      const [{ key, path }, second] = places;
+      const warnings = pemCertificates(texts.slice(0, 1), purpose)
+        // A certificate and its key may share a file.
+        .unused.filter((why) => second?.path !== path || !/ (PRIVATE KEY|PARAMETERS)$/.test(why))
+        .map((why) => `${key}: ${path}: ${why}`);
+      return { value: read(texts, before), sha256: this.#digests(files), warnings };
     } catch (error) {
+      if (error instanceof InputFileError) throw new NotTaken(error.message, { cause: error });
       if (!(error instanceof NotTaken)) throw error;
       throw new NotTaken(`${places[0].path}: ${error.message}`, { cause: error });
     }

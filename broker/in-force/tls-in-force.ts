@@ -281,6 +281,11 @@ export class TlsInForce {
     );
   }
 
+  /** Warnings about the PEM blocks in the active files that are not used. */
+  unusedBlocks(): readonly string[] {
+    return this.#all().flatMap(({ warnings }) => warnings);
+  }
+
   /** What endpoints and the Workload API fail to deliver. What they gave before stays in force. */
   problems(): readonly string[] {
     const { trust, svid } = this.#sources;
@@ -294,6 +299,7 @@ export class TlsInForce {
     );
     return [
       ...this.refusals(),
+      ...this.unusedBlocks(),
       ...this.problems().map((problem) => `${problem} (what it gave before stays in force)`),
       ...empty.map(
         ({ bundle, source }) =>
@@ -326,7 +332,7 @@ export class TlsInForce {
     ];
   }
 
-  #all(): readonly Pick<TakenFiles<unknown>, 'places' | 'sha256' | 'refusal'>[] {
+  #all(): readonly Pick<TakenFiles<unknown>, 'places' | 'sha256' | 'refusal' | 'warnings'>[] {
     const { broker, pages, publication, trust } = this.#sources;
     const ofDomains = trust.domains.flatMap(({ file, ca }) => [file, ca]);
     return [broker, pages, publication, ...ofDomains].filter((taken) => taken !== undefined);

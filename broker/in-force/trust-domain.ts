@@ -15,6 +15,8 @@ import {
 } from '../identity/bundles/spiffe-bundle.ts';
 import { checkSequence, summaryOf } from '../identity/bundles/succession.ts';
 import type { Fetch } from '../identity/fetch/protocol.ts';
+import type { PemPurpose } from '../identity/x509/pem.ts';
+import { trustBundleFromPem } from '../identity/x509/trust-bundle.ts';
 import { asNotTaken } from './successors.ts';
 import { NotTaken, TakenFiles } from './taken-files.ts';
 
@@ -45,18 +47,19 @@ export class TrustDomain {
   ) {
     this.config = config;
     this.#context = context;
-    const taken = (place: TrustDomainConfig['file'], first?: SpiffeBundle) =>
+    const taken = (place: TrustDomainConfig['file'], purpose: PemPurpose, first?: SpiffeBundle) =>
       place &&
       new TakenFiles<SpiffeBundle>(
         {
           places: [{ ...place, kind: 'trust-bundle', yaml: [] }],
           judging: context.judging,
-          read: ([text = ''], before = first) => asNotTaken(() => this.#read(text, before)),
+          purpose,
+          read: ([text = ''], before = first) => asNotTaken(() => this.#read(text, purpose, before)),
         },
         files,
       );
-    this.file = taken(config.file, config.endpoint === undefined ? replaced : undefined);
-    this.ca = taken(config.endpoint?.ca);
+    this.file = taken(config.file, 'clientAuth', config.endpoint === undefined ? replaced : undefined);
+    this.ca = taken(config.endpoint?.ca, 'serverAuth');
     this.startOver();
   }
 
@@ -85,9 +88,12 @@ export class TrustDomain {
     });
   }
 
-  #read(text: string, before: SpiffeBundle | undefined): SpiffeBundle {
+  #read(text: string, purpose: PemPurpose, before: SpiffeBundle | undefined): SpiffeBundle {
     const { name, file } = this.config;
-    const bundle = checkSize(readBundleFile(name, text), file?.key === 'trust_bundle');
+    const read = text.trimStart().startsWith('{')
+      ? readBundleFile(name, text)
+      : { ...emptyBundle(name), ...trustBundleFromPem(name, text, purpose) };
+    const bundle = checkSize(read, file?.key === 'trust_bundle');
     if (before === undefined) return bundle;
     const ends = bundle.roots.map((root) => root.validToDate.getTime());
     if (ends.length > 0 && !ends.some((end) => this.#context.now() <= end))

@@ -1,10 +1,12 @@
 /** Renews the certificates of a development instance before they expire. */
 
 import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto';
-import { readdir, readFile } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { commandName, lastmile } from '../advice/command.ts';
 import { isFileMissing, replaceFile } from '../files/replace-file.ts';
+import { InputFileError } from '../text/decode.ts';
+import { readBytes, readText } from '../text/read-file.ts';
 import { InitError } from './init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 import type { PemPair } from './pki.ts';
@@ -54,7 +56,7 @@ async function renewIfDue(
   issuer: () => Promise<Authority | string>,
   now: number,
 ): Promise<Outcome> {
-  const content = await readFile(file).catch(systemError);
+  const content = await readBytes(file).catch(systemError);
   if (typeof content === 'string') return { why: content };
   const certificates = certificatesIn(content);
   if (typeof certificates === 'string') return { why: certificates };
@@ -131,6 +133,7 @@ function certificatesIn(bytes: Buffer): readonly [X509Certificate, ...X509Certif
 
 /** Why a file could not be read: one that is not there for us is no reason not to serve. */
 function systemError(error: unknown): string {
+  if (error instanceof InputFileError) return error.message;
   if (!(error instanceof Error && 'syscall' in error && 'code' in error)) throw error;
   return `it cannot be read: ${String(error.code)}`;
 }
@@ -162,7 +165,7 @@ async function certificateNames(directory: string): Promise<readonly string[]> {
 
 async function readIfPresent(file: string): Promise<string | undefined> {
   try {
-    return await readFile(file, 'utf8');
+    return await readText(file);
   } catch (error) {
     if (isFileMissing(error)) return undefined;
     throw error;

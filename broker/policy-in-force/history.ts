@@ -3,9 +3,13 @@
 import { createHash } from 'node:crypto';
 import { access, constants, mkdir, readdir, readFile, realpath, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { MAX_POLICY_BYTES } from '../../policy/load/load.ts';
+import { PolicyError } from '../../policy/source/source-issue.ts';
 import { Failure } from '../failure/failure.ts';
 import { isLeftover, replaceFile, syncDirectory } from '../files/replace-file.ts';
 import type { Port } from '../state/port.ts';
+import { InputFileError } from '../text/decode.ts';
+import { readBytes } from '../text/read-file.ts';
 
 /** `sha256:<hex>` of a policy file's bytes: its name in decisions, entries and here. */
 export function policyHash(bytes: Uint8Array): string {
@@ -109,6 +113,17 @@ function isOurs(name: string): boolean {
   return /^[0-9a-f]{64}(\.proposed)?\.yaml$/.test(name);
 }
 
+/** The exact bytes, which the policy's hash covers. @throws PolicyError above the size limit, or the system's error */
+export async function readPolicyFile(file: string): Promise<Buffer> {
+  try {
+    return await readBytes(file, MAX_POLICY_BYTES);
+  } catch (error) {
+    if (!(error instanceof InputFileError)) throw error;
+    const message = `the file is larger than ${MAX_POLICY_BYTES} bytes`;
+    throw new PolicyError([{ file, line: 1, column: 1, path: '', message }]);
+  }
+}
+
 /**
  * Writes the policy file. What somebody has written there and was never in force is kept first, among what was
  * proposed: it may be an edit of an hour, and it is theirs.
@@ -121,7 +136,7 @@ export async function writePolicyFile(
   bytes: Uint8Array,
   history: PolicyHistoryStore,
 ): Promise<string | undefined> {
-  const before = await readFile(file);
+  const before = await readPolicyFile(file);
   const hash = policyHash(before);
   const isKept = before.length === 0 || (await history.read(hash)) !== undefined;
   if (!isKept) await history.keepProposed(before);

@@ -1,4 +1,4 @@
-import { mkdir, mkdtemp, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rename, rm, symlink, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
@@ -87,6 +87,21 @@ describe('the policy in force', () => {
     expect(await held.ruleWarnings()).toEqual([
       expect.stringMatching(/`new` leaves .*DestroyKeyVersion unguarded/),
     ]);
+  });
+
+  it('stays when the file grows past the limit, and the file is not read', async () => {
+    const held = await open();
+    await truncate(file, 2 ** 36);
+    for (const attempt of [() => held.reload(), () => held.readFile(), () => open()])
+      await expect(attempt()).rejects.toThrow('larger than 8388608 bytes');
+    expect(held.refusal).toContain('larger than');
+    expect(held.current.hash).toBe(hashOf(ONE));
+  });
+
+  it('has the hash of the bytes of the file, not of its decoded text', async () => {
+    const text = `\ufeff${ONE.replaceAll('\n', '\r\n')}`;
+    await writeFile(file, text);
+    expect((await open()).current.hash).toBe(hashOf(text));
   });
 
   it('is taken over in an upgrade as the old broker left it, though a file with a mistake was saved meanwhile', async () => {

@@ -5,8 +5,6 @@
  * remembered, recorded, and only then in force.
  */
 
-import { readFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { compileLoadedPolicy } from '../../policy/decide/compile.ts';
 import { governedChange } from '../../policy/decide/governance.ts';
 import type { PolicySet } from '../../policy/decision.ts';
@@ -31,7 +29,13 @@ import {
   type PolicyLog,
   policyInForce,
 } from './activations.ts';
-import { type PolicyHistoryStore, policyHash, requireWritable, writePolicyFile } from './history.ts';
+import {
+  type PolicyHistoryStore,
+  policyHash,
+  readPolicyFile,
+  requireWritable,
+  writePolicyFile,
+} from './history.ts';
 import { profileFindings } from './profile-check.ts';
 import { policyPetition } from './proposal.ts';
 import { compileInSlices, compileWhileServing, type PolicyReading, readPolicy } from './reader.ts';
@@ -150,7 +154,7 @@ export class PolicyHolder {
     // An upgrade leaves the file to `startWatching`: a mistake that was saved meanwhile must not end the service.
     const handedOver = compiled && last && (await history.read(last.hash));
     // Nobody waits yet: no thread is needed.
-    const bytes = shared?.bytes ?? governed ?? handedOver ?? readFileSync(file);
+    const bytes = shared?.bytes ?? governed ?? handedOver ?? (await readPolicyFile(file));
     const { loaded, policy } =
       compiled?.policy.hash === policyHash(bytes) ? compiled : compileInForce(bytes, names);
     await history.keep(bytes);
@@ -243,7 +247,7 @@ export class PolicyHolder {
     return this.#inTurn(async () => {
       let hash = '';
       try {
-        const bytes = await readFile(this.#options.file);
+        const bytes = await readPolicyFile(this.#options.file);
         hash = policyHash(bytes);
         const policy = await this.#takeUpFile(bytes, hash);
         this.#refusal = '';
@@ -277,7 +281,7 @@ export class PolicyHolder {
 
   /** The policy file as it is now. */
   readFile(): Promise<Uint8Array> {
-    return readFile(this.#options.file);
+    return readPolicyFile(this.#options.file).catch(asRequest);
   }
 
   /** Reads a policy as one that is new here, and changes nothing. */
@@ -314,7 +318,7 @@ export class PolicyHolder {
     await this.#inTurn(async () => {
       try {
         const bytes = superseded === hash ? undefined : await history.read(hash);
-        if (bytes !== undefined && policyHash(await readFile(file)) === superseded)
+        if (bytes !== undefined && policyHash(await readPolicyFile(file)) === superseded)
           await this.#writeFile(bytes);
       } catch (error) {
         log('warn', 'policy activated, but the policy file is another', { error: String(error) });
@@ -375,7 +379,7 @@ export class PolicyHolder {
    */
   propose(content: Uint8Array | undefined, by: string, why = ''): Promise<PolicyProposal> {
     return this.#inTurn(async () => {
-      const bytes = content ?? (await readFile(this.#options.file));
+      const bytes = content ?? (await this.readFile());
       const hash = policyHash(bytes);
       if (hash === this.#policy.hash) throw new Failure('REQUEST_INVALID', 'this policy is in force');
       if (this.#policy.governance === undefined) {
@@ -433,7 +437,7 @@ export class PolicyHolder {
    */
   amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<PolicySet> {
     return this.#inTurn(async () => {
-      const before = await readFile(this.#options.file);
+      const before = await readPolicyFile(this.#options.file);
       if (policyHash(before) !== this.#policy.hash) throw new Failure('CONFLICT', UNDER_WAY);
       await requireWritable(this.#options.file);
       const bytes = edit(before);
@@ -661,7 +665,11 @@ export class PolicyHolder {
 
   async #reloadQuietly(): Promise<void> {
     try {
-      if (policyHash(await readFile(this.#options.file)) !== this.#seenHash) await this.reload();
+      const hash = await readPolicyFile(this.#options.file).then(policyHash, (error: unknown) => {
+        // `reload` records the refusal of a file that is too large.
+        if (!(error instanceof PolicyError)) throw error;
+      });
+      if (hash !== this.#seenHash) await this.reload();
     } catch (error) {
       // Told by reload itself; a file that is away for a moment is told when it comes back wrong.
       if (!(error instanceof Failure))

@@ -1,7 +1,6 @@
 /** Writes the files by which the clients of an instance reach the broker. */
 
 import { X509Certificate } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import { isAbsolute, join, relative } from 'node:path';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { formatAddress } from '../config/values.ts';
@@ -11,6 +10,7 @@ import { followReach, maintainedAddresses, type Reach } from '../init/client-pro
 import { InitError } from '../init/init-error.ts';
 import { requireDevelopmentInstance } from '../init/instance.ts';
 import type { Log } from '../telemetry/log.ts';
+import { readText } from '../text/read-file.ts';
 
 /** The profiles of a development instance say how the broker is reached now, whatever lastmile.yaml said before. */
 export async function keepProfilesCurrent(
@@ -68,8 +68,7 @@ async function reachOf(
 ): Promise<Reach> {
   const { trustBundle, broker } = config;
   // Clients read PEM files. Where the broker has none, theirs stays the CA that has issued their SVIDs.
-  const isPem =
-    trustBundle !== undefined && !(await readFile(trustBundle, 'utf8')).trimStart().startsWith('{');
+  const isPem = trustBundle !== undefined && !(await readText(trustBundle)).trimStart().startsWith('{');
   return {
     target: workloads,
     control,
@@ -82,7 +81,7 @@ async function reachOf(
 async function brokerIdOf({ broker, workloadApi, trustDomain }: LastmileConfig): Promise<string> {
   if (broker.certificate === undefined)
     return workloadApi?.spiffeId ?? `spiffe://${trustDomain}/lastmile/broker`;
-  const { raw } = new X509Certificate(await readFile(broker.certificate));
+  const { raw } = new X509Certificate(await readText(broker.certificate));
   return (
     parseCertificate(raw).alternativeNames.flatMap((name) => name.uniformResourceIdentifier ?? [])[0] ?? ''
   );

@@ -1,7 +1,9 @@
 /** Reads the witness policy by which a broker has its log cosigned. */
 
 import { hash } from 'node:crypto';
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
+import { decodeText } from '../../text/decode.ts';
+import { readBytesSync } from '../../text/read-file.ts';
 import { MAX_WITNESS_POLICY_BYTES, parseWitnessPolicy, type WitnessPolicy } from '../tlog/witness/policy.ts';
 
 export interface WitnessPolicyFile extends WitnessPolicy {
@@ -18,8 +20,8 @@ export function readWitnessPolicyFile(path: string): WitnessPolicyFile {
   const stats = statSync(path);
   if (!stats.isFile() || stats.size > MAX_WITNESS_POLICY_BYTES)
     throw new Error('it is not a file of at most 64 KiB');
-  const bytes = readFileSync(path);
-  const policy = parseWitnessPolicy(bytes.toString('utf8'));
+  const bytes = readBytesSync(path, MAX_WITNESS_POLICY_BYTES);
+  const policy = parseWitnessPolicy(decodeText(bytes, 'it'));
   for (const { name, url } of policy.witnesses) {
     if (Buffer.byteLength(name) > MAX_NAME_BYTES)
       throw new Error(`the name of a witness has at most ${MAX_NAME_BYTES} bytes`);

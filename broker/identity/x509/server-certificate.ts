@@ -2,7 +2,7 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
-import { pemCertificates } from './pem.ts';
+import { pemCertificates, unusedSuffix } from './pem.ts';
 
 /** Certificate and key cannot be shown to clients: what is wrong, for the operator. */
 export class ServerCertificateError extends Error {
@@ -29,7 +29,7 @@ export interface ServerCertificate {
  * @throws ServerCertificateError when there is none, one cannot be read, or one is cut off, as while a file is written
  */
 function certificatesOf(pem: string): readonly [X509Certificate, ...X509Certificate[]] {
-  const { blocks, isCutOff } = pemCertificates([pem]);
+  const { blocks, isCutOff, unused } = pemCertificates([pem], 'serverAuth');
   if (isCutOff) throw new ServerCertificateError('it ends in the middle of a certificate');
   const [first, ...others] = blocks.map((block, i) => {
     try {
@@ -38,7 +38,8 @@ function certificatesOf(pem: string): readonly [X509Certificate, ...X509Certific
       throw new ServerCertificateError(`certificate ${i + 1} of it cannot be read`, { cause });
     }
   });
-  if (first === undefined) throw new ServerCertificateError('it holds no PEM certificate');
+  if (first === undefined)
+    throw new ServerCertificateError(`it holds no PEM certificate${unusedSuffix(unused)}`);
   return [first, ...others];
 }
 

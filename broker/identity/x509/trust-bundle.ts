@@ -2,7 +2,7 @@
 
 import { hash, X509Certificate } from 'node:crypto';
 import { IdentityError } from '../identity.ts';
-import { pemCertificates } from './pem.ts';
+import { type PemPurpose, pemCertificates, unusedSuffix } from './pem.ts';
 
 /**
  * The X.509 authorities of one trust domain. Bundles of different trust domains are never merged
@@ -23,10 +23,15 @@ const MAX_ROOTS = 64;
  * @param pem one or more texts, each with one or more PEM certificates
  * @throws IdentityError when there is none, too many, or one that cannot be read or is cut off
  */
-export function trustBundleFromPem(trustDomain: string, pem: string | readonly string[]): TrustBundle {
-  const { blocks, isCutOff } = pemCertificates(typeof pem === 'string' ? [pem] : pem);
+export function trustBundleFromPem(
+  trustDomain: string,
+  pem: string | readonly string[],
+  purpose?: PemPurpose,
+): TrustBundle {
+  const { blocks, isCutOff, unused } = pemCertificates(typeof pem === 'string' ? [pem] : pem, purpose);
   if (isCutOff) throw new IdentityError('SVID_UNTRUSTED', 'trust bundle ends in the middle of a certificate');
-  if (blocks.length === 0) throw new IdentityError('SVID_UNTRUSTED', 'trust bundle has no PEM certificate');
+  if (blocks.length === 0)
+    throw new IdentityError('SVID_UNTRUSTED', `trust bundle has no PEM certificate${unusedSuffix(unused)}`);
   return trustBundleOf(trustDomain, blocks);
 }
 

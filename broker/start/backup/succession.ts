@@ -3,7 +3,7 @@
  * came after that is unknown, so everything that can be used up counts as used up.
  */
 
-import { readFile, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { joinSums, sumsOf } from '../../audit/publish/pruned-sums.ts';
@@ -17,7 +17,7 @@ import { checkGuards } from '../../consumption/guards/guards-against-log.ts';
 import { decodeCharges } from '../../consumption/limits/charges.ts';
 import { guardedIn } from '../../consumption/open-consumption.ts';
 import { BUNDLE_ENTRY } from '../../in-force/bundle-record.ts';
-import { PolicyHistory, policyHash } from '../../policy-in-force/history.ts';
+import { PolicyHistory, policyHash, readPolicyFile } from '../../policy-in-force/history.ts';
 import { Differences } from '../../replay/differences.ts';
 import { replayersOf } from '../../replay/state-replay.ts';
 import { numberFloorAt, RestoreRows } from '../../state/backup/restore-rows.ts';
@@ -194,7 +194,7 @@ function activatedBy({ kind, operation, decision, detail }: Entry): readonly Kno
 /** The newest policy whose text is at hand, and the rules of every policy that may have been in force since the backup. */
 async function policiesOf(config: LastmileConfig, store: StateStore, activations: readonly Activation[]) {
   const history = await PolicyHistory.open(join(config.state, 'policies'));
-  const file = await readFile(config.policy);
+  const file = await readPolicyFile(config.policy);
   const { inForce } = new PolicyRows(store).known();
   const known: readonly Activation[] = inForce === undefined ? activations : [inForce, ...activations];
   let { rules } = loaded(file, config.policy);

@@ -92,6 +92,7 @@ export async function reloadAll(parts: Parts, by: string): Promise<object> {
     refusedFiles: [...tls.refusals(), ...pagesAndCourier.inForce.refusals()],
     warnings: [
       ...tls.problems(),
+      ...tls.unusedBlocks(),
       ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
       ...(await parts.files.warnings()),
       ...parts.issuers.warnings(),

@@ -4,7 +4,7 @@
  * `openCore` goes on from here once the lock is free.
  */
 
-import { copyFile, readFile } from 'node:fs/promises';
+import { copyFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { commandName, lastmile } from '../../advice/command.ts';
 import { type Recovered, recover } from '../../audit/recovery.ts';
@@ -18,7 +18,7 @@ import { KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
 import { isGivenUp } from '../../keys/key-state.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import { sharedText } from '../../policy-in-force/cluster/texts.ts';
-import { policyHash } from '../../policy-in-force/history.ts';
+import { policyHash, readPolicyFile } from '../../policy-in-force/history.ts';
 import { type CompiledPolicy, compileInForce } from '../../policy-in-force/policy-in-force.ts';
 import { STATE_SCHEMA, StateStore } from '../../state/database.ts';
 import { EncryptionRows } from '../../state/encryption-rows.ts';
@@ -212,7 +212,7 @@ async function compilePolicy(
   const { policy: file, administrators, trustDomain } = config;
   // In a cluster the file decides nothing.
   const bytes =
-    (await sharedText(portOf(ActivatedRows, store), inForce.policyHash)) ?? (await readFile(file));
+    (await sharedText(portOf(ActivatedRows, store), inForce.policyHash)) ?? (await readPolicyFile(file));
   if (policyHash(bytes) !== inForce.policyHash)
     throw new Error(
       `${file} is not the policy in force: mend it, or put back what ${lastmile`policy show`} prints`,
