@@ -4,11 +4,14 @@
  */
 
 import { X509Certificate } from 'node:crypto';
-import { readFileSync, type Stats, statSync } from 'node:fs';
+import { type Stats, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { TokenConfig } from '../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../policy/source/source.ts';
 import { pathWaySync } from '../files/path-way.ts';
+import { pemCertificates, unusedSuffix } from '../identity/x509/pem.ts';
+import { InputFileError } from '../text/decode.ts';
+import { readTextSync } from '../text/read-file.ts';
 import type { Place, PlaceKind } from './places.ts';
 
 /** Stands beside everything that `lastmile init` makes for development. */
@@ -234,12 +237,21 @@ export function findDevelopmentMarker(path: string): FileFinding {
 
 /** Roots whose name says that they are for development, in case the marker was left behind. */
 export function findDevelopmentRoot(path: string): FileFinding {
-  const text = readFileSync(path, 'latin1');
+  let text: string;
+  try {
+    text = readTextSync(path);
+  } catch (error) {
+    if (error instanceof InputFileError) return error.message;
+    throw error;
+  }
+  const isJson = text.trimStart().startsWith('{');
+  const { blocks, unused } = pemCertificates([text]);
+  const forServers = pemCertificates([text], 'serverAuth').blocks;
   // Whether a SPIFFE bundle is well-formed is for its reader to say.
-  const certificates = text.trimStart().startsWith('{')
+  const certificates = isJson
     ? [...text.matchAll(/"x5c"\s*:\s*\[\s*"([^"]*)"/g)].map(([, der = '']) => Buffer.from(der, 'base64'))
-    : text.match(/-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g);
-  if (certificates === null) return `${path} holds no PEM certificate`;
+    : [...new Set([...blocks, ...forServers])];
+  if (!isJson && certificates.length === 0) return `${path} holds no PEM certificate${unusedSuffix(unused)}`;
   for (const pem of certificates) {
     let subject: string;
     try {

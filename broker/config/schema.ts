@@ -23,7 +23,9 @@ const pin = z
   .strictObject({
     file: path('pin')
       .optional()
-      .describe('A file of mode 0400 or 0600. One trailing newline is not part of the PIN.'),
+      .describe(
+        'A file of mode 0400 or 0600. UTF-8, or UTF-16 with a byte-order mark. The mark and final line ends are not part of the PIN.',
+      ),
     credential: credential('pin-credential')
       .optional()
       .describe('The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.'),

@@ -679,6 +679,8 @@ export const RULES: Readonly<Record<string, Rule>> = {
       // The witness policy is read with it, and comes into force with it.
       'broker/audit/witness/policy-file.ts',
       PROXY,
+      // Production refuses a trust bundle with a development root.
+      'broker/identity/x509/pem.ts',
       // What it can say of issuers.
       'broker/identity/oidc/',
       // What lastmile.yaml can say of destinations.

@@ -1,7 +1,6 @@
 /** `lastmile cluster leave`: makes the state of a cluster's broker that of one that is alone, on record, while it does not run. */
 
 import { existsSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { sumsOf } from '../../audit/publish/pruned-sums.ts';
 import type { UsedUp } from '../../cli/shared/backups.ts';
@@ -9,7 +8,7 @@ import { CliError, EXIT, type LeaveOptions } from '../../cli/shared/context.ts';
 import { type LastmileConfig, loadConfig } from '../../config/config.ts';
 import { recordedChange } from '../../failure/recorded-change.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
-import { PolicyHistory } from '../../policy-in-force/history.ts';
+import { PolicyHistory, readPolicyFile } from '../../policy-in-force/history.ts';
 import { numberFloorAt, RestoreRows } from '../../state/backup/restore-rows.ts';
 import type { StateStore } from '../../state/database.ts';
 import { KeyRows } from '../../state/key-rows.ts';
@@ -82,6 +81,6 @@ async function rulesOf(config: LastmileConfig, store: StateStore) {
   const { inForce } = new PolicyRows(store).known();
   const kept =
     inForce && (await (await PolicyHistory.open(join(config.state, 'policies'))).read(inForce.hash));
-  const { rules } = loaded(await readFile(config.policy), config.policy);
+  const { rules } = loaded(await readPolicyFile(config.policy), config.policy);
   return kept === undefined ? rules : [...rules, ...loaded(kept, 'the policy in force').rules];
 }

@@ -1,6 +1,5 @@
 /** The ports of a development instance: those of lastmile.yaml, or the next free ones where another program has them. */
 
-import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { parseYamlSource } from '../../../policy/source/source.ts';
 import { type LastmileConfig, loadConfig } from '../../config/config.ts';
@@ -8,6 +7,7 @@ import { formatAddress } from '../../config/values.ts';
 import { replaceFile } from '../../files/replace-file.ts';
 import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT } from '../../init/instance.ts';
 import { openState } from '../../state/open-state.ts';
+import { readBytes } from '../../text/read-file.ts';
 
 const LAST_PORT = 65_535;
 
@@ -38,13 +38,16 @@ export async function settlePorts(configPath: string): Promise<readonly Move[]> 
   ].filter(({ listener, port }) => listen[listener].port !== port);
   if (moved.length === 0) return [];
   (await openState(state)).close();
-  const bytes = await readFile(configPath);
+  const bytes = await readBytes(configPath);
+  // The file keeps its encoding, byte-order mark and line ends.
+  const encoding = bytes[0] === 0xff || bytes[0] === 0xfe ? 'utf16le' : 'utf8';
+  const ordered = (content: Buffer) => (bytes[0] === 0xfe ? Buffer.from(content).swap16() : content);
   const text = moved.reduce(
     (before, { listener, port }) => withPort(before, listener, listen[listener].port, port),
-    bytes.toString('utf8'),
+    ordered(bytes).toString(encoding),
   );
   // Edited in this very moment: that edit counts, and the start says what does not fit.
-  if (!(await replaceFile(configPath, text, { expected: bytes }))) return [];
+  if (!(await replaceFile(configPath, ordered(Buffer.from(text, encoding)), { expected: bytes }))) return [];
   return moved.flatMap(({ listener, port }) => {
     const { host, port: before } = listen[listener];
     return before === 0
@@ -60,10 +63,10 @@ function withPort(text: string, listener: Listener, from: number, to: number): s
   const parsed = parseYamlSource(text);
   if (!parsed.ok) throw new Error('lastmile.yaml was accepted a moment ago');
   const { line, column } = parsed.source.issue(['listen', listener], '');
-  const lines = text.split('\n');
+  const lines = text.split(/(?<=\n|\r(?!\n))/);
   const found = lines[line - 1] ?? '';
   lines[line - 1] = found.slice(0, column - 1) + found.slice(column - 1).replace(`:${from}`, `:${to}`);
-  return lines.join('\n');
+  return lines.join('');
 }
 
 async function nextFreePort(

@@ -56,7 +56,7 @@ function readPolicy(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
       EXIT.unverified,
       `the policy has the hash ${digest}, and the votes were counted by ${hash}`,
     );
-  const loaded = loadPolicy(bytes, { file: hash });
+  const loaded = loadPolicy(bytes, { file: hash, isInForce: true });
   try {
     return { policy: compileLoadedPolicy(loaded, hash), quorumOf: (rule) => quorumOfRule(loaded, rule) };
   } catch (error) {
