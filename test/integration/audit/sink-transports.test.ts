@@ -8,6 +8,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { createServer as createTlsServer } from 'node:tls';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { openExporter } from '../../../broker/courier/child/sinks/exporter.ts';
 import { jsonLine } from '../../../broker/courier/child/sinks/formats.ts';
@@ -101,6 +102,23 @@ it('HTTPS checks the receiver, shows the client certificate, and halves what is 
   const url = `https://localhost:${await portOf(server)}`;
   await expect(send({ url, ...ours, caFile: other.caFile })).rejects.toThrow('certificate');
   await expect(send({ url, ...ours, keyFile: other.keyFile })).rejects.toThrow('do not belong together');
+  await send({ url, ...ours });
+  expect(received).toBe(LINES);
+});
+
+it('a TLS stream counts as delivered only when both sides accept the certificates', async () => {
+  const [ours, other] = [await sinkCertificates(directory, 'a'), await sinkCertificates(directory, 'b')];
+  const [ca, cert, key] = [ours.caFile, ours.certificateFile, ours.keyFile].map((file) => readFileSync(file));
+  let received = '';
+  const server = createTlsServer({ ca, cert, key, requestCert: true }, (socket) =>
+    socket.on('data', (chunk) => {
+      received += chunk;
+    }),
+  );
+  const url = `tls://localhost:${await portOf(server)}`;
+  await expect(send({ url, ...other, caFile: ours.caFile })).rejects.toThrow();
+  await expect(send({ url, ...ours, caFile: other.caFile })).rejects.toThrow('certificate');
+  await expect(send({ ...ours, url: url.replace('localhost', '127.0.0.1') })).rejects.toThrow('altnames');
   await send({ url, ...ours });
   expect(received).toBe(LINES);
 });
