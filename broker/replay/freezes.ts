@@ -1,4 +1,4 @@
-/** Freezes: a row that is not there lets a frozen workload in. */
+/** Restores freezes from the audit log: a missing row lets a frozen workload in, and a tenant can lift a row of its own. */
 
 import type { Entry } from '../audit/entry/entry-format.ts';
 import type { FreezeRow, FreezeRows } from '../state/freeze-rows.ts';
@@ -23,9 +23,10 @@ export class FreezeReplay implements Replayer {
       return;
     }
     const reason = typeof why === 'string' ? why : '';
+    const row = { kind: what, subject: whom, reason, by: entry.subject, since: entry.time };
     this.#frozen.forbid(
       about,
-      { kind: what, subject: whom, reason, by: entry.subject, since: entry.time },
+      isLiftableByTenant(entry, whom) ? { ...row, replacesOnly: row.by } : row,
       entry,
     );
   }
@@ -33,11 +34,21 @@ export class FreezeReplay implements Replayer {
   settle(differences: Differences): void {
     const there = new Map(this.#rows.all().map((row) => [`${row.kind} ${row.subject}`, row]));
     for (const { about, value, ...place } of this.#frozen.held()) {
-      if (there.has(about)) continue;
+      const stored = there.get(about);
+      // An operator's freeze replaces anyone else's, which may be a tenant's. A tenant's replaces none.
+      if (stored !== undefined && (stored.by === value.by || value.replacesOnly !== undefined)) continue;
       this.#rows.put(value);
       differences.add('freeze', about, place);
     }
     for (const { about, ...place } of this.#frozen.lifted())
       if (there.has(about)) differences.add('lifted', `freeze of ${about}`, place);
   }
+}
+
+/** True for a freeze made under a tenant's role, `TENANT.owners`, and for the broker's own freeze of a dormant rule. */
+function isLiftableByTenant({ subject, rule = '', detail }: Entry, frozen: string): boolean {
+  if (subject === 'lastmile') return detail?.['what'] === 'rule';
+  const tenant = /^(.+)\.owners$/.exec(rule)?.[1];
+  // A platform role may have such a name too, so the frozen key, rule or approver must carry the tenant's id.
+  return tenant !== undefined && (frozen.startsWith(`${tenant}/`) || frozen.startsWith(`${tenant}.`));
 }

@@ -28,6 +28,7 @@ import { Differences } from './differences.ts';
 import { replayEntry, replayState, StateMark } from './state-replay.ts';
 
 const OPERATOR = 'spiffe://example.org/human/operator';
+const TENANT = 'spiffe://example.org/human/tess';
 const WORKLOAD = 'spiffe://example.org/ns/payments/sa/api';
 const PIN = 'file:/etc/lastmile/pin';
 
@@ -152,6 +153,17 @@ describe('A2: a state that is older than the log', () => {
     });
     // Once.
     expect((await replay()).isEmpty).toBe(true);
+  });
+
+  it.each([
+    ["a tenant's freeze gives way to an operator's", TENANT, OPERATOR, 'operators'],
+    ["an operator's freeze does not give way to a tenant's", OPERATOR, TENANT, 'shop.owners'],
+  ])('keeps the stricter freeze: %s', async (_, stored, subject, rule) => {
+    new FreezeRows(store).put({ kind: 'key', subject: 'shop/k', reason: '', by: stored, since: '2026' });
+    await copyState();
+    await operatorChange('Admin.Freeze', { what: 'key', whom: 'shop/k' }, { kind: 'freeze', subject, rule });
+    await putBackTheCopy();
+    expect(new FreezeRows(store).all()).toMatchObject([{ by: OPERATOR }]);
   });
 
   it('has those alone that were not lifted, and keeps what was lifted since', async () => {
@@ -804,10 +816,10 @@ describe('A2: whatever was done, and whenever the copy was made', () => {
         await copyState();
         for (const { what, whom } of steps) {
           if (what === 'freeze') {
-            new FreezeRows(store).put({ kind: 'key', subject: whom, reason: '', by: '', since: '' });
+            new FreezeRows(store).put({ kind: 'key', subject: whom, reason: '', by: OPERATOR, since: '' });
             await freeze('key', whom);
           } else if (what === 'unfreeze') {
-            new FreezeRows(store).remove({ kind: 'key', subject: whom, reason: '', by: '', since: '' });
+            new FreezeRows(store).remove({ kind: 'key', subject: whom, reason: '', by: OPERATOR, since: '' });
             await operatorChange('Admin.Unfreeze', { what: 'key', whom }, { kind: 'unfreeze' });
           } else if (what === 'drain') {
             new TokenRows(store).putDrain(whom);
