@@ -7,7 +7,7 @@ import { AuditError } from './entry/entry.ts';
 import { parseEntry } from './entry/entry-format.ts';
 import { HeadsHistory } from './heads/heads-history.ts';
 import type { AuditLogOptions } from './options.ts';
-import { catchUp, type Recovered, recover } from './recovery.ts';
+import { catchUp, type Recovered, recover, requireUnretiredSigner } from './recovery.ts';
 import { TlogError } from './tlog/hash.ts';
 import { SNAPSHOTS } from './tlog/heads/snapshot.ts';
 import { SubjectHeads } from './tlog/heads/subject-heads.ts';
@@ -84,6 +84,7 @@ async function prepare(options: AuditLogOptions, index: LogIndex, history: Heads
   if (size < handedOverSize)
     throw new TlogError(`the log has ${size} entries, ${handedOverSize} were handed over`);
   await catchUp(index, recovered, storage);
+  await requireUnretiredSigner(index, recovered, storage, verifierKeysOf(options));
   const heads = await history.headsAt(recovered.published.edge.size);
   for (const { rows } of recovered.batches)
     for (const { subject, seq, hash, leaf } of rows) heads.set({ subject, seq, head: hash, leaf });

@@ -1,13 +1,18 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { AgedLog } from '../../test/fakes/aged-log.ts';
 import { AuditLogFixture, draftOf, ORIGIN } from '../../test/fakes/audit-log-fixture.ts';
 import { FakeStorage } from '../../test/fakes/fake-storage.ts';
 import { makeLogSigner } from '../../test/fakes/log-signer.ts';
 import { rejectionOf } from '../../test/fakes/rejection.ts';
 import { AuditError } from './entry/entry.ts';
 import type { SignedTree } from './options.ts';
+import { signNote } from './publish/signers.ts';
+import { parseTreeHead } from './tlog/checkpoint.ts';
+import { formatKeyList, KEY_LIST_OPERATION } from './tlog/key-list.ts';
+import { parseNote } from './tlog/note.ts';
 import { verifyLog } from './tlog/verify/verify-log.ts';
 import { FileStorage } from './write/file-storage.ts';
 import { readIfPresent } from './write/storage.ts';
@@ -31,6 +36,39 @@ describe('a history that was written while nobody was looking', () => {
       await expect(log.append(draftOf('a'))).rejects.toMatchObject({ reason: 'AUDIT_INCONSISTENT' });
       await expect(log.publish()).rejects.toMatchObject({ reason: 'AUDIT_INCONSISTENT' });
     }
+  });
+
+  it('is not taken up when a retired key signed its checkpoint', async () => {
+    const next = makeLogSigner(ORIGIN);
+    const verifierKeys = [fixture.signer.verifierKey, next.verifierKey];
+    const log = await fixture.open();
+    await log.publish();
+    const tree = parseTreeHead(parseNote((await log.reader.getCheckpoint())!.note).text);
+    const text = formatKeyList({ ...tree, key: next.verifierKey, retired: [fixture.signer.verifierKey] });
+    const detail = { list: await signNote(text, [fixture.signer]) };
+    await log.append({
+      kind: 'log',
+      subject: 'lastmile',
+      operation: KEY_LIST_OPERATION,
+      decision: 'allow',
+      detail,
+    });
+    await log.close();
+    expect((await fixture.verify()).verdict).toBe('changed');
+    expect((await fixture.open({ signer: next, verifierKeys })).failure).toMatchObject({
+      reason: 'AUDIT_INCONSISTENT',
+      message: expect.stringContaining('its key was retired'),
+    });
+  });
+
+  it('is not taken up when no checkpoint covers the record of its pruning', async () => {
+    const aged = new AgedLog();
+    onTestFinished(() => aged.close());
+    const log = await aged.begin();
+    await log.retention.run();
+    await log.close();
+    await aged.storage.remove('checkpoint');
+    expect((await aged.reopen()).failure?.message).toContain('no checkpoint covers entry');
   });
 
   it('is not taken up when no key of the log is known', async () => {

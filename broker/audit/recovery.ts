@@ -11,12 +11,14 @@ import {
   type SignedCheckpoint,
   TREE_HEAD,
 } from './publish/publisher.ts';
-import { parseTreeHead, type TreeHead } from './tlog/checkpoint.ts';
+import type { LeafRange } from './question/questions.ts';
+import { Search } from './search/search.ts';
+import { parseTreeHead, type TreeHead, verifyCheckpoint } from './tlog/checkpoint.ts';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from './tlog/hash.ts';
-import { keyListIn, namesAny, TrustedKeys } from './tlog/key-list.ts';
-import { parseNote, parseVerifierKey, verifyNote } from './tlog/note.ts';
+import { KEY_LIST_OPERATION, keyListIn, namesAny, TrustedKeys } from './tlog/key-list.ts';
+import { parseNote, parseVerifierKey } from './tlog/note.ts';
 import { treeRoot } from './tlog/proof.ts';
-import { keptOf, type Pruned, readPruned, recordOf, requireOnRecord } from './tlog/pruned.ts';
+import { keptOf, PRUNED, type Pruned, readPruned, recordOf, requireOnRecord } from './tlog/pruned.ts';
 import { MissingError, requireTile } from './tlog/published.ts';
 import { nodesFromTiles, splitBundle, TILE_WIDTH, tileWidth } from './tlog/tile.ts';
 import { TreeEdge } from './tlog/tree-edge.ts';
@@ -83,11 +85,17 @@ export async function recover({
     throw new TlogError('the tiles are not those of the tree head');
   for (const signed of [checkpoint?.head, signedTree])
     if (signed !== undefined) await checkPrefix(storage, treeSize, edge, signed);
-  if (pruned !== undefined)
+  if (pruned !== undefined) {
     requireOnRecord(
       pruned,
       pruned.recordedAt < treeSize ? await recordOf(pruned, filesIn(storage)) : undefined,
     );
+    // Anyone who can write the directory can append an unsigned record that excuses removed entries.
+    if (pruned.recordedAt >= Math.max(checkpoint?.head.treeSize ?? 0, signedTree?.treeSize ?? 0))
+      throw new TlogError(
+        `no checkpoint covers entry ${pruned.recordedAt}, which the file ${PRUNED} rests on`,
+      );
+  }
 
   const tail = await readTail(storage, treeSize, rescued);
   if (rescued !== undefined) await requireRescued(rescued, { edge, batches: tail.batches, storage });
@@ -139,7 +147,7 @@ async function readCheckpoint(
         splitBundle(await readTileOf(storage, head.treeSize, 'entries', at));
       for (const list of entries.flatMap((entry) => keyListIn(entry) ?? [])) trusted.follow(list);
     }
-    verifyNote(note, trusted.current);
+    verifyCheckpoint(text, trusted.current);
   } catch (cause) {
     if (!(cause instanceof TlogError)) throw cause;
     throw new TlogError(`the last checkpoint is not signed by a key of this log: ${cause.message}`, {
@@ -311,6 +319,49 @@ export async function catchUp(
     if (rows.length !== expected)
       throw new TlogError(`entry bundle ${bundle} has ${rows.length} entries instead of ${expected}`);
     index.add(rows.slice(index.size - bundle * TILE_WIDTH));
+  }
+}
+
+/**
+ * Applies the log's key lists to the checkpoint, as `audit verify` does: `verifierKeys` includes retired keys, which vouch for no
+ * tree after their retirement. Call it after `catchUp`, because the index finds the lists.
+ *
+ * @param verifierKeys oldest first
+ * @throws TlogError
+ */
+export async function requireUnretiredSigner(
+  index: LogIndex,
+  { published: { checkpoint, edge, pruned } }: Recovered,
+  storage: Storage,
+  verifierKeys: readonly string[],
+): Promise<void> {
+  if (checkpoint === undefined) return;
+  const keys = verifierKeys.map(parseVerifierKey);
+  const trusted = new TrustedKeys(keys);
+  const search = new Search(index.search, {
+    size: () => edge.size,
+    prunedBefore: () => pruned?.size ?? 0,
+    readBundle: async (at) =>
+      keptOf(pruned, at) ?? splitBundle(await readTileOf(storage, edge.size, 'entries', at)),
+  });
+  try {
+    for (let range: LeafRange | undefined = {}; range !== undefined; ) {
+      const page = await search.page(
+        { kind: 'log', operation: KEY_LIST_OPERATION },
+        { ...range, oldestFirst: true },
+      );
+      for (const list of page.entries.flatMap(({ bytes }) => keyListIn(bytes) ?? [])) trusted.follow(list);
+      range = page.rest;
+    }
+  } catch (error) {
+    // A damaged old bundle does not stop the broker, unless it may hide the retirement of the key that signed.
+    if (!namesAny(checkpoint.note, keys.slice(-1))) throw error;
+  }
+  try {
+    verifyCheckpoint(checkpoint.note, trusted.keysFor(checkpoint.note));
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new TlogError(`the last checkpoint is not valid: ${cause.message}`, { cause });
   }
 }
 
