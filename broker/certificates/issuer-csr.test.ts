@@ -5,6 +5,7 @@ import { failureOf, isSettled, KeyUseFixture } from '../../test/fakes/key-use-fi
 import { ParentCa } from '../../test/fakes/parent-ca.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { distinctPublicKeys } from '../keys/public-keys.ts';
+import { issuerWarnings } from '../policy-in-force/issuer-terms.ts';
 import { parseCsr } from '../typed/csr.ts';
 import { issuerCsrs } from './issuer-csr.ts';
 
@@ -49,6 +50,23 @@ it.each(['ES256', 'ES512', 'RS256', 'PS256', 'Ed25519'])(
     );
   },
 );
+
+it("requests the key identifier in use, and warns when a key's certificates differ in it", async () => {
+  await prepare();
+  const first = issuer;
+  const warnings = (renewed: string) =>
+    issuerWarnings({ ...ROOT, issuer: first + renewed }, Date.now()).filter((line) =>
+      line.includes('identifier'),
+    );
+  const publicKey = fixture.catalog.find(KEY, 1)!.objects[0]!.publicKey;
+  const extensions = 'basicConstraints=critical,CA:TRUE\nsubjectKeyIdentifier=0a0b0c0d\n';
+  issuer =
+    await parent.openssl`x509 -new -subj /O=Example/CN=issuing -force_pubkey ${publicKey} -extfile ${extensions} -CA root.pem -CAkey root.key -days 900`;
+  const renewed = await parent.certify((await ask(1)).requests[0]!.der);
+  expect(await parent.openssl`x509 -in ${renewed} -noout -ext subjectKeyIdentifier`).toContain('0A:0B:0C:0D');
+  expect(warnings(renewed)).toEqual([expect.stringContaining('0a0b0c0d')]);
+  expect(warnings(await parent.certifyKey(publicKey))).toEqual([]);
+});
 
 it('says what is missing, and signs with no key that is not an issuer in use or to come', async () => {
   await fixture.catalog.changeStates([await prepare()], 'compromised');

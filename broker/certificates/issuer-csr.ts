@@ -11,12 +11,15 @@ import { distinct, distinctPublicKeys } from '../keys/public-keys.ts';
 import type { OwnSigning } from '../keyuse/operations/own-signing.ts';
 import { encoded, integer, sequence, signed, tagged } from '../typed/der.ts';
 import { type Issuer, issuersOf } from '../typed/issuer.ts';
+import { keyIdentifierOf } from '../typed/tbs-certificate.ts';
 import { algorithmIdentifier } from '../typed/x509-algorithms.ts';
 
 /** keyUsage, subjectAltName, basicConstraints, extKeyUsage: what a certificate says of its subject, and not of its key or parent. */
 const COPIED: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '2.5.29.19', '2.5.29.37']);
 /** OBJECT IDENTIFIER 1.2.840.113549.1.9.14 (RFC 2985, section 5.4.2). */
 const EXTENSION_REQUEST = Buffer.from('06092a864886f70d01090e', 'hex');
+/** OBJECT IDENTIFIER 2.5.29.14. */
+const SUBJECT_KEY_IDENTIFIER = Buffer.from('0603551d0e', 'hex');
 
 interface IssuerCsr {
   readonly der: Uint8Array;
@@ -41,10 +44,9 @@ export async function issuerCsrs(
 ): Promise<{ readonly version: number; readonly requests: readonly IssuerCsr[] }> {
   const key = versions[0]?.name;
   if (key === undefined) throw new Failure('REQUEST_INVALID', 'there is no key of that name');
-  const templates = templatesOf(
-    profiles.filter((profile) => isProfileFor(profile, key)),
-    versions,
-  );
+  const ofKey = profiles.filter((profile) => isProfileFor(profile, key) && profile.issuer !== 'self');
+  const issuers = ofKey.flatMap(issuersOf);
+  const templates = templatesOf(ofKey, versions);
   if (templates.length === 0)
     throw new Failure(
       'CONFLICT',
@@ -66,7 +68,7 @@ export async function issuerCsrs(
   const requests: IssuerCsr[] = [];
   for (const publicKey of distinct(version.objects)) {
     for (const template of templates) {
-      const message = requestInfo(template, publicKey);
+      const message = requestInfo(template, publicKey, identifierOf(publicKey, template, issuers));
       const detail = {
         subject: template.x509.subject.replaceAll('\n', ', '),
         kid: kidOf(publicKey),
@@ -92,17 +94,25 @@ function templatesOf(
 ): readonly Issuer[] {
   const publicKeys = versions.flatMap(distinctPublicKeys);
   const newest = profiles.flatMap((profile) => {
-    const issuers =
-      profile.issuer === 'self' ? [] : issuersOf(profile).toSorted((a, b) => a.notAfter - b.notAfter);
+    const issuers = issuersOf(profile).toSorted((a, b) => a.notAfter - b.notAfter);
     return publicKeys.flatMap((publicKey) => issuers.filter(({ spki }) => spki.equals(publicKey))).slice(-1);
   });
   return [...new Map(newest.map((issuer) => [issuer.x509.subject, issuer])).values()];
 }
 
+/** A renewal keeps the identifier in use, because issued certificates name it in their authorityKeyIdentifier. */
+function identifierOf(publicKey: Uint8Array, { nameDigest }: Issuer, issuers: readonly Issuer[]): Uint8Array {
+  const [inUse] = issuers
+    .filter((issuer) => issuer.nameDigest === nameDigest && issuer.spki.equals(publicKey))
+    .sort((a, b) => b.notAfter - a.notAfter);
+  return inUse?.keyIdentifier ?? keyIdentifierOf(publicKey);
+}
+
 /** CertificationRequestInfo (RFC 2986, section 4.1). */
-function requestInfo({ x509, name }: Issuer, publicKey: Uint8Array): Uint8Array {
+function requestInfo({ x509, name }: Issuer, publicKey: Uint8Array, keyId: Uint8Array): Uint8Array {
   const { extensions = [] } = AsnConvert.parse(x509.raw, Certificate).tbsCertificate;
   const copied = [...extensions].filter(({ extnID }) => COPIED.has(extnID)).map(encoded);
-  const attribute = sequence(EXTENSION_REQUEST, tagged(0x31, sequence(...copied)));
+  const identifier = sequence(SUBJECT_KEY_IDENTIFIER, tagged(0x04, tagged(0x04, keyId)));
+  const attribute = sequence(EXTENSION_REQUEST, tagged(0x31, sequence(...copied, identifier)));
   return sequence(integer('0'), encoded(name), publicKey, tagged(0xa0, attribute));
 }

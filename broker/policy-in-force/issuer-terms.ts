@@ -22,6 +22,8 @@ interface IssuerKey {
   readonly sha256: string;
   readonly subject: string;
   readonly terms: readonly Term[];
+  /** The subject key identifiers that they have, hex. */
+  readonly identifiers: ReadonlySet<string>;
 }
 
 /** What is left of a lifetime when it is time to think of the next: a third, as for other certificates. */
@@ -32,6 +34,19 @@ const known = new WeakMap<CertificateProfile, readonly IssuerKey[]>();
 
 /** Lines for people, the same for `policy check` and `status`; empty while nothing has to be done. `now`: milliseconds. */
 export function issuerWarnings(profile: CertificateProfile, now: number): readonly string[] {
+  return [...termWarnings(profile, now), ...identifierWarnings(profile)];
+}
+
+function identifierWarnings(profile: CertificateProfile): readonly string[] {
+  return issuerKeys(profile)
+    .filter(({ identifiers }) => identifiers.size > 1)
+    .map(
+      ({ subject, identifiers }) =>
+        `the certificate profile \`${profile.id}\`: certificates of one key of ${subject} have different subject key identifiers (${[...identifiers].join(', ')}), so a certificate issued under one does not chain through the other; have the parent CA keep the identifier, or keep distributing both`,
+    );
+}
+
+function termWarnings(profile: CertificateProfile, now: number): readonly string[] {
   const keys = issuerKeys(profile);
   const isAlone = keys.length === 1;
   return keys.flatMap(({ subject, terms }) => {
@@ -109,17 +124,29 @@ function digest(spki: Uint8Array): string {
   return createHash('sha256').update(spki).digest('hex');
 }
 
+/** Hex. Finds the extension by its DER prefix, because `X509Certificate` does not expose it and this module loads no ASN.1 parser. */
+function subjectKeyIdentifierOf({ raw }: X509Certificate): string | undefined {
+  // OBJECT IDENTIFIER 2.5.29.14, then an OCTET STRING that wraps another.
+  const at = raw.indexOf('0603551d0e04', 0, 'hex');
+  return at < 0 || raw[at + 7] !== 0x04 ? undefined : raw.toString('hex', at + 9, at + 9 + raw[at + 8]!);
+}
+
 function issuerKeys(profile: CertificateProfile): readonly IssuerKey[] {
   const seen = known.get(profile);
   if (seen !== undefined) return seen;
   const pems = profile.issuer.match(/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----/g) ?? [];
-  const byKey = new Map<string, { sha256: string; subject: string; terms: Term[] }>();
+  const byKey = new Map<
+    string,
+    { sha256: string; subject: string; terms: Term[]; identifiers: Set<string> }
+  >();
   for (const pem of pems) {
     const certificate = new X509Certificate(pem);
     const sha256 = digest(certificate.publicKey.export({ format: 'der', type: 'spki' }));
     const subject = certificate.subject?.replaceAll('\n', ', ') ?? '';
-    const key = byKey.get(sha256) ?? { sha256, subject, terms: [] };
+    const key = byKey.get(sha256) ?? { sha256, subject, terms: [], identifiers: new Set<string>() };
     byKey.set(sha256, key);
+    const identifier = subjectKeyIdentifierOf(certificate);
+    if (identifier !== undefined) key.identifiers.add(identifier);
     key.terms.push({
       notBefore: certificate.validFromDate.getTime(),
       notAfter: certificate.validToDate.getTime(),
