@@ -56,6 +56,17 @@ test('a freeze holds at every broker that its command names', async () => {
   await soon(() => outcome(b, 'billing')).toBe('signed');
 });
 
+test('a reload with a mistyped database name is refused, and the broker stays connected', async () => {
+  await editYaml(a, (yaml) => yaml.setIn(['cluster', 'database', 'name'], 'lastmil'));
+  expect(await a.type('config reload')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('"lastmil" does not exist'),
+  });
+  expect((await a.type('status')).out).not.toContain('nothing shared can be spent');
+  await editYaml(a, (yaml) => yaml.deleteIn(['cluster', 'database', 'name']));
+  expect((await a.type('config reload')).code).toBe(0);
+});
+
 test('cut off, a broker refuses by its strict rule and goes on by the others; a freeze elsewhere says so', async () => {
   b.path.cut();
   await soon(() => outcome(b, 'billing')).toBe('STATE_UNAVAILABLE');

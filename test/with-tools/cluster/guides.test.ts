@@ -76,6 +76,12 @@ beforeAll(async () => {
     (await page.run('dropdb --maintenance-db postgres lastmile && PGDATABASE=postgres dropuser lastmile'))
       .code,
   ).toBe(0);
+  // As on a managed service, the role and the database are created without a superuser.
+  await page.run(
+    "psql --dbname postgres -c 'CREATE ROLE admin LOGIN CREATEROLE CREATEDB' && export PGUSER=admin",
+  );
+  await page.next('1.');
+  await page.run('export PGUSER=postgres');
   await page.follow('1.');
   await postgres.primary.until("SELECT FROM pg_stat_replication WHERE sync_state = 'quorum'");
   const { cluster: written } = parse(page.take('3.'));
