@@ -5,7 +5,7 @@ metadata:
   labels:
     app.kubernetes.io/name: lastmile
 spec:
-  # Do not raise it. Replicas share no state: each would have its own keys, freezes, limits and log, under one origin.
+  # Only the `cluster` overlay may raise it. Without a database, replicas share no state: each would have its own keys, freezes, limits and log, under one origin.
   replicas: 1
   serviceName: lastmile-pods
   # With OrderedReady, a pod that never gets ready is not replaced by the update that mends it.

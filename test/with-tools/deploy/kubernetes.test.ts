@@ -3,6 +3,8 @@
 import { execFileSync } from 'node:child_process';
 import {
   chmodSync,
+  chownSync,
+  cpSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -11,15 +13,17 @@ import {
   rmSync,
   statSync,
 } from 'node:fs';
+import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 import { Guide } from '../../fakes/guide.ts';
+import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
 import { violations } from './json-schema.ts';
-import { done, IS_ROOT, put } from './own-root.ts';
+import { done, IS_ROOT, put, start } from './own-root.ts';
 import { type Manifest, Pod } from './pod.ts';
 import { commandsOf, FIRST, withFirstRule } from './printed-steps.ts';
 import { REPOSITORY, sharedRelease } from './releases.ts';
@@ -39,9 +43,10 @@ const edited = (manifests: readonly Manifest[], from: string | RegExp, to: strin
   JSON.parse(JSON.stringify(manifests).replace(from, to));
 
 describe.each([
-  ['development', 'lastmile-development', 'lastmile:softhsm'],
-  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.2.0'],
-])('the overlay for %s', (overlay, namespace, image) => {
+  ['development', 'lastmile-development', 'lastmile:softhsm', 1],
+  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.2.0', 1],
+  ['cluster', 'lastmile', 'registry.example.org/lastmile-hsm:0.2.0', 3],
+])('the overlay for %s', (overlay, namespace, image, replicas) => {
   let manifests: readonly Manifest[];
   beforeAll(() => {
     manifests = built(join(SHIPPED, overlay));
@@ -53,7 +58,7 @@ describe.each([
     const set = [named('StatefulSet')!];
     const wrong = [
       ...edited(set, 'readinessProbe', 'readynessProbe'),
-      ...edited(set, '"replicas":1', '"replicas":"1"'),
+      ...edited(set, /"replicas":\d/, '"replicas":"1"'),
     ];
     expect(violations('kubernetes.json', [...manifests, ...wrong])).toEqual([
       expect.stringContaining('readynessProbe'),
@@ -61,11 +66,11 @@ describe.each([
     ]);
   });
 
-  test('is in one namespace, and everything selects its one pod', () => {
+  test('is in one namespace, and everything selects its pods', () => {
     expect(new Set(manifests.map(({ metadata }) => metadata.namespace))).toEqual(new Set([namespace]));
     const labels = { 'app.kubernetes.io/name': 'lastmile' };
     expect(named('StatefulSet')?.spec).toMatchObject({
-      replicas: 1,
+      replicas,
       serviceName: 'lastmile-pods',
       template: { metadata: { labels } },
     });
@@ -96,11 +101,33 @@ test('the overlay for production is what the README’s command writes', async (
   expect(built('lastmile-production')).toEqual(built(join(SHIPPED, 'production')));
 });
 
+test('the three brokers differ only in their origin, run on different nodes, and are evicted one at a time', () => {
+  const manifests = built(join(SHIPPED, 'cluster'));
+  const ofKind = (wanted: string) => manifests.find(({ kind }) => kind === wanted)!;
+  const files = ofKind('ConfigMap').data!;
+  for (const n of [1, 2])
+    expect(files[`lastmile-${n}.yaml`]).toBe(
+      files['lastmile-0.yaml']!.replace(
+        'origin: example.org/lastmile/0',
+        `origin: example.org/lastmile/${n}`,
+      ),
+    );
+  expect(ofKind('PodDisruptionBudget').spec).toMatchObject({ maxUnavailable: 1 });
+  const apart = [{ topologyKey: 'kubernetes.io/hostname' }];
+  expect(ofKind('StatefulSet').spec!.template!.spec).toMatchObject({
+    affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: apart } },
+  });
+  expect(manifests.find(({ metadata }) => metadata.name === 'lastmile-egress')?.spec).toMatchObject({
+    egress: [{ ports: [{ port: 1792 }] }, { ports: [{ port: 5432 }] }],
+  });
+});
+
 describe.runIf(IS_ROOT)('as root: the pod', { timeout: 240_000 }, () => {
   const build = join(parent, 'build');
   const overlay = join(parent, 'overlay');
   let issuer: SvidIssuer;
   let agent: FakeWorkloadApi;
+  let node: ConstructorParameters<typeof Pod>[0];
   let pod: Pod;
   let development: readonly Manifest[];
 
@@ -136,7 +163,8 @@ describe.runIf(IS_ROOT)('as root: the pod', { timeout: 240_000 }, () => {
     issuer = await SvidIssuer.create();
     agent = await FakeWorkloadApi.start();
     const command = readFileSync(join(REPOSITORY, 'deploy/container/lastmile.sh'), 'utf8');
-    pod = new Pod({ build, command, agent: agent.address.replace('unix://', '') });
+    node = { build, command, agent: agent.address.replace('unix://', '') };
+    pod = new Pod(node);
     development = built(join(SHIPPED, 'development'));
   }, 400_000);
   afterAll(async () => {
@@ -230,5 +258,87 @@ describe.runIf(IS_ROOT)('as root: the pod', { timeout: 240_000 }, () => {
     expect(await pod.probe('livenessProbe')).toBe(200);
     expect(await pod.stop()).toBe(0);
     expect(existsSync(join(pod.volume('data'), 'audit/checkpoint'))).toBe(true);
+  });
+
+  test('for a cluster runs three times on one PostgreSQL, by the steps of the README', async () => {
+    await using opened = new AsyncDisposableStack();
+    const { primary } = opened.use(await Postgres.start());
+    const [ca, serverKey] = [join(primary.data, 'server.crt'), join(primary.data, 'server.key')];
+    const subject = ['-subj', '/CN=db', '-addext', 'subjectAltName=IP:127.0.0.1'];
+    await done([
+      'openssl',
+      'req',
+      '-x509',
+      '-newkey',
+      'ed25519',
+      '-nodes',
+      '-keyout',
+      serverKey,
+      '-out',
+      ca,
+      ...subject,
+    ]);
+    chownSync(serverKey, statSync(primary.data).uid, 0);
+    await primary.set('ssl', 'on');
+    cpSync(ca, join(parent, 'database-ca.pem'));
+    put(join(parent, 'database.password'), PASSWORD);
+
+    const guide = new Guide('deploy/kubernetes/README.md', { cwd: parent });
+    const keys = [...(await guide.next('Three brokers')).matchAll(/public_key: "(.*)"/g)].map(
+      ([, key]) => key,
+    );
+    const manifests = guide
+      .take('Three brokers', { 'PATH/TO': SHIPPED })
+      .split('\n')
+      .map((line) => line.split(' ').slice(1))
+      .flatMap((args) =>
+        args[0] === 'apply' ? built(args[2]!) : kubectl([...args, '--dry-run=client', '--output=yaml']),
+      );
+    const text = JSON.stringify([...manifests, ...development.filter(({ kind }) => kind === 'Secret')])
+      .replaceAll(/KEY_(\d)/g, (_, n) => keys[n]!)
+      .replaceAll('db1.example.org, db2.example.org', '127.0.0.1')
+      .replaceAll('/opt/hsm/lib/libpkcs11.so', '/usr/lib/softhsm/libsofthsm2.so')
+      .replaceAll('HSM_CONF: /run/hsm/a/client.conf', 'SOFTHSM2_CONF: /run/hsm/a/softhsm2.conf');
+
+    // Each pod has its own network: its loopback port 5432 is relayed to the database through a unix socket.
+    const socket = join(parent, 'database.sock');
+    const relay = createServer((near) => {
+      const far = connect(primary.port, '127.0.0.1').on('error', () => near.destroy());
+      near
+        .on('error', () => far.destroy())
+        .pipe(far)
+        .pipe(near);
+    }).listen(socket);
+    opened.defer(() => void relay.close());
+    const inPod = `net.createServer((near) => stream.pipeline(near, net.connect('${socket}'), near, () => {}))
+      .listen(5432, '127.0.0.1', () => console.log('listening'))`;
+    const conf = join(parent, 'softhsm2.conf');
+    const tokens = join(parent, 'tokens');
+    mkdirSync(tokens);
+    put(conf, `directories.tokendir = ${tokens}\n`);
+    const token = ['--label', 'payments', '--pin', 'development', '--so-pin', 'development'];
+    await done(['softhsm2-util', '--init-token', '--free', ...token], {
+      ...process.env,
+      SOFTHSM2_CONF: conf,
+    });
+    await register('spiffe://example.org/ns/lastmile/sa/lastmile');
+    const pods = [0, 1, 2].map((n) => opened.use(new Pod(node, `lastmile-${n}`)));
+    for (const each of pods) {
+      each.apply(JSON.parse(text));
+      await done(['cp', '-a', tokens, each.volume('data')]);
+      await done(['chown', '-R', '64010:64010', join(each.volume('data'), 'tokens')]);
+      await each.hasNetwork();
+      const relaying = start([...each.network, process.execPath, '-e', inPod]);
+      opened.defer(() => void relaying.child.kill());
+      await relaying.says(/listening/);
+    }
+
+    await expect(pods[1]!.start()).rejects.toThrow('the shared database is empty');
+    for (const each of pods) await each.start();
+    for (const each of pods)
+      await expect.poll(() => each.probe('readinessProbe'), { timeout: 30_000 }).toBe(200);
+    expect(await primary.query('SELECT origin FROM lastmile.heartbeat ORDER BY origin')).toEqual(
+      [0, 1, 2].map((n) => ({ origin: `example.org/lastmile/${n}` })),
+    );
   });
 });

@@ -28,7 +28,8 @@ interface Container {
   readonly image: string;
   readonly command?: readonly string[];
   readonly args?: readonly string[];
-  readonly env?: readonly { readonly name: string; readonly value: string }[];
+  /** Without `value`, it is the pod's name: the only `fieldRef` that the manifests use. */
+  readonly env?: readonly { readonly name: string; readonly value?: string }[];
   readonly ports?: readonly { readonly name: string; readonly containerPort: number }[];
   readonly startupProbe?: Probe;
   readonly livenessProbe?: Probe;
@@ -37,6 +38,8 @@ interface Container {
   readonly volumeMounts: readonly {
     readonly name: string;
     readonly mountPath: string;
+    /** Of a file. */
+    readonly subPathExpr?: string;
     readonly readOnly?: boolean;
   }[];
 }
@@ -91,11 +94,13 @@ export class Pod implements AsyncDisposable {
     'ip link set lo up; echo up; exec sleep infinity',
   ]);
   readonly #node: Node;
+  readonly #name: string;
   #manifests: readonly Manifest[] = [];
   #broker: Started | undefined;
   #versions = 0;
 
-  constructor(node: Node) {
+  constructor(node: Node, name = 'lastmile-0') {
+    this.#name = name;
     this.#node = node;
     makeRoot(this.#root);
     put(join(this.#root, 'usr-local/bin/lastmile'), node.command, 0o755);
@@ -116,9 +121,14 @@ export class Pod implements AsyncDisposable {
     for (const volume of this.#spec.volumes) this.#lay(volume);
   }
 
+  /** Resolves when `network` can be entered. */
+  hasNetwork(): Promise<void> {
+    return this.#pause.says(/up/);
+  }
+
   /** Resolves when the broker serves. @throws Error with what the container that failed has printed */
   async start(): Promise<void> {
-    await this.#pause.says(/up/);
+    await this.hasNetwork();
     for (const container of this.#spec.initContainers) await done(...this.#commandOf(container));
     this.#broker = start(...this.#commandOf(this.#spec.containers[0]));
     await this.#broker.says(/^{"serving":/m);
@@ -199,15 +209,20 @@ export class Pod implements AsyncDisposable {
     securityContext,
     volumeMounts,
   }: Container): Parameters<typeof start> {
-    const mounts = volumeMounts.map(({ name, mountPath, readOnly }) => {
+    const variables = Object.fromEntries(env.map(({ name, value = this.#name }) => [name, value]));
+    // Kubernetes reads `$$` as `$`, and `$(NAME)` as a variable of `env`.
+    const expand = (text: string): string =>
+      text.replaceAll(/\$\$|\$\((\w+)\)/g, (all, name) => (all === '$$' ? '$' : (variables[name] ?? all)));
+    const mounts = volumeMounts.map(({ name, mountPath, subPathExpr = '', readOnly }) => {
       const volume = this.#spec.volumes.find((each) => each.name === name);
       const at = join(this.#root, mountPath);
-      if (!existsSync(at)) makeDirectory(at, 0o755);
+      if (subPathExpr !== '') put(at, '');
+      else if (!existsSync(at)) makeDirectory(at, 0o755);
       const socket =
         volume?.csi?.driver === 'csi.spiffe.io'
           ? `\nmount --bind '${this.#node.agent}' '${at}/spire-agent.sock'`
           : '';
-      return `mount --bind ${readOnly === true ? '-o ro' : ''} '${this.volume(name)}' '${at}'${socket}`;
+      return `mount --bind ${readOnly === true ? '-o ro' : ''} '${join(this.volume(name), expand(subPathExpr))}' '${at}'${socket}`;
     });
     const capabilities = securityContext.capabilities.add.map((name) => `,+${name.toLowerCase()}`).join('');
     const script = `${MOUNT_ROOT}
@@ -217,9 +232,7 @@ ${ENTER_ROOT}
 mount -o remount,bind,ro /
 umask 022
 exec setpriv --no-new-privs --inh-caps -all --bounding-set -all${capabilities} "$@"`;
-    // Kubernetes reads `$$` as `$`, and would put a variable of `env` in the place of `$(NAME)`.
-    const words = [...command, ...args].map((word) => word.replaceAll('$$', '$'));
-    const variables = Object.fromEntries(env.map(({ name, value }) => [name, value]));
+    const words = [...command, ...args].map(expand);
     return [
       [...this.network, ...UNSHARE, 'sh', '-euc', script, 'sh', ...words],
       { PATH, root: this.#root, ...variables },
