@@ -94,6 +94,7 @@ describe('N10: the client as a package of its own', () => {
       'client',
       'package.json',
       'proto',
+      'text',
     ]);
   });
 
