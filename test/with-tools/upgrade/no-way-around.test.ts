@@ -65,6 +65,14 @@ it('an upgrade adds no administrator under governance', async () => {
   expect(await admin.admin('GetUpgrade', {})).toMatchObject({ pid, state: 'failed' });
 }, 180_000);
 
+it('an upgrade does not widen authentication under governance', async () => {
+  const file = join(instance.directory, 'lastmile.yaml');
+  const before = readFileSync(file);
+  onTestFinished(() => writeFileSync(file, before));
+  await appendFile(file, 'attestation: { self_signed: true }\n');
+  expect((await upgrade(instance)).err).toMatch(/^(?!.*trust bundle).*attestation.self_signed decides who/s);
+}, 180_000);
+
 it('calls that are stuck at a token are `performed: unknown`, and had again without a second use', async () => {
   const sign = (key: string, requestId = randomBytes(16)) =>
     client.sign({ key, algorithm: 'ES256', message }, { requestId });
