@@ -28,7 +28,13 @@ import {
   verifyVote,
 } from '../signatures/vote-signature.ts';
 import { type CopiedFrom, copiedFrom, OPERATIONS } from './approval-entries.ts';
-import { type CitedApproval, citedApproval, signaturesDigest } from './used-approval.ts';
+import {
+  type CitedApproval,
+  citedApproval,
+  countingPolicy,
+  isLegacyRecord,
+  signaturesDigest,
+} from './used-approval.ts';
 
 export type LoggedValue = Readonly<Record<string, unknown>>;
 
@@ -73,6 +79,8 @@ export interface CheckedUse {
   readonly problems: readonly string[];
   /** What could not be compared, as nobody says it: what is not compared does not hold. */
   readonly untold: readonly string[];
+  /** Of a legacy record: what its release did not record, and so was not compared. Everything that it did record was. */
+  readonly unrecorded?: readonly string[];
   /** The broker that the act names, where that is another one: nothing here shows that it is of the same cluster. */
   readonly askedAt?: string | undefined;
 }
@@ -85,7 +93,10 @@ const MAX_LISTED = 8;
 /** @param evidence of an entry that `citedApproval` finds an approval in */
 export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
   const { use, votes: entries } = evidence;
-  const cited = citedApproval(use.entry) ?? { id: '', votes: [] };
+  const recorded = citedApproval(use.entry) ?? { id: '', votes: [] };
+  const isLegacy = isLegacyRecord(recorded);
+  const cited = { ...recorded, policy: countingPolicy(recorded, use.entry) };
+  const unrecorded: string[] = [];
   const problems: string[] = [];
   const untold: string[] = [];
   const votes: CheckedVote[] = [];
@@ -110,15 +121,37 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
   )
     problems.push('its approvals have other signatures than those that were counted');
   if (act !== undefined) {
-    const difference = uncovered(act, reportOf(evidence, cited, act));
+    const report = reportOf(evidence, cited, act);
+    const difference = uncovered(act, isLegacy ? withoutUnrecorded(report, act, unrecorded) : report);
     if (difference?.finding === 'other') problems.push(`the act says otherwise: ${difference.part}`);
     if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
     problems.push(...timeProblems(act, cited, use.entry));
     problems.push(...openProblems(act, evidence));
-    tally(act, cast, evidence, cited, problems, untold);
+    // Every release names the policy of a key use, so one without it gets no allowance.
+    const isAsLogged = cited.policy !== undefined || use.entry['kind'] !== 'key-use';
+    if (isLegacy && isAsLogged && evidence.policy === undefined)
+      unrecorded.push(
+        cited.policy === undefined
+          ? 'the policy that enrolled the approvers and set the quorum'
+          : 'the enrolled approvers and the quorum, which need the text of the policy that the entry names',
+      );
+    else tally(act, cast, evidence, cited, problems, untold);
   }
   const askedAt = copiedFrom(evidence.opened?.entry, OPERATIONS.copyRequest)?.origin;
-  return { votes, problems, untold, askedAt };
+  return { votes, problems, untold, askedAt, ...(isLegacy && { unrecorded }) };
+}
+
+/** Takes the parts that a legacy record lacks from the act, so that the rest is compared, and names them in `unrecorded`. */
+function withoutUnrecorded(report: UseReport, act: Act, unrecorded: string[]): UseReport {
+  const { content } = act;
+  unrecorded.push("the request's own entry", "the digest of the rule's authority");
+  if (report.rule === undefined) unrecorded.push('the rule');
+  const filled = { ...report, rule: report.rule ?? act.rule, authority: act.authority };
+  // The entry of a raw signature has the digest of its input, which `uncovered` compares with the act.
+  if (content.kind === 'any' || (act.operation === 'sign' && report.content.input === undefined))
+    return filled;
+  if (act.operation !== 'sign') unrecorded.push('the digest of the content shown to the approvers');
+  return { ...filled, content: { ...report.content, shownSha256: content.sha256 } };
 }
 
 /** Whether an entry is an approval of the act of that id: by its signature, before the use. */

@@ -105,6 +105,27 @@ export function citedApproval(entry: {
   };
 }
 
+/**
+ * True for the first record format, which has only the id, the use's number, the votes and a digest of each signature.
+ * A current record with a member left out is not in that format.
+ */
+export function isLegacyRecord(cited: CitedApproval): boolean {
+  const { votes, signatureDigests, opened, at, policy, rule, authority, content } = cited;
+  return (
+    signatureDigests?.length === votes.length &&
+    [opened, at, policy, rule, authority, content].every((member) => member === undefined)
+  );
+}
+
+/** Hash of the policy that counted the votes. A legacy record names none, but a key use names the policy that decided it. */
+export function countingPolicy(
+  cited: CitedApproval,
+  entry: Readonly<Record<string, unknown>>,
+): string | undefined {
+  const { kind, policy } = entry;
+  return isLegacyRecord(cited) && kind === 'key-use' && typeof policy === 'string' ? policy : cited.policy;
+}
+
 function isList<T>(value: unknown, isOne: (item: unknown) => item is T): value is readonly T[] {
   return Array.isArray(value) && value.every(isOne);
 }

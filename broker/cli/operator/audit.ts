@@ -1,7 +1,9 @@
 /** `lastmile audit`: its verbs, of which `show` and `checkpoint` stand here. */
 
+import { hash as digest } from 'node:crypto';
 import { type Command, Option } from 'commander';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import { lastmile } from '../../advice/command.ts';
 import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../audit/tlog/hash.ts';
 import { parseNote } from '../../audit/tlog/note.ts';
@@ -97,7 +99,7 @@ function addShow(audit: Command, context: CliContext): void {
   const command = audit
     .command('show')
     .description(
-      'One entry, after checking its inclusion in the signed checkpoint, and the approvals that it used: their signatures, by people who were enrolled, over an act that is what was done. Exit code 4 when that does not hold, or cannot be checked whole.',
+      'One entry, after checking its inclusion in the signed checkpoint, and the approvals that it used: their signatures, by people who were enrolled, over an act that is what was done. Exit code 4 when a check fails, 5 when one cannot be made.',
     )
     .argument('<leaf>', 'index of the entry', count)
     .option('--entry <file>', 'its exact bytes, kept elsewhere: proves an entry that the broker has pruned')
@@ -137,7 +139,8 @@ function addShow(audit: Command, context: CliContext): void {
           {
             origin: originOf(proven.receipt),
             entry: async (leaf) => ({ leafIndex: leaf, entry: (await read(leaf)).entry }),
-            policy: async (hash) => policy ?? (await keptPolicy(client, hash)),
+            policy: async (hash) =>
+              policy === undefined ? await keptPolicy(client, hash) : givenPolicy(policy, hash),
           },
         );
         return { ...proven, approval };
@@ -147,10 +150,22 @@ function addShow(audit: Command, context: CliContext): void {
       const trusted = given === undefined ? ', by the key that the broker names' : '';
       const cosigned = witnessing === undefined ? '' : `${printable(describeWitnessing(witnessing))}\n`;
       const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${approval === undefined ? '' : useLines(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
-      await write(context.stdout, flags.json === true ? json({ leafIndex, ...shown }) : text);
+      await write(
+        context.stdout,
+        flags.json === true ? json({ leafIndex, ...shown, approvals: approval?.votes ?? [] }) : text,
+      );
       if (approval !== undefined) requireCovered(approval);
     });
   withConnection(command, context);
+}
+
+/** @throws CliError with exit code 2: a wrong or re-encoded file is no evidence against the entry */
+function givenPolicy(bytes: Uint8Array, wanted: string): Uint8Array {
+  const found = `sha256:${digest('sha256', bytes)}`;
+  if (found === wanted) return bytes;
+  throw new CliError(EXIT.usage, `--policy has the hash ${found}, but the entry names ${wanted}`, {
+    advice: `give the exact bytes, which ${lastmile`policy show --hash ${wanted} --out FILE`} writes`,
+  });
 }
 
 /** Of the log, by a receipt that holds. */

@@ -4,6 +4,7 @@ import { ApprovalFixture, petition, SETTLE, START } from '../../../../test/fakes
 import { ANNA, BEN, CLEO, person, policyOf } from '../../../../test/fakes/quorum-policy.ts';
 import { rejectionOf } from '../../../../test/fakes/rejection.ts';
 import type { LoggedValue, ProvenEntry } from '../../../approvals/logged/logged-use.ts';
+import { signatureDigest } from '../../../approvals/signatures/vote-signature.ts';
 import { canonicalize } from '../../../audit/entry/canonical.ts';
 import { CliError, EXIT } from '../../shared/context.ts';
 import { auditUse, requireCovered, type UseSources, useLines } from './audit-approvals.ts';
@@ -72,6 +73,54 @@ async function used(): Promise<{
   return { use: { leafIndex: 99, entry }, sources, policy };
 }
 
+describe('a use in the legacy record format', () => {
+  async function legacy(change = {}) {
+    const { use, sources } = await used();
+    const { id, votes, use: number } = use.entry.inputs.approval;
+    const signatures = [];
+    for (const leaf of votes)
+      signatures.push(signatureDigest((await sources.entry(leaf)).entry.detail.signature));
+    const inputs = {
+      ...use.entry.inputs,
+      approval: { id, use: number, votes, signatures, emergency: false },
+    };
+    return { use: { ...use, entry: { ...use.entry, inputs, ...change } }, sources };
+  }
+
+  it('passes, and names what its release did not record', async () => {
+    const { use, sources } = await legacy();
+    const checked = await auditUse(use, sources);
+    expect(() => requireCovered(checked)).not.toThrow();
+    expect(useLines(checked)).toMatch(
+      /alice.*verifies\n.*bob.*verifies\n.*did not record it: .*authority\n$/,
+    );
+    const withoutPolicy = await auditUse(use, { ...sources, policy: async () => undefined });
+    expect(() => requireCovered(withoutPolicy)).not.toThrow();
+    expect(useLines(withoutPolicy)).toContain('the enrolled approvers and the quorum');
+  });
+
+  it.each([
+    [{ input: { kind: 'message', bytes: 5, sha256: 'A'.repeat(43) } }, EXIT.unverified],
+    [{ algorithm: 'ES384' }, EXIT.unverified],
+    [{ rule: 'another' }, EXIT.unverified],
+    [{ input: undefined }, EXIT.incomplete],
+    [{ policy: undefined }, EXIT.incomplete],
+  ])('does not pass with %j', async (change, exitCode) => {
+    const { use, sources } = await legacy(change);
+    const checked = await auditUse(use, sources);
+    expect(() => requireCovered(checked)).toThrow(expect.objectContaining({ exitCode }));
+  });
+
+  it('is counted against the quorum of the policy that decided it', async () => {
+    const bytes = Buffer.from(
+      new TextDecoder().decode(policyFile()).replace('"approvals":2', '"approvals":3'),
+    );
+    const { use, sources } = await legacy({ policy: hashOf(bytes) });
+    const checked = await auditUse(use, { ...sources, policy: async () => bytes });
+    expect(checked.problems).toContain('2 of 3 approvals are there');
+  });
+});
+
 describe('A8: what an auditor is told of a use', () => {
   it('is who agreed, when everything agrees, by the policy of then', async () => {
     const { use, sources } = await used();
@@ -97,7 +146,7 @@ describe('A8: what an auditor is told of a use', () => {
     expect(useLines(checked)).toContain('not to be checked here: who was enrolled then\n');
     expect(() => requireCovered(checked)).toThrow(
       expect.objectContaining({
-        exitCode: EXIT.unverified,
+        exitCode: EXIT.incomplete,
         advice: expect.stringContaining('--policy FILE'),
       }),
     );

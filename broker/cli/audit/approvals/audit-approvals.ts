@@ -13,7 +13,7 @@ import {
   type PolicyOfThen,
   type ProvenEntry,
 } from '../../../approvals/logged/logged-use.ts';
-import { citedApproval } from '../../../approvals/logged/used-approval.ts';
+import { citedApproval, countingPolicy } from '../../../approvals/logged/used-approval.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../shared/context.ts';
@@ -35,8 +35,9 @@ export async function auditUse(use: ProvenEntry, sources: UseSources): Promise<C
   const votes: ProvenEntry[] = [];
   for (const leaf of cited.votes) votes.push(await sources.entry(leaf));
   const opened = cited.opened === undefined ? undefined : await sources.entry(cited.opened);
-  const bytes = cited.policy === undefined ? undefined : await sources.policy(cited.policy);
-  const policy = bytes === undefined ? undefined : policyOf(bytes, cited.policy!);
+  const hash = countingPolicy(cited, use.entry);
+  const bytes = hash === undefined ? undefined : await sources.policy(hash);
+  const policy = bytes === undefined ? undefined : policyOf(bytes, hash!);
   return checkUse({ use, origin: sources.origin, votes, opened, policy });
 }
 
@@ -80,7 +81,7 @@ export async function keptPolicy(client: ControlClient, policyHash: string): Pro
   }
 }
 
-export function useLines({ votes, problems, untold, askedAt }: CheckedUse): string {
+export function useLines({ votes, problems, untold, unrecorded, askedAt }: CheckedUse): string {
   return [
     ...votes.map(voteLine),
     ...(askedAt === undefined
@@ -88,6 +89,11 @@ export function useLines({ votes, problems, untold, askedAt }: CheckedUse): stri
       : [`asked for at ${printable(askedAt)}: that it is of the same cluster is this log's word\n`]),
     ...problems.map((problem) => `the approval does not cover this: ${printable(problem)}\n`),
     ...(untold.length === 0 ? [] : [`not to be checked here: ${printable(untold.join('; '))}\n`]),
+    ...(unrecorded === undefined
+      ? []
+      : [
+          `not checked, because the release that wrote this entry did not record it: ${unrecorded.join('; ')}\n`,
+        ]),
   ].join('');
 }
 
@@ -100,12 +106,12 @@ function voteLine({ leafIndex, approver, method, page, copiedFrom, problem }: Ch
     : `approval of ${by} ${printable(problem)}\n`;
 }
 
-/** @throws CliError with exit code 4 unless everything was compared, and agrees */
+/** @throws CliError with exit code 4 if something disagrees, 5 if something could not be compared */
 export function requireCovered({ votes, problems, untold }: CheckedUse): void {
   if (problems.length > 0 || votes.some(({ problem }) => problem !== undefined))
     throw new CliError(EXIT.unverified, 'what this entry cites is no approval of what it did');
   if (untold.length > 0)
-    throw new CliError(EXIT.unverified, `what this entry did cannot be checked whole: ${untold.join('; ')}`, {
+    throw new CliError(EXIT.incomplete, `the approval could not be fully checked: ${untold.join('; ')}`, {
       advice: untold.includes('who was enrolled then')
         ? `ask an operator for the policy that it names (${lastmile`policy show --hash HASH --out FILE`}), and give it with --policy FILE`
         : 'entries of an earlier version say less: the rest of what is printed holds',
