@@ -16,6 +16,7 @@ import { SignedTreeMemory } from '../state/log-rows.ts';
 import type { Log } from '../telemetry/log.ts';
 import { configureRetention } from './audit/retaining.ts';
 import { requireWritableLog } from './backup/in-broker/restored.ts';
+import { requireStateAndLog } from './missing-data.ts';
 
 export interface SignedLog {
   readonly audit: Sequencer;
@@ -61,6 +62,11 @@ export async function openSignedLog(options: {
     }
   };
   requireWritableLog(config, store);
+  const verifierKeys = verifierKeysIn(catalog, config);
+  requireStateAndLog(config, {
+    hasLogKey: verifierKeys.length > 0,
+    signedSize: signedTrees.last?.treeSize ?? 0,
+  });
   using opening = new DisposableStack();
   opening.use(lockDirectory(config.audit.directory));
   const stateFiles = new FileStorage(config.state);
@@ -70,7 +76,7 @@ export async function openSignedLog(options: {
     storage: new FileStorage(config.audit.directory),
     origin,
     // The catalog comes before the log: a history that none of these keys signed is not to be signed by one of them.
-    verifierKeys: verifierKeysIn(catalog, config),
+    verifierKeys,
     signedTree: signedTrees.last,
     handedOverSize: options.handedOverSize,
     rescued,

@@ -2,6 +2,10 @@
 
 import { type Command, Option } from 'commander';
 import { lastmile } from '../../advice/command.ts';
+import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
+import { TlogError } from '../../audit/tlog/hash.ts';
+import { parseNote } from '../../audit/tlog/note.ts';
+import type { PublishedLog } from '../../audit/tlog/published.ts';
 import {
   type LogReport,
   type Verdict,
@@ -109,11 +113,12 @@ async function verifyDirectory(context: CliContext, flags: Flags, directory: str
   const { verifierKeys, witnessPolicy } = await givenTrust(context, flags);
   if (verifierKeys === undefined) {
     throw new CliError(EXIT.usage, 'without the verifier key of the log, its signature proves nothing', {
-      advice: `give --verifier-key; ${lastmile`audit verifier-key`} shows it`,
+      advice: `give the key that you kept, as in --verifier-key @log.vkey; ${lastmile`audit verifier-key`} gets it from a running broker`,
     });
   }
   const before = await keptBefore(context, flags);
   const log = publishedIn(context, directory);
+  await requireLogDirectory(log, directory);
   const report = await verifyLog({ ...log, verifierKeys, witnessPolicy, ...before });
   return { report, isKeyFromBroker: false, ifMissing: log.ifMissing };
 }
@@ -127,10 +132,50 @@ async function keptBefore(
   const keptCheckpoints = await Promise.all(
     checkpoint.map(async (file) => ({
       name: file,
-      note: await readTextFile(context, file, MAX_CHECKPOINT_BYTES),
+      note: keptCheckpoint(await readTextFile(context, file, MAX_CHECKPOINT_BYTES), file),
     })),
   );
   return { keptCheckpoints, earlierKeys };
+}
+
+/**
+ * Restores the final newline, which shells and editors drop or repeat. The signed text ends before the signature lines.
+ *
+ * @throws CliError with exit code 2: a file that is not a checkpoint is no evidence against the log
+ */
+function keptCheckpoint(text: string, file: string): string {
+  const note = `${text.trim()}\n`;
+  try {
+    parseTreeHead(parseNote(note).text);
+    return note;
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(
+      EXIT.usage,
+      `\`${file}\` is not a checkpoint (${cause.message}); the log was not checked`,
+      {
+        advice: `give a file that ${lastmile`audit checkpoint --out FILE`} wrote`,
+        cause,
+      },
+    );
+  }
+}
+
+/** @throws CliError with exit code 2 for a wrong path, and for a copy made in text mode */
+async function requireLogDirectory(log: PublishedLog, directory: string): Promise<void> {
+  const head = (await log.read('checkpoint')) ?? (await log.read('treehead'));
+  if (head === undefined && (await log.list?.('tile'))?.length === 0)
+    throw new CliError(EXIT.usage, `${directory} does not exist or contains no audit log`, {
+      advice: 'give the directory that has checkpoint and tile/, such as audit.directory or BACKUP/log',
+    });
+  if (head !== undefined && /^([^\r\n]*\r\n)+$/.test(Buffer.from(head).toString()))
+    throw new CliError(
+      EXIT.usage,
+      `the line ends in ${directory} were converted to CRLF; the log was not checked`,
+      {
+        advice: 'copy the directory again in binary mode; with git, turn core.autocrlf off',
+      },
+    );
 }
 
 const RESULTS: Readonly<Record<Verdict, string>> = {

@@ -1,0 +1,43 @@
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { requireState, requireStateAndLog } from './missing-data.ts';
+
+let root: string;
+let config: { state: string; audit: { directory: string } };
+beforeEach(() => {
+  root = mkdtempSync(join(tmpdir(), 'lastmile-missing-'));
+  config = { state: join(root, 'state'), audit: { directory: join(root, 'audit') } };
+  mkdirSync(config.audit.directory);
+});
+afterEach(() => rmSync(root, { recursive: true }));
+const signLog = () => writeFileSync(join(config.audit.directory, 'checkpoint'), 'signed');
+
+it('lets a new instance start', () => {
+  expect(() => requireState(config)).not.toThrow();
+  expect(() => requireStateAndLog(config, { hasLogKey: false, signedSize: 0 })).not.toThrow();
+});
+
+it('names a missing or empty state and the restore, and creates nothing', () => {
+  signLog();
+  expect(() => requireState(config)).toThrow(/the state is missing.*restore BACKUP --keep-log/);
+  expect(readdirSync(root)).toEqual(['audit']);
+  mkdirSync(config.state);
+  writeFileSync(join(config.state, 'state.db'), '');
+  expect(() => requireState(config)).toThrow('the state is missing');
+  writeFileSync(join(config.state, 'state.db'), 'data');
+  expect(() => requireState(config)).not.toThrow();
+});
+
+it('does not blame the log for a state that lacks its key', () => {
+  signLog();
+  expect(() => requireStateAndLog(config, { hasLogKey: false, signedSize: 0 })).toThrow('--keep-log');
+});
+
+it('names a missing log', () => {
+  const check = () => requireStateAndLog(config, { hasLogKey: true, signedSize: 9 });
+  expect(check).toThrow(/the audit log is missing.*restore BACKUP --state DIR/);
+  signLog();
+  expect(check).not.toThrow();
+});
