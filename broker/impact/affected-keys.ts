@@ -75,6 +75,10 @@ async function harmedVersions(inquiry: Inquiry, resolved: readonly Resolved[], a
       inquiry.gaps.add(
         'keys and ciphertexts that only pruned entries tell of are exposed too, and are not listed',
       );
+    if (inquiry.missingPredecessor !== undefined)
+      inquiry.gaps.add(
+        `keys and ciphertexts that only the predecessor log ${inquiry.missingPredecessor} records are exposed too: add --also DIR with a copy of that log`,
+      );
     // A key is proven on a token before its first use there.
     const proofs = await inquiry.count(
       [{ kind: 'key-proof', until: window.until }, held],

@@ -4,6 +4,7 @@
  */
 
 import type { Entry } from '../audit/entry/entry-format.ts';
+import { findGaps, WITH_ALSO } from '../audit/question/completeness.ts';
 import type { Filter } from '../audit/question/filter.ts';
 import { leftOut, type NamedLog } from '../audit/question/several.ts';
 import { tally } from './activity.ts';
@@ -36,18 +37,18 @@ export async function assessImpact(
   now: number,
 ): Promise<readonly Assessed[]> {
   const byOrigin = new Map<string, Inquiry>();
-  for (const { origin, log } of logs) byOrigin.set(origin, await Inquiry.open(log, question));
+  for (const { origin, log } of logs) byOrigin.set(origin, await Inquiry.open(log));
   const inquiries = [...byOrigin.values()];
+  const coverages = inquiries.map(({ coverage }) => coverage);
+  const windowGaps = await findGaps(logs, coverages, question, WITH_ALSO);
   const findings = [];
-  for (const inquiry of inquiries) {
+  for (const [i, inquiry] of inquiries.entries()) {
     inquiry.others = new Map([...byOrigin].filter(([, other]) => other !== inquiry));
+    inquiry.checkWindow(logs[i]!.origin, question, windowGaps[i]!);
     findings.push(await findingsOf(inquiry, question, now));
   }
   const ofAll = [...inquiries.map(({ unmatched }) => unmatched).reduce((all, one) => all.intersection(one))];
-  const missing = leftOut(
-    [...byOrigin.keys()],
-    inquiries.map(({ coverage }) => coverage),
-  );
+  const missing = leftOut([...byOrigin.keys()], coverages);
   if (missing.length > 0)
     ofAll.push(
       `the logs of ${missing.join(', ')}, brokers of the same cluster, are not in it: name each with --also`,

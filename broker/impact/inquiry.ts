@@ -1,6 +1,7 @@
 /** The log as one report sees it: it ends at one leaf index, however it grows meanwhile. */
 
 import type { Entry } from '../audit/entry/entry-format.ts';
+import { type Gap, logStartOf } from '../audit/question/completeness.ts';
 import type { Dimension } from '../audit/question/dimensions.ts';
 import type { Filter } from '../audit/question/filter.ts';
 import {
@@ -9,8 +10,8 @@ import {
   type Counts,
   type Coverage,
   countAll,
-  firstEntries,
   type Group,
+  type LogStart,
   MAX_LIMIT,
   type Page,
   type Questions,
@@ -38,7 +39,7 @@ export class Inquiry {
   /** The other brokers' logs, by origin. */
   others: ReadonlyMap<string, Inquiry> = new Map();
   readonly #log: Questions;
-  readonly coverage: Coverage;
+  readonly coverage: Coverage & { readonly start: LogStart };
   /** The time of the last entry that the asker sees. */
   readonly endsAt: string | undefined;
   /** `gaps` and `notes` of the report. */
@@ -47,32 +48,41 @@ export class Inquiry {
   /** That nothing in this log matches a name: a gap where that is so in all logs. */
   readonly unmatched: Set<string> = new Set();
 
-  private constructor(log: Questions, last: Page) {
+  private constructor(log: Questions, last: Page, start: LogStart) {
     this.#log = log;
-    this.coverage = last;
+    this.coverage = { ...last, start };
     this.endsAt = last.entries[0]?.entry.time;
   }
 
-  static async open(log: Questions, { since = '', until }: Window): Promise<Inquiry> {
-    const coverage = await log.page({}, { limit: 1 });
-    const inquiry = new Inquiry(log, coverage);
-    inquiry.#check(coverage);
-    const { endsAt } = inquiry;
-    // Last week's copy has nothing of yesterday, which must not read as an all-clear.
-    if (!coverage.scoped && endsAt !== undefined && endsAt < (until ?? since))
-      inquiry.gaps.add(`the log ends at ${endsAt}, and the window reaches beyond that`);
-    const from = coverage.prunedBefore;
-    if (from > 0) {
-      const time = (await firstEntries(log, {}, { from, limit: 1, oldestFirst: true })).entries[0]?.entry
-        .time;
-      const pruned = `entries before #${from}${time === undefined ? '' : ` (${time})`} were pruned`;
-      if (time !== undefined && time < since)
-        inquiry.notes.add(
-          `${pruned}: the window is whole, but earlier uses, freezes and changes of keys are not seen`,
-        );
-      else inquiry.gaps.add(`${pruned}, and the window reaches back to them`);
-    }
+  static async open(log: Questions): Promise<Inquiry> {
+    const last = await log.page({}, { limit: 1 });
+    const inquiry = new Inquiry(log, last, await logStartOf(log, last));
+    inquiry.#check(last);
     return inquiry;
+  }
+
+  /** The origin of the log that a restore replaced with this one, unless it is among `others`. */
+  get missingPredecessor(): string | undefined {
+    const { predecessor } = this.coverage.start;
+    return predecessor && !this.others.has(predecessor) ? predecessor : undefined;
+  }
+
+  /** Records which parts of the window this log lacks. Call it after setting `others`. */
+  checkWindow(origin: string, { since = '', until }: Window, gaps: readonly Gap[]): void {
+    const { endsAt, coverage, missingPredecessor } = this;
+    const isReplaced = [...this.others.values()].some((other) => other.coverage.start.predecessor === origin);
+    // Last week's copy has nothing of yesterday, which must not read as an all-clear.
+    if (!isReplaced && !coverage.scoped && endsAt !== undefined && endsAt < (until ?? since))
+      this.gaps.add(`the log ends at ${endsAt}, and the window reaches beyond that`);
+    for (const { message } of gaps) this.gaps.add(message);
+    if (gaps.length > 0) return;
+    const unseen = 'the window is whole, but earlier uses, freezes and changes of keys are not seen';
+    if (coverage.prunedBefore > 0)
+      this.notes.add(
+        `entries before #${coverage.prunedBefore} (${coverage.start.retainedSince}) were pruned: ${unseen}`,
+      );
+    if (missingPredecessor !== undefined)
+      this.notes.add(`a restore replaced the log ${missingPredecessor}: ${unseen}`);
   }
 
   /** Entries for which all filters hold, the largest group first. */

@@ -50,12 +50,11 @@ describe('a look into the log', () => {
   }
 
   it.each([
-    [{ workload: 'spiffe://example.org/ns/*/sa/api' }, 'no pattern'],
-    [{ workload: 'payments' }, 'no pattern'],
-    [{ workload: `${ALICE}/` }, 'no pattern'],
+    [{ workload: 'spiffe://example.org/ns/pay*/sa/api' }, 'a pattern such as'],
+    [{ workload: 'payments' }, 'a pattern such as'],
+    [{ workload: `${ALICE}/` }, 'a pattern such as'],
     [{ credential: 'AB:CD' }, 'lower-case hex'],
-    [{ key: 'payments/*' }, 'no pattern'],
-    [{ limit: 1001 }, 'at most 1000'],
+    [{ key: 'pay*' }, 'a pattern such as'],
     [{ decision: 'pending' }, 'allow or deny'],
     [{ kind: 'approvals' }, 'approval'],
     [{ since: '2026-02-30' }, 'RFC 3339'],

@@ -2,6 +2,7 @@
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { compileScope } from '../../../policy/rule/scope.ts';
+import type { LogReader } from '../../audit/ask/log-reader.ts';
 import type { EntryFilter, EntryPage } from '../../audit/ask/query.ts';
 import { useTotals } from '../../audit/ask/use-totals.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
@@ -19,11 +20,12 @@ import type { GetEvidenceRequest__Output } from '../../proto/gen/lastmile/v1/Get
 import type { GetProofRequest__Output } from '../../proto/gen/lastmile/v1/GetProofRequest.ts';
 import type { ReadTileRequest__Output } from '../../proto/gen/lastmile/v1/ReadTileRequest.ts';
 import { whileWanted } from '../wire/while-wanted.ts';
+import { startOfLog } from './audit/question-service.ts';
 import { instant } from './filter-values.ts';
 import { bounded, type OperatorMethods } from './operator-methods.ts';
 
 /** The log as auditors read it. */
-interface PublishedLog {
+interface PublishedLog extends Pick<LogReader, 'questions'> {
   readonly size: number;
   readonly keyLists: readonly string[];
   queryPage(filter: EntryFilter, signal: AbortSignal, maxBundles?: number): Promise<EntryPage>;
@@ -69,10 +71,13 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
       isVisible: compileScope(scope),
     };
     const halfTime = (performance.now() + call.answerBy) / 2;
-    const { totals, continueBefore = 0 } = await whileWanted(call, (signal) =>
-      useTotals(services.reader, question, halfTime, signal),
-    );
-    return { totals, continueBefore, scoped: scope !== undefined };
+    const {
+      totals,
+      continueBefore = 0,
+      isFromCreation,
+    } = await whileWanted(call, (signal) => useTotals(services.reader, question, halfTime, signal));
+    const start = continueBefore > 0 || isFromCreation ? undefined : await startOfLog(services.reader);
+    return { totals, continueBefore, scoped: scope !== undefined, start };
   });
   serve<GetEntryRequest__Output>('Audit', 'GetEntry', async ({ leafIndex }, permission) => {
     await look(permission, { leaf: leafIndex });

@@ -41,7 +41,12 @@ export async function useTotals(
   { key, version, since, before, isVisible }: UseQuestion,
   stopAt: number,
   signal: AbortSignal,
-): Promise<{ readonly totals: readonly UseTotal[]; readonly continueBefore: number | undefined }> {
+): Promise<{
+  readonly totals: readonly UseTotal[];
+  readonly continueBefore: number | undefined;
+  /** The count reached the entry that created the version, so there are no earlier uses. */
+  readonly isFromCreation?: boolean;
+}> {
   const totals = new Map<string, UseTotal>();
   let continueBefore = before;
   do {
@@ -50,7 +55,8 @@ export async function useTotals(
     continueBefore = page.continueBefore;
     for (const { entry } of page.entries) {
       // Years of earlier versions need not be read.
-      if (isMakingOf(version, entry)) return { totals: [...totals.values()], continueBefore: undefined };
+      if (isMakingOf(version, entry))
+        return { totals: [...totals.values()], continueBefore: undefined, isFromCreation: true };
       if (
         entry.kind !== 'key-use' ||
         entry.performed === 'no' ||
@@ -83,6 +89,7 @@ function isOfVersion(entry: Entry, version: number): boolean {
 }
 
 function isMakingOf(version: number, { operation, performed, detail }: Entry): boolean {
+  if (operation === 'Admin.CreateKey') return performed === 'yes' && version === 1;
   const settings = detail?.['settings'] as { readonly version?: unknown } | undefined;
   return operation === 'Admin.PrepareKeyVersion' && performed === 'yes' && settings?.version === version;
 }

@@ -29,6 +29,20 @@ export interface PageRequest extends LeafRange {
   readonly withTotal?: boolean | undefined;
 }
 
+/** Where the history in a log starts. Absent, zero and empty members do not apply. Times are RFC 3339. */
+export interface LogStart {
+  /** Entries before this leaf index were pruned. */
+  readonly prunedBefore?: number;
+  /** Time of the entry at `prunedBefore`. */
+  readonly retainedSince?: string;
+  /** Time of the restore that began this log. */
+  readonly restoredAt?: string;
+  /** Origin of the log that the restore replaced. */
+  readonly predecessor?: string;
+  /** Time of the last entry of the predecessor that the restore read. */
+  readonly knownUntil?: string;
+}
+
 /** Which part of the log an answer is about. */
 export interface Coverage {
   readonly logSize: number;
@@ -38,6 +52,8 @@ export interface Coverage {
   readonly scoped: boolean;
   /** The other brokers of its cluster, whose logs are not in it. Absent: there are none, or a copy was asked. */
   readonly otherOrigins?: readonly string[];
+  /** Only in a broker's answer: use `logStartOf`. */
+  readonly start?: LogStart;
 }
 
 export interface Page extends Coverage {
@@ -142,8 +158,16 @@ export async function countAll(
     part = await log.count(filter, by, part.rest);
   }
   const groups = [...merged.values()].sort((a, b) => b.count - a.count || a.firstLeaf - b.firstLeaf);
-  const { prunedBefore, otherOrigins } = part;
-  return { groups, total, logSize, prunedBefore, scoped, ...(otherOrigins && { otherOrigins }) };
+  const { prunedBefore, otherOrigins, start } = part;
+  return {
+    groups,
+    total,
+    logSize,
+    prunedBefore,
+    scoped,
+    ...(otherOrigins && { otherOrigins }),
+    ...(start && { start }),
+  };
 }
 
 export function addTo(sum: Group, more: Group): void {

@@ -7,6 +7,8 @@ import { addTo, type Counts, type Coverage, countAll, type Group, type Questions
 export interface NamedLog {
   readonly origin: string;
   readonly log: Questions;
+  /** It is a backup's copy, so its broker may have written later entries. */
+  readonly isBackup?: boolean;
 }
 
 /** Brokers of the cluster whose logs are not among those that were asked. */

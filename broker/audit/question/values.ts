@@ -1,8 +1,8 @@
-/** The form that values of a dimension have. Entries are found by equality, so a pattern or a typing error would find nothing. */
+/** The form that values of a dimension have. A value of another form would silently match nothing, so it is refused. */
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { peerAddress } from '../../../policy/names/peer-address.ts';
-import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
+import { compileScope, spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import { ENTRY_KINDS } from '../entry/entry-format.ts';
 import type { Dimension } from './dimensions.ts';
 
@@ -10,6 +10,7 @@ type Form = readonly [holds: (value: string) => boolean, description: string];
 
 const like = (pattern: RegExp, description: string): Form => [(value) => pattern.test(value), description];
 const isSpiffeId = (value: string): boolean => spiffeIdOrUndefined(value) !== undefined;
+const WORKLOAD = 'a SPIFFE ID, or a pattern such as spiffe://example.org/ns/payments/**';
 const HEX = like(/^[0-9a-f]{64}$/, 'a SHA-256 in lower-case hex');
 const BASE64URL = like(/^[\w-]{43}$/, 'a SHA-256 in base64url');
 const NUMBER = like(/^(0|[1-9]\d{0,15})$/, 'a whole number');
@@ -17,10 +18,10 @@ const NUMBER = like(/^(0|[1-9]\d{0,15})$/, 'a whole number');
 const FORMS: { readonly [Name in Dimension]?: Form } = {
   workload: [
     (value) => /^(lastmile$|unauthenticated$|approver\/.)/.test(value) || isSpiffeId(value),
-    'one SPIFFE ID, and no pattern',
+    WORKLOAD,
   ],
-  onBehalfOf: [isSpiffeId, 'one SPIFFE ID, and no pattern'],
-  key: [isKeyName, 'the name of one key, such as payments/jwt, and no pattern'],
+  onBehalfOf: [isSpiffeId, WORKLOAD],
+  key: [isKeyName, 'a key name such as payments/jwt, or a pattern such as payments/*'],
   kind: [(value) => ENTRY_KINDS.has(value), `one of ${[...ENTRY_KINDS].join(', ')}`],
   decision: like(/^(allow|deny)$/, 'allow or deny'),
   performed: like(/^(yes|no|unknown)$/, 'yes, no or unknown'),
@@ -42,5 +43,18 @@ const FORMS: { readonly [Name in Dimension]?: Form } = {
 /** Why this is no value of that dimension, or undefined. */
 export function valueObjection(dimension: Dimension, value: string): string | undefined {
   const form = FORMS[dimension];
-  return value === '' || form === undefined || form[0](value) ? undefined : `${dimension} is ${form[1]}`;
+  if (value === '' || form === undefined || form[0](value)) return undefined;
+  return patternTest(dimension, value) === undefined ? `${dimension} is ${form[1]}` : undefined;
+}
+
+/** Compiles a key or workload pattern in the syntax of policies. Undefined if `text` is not such a pattern. */
+export function patternTest(dimension: Dimension, text: string): ((value: string) => boolean) | undefined {
+  if (!text.includes('*') || !['key', 'workload', 'onBehalfOf'].includes(dimension)) return undefined;
+  try {
+    const matches = compileScope(dimension === 'key' ? { keys: [text] } : { workloads: [text] });
+    return (value) => matches({ subject: value, key: value });
+  } catch (error) {
+    if ((error as Error).name === 'PatternError') return undefined;
+    throw error;
+  }
 }

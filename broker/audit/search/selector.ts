@@ -2,6 +2,7 @@
 
 import type { DigestDimension } from '../question/dimensions.ts';
 import { type Condition, conditionsOf, type Filter } from '../question/filter.ts';
+import { patternTest } from '../question/values.ts';
 import { BLOCK_ROWS, type Column, fingerprint, isConstant } from './block.ts';
 import type { BlockStore } from './block-store.ts';
 import { type BlockView, isDigest, isPeriod, type Mask } from './block-view.ts';
@@ -90,11 +91,21 @@ function during({ since, until }: { readonly since: number; readonly until: numb
 
 function withValue({ dimension, values }: Condition): Selector {
   const wanted = new Set(values);
+  const patterns = values.map((value) => patternTest(dimension, value)).filter((test) => test !== undefined);
   const isListed =
-    !isPeriod(dimension) && dimension !== 'approver' && !wanted.has('') && values.length <= MAX_LOOKUPS;
+    patterns.length === 0 &&
+    !isPeriod(dimension) &&
+    dimension !== 'approver' &&
+    !wanted.has('') &&
+    values.length <= MAX_LOOKUPS;
   return {
     mayMatch: (store, partition) => !isListed || store.mayHave(partition, dimension, values),
-    narrow: async (view, mask) => keepWanted(await view.column(dimension, mask), wanted, mask),
+    async narrow(view, mask) {
+      const column = await view.column(dimension, mask);
+      // A pattern stands for the values of this block that it matches.
+      const matching = patterns.flatMap((test) => column.values.filter(test));
+      keepWanted(column, matching.length === 0 ? wanted : wanted.union(new Set(matching)), mask);
+    },
   };
 }
 

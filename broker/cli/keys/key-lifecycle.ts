@@ -2,7 +2,9 @@
 
 import type { Command } from 'commander';
 import { lastmile } from '../../advice/command.ts';
+import type { Gap } from '../../audit/question/completeness.ts';
 import type { AdminMethod } from '../../proto/methods.ts';
+import { requireComplete } from '../audit/query/completeness.ts';
 import { collect } from '../input/arguments.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
@@ -89,21 +91,27 @@ function addUses(keys: Command, context: CliContext): void {
   const command = keys
     .command('uses')
     .description(
-      'What a version was used for: totals by workload and operation, counted from the log. For auditors.',
+      'What a version was used for: totals by workload and operation, counted from the log. For auditors. Exit code 5 when the period reaches back before the start of the log.',
     )
     .argument('<key@version...>', 'one or several, such as payments/jwt@1')
     .option(...SINCE)
     .addHelpText('after', '\nExample:\n  lastmile keys uses payments/jwt@1 --since 30d\n')
     .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly since?: string }) => {
+      const gaps: Gap[] = [];
       await atControl(context, flags, (client) =>
         eachOf(
           context,
           flags.json === true,
           ids,
-          (id) => usesOf(client, versionOfKey(id), flags.since),
+          async (id) => {
+            const uses = await usesOf(client, versionOfKey(id), flags.since);
+            gaps.push(...uses.gaps);
+            return uses;
+          },
           usesText,
         ),
       );
+      requireComplete(gaps);
     });
   withConnection(command, context);
 }

@@ -43,6 +43,17 @@ it('keys compromise counts only when all versions are given up, and adds up all 
   ]);
 });
 
+it('keys uses exits 5 and names the predecessor log when its period starts before a restore', async () => {
+  const start = { restoredAt: '2026-02-01T00:00:00.000Z', predecessor: 'example.org/old' };
+  shell.broker.answers.set('CountUses', () => ({ start }));
+  expect(await shell.run(['keys', 'uses', 'app/a@1'])).toMatchObject({
+    code: 5,
+    err: expect.stringMatching(/example.org\/old.*--key app\/a --key-version 1 --also DIR/),
+  });
+  expect((await shell.run(['keys', 'uses', 'app/a@1', '--since', '2026-02-02T00:00:00Z'])).code).toBe(0);
+  expect(await compromise('app/a@1')).toMatchObject({ code: 0, out: expect.stringContaining('INCOMPLETE') });
+});
+
 it('a mistyped --since keeps no key in use, and is a usage error of keys uses', async () => {
   expect(await compromise('app/a@1', '--since', 'monday')).toMatchObject({
     code: 0,

@@ -2,11 +2,13 @@
 
 import { InvalidArgumentError } from 'commander';
 import { lastmile } from '../../advice/command.ts';
+import { type Gap, gapsIn } from '../../audit/question/completeness.ts';
+import type { LogStart } from '../../audit/question/questions.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import type { UseTotal__Output } from '../../proto/gen/lastmile/v1/UseTotal.ts';
 import { moment } from '../input/moment.ts';
 import { CliError, EXIT } from '../shared/context.ts';
-import { table } from '../shared/output.ts';
+import { printable, table } from '../shared/output.ts';
 
 interface Uses {
   readonly key: string;
@@ -17,6 +19,7 @@ interface Uses {
   readonly totals: readonly UseTotal__Output[];
   /** The role of the asker sees a part of the log. */
   readonly scoped: boolean;
+  readonly gaps: readonly Gap[];
 }
 
 /**
@@ -33,6 +36,7 @@ export async function usesOf(
   const sums = new Map<string, UseTotal__Output>();
   let scoped = false;
   let before = 0;
+  let start: LogStart = {};
   do {
     const page = await client.audit('CountUses', { ...of, since, before });
     for (const { workload, operation, released, failed, firstAt, lastAt } of page.totals) {
@@ -45,12 +49,15 @@ export async function usesOf(
       if (lastAt > sum.lastAt) sum.lastAt = lastAt;
     }
     scoped ||= page.scoped;
+    start = page.start ?? {};
     before = page.continueBefore;
   } while (before !== 0);
+  const query = lastmile`audit query --users --key ${of.key} --key-version ${of.version} --also DIR`;
   return {
     ...of,
     since,
     scoped,
+    gaps: gapsIn(start, { since }, `run ${query}`),
     totals: [...sums.values()].sort((one, other) => other.released - one.released),
   };
 }
@@ -64,10 +71,11 @@ function parseSince(text: string): string {
   }
 }
 
-export function usesText({ key, version, since, totals, scoped }: Uses): string {
+export function usesText({ key, version, since, totals, scoped, gaps }: Uses): string {
   const count = totals.reduce((sum, { released, failed }) => sum + released + failed, 0);
   const part = scoped ? ', in the part of the log that your role sees' : '';
-  const head = `${key}@${version}: ${count} ${count === 1 ? 'use' : 'uses'} since ${since || 'its activation'}${part}`;
+  const incomplete = gaps.map(({ message }) => `\nINCOMPLETE: ${printable(message)}`).join('');
+  const head = `${key}@${version}: ${count} ${count === 1 ? 'use' : 'uses'} since ${since || 'its activation'}${part}${incomplete}`;
   if (count === 0) return head;
   const rows = totals.map((one) => [
     one.workload,

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
 import { refusal } from '../../../test/fakes/fake-broker.ts';
+import { textForms } from '../../../test/fakes/text-forms.ts';
 import { formatTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { leafHash, nodeHash } from '../../audit/tlog/hash.ts';
 import { formatNote, formatVerifierKey, makeVerifierKey, parseVerifierKey } from '../../audit/tlog/note.ts';
@@ -140,8 +141,30 @@ describe('audit', () => {
     return name;
   }
 
+  it('verify reads a kept checkpoint however it was saved, and never blames the log for its input', async () => {
+    const verify = (...more) => shell.run(['audit', 'verify', '--verifier-key', log.verifierKey, ...more]);
+    const copy = writeLog('saved-copy');
+    for (const [form, bytes] of textForms(log.checkpoint)) {
+      writeFileSync(shell.path('saved'), bytes);
+      expect((await verify('--directory', copy, '--checkpoint', 'saved')).code, form).toBe(0);
+    }
+    writeFileSync(shell.path('saved'), 'something else\n');
+    expect(await verify('--directory', copy, '--checkpoint', 'saved')).toMatchObject({ code: 2, out: '' });
+    expect(await verify('--directory', 'no-such-directory')).toMatchObject({ code: 2, out: '' });
+    writeFileSync(shell.path(`${copy}/checkpoint`), log.checkpoint.replaceAll('\n', '\r\n'));
+    expect(await verify('--directory', copy)).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('CRLF'),
+    });
+  });
+
   it('list is a table, and sends its filters', async () => {
-    shell.answers('Query', { entries: [{ leafIndex: 1, entry: log.entries[1]! }], logSize: 2, total: 1 });
+    shell.answers('Query', {
+      entries: [{ leafIndex: 1, entry: log.entries[1]! }],
+      logSize: 2,
+      total: 1,
+      start: {},
+    });
     const run = await shell.run([
       'audit',
       'list',

@@ -3,6 +3,9 @@
 import type { Command } from 'commander';
 import { Simulation, type SimulationReport } from '../../../policy/replay/replay.ts';
 import { SuggestionBuilder } from '../../../policy/replay/suggest.ts';
+import { type Gap, gapsIn, restoreIn, WITH_DIRECTORY } from '../../audit/question/completeness.ts';
+import type { LogStart } from '../../audit/question/questions.ts';
+import { requireComplete } from '../audit/query/completeness.ts';
 import { collect } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
 import { entriesSince, publishedBy, publishedIn } from '../input/log-entries.ts';
@@ -42,9 +45,10 @@ function addSimulate(policy: Command, context: CliContext): void {
     .action(async (file: string, flags: ReplayFlags, asGiven: Command) => {
       if (flags.directory !== undefined) refuseConnection(asGiven, 'with --directory no broker is asked');
       const simulation = new Simulation(await policyOf(context, file));
-      await forEachEntry(context, flags, (entry) => simulation.add(entry));
+      const gaps = await forEachEntry(context, flags, (entry) => simulation.add(entry));
       const report = simulation.report();
       await write(context.stdout, flags.json === true ? json(report) : simulationText(report));
+      requireComplete(gaps);
     });
   withConnection(command, context);
 }
@@ -66,27 +70,34 @@ function addSuggest(policy: Command, context: CliContext): void {
     .action(async (flags: SuggestFlags, asGiven: Command) => {
       if (flags.directory !== undefined) refuseConnection(asGiven, 'with --directory no broker is asked');
       const builder = new SuggestionBuilder(flags.workload.length === 0 ? {} : { workloads: flags.workload });
-      await forEachEntry(context, flags, (entry) => builder.add(entry));
+      const gaps = await forEachEntry(context, flags, (entry) => builder.add(entry));
       const suggestion = builder.suggest();
       if (flags.json === true) await write(context.stdout, json(suggestion));
       if (flags.out !== undefined) await writeOutput(context, flags.out, [Buffer.from(suggestion.yaml)]);
       else if (flags.json !== true) await write(context.stdout, printable(suggestion.yaml, '\n'));
+      requireComplete(gaps);
     });
   withConnection(command, context);
 }
 
+/** @returns the gaps in the period */
 async function forEachEntry(
   context: CliContext,
   flags: ReplayFlags,
   take: (entry: unknown) => void,
-): Promise<void> {
-  if (flags.directory !== undefined) {
-    for await (const entry of entriesSince(publishedIn(context, flags.directory), flags.since)) take(entry);
-    return;
-  }
-  await atControl(context, flags, async (client) => {
-    for await (const entry of entriesSince(publishedBy(client), flags.since)) take(entry);
-  });
+): Promise<Gap[]> {
+  const read = async (log: Parameters<typeof entriesSince>[0]): Promise<Gap[]> => {
+    // A period that starts before a restore contains the restore's entry.
+    let start: LogStart | undefined;
+    for await (const entry of entriesSince(log, flags.since)) {
+      start ??= restoreIn(entry ?? {});
+      take(entry);
+    }
+    return gapsIn(start ?? {}, flags, WITH_DIRECTORY);
+  };
+  return flags.directory === undefined
+    ? await atControl(context, flags, (client) => read(publishedBy(client)))
+    : await read(publishedIn(context, flags.directory));
 }
 
 const SHOWN = 50;

@@ -211,6 +211,20 @@ it('restores as a new origin that names the old', async () => {
   expect(await listNumber(restored!)).toBeGreaterThan(before.number);
 }, 120_000);
 
+it('answers about the time before the restore with exit code 5, and names the old log', async () => {
+  const lines = [
+    `audit impact --workload ${PAYMENTS} --since 7d`,
+    `keys uses ${KEY}@1`,
+    `audit bundle --workload ${PAYMENTS} --from 7d --out restored.bundle`,
+  ];
+  for (const line of lines) {
+    const { code, err } = await typeIn(work, `${line} --as auditor`.split(' '), '', {
+      LASTMILE_INSTANCE: machine,
+    });
+    expect([code, err]).toEqual([5, expect.stringContaining(`predecessor log ${ORIGIN}:`)]);
+  }
+});
+
 it('keeps freezes and governance; approvals are void, budgets spent, and AES keys only decrypt', async () => {
   expect((await runbook.next('3.')).split('\n').filter((line) => line.startsWith('workload'))).toEqual([
     expect.stringContaining(EARLIER),

@@ -8,12 +8,14 @@ import { type RunningInstance, runLastmile, serveInstance } from '../../fakes/in
 import {
   BILLING,
   operator,
+  PAYMENTS,
   refusal,
   status,
   tokenOf,
   untilStatus,
   workload,
 } from '../../fakes/instance-clients.ts';
+import { lastmileIn } from './audit-checks.ts';
 import { type InstanceRecord, RELEASES, type StoredInstance, unpackInstance } from './stored-instance.ts';
 
 /** Today's broker on what an older one left when it was killed: configuration, state, log, tokens, certificates. */
@@ -87,6 +89,17 @@ describe.each(['bb7a259', ...RELEASES])('an instance of %s', { timeout: 180_000 
     } as const;
     // It was used once, and that was all.
     expect((await refusal(payments.sign(settle))).reason).toBe('APPROVAL_REQUIRED');
+  });
+
+  it('verifies its use with approvals, alone and in a bundle', async () => {
+    const filter = '--key treasury/settlement --kind key-use --decision allow --limit 1';
+    const [{ leafIndex, entry }] = (await lastmileIn(stored, `audit list ${filter} --as auditor`)).entries;
+    expect(await lastmileIn(stored, `audit show ${leafIndex} --as operator`)).toMatchObject({
+      approvals: [{ approver: 'alice' }],
+      approval: { problems: [], untold: [] },
+    });
+    const bundle = `audit bundle --workload ${PAYMENTS} --from ${entry.time} --out b.bundle --as auditor`;
+    expect(await lastmileIn(stored, bundle)).toMatchObject({ verdict: 'sound', logs: [{ approved: 1 }] });
   });
 
   it('knows which policies were in force, and takes up the next', async () => {

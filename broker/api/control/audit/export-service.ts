@@ -1,6 +1,7 @@
 /** Audit.Export: this broker's section of an audit bundle, with the attachments that the caller's role may see. */
 
 import { compileScope } from '../../../../policy/rule/scope.ts';
+import type { LogReader } from '../../../audit/ask/log-reader.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
 import { KEPT, type KeptEvidence } from '../../../audit/evidence/kept-evidence.ts';
@@ -17,8 +18,10 @@ import {
   type Permission,
 } from '../operator-methods.ts';
 import type { PolicyVersions } from '../policy-service.ts';
+import { startOfLog } from './question-service.ts';
 
 interface ExportServices extends TrailSource, Pick<OperatorMethodsServices, 'policy'> {
+  readonly reader: Pick<LogReader, 'questions'>;
   readonly evidence: Pick<KeptEvidence, 'read'>;
   readonly policies: () => Pick<PolicyVersions, 'read'>;
 }
@@ -37,7 +40,8 @@ export function serveExport({ serve, look }: OperatorMethods, services: ExportSe
         'POLICY_DENIED',
         'a bundle has all entries of a workload, and the scope of your role does not',
       );
-    return await trailPage(services, question, disclosureTo(permission, services), call);
+    const page = await trailPage(services, question, disclosureTo(permission, services), call);
+    return { ...page, start: await startOfLog(services.reader) };
   });
 }
 

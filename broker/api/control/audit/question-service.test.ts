@@ -46,12 +46,31 @@ it.each([
   [{ filter: where('colour', 'red') }, 'no dimension'],
   [{ by: ['__proto__'] }, 'no dimension'],
   [{ by: ['key', 'key'] }, 'each once'],
-  [{ filter: { noneOf: [where('key', 'ours/*')] } }, 'no pattern'],
+  [{ filter: { noneOf: [where('key', 'ou*')] } }, 'a pattern such as'],
   [{ filter: where('peer', '10.0.0.1:443') }, 'without a port'],
   [{ filter: { anyOf: Array(600).fill({}) } }, 'at most 512'],
   [{ before: 2 ** 60 }, '2^53'],
 ])('a count that could only mislead is refused (%#)', async (request, why) => {
   await expect(ask('Count', request)).rejects.toThrow(why);
+});
+
+it.each(['Query', 'Count'])('%s tells a role with a scope that a restore began the log', async (method) => {
+  const detail = { predecessor: { origin: 'example.org/old' } };
+  await log.append({ kind: 'log', operation: 'log.restore', subject: 'lastmile', decision: 'allow', detail });
+  fixture.policy = policyOf(
+    OPERATORS_POLICY.replace('[Admin.*, Audit.*]', '[Audit.*], scope: { keys: ["ours/*"] }'),
+  );
+  expect(await ask(method, { filter: where('key', '**') })).toMatchObject({
+    total: 1,
+    start: { predecessor: 'example.org/old' },
+  });
+});
+
+it('records the key and workload of a query, and serves one with a limit above the maximum', async () => {
+  expect(await ask('Query', { filter: where('key', 'ours/k'), limit: 2000 })).toMatchObject({ total: 1 });
+  expect(await log.reader.query({ workload: ALICE })).toMatchObject([
+    { entry: { detail: { key: 'ours/k', workload: '', limit: 2000 } } },
+  ]);
 });
 
 it('a tail is not woken by its own record, and hands out nothing after a wait', async () => {

@@ -3,10 +3,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { compileScope } from '../../../../policy/rule/scope.ts';
 import type { LogReader } from '../../../audit/ask/log-reader.ts';
-import { type Filter, TAIL_LOOKS } from '../../../audit/question/filter.ts';
+import { logStartOf } from '../../../audit/question/completeness.ts';
+import { conditionsOf, type Filter, TAIL_LOOKS } from '../../../audit/question/filter.ts';
 import {
   DEFAULT_LIMIT,
   type LoggedEntry,
+  type LogStart,
   MAX_LIMIT,
   type Questions,
 } from '../../../audit/question/questions.ts';
@@ -17,13 +19,19 @@ import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryR
 import type { RebuildAuditIndexRequest__Output } from '../../../proto/gen/lastmile/v1/RebuildAuditIndexRequest.ts';
 import type { TailRequest__Output } from '../../../proto/gen/lastmile/v1/TailRequest.ts';
 import { whileWanted } from '../../wire/while-wanted.ts';
-import type { OperatorMethods, Permission } from '../operator-methods.ts';
+import { bounded, type OperatorMethods, type Permission } from '../operator-methods.ts';
 import { recordedFilter, requestedDimension, requestedFilter } from './requested-filter.ts';
 
 export type AskedLog = Pick<LogReader, 'size' | 'questions' | 'rebuildIndex'>;
 
 const MAX_GROUPINGS = 16;
 const TAIL_POLL_MS = 100;
+
+/** The start of the whole log, regardless of the caller's scope: every role must learn that an answer is incomplete. */
+export async function startOfLog(log: Pick<LogReader, 'questions'>): Promise<LogStart> {
+  const whole = log.questions({});
+  return await logStartOf(whole, await whole.page({}, { before: 0 }));
+}
 
 /** @param otherOrigins of the other brokers of a cluster */
 export function serveQuestions(
@@ -40,15 +48,18 @@ export function serveQuestions(
 
   serve<QueryRequest__Output>('Audit', 'Query', async (request, permission, call) => {
     const { limit, fromLeaf: from, before, oldestFirst, withTotal } = request;
-    if (limit > MAX_LIMIT)
-      throw new Failure('REQUEST_INVALID', `limit is at most ${MAX_LIMIT}: go on with before`);
     const filter = queryFilter(request);
-    await look(permission, { ...recordedFilter(filter), ...recordedRange(request), limit });
+    await look(permission, {
+      ...recordedNames(filter),
+      ...recordedFilter(filter),
+      ...recordedRange(request),
+      limit,
+    });
     const { entries, rest, isTotalExact, ...answer } = await ask(permission, call, (questions) =>
       questions.page(filter, {
         from,
         before: before || undefined,
-        limit: limit || DEFAULT_LIMIT,
+        limit: Math.min(limit || DEFAULT_LIMIT, MAX_LIMIT),
         oldestFirst,
         withTotal,
       }),
@@ -56,6 +67,7 @@ export function serveQuestions(
     return {
       ...answer,
       origin,
+      start: await startOfLog(log),
       otherOrigins: otherOrigins(),
       entries: entries.map(entryMessage),
       totalIsExact: isTotalExact,
@@ -66,7 +78,10 @@ export function serveQuestions(
 
   serve<CountRequest__Output>('Audit', 'Count', async (request, permission, call) => {
     const filter = requestedFilter(request.filter);
-    if (request.by.length > MAX_GROUPINGS || new Set(request.by).size < request.by.length)
+    if (
+      request.by.filter((name) => name !== 'decision').length > MAX_GROUPINGS ||
+      new Set(request.by).size < request.by.length
+    )
       throw new Failure('REQUEST_INVALID', `by names at most ${MAX_GROUPINGS} dimensions, each once`);
     const by = request.by.map(requestedDimension);
     await look(permission, {
@@ -77,7 +92,12 @@ export function serveQuestions(
     const { rest, ...answer } = await ask(permission, call, (questions) =>
       questions.count(filter, by, { from: request.fromLeaf, before: request.before || undefined }),
     );
-    return { ...answer, otherOrigins: otherOrigins(), continueBefore: rest?.before ?? 0 };
+    return {
+      ...answer,
+      start: await startOfLog(log),
+      otherOrigins: otherOrigins(),
+      continueBefore: rest?.before ?? 0,
+    };
   });
 
   serve<TailRequest__Output>('Audit', 'Tail', async (request, permission, call) => {
@@ -145,6 +165,16 @@ function queryFilter(request: QueryRequest__Output): Filter {
     .map(([dimension, value]) => ({ dimension, values: [value] }));
   if (conditions.length === 0 && since === '' && until === '') return requestedFilter(filter);
   return requestedFilter({ conditions, since, until, allOf: filter ? [filter] : [], anyOf: [], noneOf: [] });
+}
+
+/** `detail.workload` and `detail.key` of a query's entry. Each is empty unless the filter names exactly one. */
+function recordedNames(filter: Filter): Record<'workload' | 'key', string> {
+  const conditions = conditionsOf(filter);
+  const single = (name: string): string => {
+    const values = conditions.find(({ dimension }) => dimension === name)?.values;
+    return values?.length === 1 ? bounded(values[0]!) : '';
+  };
+  return { workload: single('workload'), key: single('key') };
 }
 
 /** @throws Failure for numbers that no log reaches, and no entry can hold */

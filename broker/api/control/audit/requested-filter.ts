@@ -12,6 +12,8 @@ import { bounded } from '../operator-methods.ts';
 
 /** Each filter and condition is a pass over a block, and the event loop waits for all of them. */
 const MAX_PARTS = 512;
+/** Each pattern is tested against every name in a block, so it counts as a part. */
+const isPattern = (value: string): boolean => value.includes('*');
 const MAX_VALUES = 50_000;
 const MAX_RECORDED_CHARACTERS = 2048;
 
@@ -29,7 +31,10 @@ export function requestedFilter(message: EntryFilter__Output | null | undefined)
   let [parts, valueCount] = [0, 0];
   function read({ conditions, allOf, anyOf, noneOf, ...times }: EntryFilter__Output): Filter {
     parts += 1 + conditions.length;
-    for (const { values } of conditions) valueCount += values.length;
+    for (const { values } of conditions) {
+      valueCount += values.length;
+      parts += values.filter(isPattern).length;
+    }
     if (parts > MAX_PARTS || valueCount > MAX_VALUES)
       throw new Failure(
         'REQUEST_INVALID',

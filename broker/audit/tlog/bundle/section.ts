@@ -37,6 +37,8 @@ interface SectionCounts {
   approved: number;
   /** Of those, how many were asked for at another broker; absent: none. */
   askedElsewhere?: number;
+  /** Of those, how many have the first record format, which says less; absent: none. */
+  legacyApproved?: number;
   /** Refer to something of this kind that the bundle does not have. */
   readonly lacking: { policy: number; evidence: number; approval: number; software: number };
 }
@@ -51,6 +53,8 @@ export interface SectionReport extends Readonly<SectionCounts> {
   /** Undefined: the beginning of the log. */
   readonly from: Bound | undefined;
   readonly to: Bound;
+  /** Time of the earliest proven entry: the log is known to have existed since then. */
+  readonly provenSince: string;
 }
 
 type Head = NonNullable<HeadProof['head']>;
@@ -71,6 +75,7 @@ export class Section {
     lacking: { policy: 0, evidence: 0, approval: 0, software: 0 },
   };
   #head = NO_HEAD;
+  #provenSince = '';
 
   /** @param tree whose checkpoint is verified */
   constructor(records: RecordReader, claim: Claim, tree: TreeHead, checks: EntryChecks) {
@@ -116,7 +121,7 @@ export class Section {
     if (head !== to.head.head || leaf !== to.head.leaf)
       throw new BundleError('chain', 'the chain ends with another entry than the log committed to');
     this.#attachments.requireClaimed();
-    return { from: from?.bound, to: to.bound, ...this.#counts };
+    return { from: from?.bound, to: to.bound, provenSince: this.#provenSince, ...this.#counts };
   }
 
   async #readBound(type: 'from' | 'to'): Promise<{ bound: Bound; head: Head }> {
@@ -162,6 +167,8 @@ export class Section {
   #countApproved(entry: EntryJson): void {
     const counts = this.#counts;
     counts.approved++;
+    if (Array.isArray(approvalOf(entry)?.['signatures']))
+      counts.legacyApproved = (counts.legacyApproved ?? 0) + 1;
     const opened = this.#attachments.cited(Number(approvalOf(entry)?.['opened']));
     if (opened?.['operation'] === 'Approvals.CopyRequest')
       counts.askedElsewhere = (counts.askedElsewhere ?? 0) + 1;
@@ -187,6 +194,7 @@ export class Section {
         'chain',
         `what the log has at ${leafIndex} is no entry of version 1 for that place`,
       );
+    if (this.#provenSince === '' || entry['time'] < this.#provenSince) this.#provenSince = entry['time'];
     return { leafIndex, hash, entry };
   }
 

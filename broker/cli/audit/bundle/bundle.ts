@@ -51,7 +51,8 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       const trust = await givenBundleTrust(context, flags);
       const origins = (await givenOrigins(context, flags))?.note;
       const file = flags.out ?? `audit-${new Date().toISOString().replace(/[-:.]/g, '')}.bundle`;
-      const namedKeys = await withBrokers(context, flags, async (brokers) => {
+      const predecessors = new Map<string, string>();
+      const namedKeys = await withBrokers(context, flags, predecessors, async (brokers) => {
         const wanted = { ...flags, subject: flags.workload, now: Date.now() };
         const fetched = await fetchBundle(brokers, wanted, origins);
         // Evidence may say more about people than entries do.
@@ -59,15 +60,16 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
         await write(context.stderr, `wrote ${file}, ${bytes} bytes\n`);
         return fetched.namedKeys;
       });
-      await reportOnFile(context, file, flags, trust, namedKeys);
+      await reportOnFile(context, file, flags, trust, namedKeys, predecessors);
     });
   withConnection(withOrigins(command), context, PAGE_TIMEOUT_SECONDS);
 }
 
-/** Runs `use` while there is a connection to every broker. */
+/** Runs `use` while there is a connection to every broker. Adds the predecessor of each restored log to `predecessors`. */
 function withBrokers<T>(
   context: CliContext,
   flags: Flags,
+  predecessors: Map<string, string>,
   use: (brokers: readonly AskForPage[]) => Promise<T>,
 ): Promise<T> {
   const { workload } = flags;
@@ -76,7 +78,14 @@ function withBrokers<T>(
     const next = connections[brokers.length];
     if (next === undefined) return use(brokers);
     return atControl(context, next, (client) =>
-      connect([...brokers, (question) => client.audit('Export', { workload, ...question })]),
+      connect([
+        ...brokers,
+        async (question) => {
+          const page = await client.audit('Export', { workload, ...question });
+          if (page.start?.predecessor) predecessors.set(page.origin, page.start.predecessor);
+          return page;
+        },
+      ]),
     );
   };
   return connect([]);

@@ -1,11 +1,14 @@
 /** Verifies a bundle with the approvals in it, and sums up what its entries tell. */
 
+import { lastmile } from '../../../advice/command.ts';
+import { type Gap, gapsIn } from '../../../audit/question/completeness.ts';
 import { BundleError, type Chunks } from '../../../audit/tlog/bundle/records.ts';
 import { membersOf } from '../../../audit/tlog/bundle/references.ts';
 import type { BundledEntry, EntryChecks } from '../../../audit/tlog/bundle/section.ts';
 import {
   type BundleReport,
   type BundleTrust,
+  type ProvenBundle,
   verifyBundle,
 } from '../../../audit/tlog/bundle/verify-bundle.ts';
 import { auditUse } from '../approvals/audit-approvals.ts';
@@ -18,6 +21,27 @@ export function checkBundle(
   onEntry?: (entry: BundledEntry) => void,
 ): Promise<BundleReport> {
   return verifyBundle(chunks, trust, { checkApproval, ...(onEntry && { onEntry }) });
+}
+
+/** `restore` gives each log that it begins such an origin. The origin is signed, so this needs no broker. */
+const RESTORED_ORIGIN = /\/restored-[0-9a-f]{16}$/;
+
+/**
+ * A restored log covers a bundle's period only if the bundle proves that the log existed when the period began.
+ *
+ * @param predecessors by origin, as the brokers name them; a bundle does not contain them
+ */
+export function gapsOfBundle(
+  { subject, from, logs }: Pick<ProvenBundle, 'subject' | 'from' | 'logs'>,
+  predecessors: ReadonlyMap<string, string> = new Map(),
+): Gap[] {
+  const query = lastmile`audit query --workload ${subject} --since ${from} --all --directory DIR`;
+  return logs
+    .filter(({ origin }) => RESTORED_ORIGIN.test(origin))
+    .flatMap(({ origin, provenSince }) => {
+      const start = { restoredAt: provenSince, predecessor: predecessors.get(origin) ?? `of ${origin}` };
+      return gapsIn(start, { since: from }, `run ${query}`);
+    });
 }
 
 const checkApproval: EntryChecks['checkApproval'] = async (use, attachments) => {

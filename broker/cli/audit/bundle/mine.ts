@@ -11,8 +11,9 @@ import { givenTrust, type TrustFlags, witnessPolicyOption } from '../../input/wi
 import { asWorkload, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
+import { requireComplete } from '../query/completeness.ts';
 import { entryTable } from '../query/entry-table.ts';
-import { checkBundle } from './check.ts';
+import { checkBundle, gapsOfBundle } from './check.ts';
 import { bundlePath, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
 import { entriesInWords, ownStatements } from './statements.ts';
 import { requireProven } from './verify.ts';
@@ -55,12 +56,11 @@ export function addAuditMine(audit: Command, context: CliContext): void {
           newest[seen++ % limit] = entry;
         });
       });
-      const trail = trailOf(
-        await requireProven(context, flags, checked),
-        newest,
-        trust.verifierKeys === undefined,
-      );
+      const proven = await requireProven(context, flags, checked);
+      const gaps = gapsOfBundle(proven);
+      const trail = { ...trailOf(proven, newest, trust.verifierKeys === undefined), gaps };
       await write(context.stdout, flags.json === true ? json(trail) : trailText(trail));
+      requireComplete(gaps);
     });
   withConnection(command, context, PAGE_TIMEOUT_SECONDS);
 }

@@ -1,6 +1,7 @@
 /** What a verified bundle proves, what it lacks, and what it does not prove, in sentences. */
 
 import { commandName } from '../../../advice/command.ts';
+import type { Gap } from '../../../audit/question/completeness.ts';
 import type { BundledLog, ProvenBundle } from '../../../audit/tlog/bundle/verify-bundle.ts';
 
 export interface Statements {
@@ -20,10 +21,14 @@ const NEEDS_MONITOR = `that \`log.heads\` agrees with the rest of the log, in it
 
 export const entriesInWords = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`;
 
-export function statementsOf({ logs, origins, to }: ProvenBundle, isKeyFromBroker: boolean): Statements {
+export function statementsOf(
+  { logs, origins, to }: ProvenBundle,
+  isKeyFromBroker: boolean,
+  gaps: readonly Gap[],
+): Statements {
   const sum = (count: (log: BundledLog) => number): number => logs.reduce((all, log) => all + count(log), 0);
   const { proves, doesNotProve } = logStatements(logs, isKeyFromBroker);
-  const lacks: string[] = [];
+  const lacks = gaps.map(({ message }) => message);
 
   if (origins === undefined)
     doesNotProve.push('that there is no other broker: that takes a list of origins and --origins-key');
@@ -45,7 +50,16 @@ export function statementsOf({ logs, origins, to }: ProvenBundle, isKeyFromBroke
     proves.push(
       'every policy text, piece of evidence and software generation that the entries name is here, unchanged',
     );
-  const approved = sum((log) => log.approved);
+  const legacy = sum((log) => log.legacyApproved ?? 0);
+  if (legacy > 0) {
+    proves.push(
+      `the approvals of ${entriesInWords(legacy)} of an earlier release are validly signed, and match all that it recorded`,
+    );
+    doesNotProve.push(
+      `what that release did not record about those approvals: ${commandName('audit show')} lists it for each entry`,
+    );
+  }
+  const approved = sum((log) => log.approved) - legacy;
   if (approved > 0)
     proves.push(
       `the approvals of ${entriesInWords(approved)} cover what was done, and are signed by people who were enrolled`,

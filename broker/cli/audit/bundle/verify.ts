@@ -9,7 +9,9 @@ import { givenTrust, type TrustFlags } from '../../input/witness-policy.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
 import { fields, json, table, write } from '../../shared/output.ts';
-import { Activity, checkBundle } from './check.ts';
+import { requireComplete } from '../query/completeness.ts';
+import { bundleBytes } from './bundle-file.ts';
+import { Activity, checkBundle, gapsOfBundle } from './check.ts';
 import { type Statements, statementsOf } from './statements.ts';
 
 export interface BundleFlags extends TrustFlags {
@@ -46,6 +48,7 @@ export async function verifyBundleCommand(
 /**
  * Verifies the file and prints the report.
  * @param namedKeys the brokers' own word on their keys, for when `trust` has none
+ * @param predecessors of restored logs, by origin
  * @throws CliError with exit code 4 or 5 unless it is sound
  */
 export async function reportOnFile(
@@ -54,22 +57,26 @@ export async function reportOnFile(
   flags: BundleFlags,
   trust: BundleTrust,
   namedKeys: readonly string[] = [],
+  predecessors?: ReadonlyMap<string, string>,
 ): Promise<void> {
   const isKeyFromBroker = !hasKeys(trust);
   const activity = new Activity();
   const believed = isKeyFromBroker ? { ...trust, verifierKeys: namedKeys } : trust;
-  const report = await requireProven(
+  const proven = await requireProven(
     context,
     flags,
-    await checkBundle(readChunks(context, file), believed, activity.add),
+    await checkBundle(bundleBytes(readChunks(context, file), file), believed, activity.add),
   );
-  const statements = statementsOf(report, isKeyFromBroker);
+  const gaps = gapsOfBundle(proven, predecessors);
+  const report: ProvenBundle = gaps.length === 0 ? proven : { ...proven, verdict: 'incomplete' };
+  const statements = statementsOf(report, isKeyFromBroker, gaps);
   await write(
     context.stdout,
     flags.json === true
       ? json({ ...report, isKeyFromBroker, ...statements, activity: activity.rows })
       : reportText(report, statements) + activityText(activity),
   );
+  requireComplete(gaps);
   if (report.verdict === 'incomplete')
     throw new CliError(EXIT.incomplete, 'the bundle lacks something; what it has holds', {
       advice:

@@ -6,6 +6,7 @@ import type { LeafRange, LoggedEntry, Questions } from '../../../audit/question/
 import type { ControlClient } from '../../../client/control-client.ts';
 import type { EntryFilter } from '../../../proto/gen/lastmile/v1/EntryFilter.ts';
 import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
+import type { QueryResponse__Output } from '../../../proto/gen/lastmile/v1/QueryResponse.ts';
 import { CliError, EXIT } from '../../shared/context.ts';
 
 export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions {
@@ -50,8 +51,8 @@ export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions
   };
 }
 
-function othersOf({ otherOrigins }: { readonly otherOrigins: readonly string[] }) {
-  return otherOrigins.length === 0 ? {} : { otherOrigins };
+function othersOf({ otherOrigins, start }: Pick<QueryResponse__Output, 'otherOrigins' | 'start'>) {
+  return { ...(otherOrigins.length > 0 && { otherOrigins }), ...(start && { start }) };
 }
 
 function requestOf(filter: Filter, { from = 0, before }: LeafRange) {

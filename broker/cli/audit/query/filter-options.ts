@@ -21,9 +21,9 @@ const asHex = (text: string) => digestBytes(text)?.toString('hex');
 const asLogged = (text: string) => digestBytes(text)?.toString('base64url');
 
 const OPTIONS: Readonly<Record<Field | DigestDimension, Row>> = {
-  workload: ['--workload <spiffe-id>', 'who acted, exactly'],
+  workload: ['--workload <spiffe-id>', 'who acted; * and ** match as in a policy'],
   onBehalfOf: ['--subject, --on-behalf-of <spiffe-id>', 'the person or service that a workload acted for'],
-  key: ['--key <name>', 'about this key, exactly'],
+  key: ['--key <name>', 'about this key; * and ** match as in a policy'],
   version: ['--key-version <n>', 'uses of this version'],
   kind: ['--kind <name>', 'such as key-use, policy, freeze'],
   operation: ['--operation <name>', 'such as sign, or Admin.CreateKey'],

@@ -12,8 +12,10 @@ import {
 } from '../../../audit/question/questions.ts';
 import { countEverywhere, inOrderOfTime, leftOut, type NamedLog } from '../../../audit/question/several.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { csvRecord, json, printable, table, write } from '../../shared/output.ts';
+import { csvRecord, json, printable, write } from '../../shared/output.ts';
 import { coverageText, leftOutText } from './asked-log.ts';
+import { gapsOfLogs, requireComplete } from './completeness.ts';
+import { countsText, namedRows, rowsOf, withDecision } from './counts.ts';
 import { CSV_HEADER, entryRecords, type Format } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
 
@@ -48,15 +50,19 @@ export async function printEntriesOfAll(
   let shown = 0;
   if (format === 'csv') await write(stdout, `origin,${CSV_HEADER}`);
   for await (const found of inOrderOfTime(sources, oldestFirst)) {
-    if (rows.length === MAX_LIMIT) await write(stdout, rowsText(rows.splice(0), format));
+    if (rows.length === MAX_LIMIT && flags.json !== true)
+      await write(stdout, rowsText(rows.splice(0), format));
     rows.push(found);
     if (++shown === limit && !flags.all) break;
   }
   const total = flags.all ? shown : last.reduce((sum, page) => sum + page.total, 0);
   const isTotalExact = flags.all === true || last.every((page) => page.isTotalExact);
+  const isFromStart = reachesLogStart(shown, { ...flags, limit, oldestFirst });
+  const gaps = isFromStart ? await gapsOfLogs(logs, last, filter) : [];
   if (flags.json === true) {
     const entries = rows.map(({ origin, leafIndex, entry }) => ({ origin, leafIndex, entry }));
-    return await write(stdout, json({ entries, total, isTotalExact, ...coverageJson(logs, last) }));
+    await write(stdout, json({ entries, total, isTotalExact, ...coverageJson(logs, last), gaps }));
+    return requireComplete(gaps);
   }
   if (rows.length > 0) await write(stdout, rowsText(rows, format));
   const more = shown < total || !isTotalExact ? ` of ${isTotalExact ? '' : 'at least '}${total}` : '';
@@ -65,6 +71,7 @@ export async function printEntriesOfAll(
     stderr,
     `${shown}${more} in ${logs.length} logs, in the order of their clocks${next}\n${coveragesText(logs, last)}`,
   );
+  requireComplete(gaps);
 }
 
 function rowsText(rows: readonly Found[], format: Format): string {
@@ -84,50 +91,26 @@ export async function printCountsOfAll(
   filter: Filter,
   { countBy: by = [], format, ...flags }: ShownFlags,
 ): Promise<void> {
-  const { groups: bySize, each } = await countEverywhere(logs, filter, by);
-  const groups = inOrderShown(bySize, by);
+  const { groups, each } = await countEverywhere(logs, filter, withDecision(by));
+  const rows = rowsOf(groups, by);
   const total = each.reduce((sum, counts) => sum + counts.total, 0);
-  const named = namedGroups(groups, by);
+  const gaps = await gapsOfLogs(logs, each, filter);
   if (flags.json === true)
-    return await write(stdout, json({ groups: named, total, ...coverageJson(logs, each) }));
-  const rows = groups.map(({ values, count, firstAt, lastAt }) => [...values, count, firstAt, lastAt]);
-  const texts: Record<Format, () => string> = {
-    jsonl: () => named.map((group) => json(group, 0)).join(''),
-    csv: () => [[...by, 'count', 'firstAt', 'lastAt'], ...rows].map(csvRecord).join(''),
-    table: () =>
-      by.length === 0
-        ? `${total}\n`
-        : table(
-            [...by.map(headingOf), 'ENTRIES', 'FIRST', 'LAST'],
-            rows.map((row) => row.map((cell) => (cell === '' ? '-' : cell))),
-          ),
-  };
-  await write(stdout, texts[format]());
-  const parts = logs.map(({ origin }, i) => `${each[i]!.total} in ${printable(origin)}`);
-  await write(stderr, `${total} in ${logs.length} logs: ${parts.join(', ')}\n${coveragesText(logs, each)}`);
+    await write(stdout, json({ groups: namedRows(rows, by), total, ...coverageJson(logs, each), gaps }));
+  else {
+    await write(stdout, countsText(rows, by, { format, total, hasLeaves: false }));
+    const parts = logs.map(({ origin }, i) => `${each[i]!.total} in ${printable(origin)}`);
+    await write(stderr, `${total} in ${logs.length} logs: ${parts.join(', ')}\n${coveragesText(logs, each)}`);
+  }
+  requireComplete(gaps);
 }
 
-type Valued = { readonly values: readonly string[] };
-
-/** Days and hours in their own order; others stay, the largest first. */
-export function inOrderShown<G extends Valued>(
-  groups: readonly G[],
-  [first]: readonly Dimension[],
-): readonly G[] {
-  return first === 'day' || first === 'hour'
-    ? groups.toSorted((a, b) => a.values[0]!.localeCompare(b.values[0]!))
-    : groups;
-}
-
-export function namedGroups(groups: readonly Valued[], by: readonly Dimension[]): object[] {
-  return groups.map(({ values, ...numbers }) => ({
-    ...Object.fromEntries(by.map((name, i) => [name, values[i]])),
-    ...numbers,
-  }));
-}
-
-export function headingOf(name: Dimension): string {
-  return name.replace(/[A-Z]/g, ' $&').toUpperCase();
+/** False for a full page of the newest entries, which no earlier entry could change. */
+export function reachesLogStart(
+  shown: number,
+  { limit, all, oldestFirst }: Pick<ShownFlags, 'limit' | 'all' | 'oldestFirst'>,
+): boolean {
+  return all === true || oldestFirst === true || shown < limit;
 }
 
 const originsOf = (logs: readonly NamedLog[]): string[] => logs.map(({ origin }) => origin);

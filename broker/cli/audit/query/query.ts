@@ -1,35 +1,30 @@
 /** `lastmile audit query`: entries by any of their dimensions, page by page or all, and their counts. */
 
-import { type Command, InvalidArgumentError, Option } from 'commander';
-import type { Dimension } from '../../../audit/question/dimensions.ts';
+import { type Command, Option } from 'commander';
+import { type Gap, WITH_ALSO } from '../../../audit/question/completeness.ts';
 import type { Filter } from '../../../audit/question/filter.ts';
 import {
   allPages,
-  type Counts,
+  type Coverage,
   countAll,
   DEFAULT_LIMIT,
   firstEntries,
-  MAX_LIMIT,
   type Page,
   type Questions,
 } from '../../../audit/question/questions.ts';
+import { USED } from '../../../impact/inquiry.ts';
 import { count, positiveInteger } from '../../input/arguments.ts';
 import { moment, requireRange } from '../../input/moment.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { refuseGiven } from '../../shared/dropped.ts';
-import { csvRecord, json, table, write } from '../../shared/output.ts';
+import { json, write } from '../../shared/output.ts';
 import { askLog, coverageText, withLogOptions } from './asked-log.ts';
-import { CSV_HEADER, entryRecords, type Format, formatOption } from './entry-records.ts';
+import { gapsOfLog, requireComplete } from './completeness.ts';
+import { countsText, namedRows, rowsOf, withDecision } from './counts.ts';
+import { CSV_HEADER, entryRecords, formatOption } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
 import { dimensionList, givenFilter, withFilterOptions } from './filter-options.ts';
-import {
-  headingOf,
-  inOrderShown,
-  namedGroups,
-  printCountsOfAll,
-  printEntriesOfAll,
-  type ShownFlags,
-} from './query-several.ts';
+import { printCountsOfAll, printEntriesOfAll, reachesLogStart, type ShownFlags } from './query-several.ts';
 import { alsoOption, askLogs, type SeveralFlags } from './several-logs.ts';
 
 interface Flags extends SeveralFlags, ShownFlags {
@@ -38,12 +33,14 @@ interface Flags extends SeveralFlags, ShownFlags {
   readonly before?: number;
   readonly fromLeaf?: number;
   readonly count?: boolean;
+  readonly users?: boolean;
 }
 
 const EXAMPLES = `
 Examples:
   lastmile audit query --key payments/jwt --decision deny --since 2h
   lastmile audit query --kind key-use --since 30d --count-by workload,key,rule
+  lastmile audit query --key 'payments/*' --users --since 30d
   lastmile audit query --key payments/jwt --all --format csv
 `;
 
@@ -51,10 +48,12 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
   const command = audit
     .command('query')
     .alias('list')
-    .description('Entries, newest first, or their counts. How many there are is said on standard error.')
+    .description(
+      'Entries, newest first, or their counts. How many there are is said on standard error. Exit code 5 when the period reaches back before the start of the log.',
+    )
     .option('--since <time>', 'RFC 3339 with its offset, or how long ago: 15m, 2h, 7d', moment)
     .option('--until <time>', 'likewise', moment)
-    .option('--limit <n>', `1 to ${MAX_LIMIT}`, pageSize, DEFAULT_LIMIT)
+    .option('--limit <n>', 'how many entries to show', positiveInteger, DEFAULT_LIMIT)
     .addOption(new Option('--all', 'every page, for an export with --format').conflicts(['limit', 'json']))
     .option('--before <leaf>', 'only entries before this one', positiveInteger)
     .option('--from-leaf <leaf>', 'only entries from this one on', count)
@@ -65,14 +64,20 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
       'numbers by the names of any filters, day, hour or claim:ISSUER:NAME, with commas between',
       dimensionList,
     )
+    .option(
+      '--users',
+      'who used a key: count only key uses that ran, by workload and key unless --count-by is given',
+    )
     .addOption(formatOption())
     .addOption(alsoOption())
     .addHelpText('after', EXAMPLES)
-    .action(async (flags: Flags) => {
+    .action(async (given: Flags) => {
+      const flags: Flags = given.users ? { countBy: ['workload', 'key'], ...given } : given;
       requireRange(flags);
       if (flags.before !== undefined && (flags.fromLeaf ?? 0) >= flags.before)
         throw new CliError(EXIT.usage, `no entry lies from ${flags.fromLeaf} on and before ${flags.before}`);
-      const filter = { ...givenFilter(command), since: flags.since, until: flags.until };
+      const { since, until, users } = flags;
+      const filter = { ...givenFilter(command), since, until, ...(users && { allOf: [USED] }) };
       const isCount = flags.count === true || flags.countBy !== undefined;
       if (isCount) refuseGiven(command, ['limit', 'all', 'oldestFirst'], 'counts are always complete');
       if (flags.also.length > 0) {
@@ -91,13 +96,6 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
   withFilterOptions(withLogOptions(command, context));
 }
 
-function pageSize(text: string): number {
-  const size = positiveInteger(text);
-  if (size > MAX_LIMIT)
-    throw new InvalidArgumentError(`Give 1 to ${MAX_LIMIT}; --before or --all has the rest.`);
-  return size;
-}
-
 async function printEntries(
   { stdout, stderr }: CliContext,
   log: Questions,
@@ -112,22 +110,28 @@ async function printEntries(
   let last: Page | undefined;
   let shown = 0;
   for await (const page of pages) {
-    if (flags.json === true) return await write(stdout, pageJson(page));
     if (format === 'csv' && last === undefined) await write(stdout, CSV_HEADER);
-    if (page.entries.length > 0)
+    if (page.entries.length > 0 && flags.json !== true)
       await write(stdout, format === 'table' ? entryTable(page.entries) : entryRecords(page.entries, format));
     shown += page.entries.length;
     last = page;
   }
-  await write(stderr, pageText(shown, last!, oldestFirst) + coverageText(last!));
+  const gaps = reachesLogStart(shown, flags) ? await gapsOfQuery(log, last!, flags) : [];
+  if (flags.json === true) await write(stdout, pageJson(last!, gaps));
+  else await write(stderr, pageText(shown, last!, oldestFirst) + coverageText(last!));
+  requireComplete(gaps);
 }
 
-function pageJson({ entries, rest, origin: _, ...numbers }: Page): string {
+function pageJson(
+  { entries, rest, origin: _origin, start: _start, ...numbers }: Page,
+  gaps: readonly Gap[],
+): string {
   return json({
     entries: entries.map(({ leafIndex, entry }) => ({ leafIndex, entry })),
     ...numbers,
     continueFrom: rest?.from ?? 0,
     continueBefore: rest?.before ?? 0,
+    gaps,
   });
 }
 
@@ -152,37 +156,28 @@ async function printCounts(
   flags: Flags,
 ): Promise<void> {
   const { countBy: by = [], format } = flags;
-  const found = await countAll(log, filter, by, { from: flags.fromLeaf, before: flags.before });
-  const counts = { ...found, groups: inOrderShown(found.groups, by) };
-  if (flags.json === true)
-    return await write(stdout, json({ ...counts, groups: namedGroups(counts.groups, by) }));
-  await write(stdout, countsText(counts, by, format));
-  const isOverlapping = counts.groups.reduce((sum, group) => sum + group.count, 0) > counts.total;
-  const overlap = isOverlapping ? '; one with several values counts under each' : '';
-  await write(
-    stderr,
-    `${entriesText(counts.total)} in a log of ${counts.logSize}${overlap}\n${coverageText(counts)}`,
-  );
+  const range = { from: flags.fromLeaf, before: flags.before };
+  const answer = await countAll(log, filter, withDecision(by), range);
+  const { groups, start: _start, ...counts } = answer;
+  const rows = rowsOf(groups, by);
+  const gaps = await gapsOfQuery(log, answer, flags);
+  if (flags.json === true) await write(stdout, json({ groups: namedRows(rows, by), ...counts, gaps }));
+  else {
+    await write(stdout, countsText(rows, by, { format, total: counts.total, hasLeaves: true }));
+    const isOverlapping = rows.reduce((sum, row) => sum + row.count, 0) > counts.total;
+    const overlap = isOverlapping ? '; one with several values counts under each' : '';
+    await write(
+      stderr,
+      `${entriesText(counts.total)} in a log of ${counts.logSize}${overlap}\n${coverageText(counts)}`,
+    );
+  }
+  requireComplete(gaps);
 }
 
-function countsText(counts: Counts, by: readonly Dimension[], format: Format): string {
-  if (format === 'jsonl')
-    return namedGroups(counts.groups, by)
-      .map((group) => json(group, 0))
-      .join('');
-  const rows = counts.groups.map(({ values, count, firstAt, lastAt, lastLeaf }) => [
-    ...values,
-    count,
-    firstAt,
-    lastAt,
-    lastLeaf,
-  ]);
-  if (format === 'csv')
-    return [[...by, 'count', 'firstAt', 'lastAt', 'lastLeaf'], ...rows].map(csvRecord).join('');
-  if (by.length === 0) return `${counts.total}\n`;
-  const head = [...by.map(headingOf), 'ENTRIES', 'FIRST', 'LAST', 'LAST LEAF'];
-  return table(
-    head,
-    rows.map((row) => row.map((cell) => (cell === '' ? '-' : cell))),
-  );
+/** With `--from-leaf`, the query is about this log alone, from that entry on. */
+async function gapsOfQuery(log: Questions, answer: Coverage, flags: Flags): Promise<Gap[]> {
+  const { fromLeaf } = flags;
+  if (fromLeaf !== undefined && fromLeaf >= answer.prunedBefore) return [];
+  const gaps = await gapsOfLog(log, answer, flags, WITH_ALSO);
+  return gaps.filter(({ cause }) => fromLeaf === undefined || cause === 'pruned');
 }

@@ -8,6 +8,9 @@ import { alsoAt } from '../../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { askLog, type LogFlags } from './asked-log.ts';
 
+/** The file that marks the log directory of a backup. */
+const BACKUP_MARKER = 'backup';
+
 export interface SeveralFlags extends LogFlags {
   readonly also: readonly string[];
 }
@@ -15,7 +18,7 @@ export interface SeveralFlags extends LogFlags {
 export function alsoOption(): Option {
   return new Option(
     '--also <log>',
-    "a further broker's log: host:port of its control listener, a profile, or the directory of a copy, with a slash in it; may be given several times",
+    "another broker's log, or the log from before a restore: host:port of its control listener, a profile, or the directory of a copy, with a slash in it; may be given several times",
   )
     .argParser(collect)
     .default([], 'none');
@@ -47,7 +50,10 @@ export function askLogs<T>(
       const name = origin || (flags.also[logs.length - 1] ?? next.directory ?? 'the first');
       if (logs.some((other) => other.origin === name))
         throw new CliError(EXIT.usage, `the log of ${name} is named twice: its entries would count twice`);
-      return open([...logs, { origin: name, log }]);
+      const isBackup =
+        next.directory !== undefined &&
+        (await publishedIn(context, next.directory).read(BACKUP_MARKER)) !== undefined;
+      return open([...logs, { origin: name, log, isBackup }]);
     });
   };
   return open([]);

@@ -13,7 +13,8 @@ import { moment } from '../../input/moment.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
-import { beginningOf, requireWholePeriod } from './pruned-period.ts';
+import { requireComplete } from '../query/completeness.ts';
+import { beginningOf } from './pruned-period.ts';
 import { type Access, reviewedPolicy, section } from './reviewed-policy.ts';
 
 interface Flags extends LogFlags {
@@ -27,7 +28,7 @@ export function addAccessReview(audit: Command, context: CliContext): void {
   const command = audit
     .command('access-review')
     .description(
-      'Who could use which keys, by the policy, against who did, by the log: unused permissions first. For those who may read the whole log. Exit code 5 when a part of the period is pruned.',
+      'Who could use which keys, by the policy, against who did, by the log: unused permissions first. For those who may read the whole log. Exit code 5 when the period reaches back before the start of the log.',
     )
     .option(
       '--since <time>',
@@ -41,7 +42,7 @@ export function addAccessReview(audit: Command, context: CliContext): void {
         review(context, flags, log, await client?.audit('GetAccess', {})),
       );
       await write(context.stdout, flags.json === true ? json(report) : reviewText(report));
-      requireWholePeriod(report);
+      requireComplete(report.gaps);
     });
   withLogOptions(command, context);
 }
@@ -49,7 +50,12 @@ export function addAccessReview(audit: Command, context: CliContext): void {
 async function review(context: CliContext, flags: Flags, log: Questions, access: Access | undefined) {
   const { since = moment('90d') } = flags;
   const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
-  const { groups: subjects, total: _entries, ...coverage } = await countAll(log, {}, ['workload']);
+  const {
+    groups: subjects,
+    total: _entries,
+    start: _start,
+    ...coverage
+  } = await countAll(log, {}, ['workload']);
   /** For each group, its count in the period and its last time ever. */
   const activity = async (filter: Filter, by: readonly Dimension[]) => {
     const range = { before: coverage.logSize };
@@ -83,7 +89,7 @@ async function review(context: CliContext, flags: Flags, log: Questions, access:
     policy: hash,
     since,
     ...coverage,
-    ...(await beginningOf(log, since)),
+    ...(await beginningOf(log, { since })),
     keysFrom: access === undefined ? 'log' : 'catalog',
     frozenRules: (access?.frozen ?? []).filter(({ kind }) => kind === 'rule').map(({ subject }) => subject),
     ...reviewAccess(permissions, seen, access === undefined ? Date.now() : Date.parse(access.now)),

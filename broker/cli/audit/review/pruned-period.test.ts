@@ -27,9 +27,12 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(directory, { recursive: true }));
 
-it.each(['access-review', 'relint'])('%s is incomplete when its period is partly pruned', async (name) => {
-  const since = (time: string) =>
-    typeIn(directory, `audit ${name} --directory log --policy policy.yaml --since ${time}`.split(' '));
-  expect(await since(day(5))).toMatchObject({ code: 0 });
-  expect(await since(day(1))).toMatchObject({ code: 5, err: expect.stringContaining(day(4)) });
-});
+it.each(['access-review --policy policy.yaml', 'relint --policy policy.yaml', 'query --count'])(
+  '%s is incomplete when its period is partly pruned',
+  async (name) => {
+    const since = (time: string) =>
+      typeIn(directory, `audit ${name} --directory log --since ${time}`.split(' '));
+    expect(await since(day(5))).toMatchObject({ code: 0 });
+    expect(await since(day(1))).toMatchObject({ code: 5, err: expect.stringContaining(day(4)) });
+  },
+);

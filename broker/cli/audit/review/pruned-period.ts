@@ -1,32 +1,22 @@
-/** Whether retention has taken a part of the period that a review is about. */
+/** Finds out whether the audit log covers the period of a review. */
 
+import type { Gap, Period } from '../../../audit/question/completeness.ts';
 import { type Coverage, firstEntries, type Questions } from '../../../audit/question/questions.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
+import { gapsOfLog } from '../query/completeness.ts';
 
-interface Beginning {
-  /** Time of the oldest entry that the asker sees, RFC 3339; empty: none. Not of the few that retention keeps for good. */
+interface Beginning extends Pick<Coverage, 'prunedBefore'> {
+  /** Time of the oldest entry that the caller sees, RFC 3339; empty: none. Ignores the few entries that retention keeps. */
   readonly logBegins: string;
   readonly isPeriodPruned: boolean;
+  readonly gaps: readonly Gap[];
 }
 
-/** To be asked after the review's own questions: retention may have gone on meanwhile. */
-export async function beginningOf(
-  log: Questions,
-  since: string,
-): Promise<Beginning & Pick<Coverage, 'prunedBefore'>> {
-  const { prunedBefore } = await log.page({}, { limit: 1 });
+/** Call it after the review's own queries, because retention may have pruned more meanwhile. */
+export async function beginningOf(log: Questions, period: Period): Promise<Beginning> {
+  const coverage = await log.page({}, { limit: 1 });
+  const { prunedBefore } = coverage;
   const [first] = (await firstEntries(log, {}, { from: prunedBefore, oldestFirst: true, limit: 1 })).entries;
-  const logBegins = first?.entry.time ?? '';
-  const isBeforePeriod = Date.parse(logBegins) < Date.parse(since);
-  return { prunedBefore, logBegins, isPeriodPruned: prunedBefore > 0 && !isBeforePeriod };
-}
-
-/** @throws CliError with exit code 5 */
-export function requireWholePeriod({ logBegins, isPeriodPruned }: Beginning): void {
-  if (!isPeriodPruned) return;
-  throw new CliError(
-    EXIT.incomplete,
-    `uses${logBegins && ` before ${logBegins}`} may have been pruned, and are not in this report`,
-    { advice: 'give a later --since' },
-  );
+  const gaps = await gapsOfLog(log, coverage, period);
+  const isPeriodPruned = gaps.some(({ cause }) => cause === 'pruned');
+  return { prunedBefore, logBegins: first?.entry.time ?? '', isPeriodPruned, gaps };
 }

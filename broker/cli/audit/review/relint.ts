@@ -12,8 +12,9 @@ import { moment, requireRange } from '../../input/moment.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
+import { requireComplete } from '../query/completeness.ts';
 import { installedLinters, type LinterFlags } from './linters.ts';
-import { beginningOf, requireWholePeriod } from './pruned-period.ts';
+import { beginningOf } from './pruned-period.ts';
 import type { Finding } from './relinting.ts';
 import { reviewedPolicy, section } from './reviewed-policy.ts';
 
@@ -66,7 +67,7 @@ export function addRelint(audit: Command, context: CliContext): void {
           EXIT.unverified,
           `${report.withFindings} of ${report.signatures} signatures have findings`,
         );
-      requireWholePeriod(report);
+      requireComplete(report.gaps);
       if (report.unchecked.length > 0)
         throw new CliError(EXIT.incomplete, 'nothing was found, and not everything could be checked');
     });
@@ -97,7 +98,7 @@ async function run(context: CliContext, flags: Flags, log: Questions, client: Co
     policy: hash,
     linters: linters.map(({ about }) => about),
     ...counts,
-    ...(await beginningOf(log, flags.since)),
+    ...(await beginningOf(log, period)),
     notChecked: new Set(unchecked.flatMap(({ entries }) => entries)).size,
     findingsSha256: digest('sha256', JSON.stringify(findings)),
   };

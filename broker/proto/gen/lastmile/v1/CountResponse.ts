@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/audit.proto
 
 import type { EntryGroup as _lastmile_v1_EntryGroup, EntryGroup__Output as _lastmile_v1_EntryGroup__Output } from '../../lastmile/v1/EntryGroup.ts';
+import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface CountResponse {
@@ -11,6 +12,7 @@ export interface CountResponse {
   'prunedBefore'?: (number | string | Long);
   'scoped'?: (boolean);
   'otherOrigins'?: (string)[];
+  'start'?: (_lastmile_v1_LogStart | null);
 }
 
 export interface CountResponse__Output {
@@ -21,4 +23,5 @@ export interface CountResponse__Output {
   'prunedBefore': (number);
   'scoped': (boolean);
   'otherOrigins': (string)[];
+  'start': (_lastmile_v1_LogStart__Output | null);
 }

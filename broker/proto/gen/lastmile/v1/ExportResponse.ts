@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/audit.proto
 
+import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
 
 export interface ExportResponse {
   'content'?: (Buffer | Uint8Array | string);
@@ -8,6 +9,7 @@ export interface ExportResponse {
   'origin'?: (string);
   'until'?: (string);
   'verifierKeys'?: (string)[];
+  'start'?: (_lastmile_v1_LogStart | null);
 }
 
 export interface ExportResponse__Output {
@@ -17,4 +19,5 @@ export interface ExportResponse__Output {
   'origin': (string);
   'until': (string);
   'verifierKeys': (string)[];
+  'start': (_lastmile_v1_LogStart__Output | null);
 }

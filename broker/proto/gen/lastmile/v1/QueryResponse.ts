@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/audit.proto
 
 import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from '../../lastmile/v1/LoggedEntry.ts';
+import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface QueryResponse {
@@ -14,6 +15,7 @@ export interface QueryResponse {
   'scoped'?: (boolean);
   'origin'?: (string);
   'otherOrigins'?: (string)[];
+  'start'?: (_lastmile_v1_LogStart | null);
 }
 
 export interface QueryResponse__Output {
@@ -27,4 +29,5 @@ export interface QueryResponse__Output {
   'scoped': (boolean);
   'origin': (string);
   'otherOrigins': (string)[];
+  'start': (_lastmile_v1_LogStart__Output | null);
 }

@@ -1,0 +1,114 @@
+/** Decides whether an audit log covers the period of a query. Every command that answers from the log uses `gapsIn`. */
+
+import type { Entry } from '../entry/entry-format.ts';
+import { type Coverage, firstEntries, type LogStart, type Questions } from './questions.ts';
+import type { NamedLog } from './several.ts';
+
+/** RFC 3339 in UTC with milliseconds, as in entries. An absent or empty bound is open. */
+export interface Period {
+  readonly since?: string | undefined;
+  readonly until?: string | undefined;
+}
+
+/** A part of the period for which the answer lacks entries. */
+export interface Gap {
+  readonly cause: 'pruned' | 'restored';
+  readonly message: string;
+}
+
+/** A copy of the predecessor log that is part of the same answer. */
+interface PredecessorCopy {
+  readonly endsAt: string;
+  /** Its broker stopped cleanly, and nothing indicates that it wrote further entries. */
+  readonly isFinal: boolean;
+}
+
+/** How to include a predecessor log, for commands that take `--also`, and for those that read one log at a time. */
+export const WITH_ALSO = 'add --also DIR';
+export const WITH_DIRECTORY = 'run the same command with --directory DIR';
+
+/** `restore` writes its entry among the first of a new log, and retention keeps it. */
+const RESTORE_ENTRY_BEFORE = 256;
+
+/**
+ * The parts of `period` that a log does not cover. An empty list means that the answer is complete for this log.
+ *
+ * @param include how the caller's command reads a copy of the predecessor log in `DIR`
+ */
+export function gapsIn(
+  { prunedBefore = 0, retainedSince, restoredAt, predecessor }: LogStart,
+  { since = '', until }: Period,
+  include: string,
+  copy?: PredecessorCopy,
+): Gap[] {
+  const gaps: Gap[] = [];
+  if (prunedBefore > 0 && (!retainedSince || since <= retainedSince))
+    gaps.push({
+      cause: 'pruned',
+      message: `entries before #${prunedBefore}${retainedSince ? ` (${retainedSince})` : ''} were pruned, and the period reaches back to them`,
+    });
+  if (!restoredAt || since >= restoredAt) return gaps;
+  const name = predecessor ? `the predecessor log ${predecessor}` : 'the predecessor log';
+  if (copy === undefined)
+    gaps.push({
+      cause: 'restored',
+      message: `a restore began this log, which covers only the time from ${restoredAt}. Earlier entries are in ${name}: ${include}, where DIR is its newest copy, such as BACKUP/log`,
+    });
+  else if (!copy.isFinal && (!until || until > copy.endsAt))
+    gaps.push({
+      cause: 'restored',
+      message: `the copy of ${name} ends at ${copy.endsAt}, and the restore was at ${restoredAt}: entries written in between are missing. Use a newer copy, or look in a sink's export`,
+    });
+  return gaps;
+}
+
+/** The gaps of each log of one answer. A log's predecessor counts as included when it is among `logs`. */
+export async function findGaps(
+  logs: readonly NamedLog[],
+  answers: readonly Coverage[],
+  period: Period,
+  include: string,
+): Promise<Gap[][]> {
+  const gaps: Gap[][] = [];
+  for (const [i, { log }] of logs.entries()) {
+    const start = await logStartOf(log, answers[i]!);
+    const named = start.predecessor ? logs.find(({ origin }) => origin === start.predecessor) : undefined;
+    gaps.push(gapsIn(start, period, include, named && (await predecessorCopy(named, start))));
+  }
+  return gaps;
+}
+
+async function predecessorCopy(
+  { log, isBackup }: NamedLog,
+  { knownUntil = '' }: LogStart,
+): Promise<PredecessorCopy> {
+  const last = (await firstEntries(log, {}, { limit: 1 })).entries[0]?.entry;
+  const endsAt = last?.time ?? '';
+  const isClosed = last?.kind === 'log' && last.operation === 'log.close';
+  return { endsAt, isFinal: isClosed && !isBackup && endsAt >= knownUntil };
+}
+
+/** Takes the start from a broker's answer, which no role's scope limits. Otherwise reads it from the log. */
+export async function logStartOf(
+  log: Questions,
+  { start, prunedBefore }: Pick<Coverage, 'start' | 'prunedBefore'>,
+): Promise<LogStart> {
+  if (start !== undefined) return start;
+  const restore = { kind: 'log', operation: 'log.restore' };
+  const [first] = (await firstEntries(log, restore, { before: RESTORE_ENTRY_BEFORE, limit: 1 })).entries;
+  const restored = first && restoreIn(first.entry);
+  if (prunedBefore === 0) return { ...restored };
+  const [oldest] = (await firstEntries(log, {}, { from: prunedBefore, oldestFirst: true, limit: 1 })).entries;
+  return { ...restored, prunedBefore, retainedSince: oldest?.entry.time ?? '' };
+}
+
+/** The start that a `log.restore` entry records; undefined for any other entry. */
+export function restoreIn({ kind, operation, time, detail }: Partial<Entry>): LogStart | undefined {
+  if (kind !== 'log' || operation !== 'log.restore' || time === undefined) return undefined;
+  const { predecessor, knownUntil } = (detail ?? {}) as Record<string, Record<string, unknown> | undefined>;
+  return {
+    restoredAt: time,
+    predecessor: String(predecessor?.['origin'] ?? ''),
+    knownUntil: String(knownUntil?.['time'] ?? ''),
+  };
+}

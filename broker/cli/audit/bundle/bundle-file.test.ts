@@ -1,0 +1,20 @@
+import { expect, it } from 'vitest';
+import { textForms } from '../../../../test/fakes/text-forms.ts';
+import { bundleBytes } from './bundle-file.ts';
+
+const CLEAN = `lastmile-audit-bundle v1\n${'entry 1 - {"note":"é\\r"}\n'.repeat(20)}end 00ff\n`;
+
+async function read(bytes, size) {
+  async function* chunks() {
+    for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size);
+  }
+  return Buffer.concat(await Array.fromAsync(bundleBytes(chunks(), 'x.bundle'))).toString();
+}
+
+it.each(textForms(CLEAN))('reads a bundle saved as %s, however it is split', async (_name, bytes) => {
+  for (const size of [1, 7, 65_536]) expect(await read(bytes, size)).toBe(CLEAN);
+});
+
+it.each(['', 'hello\n', '\0\x01'])('calls %j a usage error, not a forged bundle', async (text) => {
+  await expect(read(Buffer.from(text), 7)).rejects.toMatchObject({ exitCode: 2 });
+});

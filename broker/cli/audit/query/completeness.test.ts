@@ -1,0 +1,100 @@
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
+import { typeIn } from '../../../../test/fakes/terminal.ts';
+import { FileStorage } from '../../../audit/write/file-storage.ts';
+import { gapsOfBundle } from '../bundle/check.ts';
+
+const DAY = 86_400_000;
+const OLD = 'example.org/log';
+const NEW = 'example.org/log/restored-0123456789abcdef';
+const directory = mkdtempSync(join(tmpdir(), 'lastmile-restored-'));
+const fixture = new AuditLogFixture();
+const began = fixture.clock.now();
+const day = (number) => new Date(began + number * DAY).toISOString();
+const run = (line) => typeIn(directory, line.split(' '));
+const open = (name, origin) => {
+  mkdirSync(join(directory, name));
+  return fixture.open({
+    origin,
+    signer: makeLogSigner(origin),
+    storage: new FileStorage(join(directory, name)),
+  });
+};
+
+// The old log has one use on day 0. The restore is on day 2, and the new log has one use on day 4.
+beforeAll(async () => {
+  const use = draftOf('api', { version: 1, performed: 'yes' });
+  const old = await open('old', OLD);
+  await old.append(use);
+  await old.publish();
+  cpSync(join(directory, 'old'), join(directory, 'stale'), { recursive: true });
+  await old.close();
+  cpSync(join(directory, 'old'), join(directory, 'backup'), { recursive: true });
+  writeFileSync(join(directory, 'backup/backup'), '');
+  fixture.clock.jump(2 * DAY);
+  const log = await open('new', NEW);
+  const detail = { predecessor: { origin: OLD }, knownUntil: { time: day(0) } };
+  await log.append({ kind: 'log', operation: 'log.restore', subject: 'lastmile', decision: 'allow', detail });
+  fixture.clock.jump(2 * DAY);
+  await log.append(use);
+  await log.close();
+  writeFileSync(join(directory, 'policy.yaml'), 'version: 1\nrules: []\n');
+});
+afterAll(() => rmSync(directory, { recursive: true }));
+
+const WITH_ALSO = [
+  'audit impact --workload spiffe://example.org/api',
+  'audit query --kind key-use',
+  'audit list --kind key-use --json',
+  'audit query --kind key-use --all --format csv',
+  'audit query --kind key-use --count',
+  'audit query --users --json',
+];
+
+it.each([
+  ...WITH_ALSO.map((line) => [line, '--also DIR']),
+  ['audit access-review --policy policy.yaml', '--directory DIR'],
+  ['audit relint --policy policy.yaml', '--directory DIR'],
+  ['policy simulate policy.yaml', '--directory DIR'],
+  ['policy suggest', '--directory DIR'],
+])('%s exits 5 only if its period starts before the restore', async (line, hint) => {
+  const { code, err } = await run(`${line} --directory new --since ${day(1)}`);
+  expect(code, err).toBe(5);
+  expect(err).toContain(`predecessor log ${OLD}`);
+  expect(err).toContain(hint);
+  expect(await run(`${line} --directory new --since ${day(3)}`)).toMatchObject({ code: 0 });
+});
+
+it.each(WITH_ALSO)('%s is complete with the whole predecessor log', async (line) => {
+  expect(await run(`${line} --directory new --also ./old --until ${day(4)}`)).toMatchObject({ code: 0 });
+});
+
+it.each(['stale', 'backup'])(
+  'counts a %s copy of the predecessor, and names the time that it lacks',
+  async (copy) => {
+    expect(await run(`audit query --kind key-use --count --directory new --also ./${copy}`)).toMatchObject({
+      code: 5,
+      out: '2\n',
+      err: expect.stringContaining(`ends at ${day(0)}, and the restore was at ${day(2)}`),
+    });
+  },
+);
+
+it.each(['--limit 1', '--from-leaf 0'])(
+  'a query with %s does not reach back to the restore',
+  async (option) => {
+    expect(await run(`audit query --kind key-use --directory new ${option}`)).toMatchObject({ code: 0 });
+  },
+);
+
+it('a bundle of a restored log must prove that the log existed when its period began', () => {
+  const gaps = (origin, from) =>
+    gapsOfBundle({ subject: 's', from, logs: [{ origin, provenSince: day(2) }] }, new Map([[NEW, OLD]]));
+  expect(gaps(NEW, day(1))).toMatchObject([{ message: expect.stringContaining(`predecessor log ${OLD}:`) }]);
+  expect(gaps(NEW, day(3))).toEqual([]);
+  expect(gaps(OLD, day(1))).toEqual([]);
+});
