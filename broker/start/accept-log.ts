@@ -18,6 +18,7 @@ import { openState } from '../state/open-state.ts';
 import { PolicyRows } from '../state/policy-rows.ts';
 import { portOf } from '../state/port.ts';
 import { requireWritableLog } from './backup/in-broker/restored.ts';
+import { requireState } from './missing-data.ts';
 import { verifierKeysIn } from './signed-log.ts';
 import { checkLogFormat } from './upgrade/log-format.ts';
 
@@ -57,6 +58,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
   if (why.trim() === '' || Buffer.byteLength(why) > MAX_REASON_BYTES)
     throw new AcceptError(`say why, in at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
+  requireState(config);
   const { origin, directory } = config.audit;
   const store = await openState(config.state);
   try {

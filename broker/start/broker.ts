@@ -50,6 +50,7 @@ import { openAttesting } from './identity/attesting.ts';
 import { openRotating } from './keys/rotating.ts';
 import { keysOnTokens, provenKeys } from './keys-on-tokens.ts';
 import { metricsOf } from './metrics-of.ts';
+import { requireState } from './missing-data.ts';
 import { openPagesAndCourier } from './pages-and-courier.ts';
 import type { Parts, Prepared } from './parts.ts';
 import { openPublishing } from './publication.ts';
@@ -78,6 +79,7 @@ export async function openCore(
 ): Promise<Core> {
   // Before anything is opened: a certificate without its key is told of at once.
   const tls = prepared?.tls ?? (await TlsInForce.open({ config, log }));
+  requireState(config);
   // Tokens are opened after the log and closed after it: one of them signs its last checkpoint.
   await using workers = new AsyncDisposableStack();
   await using opened = new AsyncDisposableStack();

@@ -3,11 +3,13 @@
 import type { Command } from 'commander';
 import { lastmile } from '../../../advice/command.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
+import type { Gap } from '../../../audit/question/completeness.ts';
 import { type Coverage, firstEntries, type Questions } from '../../../audit/question/questions.ts';
 import { withListOptions } from '../../input/list.ts';
 import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
+import { gapsOfLog, requireComplete } from '../query/completeness.ts';
 import { type Format, formatOption } from '../query/entry-records.ts';
 import { givenFilter, withFilterOptions } from '../query/filter-options.ts';
 import { findingRows, findingText, type Generations, WORDS } from './findings-text.ts';
@@ -45,7 +47,8 @@ export function addAuditFind(audit: Command, context: CliContext): void {
       const sought = await readSought(context, flags);
       const { findings, generations, ...coverage } = await askLog(context, flags, command, async (log) => {
         const found = await lookUp(log, sought, within);
-        return { ...found, generations: await generationsOf(log, found.findings) };
+        const gaps = await gapsOfLog(log, found, {});
+        return { ...found, gaps, generations: await generationsOf(log, found.findings) };
       });
       if (flags.json === true) await write(context.stdout, json({ findings, generations, ...coverage }));
       else {
@@ -90,13 +93,17 @@ function summaryText(findings: readonly Finding[], coverage: Coverage): string {
 }
 
 /** Absence from a part of the log says nothing of the rest. @throws CliError */
-function requireMade(findings: readonly Finding[], { scoped, prunedBefore }: Coverage): void {
+function requireMade(
+  findings: readonly Finding[],
+  { scoped, gaps }: Coverage & { readonly gaps: readonly Gap[] },
+): void {
   const open = findings.filter(({ verdict }) => verdict !== 'made');
   if (open.length === 0) return;
-  const isWholeLog = !scoped && prunedBefore === 0;
+  const isWholeLog = !scoped && gaps.length === 0;
   const isCertain = open.some(
     ({ verdict }) => verdict === 'other-content' || (verdict === 'not-found' && isWholeLog),
   );
+  if (!isCertain) requireComplete(gaps);
   throw new CliError(
     isCertain ? EXIT.unverified : EXIT.incomplete,
     `${open.length} of ${findings.length} not on record as made here`,

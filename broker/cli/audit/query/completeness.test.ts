@@ -91,6 +91,12 @@ it.each(['--limit 1', '--from-leaf 0'])(
   },
 );
 
+it('audit find does not deny a signature that the predecessor log may have', async () => {
+  const find = `audit find --digest ${'a'.repeat(64)} --directory`;
+  expect(await run(`${find} new`)).toMatchObject({ code: 5, err: expect.stringContaining(`log ${OLD}:`) });
+  expect(await run(`${find} old`)).toMatchObject({ code: 4 });
+});
+
 it('a bundle of a restored log must prove that the log existed when its period began', () => {
   const gaps = (origin, from) =>
     gapsOfBundle({ subject: 's', from, logs: [{ origin, provenSince: day(2) }] }, new Map([[NEW, OLD]]));
