@@ -10,7 +10,7 @@
 #   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
 #   --postgresql  what `npm run demo:cluster` needs besides: PostgreSQL
 #   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
-#   --build   what the build needs, and nothing else: npm packages, without the add-on
+#   --build   what the build needs, and nothing else: npm packages and libatomic1, without the add-on
 #   COMMAND   becomes this process when all is there, so that whoever signals it signals the command; the Node 26 of
 #             our packages is then first on its PATH
 #
@@ -119,7 +119,11 @@ END
 }
 
 missing_packages() {
-  if $build; then return; fi
+  if $build; then
+    # Node 26 links against it. Otherwise it comes with g++.
+    if [ "$(uname -s)" = Linux ] && ! /sbin/ldconfig -p | grep -c 'libatomic\.so\.1' >/dev/null; then echo libatomic1; fi
+    return
+  fi
   if $fresh; then
     if ! command -v debootstrap >/dev/null; then echo debootstrap; fi
     return

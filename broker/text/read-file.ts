@@ -5,7 +5,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { decodeText, InputFileError } from './decode.ts';
 
 /** For certificates, keys, tokens, passwords and other small files that have no limit of their own. */
-export const MAX_SMALL_FILE_BYTES = 1 << 20;
+const MAX_SMALL_FILE_BYTES = 1 << 20;
 
 /** Collects the content of one file. Pipes and growing files report no true size, so the limit is also checked per read. */
 class BoundedBuffer {
