@@ -8,4 +8,4 @@ it('`npm run demo:identity -- --without-spire`: every kind signs, and nothing fo
   ]);
   expect(code, stdout + stderr).toBe(0);
   expect(stdout.match(/ [1-9]\d* {2}ok /g)).toHaveLength(10);
-}, 240_000);
+});

@@ -8,4 +8,4 @@ it('no answer is lost, wrong or told twice while workers, gateways and the broke
   expect([seed, report]).toMatchObject([seed, { failed: {}, wrong: [], isLogSound: true }]);
   expect(report.signatures).toBeGreaterThan(100);
   expect(Object.values(report.faults).reduce((sum, count) => sum + count, 0)).toBeGreaterThan(5);
-}, 300_000);
+});

@@ -70,4 +70,4 @@ it('a destruction comes to its end, and takes nothing else with it, wherever the
     version: 1,
   });
   expect(JSON.parse(await verifyAudit(instance))).toMatchObject({ isSound: true });
-}, 240_000);
+});

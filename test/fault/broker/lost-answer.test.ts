@@ -151,7 +151,7 @@ async function stuckAtTheToken(
   };
 }
 
-describe('L1: SIGKILL', { timeout: 120_000 }, () => {
+describe('L1: SIGKILL', () => {
   it('of the client, before its answer came', async () => {
     const asked = await approvedRequest();
     const { client, goOn } = await stuckAtTheToken(asked);

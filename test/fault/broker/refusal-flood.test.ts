@@ -90,9 +90,7 @@ const residentOf = ({ processes }: Status, role: string): number =>
 
 describe('thousands of forbidden requests of one workload', () => {
   // The broker takes its time for refusals: 500 a second.
-  it('are all refused, take little of the log, are all counted, and nobody else notices', {
-    timeout: 180_000,
-  }, async () => {
+  it('are all refused, take little of the log, are all counted, and nobody else notices', async () => {
     let instance = await startInstance();
     try {
       keepPorts(instance);

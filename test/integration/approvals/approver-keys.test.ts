@@ -76,4 +76,4 @@ approvers:\n${alice.block}${bob.block}`,
   await run(`${approve!.replace('ID', id)} --yes`);
   const [, leaf] = /"leafIndex": *(\d+)/.exec(await run(sign))!;
   await run(`audit show ${leaf}`);
-}, 120_000);
+});

@@ -108,7 +108,7 @@ beforeAll(async () => {
   await done('keys destroy spare/key@1 --reason test');
   await done('backup create late');
   await done('freeze key payments/jwt --reason after-the-backup');
-}, 120_000);
+});
 afterAll(() => instance?.stop());
 
 it('writes over no backup, takes no lock from a broker, and leaves nothing of one that fails', async () => {
@@ -397,7 +397,7 @@ it('lets nobody write the log after a restore that was killed, and begins it aga
   await ended;
   await expect(acceptLog(at('killed.yaml'), 'why not')).rejects.toThrow('has not ended: run the same');
   expect((await restored(line)).newLog.decryptOnly).toEqual(['payments/data']);
-}, 120_000);
+});
 
 describe('with the state lost, the log pruned and its archive deleted', () => {
   beforeAll(async () => {
@@ -461,5 +461,5 @@ describe('with the state lost, the log pruned and its archive deleted', () => {
     instance = await instance.serveAgain();
     expect(await done('freezes')).toContain('after-the-backup');
     await done('encrypt payments/data policy.yaml --as payments');
-  }, 120_000);
+  });
 });

@@ -130,7 +130,7 @@ beforeAll(async () => {
   await connectTo(old);
   for (const key of ['release/key', 'settle/key', 'agreed/key'])
     await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
-}, 120_000);
+});
 
 afterAll(async () => {
   client?.close();
@@ -166,7 +166,7 @@ it('backs up a broker under load, in the middle of a rotation, and fails no requ
   expect([released < size, size <= load.held.at(-1)!.leafIndex]).toEqual([true, true]);
   await page.next('Verify one');
   expect(readdirSync(join(old.directory, 'state')).filter((name) => name.startsWith('snapshot'))).toEqual([]);
-}, 120_000);
+});
 
 it('has no PIN and no private key in the backup', () => {
   const all = execFileSync('find', [sunday, '-type', 'f', '-exec', 'cat', '{}', '+'], { maxBuffer: 2 ** 28 });
@@ -195,7 +195,7 @@ it('loses the machine after more has happened, and starts on no backup that is c
   cpSync(join(sunday, 'log'), join(machine, 'audit'), { recursive: true });
   await expect(serve()).rejects.toThrow(/state\.db` was copied from a backup.*`lastmile restore`/);
   wipe();
-}, 120_000);
+});
 
 it('restores as a new origin that names the old', async () => {
   origin = /^origin: +(\S+)/.exec(await runbook.next('1.'))![1]!;
@@ -209,7 +209,7 @@ it('restores as a new origin that names the old', async () => {
   });
   expect((await sign(KEY)).log.origin).toBe(origin);
   expect(await listNumber(restored!)).toBeGreaterThan(before.number);
-}, 120_000);
+});
 
 it('answers about the time before the restore with exit code 5, and names the old log', async () => {
   const lines = [
@@ -263,7 +263,7 @@ it('opens every ciphertext and encrypts again; a guard knows the value that only
     expect(Buffer.from((await client.decrypt({ key: DATA, ciphertext })).plaintext)).toEqual(message);
   expect((await refusal(settle(8))).message).toContain('the number has to rise');
   await settle(9);
-}, 120_000);
+});
 
 it('changes the PINs, verifies both logs and backs up', async () => {
   for (const name of ['a', 'b']) await putFile(restored!, `secrets/${name}.next`, `another-pin-${name}`);
@@ -274,7 +274,7 @@ it('changes the PINs, verifies both logs and backs up', async () => {
   await reload(admin);
   for (const step of ['6.', '7.', '8.']) await runbook.next(step);
   expect(runbook.left()).toEqual([]);
-}, 120_000);
+});
 
 it('goes on with the same log where only the state is lost', async () => {
   await admin.admin('Freeze', { kind: 'key', subject: KEY, reason: 'after the second backup' });
@@ -286,4 +286,4 @@ it('goes on with the same log where only the state is lost', async () => {
   expect((await refusal(sign(KEY))).reason).toBe('KEY_UNUSABLE');
   expect((await client.encrypt({ key: DATA, plaintext: message })).log.origin).toBe(origin);
   expect(page.left()).toEqual([]);
-}, 120_000);
+});

@@ -162,7 +162,7 @@ it('where the second token refuses its settings, the first goes back', async () 
   });
   await instance.says(/token b keeps its worker/);
   expect((await status(admin)).tokens).toMatchObject(Array(2).fill({ state: 'ready', sessionsLimit: 4 }));
-}, 90_000);
+});
 
 it('an upgrade is given up when the file is reloaded under it; the tests below run in the next broker', async () => {
   const upgrading = type('upgrade --reason test');
@@ -171,7 +171,7 @@ it('an upgrade is given up when the file is reloaded under it; the tests below r
   await reload(admin);
   expect(await upgrading).toMatchObject({ code: 1, err: expect.stringContaining('reloaded meanwhile') });
   await run('upgrade --reason test');
-}, 120_000);
+});
 
 const addC = (yaml: Document, more: object = {}) => {
   const { tokens } = parse(original) as { tokens: object[] };
@@ -217,7 +217,7 @@ it('a token is added, and removed once no key would be stranded', async () => {
   expect(await workers()).toEqual(before);
   expect(() => process.kill(withC[2]!.pid, 0)).toThrow('ESRCH');
   await client.sign({ ...SIGN, key: 'own/jwt' });
-}, 90_000);
+});
 
 it('it comes back drained, and can go with its keys only when it is drained and lost', async () => {
   await editYaml(instance, addC);
@@ -235,4 +235,4 @@ tokens drain c --stranded 1 --reason lost`);
   expect((await reload(admin)).warnings).toContainEqual(
     expect.stringMatching(/no token can use: .*own\/sole#1/),
   );
-}, 90_000);
+});

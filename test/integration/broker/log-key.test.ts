@@ -68,4 +68,4 @@ it("the log's key is replaced, and whoever has pinned the first one follows", as
     await run(`keys import lastmile/log --purpose sign --algorithm Ed25519 --token b --label '${label}'`);
   }
   expect(await run('audit verify --verifier-key @log.vkey --checkpoint kept')).toContain(current());
-}, 180_000);
+});

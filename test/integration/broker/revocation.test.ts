@@ -72,7 +72,7 @@ test('what is revoked is refused by OpenSSL when the command ends', async () => 
   run();
   leaves.push((await ca.issue()).leaf);
   expect(await verdicts()).toBe('revoked revoked revoked good');
-}, 120_000);
+});
 
 test('the rotation of the issuer names `keys csr`, and goes on with the answer of the parent', async () => {
   await using admin = await operator(instance);
@@ -88,7 +88,7 @@ test('the rotation of the issuer names `keys csr`, and goes on with the answer o
   expect(await ca.verdict((await ca.issue()).leaf)).toBe('good');
   expect(run('lastmile status')).toMatch(/\.crl +payments\/ca#1 +\d+ +3 .*\n.*\.crl +payments\/ca#2/);
   expect(guide).toEqual([]);
-}, 120_000);
+});
 
 test('a gateway that takes the place of another is told everything again', async () => {
   await using admin = await operator(instance);

@@ -6,7 +6,7 @@ let current: readonly string[];
 
 beforeAll(async () => {
   current = await currentCommandResults();
-}, 180_000);
+});
 
 it.each(RELEASED_VERSIONS)('keeps the exit codes and --json keys of %s', (version) => {
   const { commandResults } = releasedItems(version);

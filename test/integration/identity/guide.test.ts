@@ -202,4 +202,4 @@ it('with a JWT-SVID, no call or stream fails over renewals and a restart of the 
   await signUntil(4);
   await instance.end();
   await Promise.all([signUntil(5), follow(['lastmile serve'])]);
-}, 120_000);
+});

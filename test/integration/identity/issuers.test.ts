@@ -11,7 +11,7 @@ import { editYaml, reload } from '../../fakes/instance-config.ts';
 import { lastmile } from '../../fakes/instance-people.ts';
 import { AUDIENCE, FakeIssuer } from '../../fakes/issuers.ts';
 
-test('the life of an issuer', { timeout: 180_000 }, async () => {
+test('the life of an issuer', async () => {
   await using stack = new AsyncDisposableStack();
   const prepare = async (directory: string) =>
     void (await editYaml({ directory }, (yaml) =>

@@ -19,7 +19,7 @@ import { lastmileIn } from './audit-checks.ts';
 import { type InstanceRecord, RELEASES, type StoredInstance, unpackInstance } from './stored-instance.ts';
 
 /** Today's broker on what an older one left when it was killed: configuration, state, log, tokens, certificates. */
-describe.each(['bb7a259', ...RELEASES])('an instance of %s', { timeout: 180_000 }, (commit) => {
+describe.each(['bb7a259', ...RELEASES])('an instance of %s', (commit) => {
   let stored: StoredInstance<InstanceRecord>;
   let instance: RunningInstance;
   let admin: ControlClient;

@@ -20,7 +20,7 @@ it('finds the fixtures of release 0.1.0', () => {
   expect(RELEASES).toContain('11ca0926');
 });
 
-describe.each(RELEASES)('data stored by %s', { timeout: 180_000 }, (commit) => {
+describe.each(RELEASES)('data stored by %s', (commit) => {
   let stored: StoredInstance;
   let broker: RunningInstance | undefined;
   const path = (name: string): string => join(stored.parent, name);

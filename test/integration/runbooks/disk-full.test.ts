@@ -19,7 +19,7 @@ let data: string | undefined;
 const dump = (): string => join(data!, 'core.4711');
 const fill = () => spawnSync('dd', ['if=/dev/zero', `of=${dump()}`, 'bs=1M', 'oflag=append', 'conv=notrunc']);
 
-describe.skipIf(!canMount())('disk-full.md (needs the right to mount)', { timeout: 180_000 }, () => {
+describe.skipIf(!canMount())('disk-full.md (needs the right to mount)', () => {
   beforeAll(async () => {
     const instance = await startInstance({
       prepare: async (directory) => {

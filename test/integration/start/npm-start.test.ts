@@ -92,7 +92,7 @@ const configured = (): string => readFileSync(join(directory, 'lastmile.yaml'), 
 const profile = (name: string): { target: string; control: string } =>
   JSON.parse(readFileSync(join(directory, 'client', `${name}.json`), 'utf8')) as never;
 
-describe('npm start', { timeout: 180_000 }, () => {
+describe('npm start', () => {
   let kept: readonly number[];
 
   test('N2, N9: ends as npm does when npm alone is signalled; says its ports and keeps them', async () => {

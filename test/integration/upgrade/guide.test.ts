@@ -111,7 +111,7 @@ it('upgrades: a limit stays spent, and a call that waits for an approval gets it
   expect((await waiting).signature).toHaveLength(64);
   await sign('limited/key');
   expect((await refusal(sign('limited/key'))).reason).toBe('RATE_LIMITED');
-}, 120_000);
+});
 
 it('rolls back, and leaves no process more than the first upgrade did', async () => {
   const processes = descendants(instance.pid).length;
@@ -121,7 +121,7 @@ it('rolls back, and leaves no process more than the first upgrade did', async ()
   builds.install('0.3.0');
   expect(await warnings()).toContain('which a restart would run');
   expect((await upgrade(instance, '--back')).err).toContain('it has not replaced another build');
-}, 120_000);
+});
 
 it('has failed no request; each signature is in the log, which each broker closed in order', async () => {
   await load.stop();
@@ -147,7 +147,7 @@ it('offers no roll-back over a change of the schema, and goes back by the copy w
   [client, admin] = await Promise.all([workload(instance, 'payments'), operator(instance)]);
   expect((await admin.admin('GetUpgrade', {})).program).toBe(builds.programOf('0.1.0'));
   expect((await refusal(sign('limited/key'))).message).toContain('frozen');
-}, 120_000);
+});
 
 it('drains: serves on while it fails health checks, then ends with all its processes', async () => {
   const processes = descendants(instance.pid);

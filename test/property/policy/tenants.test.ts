@@ -195,4 +195,4 @@ it("no tenant's file changes a decision outside its prefix", () => {
   );
   // About a quarter of them are.
   expect(taken).toBeGreaterThan(50);
-}, 60_000);
+});

@@ -99,7 +99,7 @@ beforeAll(async () => {
     }),
   );
   [one, two, three] = cluster.brokers as [ClusterBroker, ClusterBroker, ClusterBroker];
-}, 300_000);
+});
 afterAll(() => opened.disposeAsync());
 
 test('from one broker to three, and another password', async () => {
@@ -117,7 +117,7 @@ test('from one broker to three, and another password', async () => {
   );
   await allInTouch();
   expect(await spends(two)).toBe('ok');
-}, 180_000);
+});
 
 test('a broker is cut off', async () => {
   const runbook = guide('deploy/runbooks/partition.md', {
@@ -132,7 +132,7 @@ test('a broker is cut off', async () => {
   await allInTouch();
   await runbook.next('3.');
   expect(runbook.left()).toEqual([]);
-}, 180_000);
+});
 
 test('the primary is lost, and its standby was behind: what it lacks is put back, and so is all into an empty database', async () => {
   const { primary, standby } = postgres;
@@ -161,7 +161,7 @@ test('the primary is lost, and its standby was behind: what it lacks is put back
   await runbook.next('Afterwards');
   expect(runbook.left()).toEqual([]);
   await settles(one, 8);
-}, 180_000);
+});
 
 test('the database is restored while a broker is gone, and then a row is forged', async () => {
   const runbook = guide('deploy/runbooks/database-restored.md', {
@@ -208,7 +208,7 @@ test('the database is restored while a broker is gone, and then a row is forged'
   for (const broker of [one, two]) await inTouch(broker);
   expect((await two.type('freezes')).out).toContain('payments/data');
   expect(runbook.left()).toEqual([]);
-}, 180_000);
+});
 
 test('a new broker takes the place of the lost one, and a backup is not restored beside the others', async () => {
   const fill = { '/etc/lastmile': join(three.directory, 'secrets') };
@@ -240,7 +240,7 @@ test('a new broker takes the place of the lost one, and a backup is not restored
   await runbook.next('3.');
   expect(runbook.left()).toEqual([]);
   expect([await plain(three), await spends(three)]).toEqual(['ok', 'RATE_LIMITED']);
-}, 180_000);
+});
 
 test('a state that is restored beside its log catches up, and the broker is upgraded in its place', async () => {
   expect(await one.type('freeze key payments/webhook --reason later')).toMatchObject({
@@ -256,7 +256,7 @@ test('a state that is restored beside its log catches up, and the broker is upgr
   expect(await two.type('upgrade --reason next')).toMatchObject({ code: 0 });
   await inTouch(two);
   expect([await plain(two), await spends(two)]).toEqual(['ok', 'RATE_LIMITED']);
-}, 180_000);
+});
 
 test('back to one broker: by leaving, and by a restore when all are lost', async () => {
   await Promise.all([one.stop(), three.stop()]);
@@ -285,4 +285,4 @@ test('back to one broker: by leaving, and by a restore when all are lost', async
     three.directory,
   ]);
   expect(restored).toMatchObject({ code: 0, out: expect.stringMatching(/freezes: +2 in force/) });
-}, 180_000);
+});

@@ -60,4 +60,4 @@ test('it goes on within its grace, spends nothing twice, and takes up a freeze w
   expect(await near!.type(`unfreeze key ${KEY} --reason drill`)).toMatchObject({ code: 0 });
   await expect.poll(() => outcome(cutOff, 'strict'), PATIENT).toBe('signed');
   await expect.poll(() => outcome(cutOff, 'once'), PATIENT).toBe('RATE_LIMITED');
-}, 240_000);
+});

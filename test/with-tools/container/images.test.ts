@@ -39,7 +39,7 @@ const inImage = (image: string, commands: string): Promise<string> =>
 const stateOf = async (container: string): Promise<Record<string, unknown>> =>
   JSON.parse(await engine.sh(`docker inspect --format '{{json .State}}' ${container}`));
 
-describe('the images', { timeout: 300_000 }, () => {
+describe('the images', () => {
   test('have the build and what it needs: no source, no tools, and in the default one no module', async () => {
     const absent = ['broker/main.ts', 'node_modules/typescript', 'node_modules/vitest', '.git']
       .map((path) => `/opt/lastmile/${path}`)
@@ -95,7 +95,7 @@ describe('the images', { timeout: 300_000 }, () => {
   });
 });
 
-describe('the test container', { timeout: 300_000 }, () => {
+describe('the test container', () => {
   test('serves deploy/examples/ci, on the host and in another container, without root', async () => {
     await readme.next('The test container');
     await engine.sh('docker network create job && docker network connect --alias lastmile job lastmile-test');
@@ -159,7 +159,7 @@ async function signFromOutside(network: string, target: string): Promise<void> {
   ).toBe('true');
 }
 
-describe('production', { timeout: 300_000 }, () => {
+describe('production', () => {
   beforeAll(async () => {
     await configure(engine, readme);
     const rule = {
@@ -170,7 +170,7 @@ describe('production', { timeout: 300_000 }, () => {
     };
     appendFileSync(join(engine.directory, 'config/policy.yaml'), `rules: [${JSON.stringify(rule)}]\n`);
     await readme.follow('Run');
-  }, 300_000);
+  });
 
   test('has a read-only root, and nothing as root but process 1 and the broker', async () => {
     const written = await engine.attempt('docker exec lastmile touch /opt/lastmile/x');
@@ -225,7 +225,7 @@ describe('production', { timeout: 300_000 }, () => {
   });
 });
 
-describe('bad input', { timeout: 300_000 }, () => {
+describe('bad input', () => {
   const CAPABILITIES = ['CHOWN', 'DAC_OVERRIDE', 'KILL', 'SETGID', 'SETUID']
     .map((name) => `--cap-add ${name}`)
     .join(' ');

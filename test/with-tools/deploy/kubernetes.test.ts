@@ -122,7 +122,7 @@ test('the three brokers differ only in their origin, run on different nodes, and
   });
 });
 
-describe.runIf(IS_ROOT)('as root: the pod', { timeout: 240_000 }, () => {
+describe.runIf(IS_ROOT)('as root: the pod', () => {
   const build = join(parent, 'build');
   const overlay = join(parent, 'overlay');
   let issuer: SvidIssuer;

@@ -136,7 +136,7 @@ describe('the SBOM', () => {
   });
 });
 
-describe('the provenance', { timeout: 240_000 }, () => {
+describe('the provenance', () => {
   const VERIFY = 'node deploy/release/main.ts verify --public-key ../release-key.pub';
 
   test('verifies when Lastmile has signed it', async () => {

@@ -38,7 +38,7 @@ test('the unit has the flags and variables that a broker with inherited sockets 
   expect(valuesOf('Environment')).toEqual(expect.arrayContaining(variables));
 });
 
-describe.runIf(IS_ROOT)('as root: under systemd as process 1', { timeout: 240_000 }, () => {
+describe.runIf(IS_ROOT)('as root: under systemd as process 1', () => {
   const SOFTHSM = '/var/lib/lastmile/softhsm2.conf';
   let machine: BootedSystemd;
   let guide: Guide;

@@ -10,4 +10,4 @@ it('all keys leave a bad firmware under load, with a token zeroised and the brok
   expect(said.join('\n')).toMatch(
     /token a and token b to be updated[\s\S]* is finished: [\s\S]*no key is selected/,
   );
-}, 300_000);
+});

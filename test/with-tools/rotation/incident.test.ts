@@ -14,4 +14,4 @@ it('a thief is shut out, the keys replaced and verifiers told, and nobody else n
   expect(told).toBe(stolen);
   expect(faultsOf(rows)).toEqual([]);
   for (const { item, requests } of rows) expect(requests, item).toBeGreaterThan(10);
-}, 240_000);
+});

@@ -84,7 +84,7 @@ describe.each([
       { key: 'locking/key', algorithms: [algorithm], tokens: ['c'] },
       { deadlineMs: 30_000 },
     );
-  }, 120_000);
+  });
   afterAll(() => opened.disposeAsync());
 
   it.each([...PIN_LINES, IN_THE_CALL])(

@@ -78,4 +78,4 @@ it('hold there, change here, release there: no request fails and no login is wro
     expect(tokenOf(await status(admin), 'a').state).toBe('ready');
   }
   expect([front.calls('C_SetPIN'), front.wrongPins]).toEqual([1, 0]);
-}, 180_000);
+});

@@ -27,7 +27,7 @@ beforeAll(async () => {
       cpSync(`${audit}.made`, audit, { recursive: true });
     },
   });
-}, 180_000);
+});
 afterAll(async () => {
   await at.instance.end();
   if (canMount()) execFileSync('umount', [file('audit')]);
@@ -45,7 +45,7 @@ async function expectRefused(why: RegExp, ...more: string[]): Promise<void> {
   expect(existsSync(file('state/state.upgrade.db'))).toBe(false);
 }
 
-describe('an upgrade', { timeout: 180_000 }, () => {
+describe('an upgrade', () => {
   it.each([
     ['does not start', "await import('./missing.js');", /it ended with exit code 1/],
     [

@@ -20,10 +20,10 @@ beforeAll(async () => {
       await editYaml({ directory }, (yaml) => yaml.setIn(['listen', 'metrics'], `127.0.0.1:${metricsPort}`));
     },
   });
-}, 180_000);
+});
 afterAll(() => at?.stop());
 
-describe('SIGKILL during an upgrade', { timeout: 180_000 }, () => {
+describe('SIGKILL during an upgrade', () => {
   it.each(['ready', 'locked'] as const)(
     'of the first process, at %s: no orphan is left, and the next start serves',
     (step) =>

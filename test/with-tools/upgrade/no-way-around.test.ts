@@ -44,7 +44,7 @@ beforeAll(async () => {
   await writeProfiles(instance);
   client = await workload(instance, 'payments', { maxAttempts: 1, deadlineMs: 60_000 });
   admin = await operator(instance);
-}, 180_000);
+});
 
 afterAll(async () => {
   client?.close();
@@ -63,7 +63,7 @@ it('an upgrade adds no administrator under governance', async () => {
     /administrators: .*governance.*human\/mallory.*policy propose/,
   );
   expect(await admin.admin('GetUpgrade', {})).toMatchObject({ pid, state: 'failed' });
-}, 180_000);
+});
 
 it('an upgrade does not widen authentication under governance', async () => {
   const file = join(instance.directory, 'lastmile.yaml');
@@ -71,7 +71,7 @@ it('an upgrade does not widen authentication under governance', async () => {
   onTestFinished(() => writeFileSync(file, before));
   await appendFile(file, 'attestation: { self_signed: true }\n');
   expect((await upgrade(instance)).err).toMatch(/^(?!.*trust bundle).*attestation.self_signed decides who/s);
-}, 180_000);
+});
 
 it('calls that are stuck at a token are `performed: unknown`, and had again without a second use', async () => {
   const sign = (key: string, requestId = randomBytes(16)) =>
@@ -105,4 +105,4 @@ it('calls that are stuck at a token are `performed: unknown`, and had again with
     const publicKey = { key: (await client.getPublicKey({ key })).pem, dsaEncoding: 'ieee-p1363' } as const;
     expect(verify('sha256', message, publicKey, signature)).toBe(true);
   }
-}, 180_000);
+});

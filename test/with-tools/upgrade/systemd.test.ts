@@ -20,7 +20,7 @@ beforeAll(async () => {
   instance = await startInstance();
   await instance.end();
   keepPorts(instance);
-}, 180_000);
+});
 afterAll(() => instance?.stop());
 
 /** Resolves when it listens. The first connection makes it the broker. */
@@ -59,11 +59,11 @@ it('answers the connection that started it, says when it is ready, and passes th
   expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);
   child.kill('SIGTERM');
   expect([await systemd.next(), await ended]).toEqual(['STOPPING=1', [0, null]]);
-}, 180_000);
+});
 
 it('does not serve on a socket that lastmile.yaml does not have', async () => {
   const { said, ended } = await activator(`--listen=127.0.0.2:${instance.controlPort}`, '--fdname=control');
   const reset = once(connect(instance.controlPort, '127.0.0.2').resume(), 'error');
   expect(await said).toContain('which is not what `listen.control` of lastmile.yaml says');
   expect([await ended, await reset]).toMatchObject([[1, null], [{ code: 'ECONNRESET' }]]);
-}, 180_000);
+});
