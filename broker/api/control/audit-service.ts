@@ -20,8 +20,8 @@ import type { GetEvidenceRequest__Output } from '../../proto/gen/lastmile/v1/Get
 import type { GetProofRequest__Output } from '../../proto/gen/lastmile/v1/GetProofRequest.ts';
 import type { ReadTileRequest__Output } from '../../proto/gen/lastmile/v1/ReadTileRequest.ts';
 import { whileWanted } from '../wire/while-wanted.ts';
-import { startOfLog } from './audit/question-service.ts';
 import { instant } from './filter-values.ts';
+import { startOfLog } from './log-start.ts';
 import { bounded, type OperatorMethods } from './operator-methods.ts';
 
 /** The log as auditors read it. */

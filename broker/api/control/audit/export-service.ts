@@ -11,6 +11,7 @@ import { Failure } from '../../../failure/failure.ts';
 import type { ExportRequest__Output } from '../../../proto/gen/lastmile/v1/ExportRequest.ts';
 import { lookAt, type TrailSource, trailPage, trailQuestion } from '../../wire/trail-page.ts';
 import { requireExactNames } from '../filter-values.ts';
+import { startOfLog } from '../log-start.ts';
 import {
   type OperatorMethods,
   type OperatorMethodsServices,
@@ -18,7 +19,6 @@ import {
   type Permission,
 } from '../operator-methods.ts';
 import type { PolicyVersions } from '../policy-service.ts';
-import { startOfLog } from './question-service.ts';
 
 interface ExportServices extends TrailSource, Pick<OperatorMethodsServices, 'policy'> {
   readonly reader: Pick<LogReader, 'questions'>;

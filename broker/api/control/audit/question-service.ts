@@ -3,12 +3,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { compileScope } from '../../../../policy/rule/scope.ts';
 import type { LogReader } from '../../../audit/ask/log-reader.ts';
-import { logStartOf } from '../../../audit/question/completeness.ts';
 import { conditionsOf, type Filter, TAIL_LOOKS } from '../../../audit/question/filter.ts';
 import {
   DEFAULT_LIMIT,
   type LoggedEntry,
-  type LogStart,
   MAX_LIMIT,
   type Questions,
 } from '../../../audit/question/questions.ts';
@@ -19,6 +17,7 @@ import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryR
 import type { RebuildAuditIndexRequest__Output } from '../../../proto/gen/lastmile/v1/RebuildAuditIndexRequest.ts';
 import type { TailRequest__Output } from '../../../proto/gen/lastmile/v1/TailRequest.ts';
 import { whileWanted } from '../../wire/while-wanted.ts';
+import { startOfLog } from '../log-start.ts';
 import { bounded, type OperatorMethods, type Permission } from '../operator-methods.ts';
 import { recordedFilter, requestedDimension, requestedFilter } from './requested-filter.ts';
 
@@ -26,12 +25,6 @@ export type AskedLog = Pick<LogReader, 'size' | 'questions' | 'rebuildIndex'>;
 
 const MAX_GROUPINGS = 16;
 const TAIL_POLL_MS = 100;
-
-/** The start of the whole log, regardless of the caller's scope: every role must learn that an answer is incomplete. */
-export async function startOfLog(log: Pick<LogReader, 'questions'>): Promise<LogStart> {
-  const whole = log.questions({});
-  return await logStartOf(whole, await whole.page({}, { before: 0 }));
-}
 
 /** @param otherOrigins of the other brokers of a cluster */
 export function serveQuestions(
