@@ -30,7 +30,12 @@ spec:
                 fieldRef: { fieldPath: metadata.name }
           volumeMounts:
             # Each container sees only its own key.
-            - { name: cluster-keys, mountPath: /run/cluster.key, subPathExpr: $(POD_NAME).key, readOnly: true }
+            - {
+                name: cluster-keys,
+                mountPath: /run/cluster.key,
+                subPathExpr: $(POD_NAME).key,
+                readOnly: true,
+              }
             - { name: database, mountPath: /run/database, readOnly: true }
       volumes:
         - name: cluster-keys
