@@ -55,6 +55,14 @@ describe('approvals', () => {
     expect((await shell.run(['approvals', 'show', ID, '--signing-input'])).out).toBe(DOCUMENT);
   });
 
+  it('watch --json prints one valid JSON line for a text with invisible characters', async () => {
+    const why = 'pay 100\u00a0EUR \u2764\ufe0f';
+    shell.answers('List', { approvals: [approval({ why }).approval] });
+    const { out } = await shell.run(['approvals', 'watch', '--json', '--count', '1']);
+    expect(out).toMatch(/^.+\n$/);
+    expect(JSON.parse(out)).toMatchObject({ id: ID, why });
+  });
+
   it('N16: list tells votes from uses, and the votes of what is over', async () => {
     const vote = { method: 'jws', leafIndex: 1, counts: false };
     const votes = ['alice', 'bob'].map((approver) => ({ ...vote, approver }));

@@ -259,10 +259,7 @@ function addWatch(approvals: Command, context: CliContext): void {
         const tell = async (all: readonly Approval__Output[]): Promise<void> => {
           for (const approval of all.slice(0, left)) {
             left--;
-            await write(
-              context.stdout,
-              flags.json === true ? `${JSON.stringify(approval)}\n` : line(approval),
-            );
+            await write(context.stdout, flags.json === true ? json(approval, 0) : line(approval));
           }
         };
         const list = await client.approvals('List', { all: false, limit: 0 });
