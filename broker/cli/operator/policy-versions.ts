@@ -8,13 +8,13 @@ import { positiveInteger } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
-import { fields, json, printable, write } from '../shared/output.ts';
+import { fields, json, printable, printableFile, write } from '../shared/output.ts';
 import { addPolicyStages, followStage, type RolloutFlags, rolloutOf, withRollout } from './policy-stages.ts';
 
 /** Less than a message of the protocol. A larger policy is proposed from the file of the broker. */
 const MAX_PROPOSAL_BYTES = 1_000_000;
 
-/** UTF-8 keeps its byte-order mark and line ends, so that the output has the policy's hash. */
+/** UTF-8 keeps its byte-order mark and line ends, so that `content` of --json has the policy's hash. */
 function textOf(content: Buffer): string {
   return isUtf8(content) ? content.toString('utf8') : decodeText(content, 'the policy');
 }
@@ -94,7 +94,7 @@ function addShow(policy: Command, context: CliContext): void {
       if (flags.json === true)
         await write(context.stdout, json({ policyHash, inForce, content: textOf(content) }));
       if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
-      else if (flags.json !== true) await write(context.stdout, printable(textOf(content), '\n\r\t'));
+      else if (flags.json !== true) await write(context.stdout, printableFile(textOf(content)));
     });
   withConnection(command, context);
 }

@@ -84,6 +84,11 @@ export function printableLines(text: string): string {
     .join('\r\n');
 }
 
+/** `printableLines` for a user's text file. Escaping its byte-order mark or CR line ends would change what it means. */
+export function printableFile(text: string): string {
+  return printableLines(text.replace(/^\ufeff/, '').replace(/\r(?!\n)/g, '\n'));
+}
+
 /**
  * Resolves when the stream has taken the content. A string is always escaped, so pass data that must stay exact as bytes.
  * Use `printable` too for a value that must not start a line of its own.

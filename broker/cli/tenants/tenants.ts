@@ -11,7 +11,7 @@ import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmat
 import { readWhole, writeOutput } from '../input/files.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
-import { fields, json, printable, table, write } from '../shared/output.ts';
+import { fields, json, printable, printableFile, table, write } from '../shared/output.ts';
 
 interface TenantFlags extends ConnectionFlags {
   readonly tenant?: string;
@@ -92,7 +92,7 @@ function addShow(tenants: Command, context: CliContext): void {
       const text = content.toString('utf8');
       if (flags.json === true) await write(context.stdout, json({ ...about, content: text }));
       if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
-      else if (flags.json !== true) await write(context.stdout, printable(text, '\n\r\t'));
+      else if (flags.json !== true) await write(context.stdout, printableFile(text));
     });
   withConnection(command, context);
 }

@@ -1,0 +1,22 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { CommandLine } from '../../../test/fakes/command-line.ts';
+
+let shell: CommandLine;
+beforeAll(async () => {
+  shell = await CommandLine.start();
+});
+afterAll(() => shell.stop());
+
+describe.each([
+  ['policy', 'GetPolicy'],
+  ['tenants', 'GetTenantPolicy'],
+])('%s show', (verb, method) => {
+  it.each([
+    ['CR line ends', '# note\rversion: 1\r', '# note\nversion: 1\n'],
+    ['a byte-order mark', '\ufeffversion: 1\r\n', 'version: 1\r\n'],
+    ['an escape sequence', '# \u001b[2K\nversion: 1\n', '# \\u{1b}[2K\nversion: 1\n'],
+  ])('prints a file with %s as the same YAML', async (_form, saved, printed) => {
+    shell.answers(method, { content: Buffer.from(saved) });
+    expect((await shell.run([verb, 'show'])).out).toBe(printed);
+  });
+});
