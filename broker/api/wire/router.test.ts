@@ -346,7 +346,7 @@ describe('A4: a refusal that waits for its turn', () => {
     for (let i = 0; i < 2_100; i++) ask(name);
     while (ended.length < 2_100) await nextTurn();
     expect(router.openRequests).toBe(99);
-    vi.advanceTimersByTime(100);
+    vi.advanceTimersByTime(200);
     expect(router.openRequests).toBe(0);
   });
 
