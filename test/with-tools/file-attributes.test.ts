@@ -1,9 +1,10 @@
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chownSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { afterAll, expect, it } from 'vitest';
-import { rewriteBeginning } from '../../broker/cli/input/files.ts';
+import { rewriteBeginning, writeOutput } from '../../broker/cli/input/files.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'file-attributes-'));
 afterAll(() => rmSync(cwd, { recursive: true }));
@@ -13,18 +14,41 @@ const python = (code) => execFileSync('python3', ['-c', `import os; ${code}`], {
 /** u::r--,u:1234:r--,g::---,m::r--,o::--- as Linux stores it. */
 const ACL = '02000000 01000400ffffffff 02000400d2040000 04000000ffffffff 10000400ffffffff 20000000ffffffff';
 
-it('a rewritten file keeps its mode, ACL and extended attributes', async () => {
-  const path = join(cwd, 'f');
+const path = join(cwd, 'f');
+const context = { cwd, stderr: new PassThrough() };
+const properties = () => {
+  const { uid, gid, mode } = statSync(path);
+  const attributes = python('print(sorted((name, os.getxattr("f", name)) for name in os.listxattr("f")))');
+  return { uid, gid, mode: mode & 0o777, attributes };
+};
+
+function createFile() {
+  rmSync(path, { force: true });
   writeFileSync(path, 'old rest');
   python('os.setxattr("f", "user.case", b"12")');
   python(`os.setxattr("f", "system.posix_acl_access", bytes.fromhex("${ACL}"))`);
-  const attributes = () =>
-    python('print(sorted((name, os.getxattr("f", name)) for name in os.listxattr("f")))');
-  const before = attributes();
-  await rewriteBeginning(path, async () => ({ length: 3, make: async () => Buffer.from('new') }));
-  expect([readFileSync(path, 'utf8'), statSync(path).mode & 0o777, attributes()]).toEqual([
-    'new rest',
-    0o440,
-    before,
-  ]);
+  if (process.getuid() === 0) chownSync(path, 4321, 4321);
+}
+
+it.each([
+  [
+    're-encrypt',
+    () => rewriteBeginning(path, async () => ({ length: 3, make: async () => Buffer.from('new') })),
+  ],
+  ['--out', () => writeOutput(context, 'f', [Buffer.from('new rest')])],
+])('%s keeps the owner, mode, ACL and extended attributes', async (_name, rewrite) => {
+  createFile();
+  const before = properties();
+  await rewrite();
+  expect([readFileSync(path, 'utf8'), properties()]).toEqual(['new rest', { ...before, mode: 0o440 }]);
+});
+
+it('a plaintext gets neither the owner nor the ACL of the file that it replaces', async () => {
+  createFile();
+  await writeOutput(context, 'f', [Buffer.from('secret')], 0o600);
+  expect(properties()).toMatchObject({
+    uid: process.getuid(),
+    mode: 0o600,
+    attributes: expect.not.stringContaining('posix_acl'),
+  });
 });

@@ -1,4 +1,4 @@
-/** Copies ACLs and extended attributes between files. Node has no API for them, so GNU cp does it. */
+/** Copies the owner, mode, ACL and extended attributes between files. Node has no API for the last two, so GNU cp copies them. */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -17,8 +17,15 @@ export function canCopyAttributes(): Promise<boolean> {
   return isAvailable;
 }
 
-/** Does nothing unless `canCopyAttributes`. @throws CliError if an attribute cannot be copied */
-export async function copyAttributes(from: FileHandle, to: FileHandle): Promise<void> {
+/** Copies only the owner and `mode` unless `canCopyAttributes`. @throws CliError or the system's error if something cannot be copied */
+export async function copyAttributes(from: FileHandle, to: FileHandle, mode: number): Promise<void> {
+  const { uid, gid } = await from.stat();
+  await to.chown(uid, gid);
+  await copyExtended(from, to);
+  await to.chmod(mode);
+}
+
+async function copyExtended(from: FileHandle, to: FileHandle): Promise<void> {
   if (!(await canCopyAttributes())) return;
   // `all` adds the SELinux context but ignores failures; naming `xattr` makes them errors. Descriptors cannot be swapped as paths can.
   const options = [

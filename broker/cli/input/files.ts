@@ -1,14 +1,14 @@
 /** Files that commands read and write, standard input and output among them. */
 
 import { randomBytes } from 'node:crypto';
-import { createReadStream } from 'node:fs';
+import { constants, createReadStream, type Stats } from 'node:fs';
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { syncDirectory } from '../../files/replace-file.ts';
 import { decodeText, InputFileError } from '../../text/decode.ts';
 import { readBytes } from '../../text/read-file.ts';
 import { type CliContext, CliError, EXIT } from '../shared/context.ts';
-import { write } from '../shared/output.ts';
+import { printable, write } from '../shared/output.ts';
 import { ByteSource } from './byte-source.ts';
 import { copyAttributes } from './file-attributes.ts';
 
@@ -79,7 +79,7 @@ function cannotRead(file: string, cause: unknown): CliError {
  * then. Standard output cannot be taken back; there, what came before a failure has been written.
  *
  * @param file a path, or `-` or undefined for standard output
- * @param mode of a new file. An existing file keeps its mode, unless this is 0600, as for a plaintext
+ * @param mode of a new file. 0600 marks a secret, which only the current user may read, whatever file it replaces
  * @returns bytes written
  */
 export async function writeOutput(
@@ -100,14 +100,10 @@ export async function writeOutput(
     const path = resolve(context.cwd, file);
     const existing = await stat(path).catch(() => undefined);
     // Devices and pipes, such as /dev/stdout, are written to as they are. A symbolic link stays, and its target is replaced.
-    if (existing?.isFile() ?? true)
-      return await replace(existing ? await realpath(path) : path, mode, async (file) => {
-        if (existing !== undefined && mode !== OWNER_ONLY) await file.chmod(existing.mode & 0o777);
-        const written = await writeAll(file, content);
-        // What it replaces is gone with the power, were its own bytes not on disk.
-        await file.sync();
-        return written;
-      });
+    if (existing?.isFile() ?? true) {
+      const warn = (text: string) => write(context.stderr, `warning: ${printable(file)}: ${text}\n`);
+      return await writeRegular(existing ? await realpath(path) : path, existing, content, mode, warn);
+    }
     const handle = await open(path, 'w');
     return await writeAll(handle, content).finally(() => handle.close());
   } catch (cause) {
@@ -117,6 +113,57 @@ export async function writeOutput(
       cause,
     });
   }
+}
+
+/** Keeps the hard links and attributes of `old`. If renaming would lose one, the complete content is copied into `old` instead. */
+async function writeRegular(
+  path: string,
+  old: Stats | undefined,
+  content: Content,
+  mode: number,
+  warn: (text: string) => Promise<void>,
+): Promise<number> {
+  const isForeign = old?.uid !== process.geteuid?.();
+  // With an ACL, the group bits are its mask.
+  const mayKeep = old !== undefined && (mode !== OWNER_ONLY || (!isForeign && (old.mode & 0o077) === 0));
+  return await withTemporary(path, old ? OWNER_ONLY : mode, async (staged, temporary) => {
+    const size = await writeAll(staged, content);
+    let isLossy = old !== undefined && (old.nlink > 1 || (!mayKeep && isForeign));
+    if (mayKeep) {
+      try {
+        await using source = await open(path);
+        await copyAttributes(source, staged, old.mode & 0o777);
+      } catch {
+        isLossy = true;
+      }
+      if (isLossy && (await overwrite(path, old, staged, size))) return size;
+      if (isLossy) await staged.chmod(old.mode & 0o777);
+    }
+    // The old content is gone after the rename, so the new content must be durable first.
+    await staged.sync();
+    await rename(temporary, path);
+    if (isLossy) {
+      const why = mayKeep ? 'it could not be written in place' : 'other users could read it';
+      await warn(`replaced by a new file without its hard links, owner or ACL, because ${why}`);
+    }
+    return size;
+  });
+}
+
+/** @returns false, with nothing written, if the file is read-only or has changed since `old` was read */
+async function overwrite(path: string, old: Stats, source: FileHandle, size: number): Promise<boolean> {
+  await using target = await open(path, constants.O_WRONLY | constants.O_NONBLOCK).catch(() => undefined);
+  const now = await target?.stat();
+  if (target === undefined || now?.ino !== old.ino || now.ctimeMs !== old.ctimeMs) return false;
+  // The file grows first, so that a full disk leaves the old content.
+  await copyAt(source, old.size, target, old.size).catch(async (error: unknown) => {
+    await target.truncate(old.size);
+    throw error;
+  });
+  await copyAt(source, 0, target, 0);
+  await target.truncate(size);
+  await target.sync();
+  return true;
 }
 
 /** The first bytes of a file, which become others. */
@@ -158,13 +205,9 @@ export async function rewriteBeginning(
       if (now?.ino !== before.ino || now.size !== before.size || now.mtimeNs !== before.mtimeNs)
         throw new CliError(EXIT.failed, 'somebody else has written or moved it meanwhile: run this again');
     };
-    const mode = Number(before.mode) & 0o7777;
-    const from = (start: number): Content => file.createReadStream({ start, autoClose: false });
-    await replace(path, OWNER_ONLY, async (written) => {
-      await written.chown(Number(before.uid), Number(before.gid));
-      await writeAll(written, from(0));
-      await copyAttributes(file, written);
-      await written.chmod(mode);
+    await withTemporary(path, OWNER_ONLY, async (written, temporary) => {
+      await copyAt(file, 0, written, 0);
+      await copyAttributes(file, written, Number(before.mode) & 0o7777);
       await written.sync();
       await assertSame();
       const anew = await beginning.make();
@@ -172,14 +215,11 @@ export async function rewriteBeginning(
       if (anew.length !== beginning.length) {
         // Of an RSA key with another modulus.
         await written.truncate(anew.length);
-        let at = anew.length;
-        for await (const piece of from(beginning.length)) {
-          await writeAt(written, piece, at);
-          at += piece.length;
-        }
+        await copyAt(file, beginning.length, written, anew.length);
       }
       await written.sync();
       await assertSame();
+      await rename(temporary, path);
     });
     // Its name, too, is on disk: what is said to be replaced may be destroyed next.
     await syncDirectory(dirname(path));
@@ -194,19 +234,23 @@ type Content = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 /** Beside what it takes the place of, until it is whole. Short, as a name may be as long as the file system takes. */
 export const UNFINISHED: RegExp = /^\.lastmile-[0-9a-f]{12}$/;
 
-/** @param fill what comes to stand there; where it fails, nothing has changed */
-async function replace<T>(path: string, mode: number, fill: (file: FileHandle) => Promise<T>): Promise<T> {
+/** Creates a file beside `path`, and removes it afterwards unless `use` has renamed it. */
+async function withTemporary<T>(
+  path: string,
+  mode: number,
+  use: (file: FileHandle, temporary: string) => Promise<T>,
+): Promise<T> {
   const temporary = join(dirname(path), `.lastmile-${randomBytes(6).toString('hex')}`);
-  const handle = await open(temporary, 'wx', mode);
-  try {
-    const filled = await fill(handle);
-    await rename(temporary, path);
-    return filled;
-  } catch (error) {
-    await rm(temporary, { force: true });
-    throw error;
-  } finally {
-    await handle.close();
+  await using handle = await open(temporary, 'wx+', mode);
+  return await use(handle, temporary).finally(() => rm(temporary, { force: true }));
+}
+
+/** Copies `from`, from `start` to its end, to the offset `at` of `to`. */
+async function copyAt(from: FileHandle, start: number, to: FileHandle, at: number): Promise<void> {
+  let offset = at;
+  for await (const piece of from.createReadStream({ start, autoClose: false })) {
+    await writeAt(to, piece, offset);
+    offset += piece.length;
   }
 }
 

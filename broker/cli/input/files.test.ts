@@ -1,0 +1,61 @@
+import {
+  chmodSync,
+  linkSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
+import { expect, it, onTestFinished } from 'vitest';
+import { writeOutput } from './files.ts';
+
+/** The file `a` with the hard link `b`. */
+function linked(mode) {
+  const cwd = mkdtempSync(join(tmpdir(), 'lastmile-output-'));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  writeFileSync(join(cwd, 'a'), 'old text');
+  chmodSync(join(cwd, 'a'), mode);
+  linkSync(join(cwd, 'a'), join(cwd, 'b'));
+  const files = () =>
+    readdirSync(cwd).map((name) => [
+      readFileSync(join(cwd, name), 'utf8'),
+      statSync(join(cwd, name)).mode & 0o777,
+    ]);
+  return { context: { cwd, stderr: new PassThrough() }, files };
+}
+
+it.each([
+  ['new', 0o640, undefined],
+  ['a longer new text', 0o640, undefined],
+  ['a secret', 0o600, 0o600],
+])('writes %j to every hard link of an output', async (text, mode, asked) => {
+  const { context, files } = linked(mode);
+  expect(await writeOutput(context, 'a', [Buffer.from(text)], asked)).toBe(text.length);
+  expect(files()).toEqual(Array(2).fill([text, mode]));
+  expect(context.stderr.read()).toBe(null);
+});
+
+it('leaves hard links unchanged if the content fails', async () => {
+  const { context, files } = linked(0o640);
+  function* failing() {
+    yield Buffer.from('new');
+    throw new Error('rejected');
+  }
+  await expect(writeOutput(context, 'a', failing())).rejects.toThrow('rejected');
+  expect(files()).toEqual(Array(2).fill(['old text', 0o640]));
+});
+
+it('never writes a secret into a file that others can read, and warns about its hard links', async () => {
+  const { context, files } = linked(0o640);
+  await writeOutput(context, 'a', [Buffer.from('secret')], 0o600);
+  expect(files()).toEqual([
+    ['secret', 0o600],
+    ['old text', 0o640],
+  ]);
+  expect(String(context.stderr.read())).toContain('hard links');
+});
