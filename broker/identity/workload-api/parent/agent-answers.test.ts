@@ -51,6 +51,19 @@ describe.each(['x509', 'jwt'] as const)('%s bundles', (stream) => {
   });
 });
 
+test('a skipped JWT key is reported until the bundle no longer has it', () => {
+  const answers = new AgentAnswers(['one']);
+  const skippedAfter = (stream, text) => {
+    answers.take({ stream, bundles: [text], problem: '' });
+    return answers.bundle('one').skippedKeys;
+  };
+  const [{ jwk, pem }] = authorities;
+  const skipped = [expect.stringMatching(/^one: key .*new.* is skipped: `kty`/)];
+  expect(skippedAfter('jwt', bundleJson([jwk, { kty: 'AKP', kid: 'new' }]))).toEqual(skipped);
+  expect(skippedAfter('x509', pem)).toEqual(skipped);
+  expect(skippedAfter('jwt', bundleJson([jwk]))).toEqual([]);
+});
+
 test.each([{ stream: 'other' }, { problem: 1 }, { bundles: [{}] }, { svid: {} }])(
   '%j is no update',
   (wrong) => {

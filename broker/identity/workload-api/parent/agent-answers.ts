@@ -68,6 +68,11 @@ function successor(
     const roots = text === '' ? [] : trustBundleFromPem(bundle.trustDomain, text).roots;
     return { ...bundle, roots: x509.admit(roots, report) ?? bundle.roots };
   }
-  const keys = text === '' ? [] : readSpiffeBundle(bundle.trustDomain, text, 'jwt-svid').jwtAuthorities;
-  return { ...bundle, jwtAuthorities: jwt.admit(keys, report) ?? bundle.jwtAuthorities };
+  const { trustDomain } = bundle;
+  const read = text === '' ? emptyBundle(trustDomain) : readSpiffeBundle(trustDomain, text, 'jwt-svid');
+  return {
+    ...bundle,
+    jwtAuthorities: jwt.admit(read.jwtAuthorities, report) ?? bundle.jwtAuthorities,
+    skippedKeys: (read.skippedKeys ?? []).map((line) => `${trustDomain}: ${line}`),
+  };
 }
