@@ -4,6 +4,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
 import { refusal } from '../../../test/fakes/fake-broker.ts';
+import { textForms } from '../../../test/fakes/text-forms.ts';
 import { formatTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { formatNote } from '../../audit/tlog/note.ts';
 import { TILE_WIDTH, tilePath } from '../../audit/tlog/tile.ts';
@@ -45,6 +46,14 @@ describe('policy test', () => {
     });
     const run = await shell.run(['policy', 'test', 'cases.yaml', '--policy', 'wider.yaml', '--json']);
     expect(JSON.parse(run.out)).toEqual({ policy: 'wider.yaml', cases: 1, passed: 1, failures: [] });
+  });
+
+  it.each(textForms(CASES))('reads cases saved as %s', async (_form, bytes) => {
+    writeFileSync(shell.path('saved.yaml'), bytes);
+    expect(await shell.run(['policy', 'test', 'saved.yaml'])).toMatchObject({
+      code: 0,
+      out: '1 of 1 cases pass\n',
+    });
   });
 
   it('fails at the line of the expectation', async () => {

@@ -1,8 +1,10 @@
+import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { textForms } from '../../../test/fakes/text-forms.ts';
+import { pinSource } from '../../supervisor/pin-source.ts';
 import { Pin, PinError } from './login.ts';
 
 describe('PIN', () => {
@@ -31,6 +33,17 @@ describe('PIN', () => {
 
   it.each(textForms('größe 1\n'))('reads the same PIN from %s', (_, bytes) => {
     expect(read(bytes).use((text) => text)).toBe('größe 1');
+  });
+
+  it.each(textForms('größe 1\n'))('reads the same PIN from a command that prints %s', (form, bytes) => {
+    const [file, pipe] = [path.join(directory, 'output'), path.join(directory, form)];
+    fs.writeFileSync(file, bytes);
+    execFileSync('mkfifo', [pipe]);
+    const input = fs.openSync(pipe, 'r+');
+    const descriptor = fs.openSync(pipe, 'r');
+    pinSource({ kind: 'command', argv: ['cat', file] }, () => undefined).wire(input);
+    fs.closeSync(input);
+    expect(Pin.read({ descriptor }).use((text) => text)).toBe('größe 1');
   });
 
   it('can be used once, also when that fails', () => {
