@@ -618,6 +618,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/cli/',
       'broker/impact/',
       'broker/client/',
+      'broker/identity/x509/pem.ts',
       // A ciphertext names its key and its version.
       'broker/keys/ciphertext.ts',
       // A signature is looked up in the form in which it was logged.
@@ -657,7 +658,6 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/audit/question/',
       ENTRY,
       'broker/typed/relint.ts',
-      'broker/identity/x509/pem.ts',
       'policy/',
       ...CONTRACT,
     ],

@@ -171,6 +171,13 @@ describe('certificates revoke', () => {
     expect((await revoked(`#${pem.a}${pem.b}`)).certificates).toEqual([der(pem.b)]);
   });
 
+  it('reads PEM that is indented or on one line, and refuses a block that is cut off', async () => {
+    const file = pem.a.replaceAll(/^/gm, '  ') + pem.b.replaceAll('\n', ' ');
+    expect((await revoked(file)).certificates).toEqual([der(pem.a), der(pem.b)]);
+    for (const cut of [pem.a.slice(0, 200) + pem.b, pem.a + pem.b.slice(0, 200)])
+      expect(await revoked(cut)).toEqual({ code: 2, err: expect.stringContaining('without its END line') });
+  });
+
   it('revokes a CA only from a file that starts with it and has nothing below it', async () => {
     expect((await revoked(pem.issuer + pem.root)).certificates).toEqual([der(pem.issuer)]);
     for (const file of [pem.issuer + pem.a, pem.root + pem.issuer])

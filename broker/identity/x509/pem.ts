@@ -1,4 +1,4 @@
-/** Reads the certificates of PEM texts as OpenSSL does, and reports every block that is not used. */
+/** Reads PEM texts as OpenSSL does, and reports every block that is not used. */
 
 export type PemPurpose = 'clientAuth' | 'serverAuth';
 
@@ -22,35 +22,49 @@ export function pemCertificates(
   purpose: PemPurpose = 'clientAuth',
 ): PemCertificates {
   const found = { blocks: [] as string[], isCutOff: false, unused: [] as string[] };
-  for (const text of texts) {
-    let open: { readonly label: string; readonly number: number; readonly body: string[] } | undefined;
-    let isSkipping = false;
-    for (const [number, line] of linesOf(text)) {
-      const skip = (why: string, at = number) =>
-        found.unused.push(`the block at line ${at} is not used: ${why}`);
-      const [, label] = /^-----BEGIN ([A-Z0-9 ]{1,64})-----$/.exec(line) ?? [];
-      if (label !== undefined) {
-        found.isCutOff ||= open !== undefined;
-        isSkipping = !LABELS.includes(label);
-        open = isSkipping ? undefined : { label, number, body: [] };
-        if (isSkipping) skip(`its label is ${label}`);
-      } else if (open === undefined) {
-        const isBegin = line.includes('-----BEGIN ');
-        const isEnd = line.includes('-----END ');
-        if (isBegin) skip(beginProblem(line));
-        else if (isEnd && !isSkipping) skip('it ends there and has no BEGIN line');
-        if (isBegin || isEnd) isSkipping = !isEnd;
-      } else if (line.startsWith(`-----END ${open.label}-----`)) {
-        const body = open.label === TRUSTED ? trustedBody(open.body.join(''), purpose) : open.body.join('\n');
-        if (body === undefined)
-          skip(`the trust settings of this ${TRUSTED} do not allow ${purpose}`, open.number);
-        else found.blocks.push(`-----BEGIN CERTIFICATE-----\n${body}\n-----END CERTIFICATE-----`);
-        open = undefined;
-      } else open.body.push(line);
+  for (const block of texts.flatMap((text) => [...pemBlocks(text, LABELS)])) {
+    const skip = (why: string) => found.unused.push(`the block at line ${block.line} is not used: ${why}`);
+    if ('problem' in block) skip(block.problem);
+    else if (block.body === undefined) found.isCutOff = true;
+    else {
+      const body = block.label === TRUSTED ? trustedBody(block.body, purpose) : block.body;
+      if (body === undefined) skip(`the trust settings of this ${TRUSTED} do not allow ${purpose}`);
+      else found.blocks.push(`-----BEGIN CERTIFICATE-----\n${body}\n-----END CERTIFICATE-----`);
     }
-    found.isCutOff ||= open !== undefined;
   }
   return found;
+}
+
+/** `body` is base64, and absent if the block has no END line. `problem` says why a block is skipped. */
+type PemBlock = { readonly line: number } & (
+  | { readonly label: string; readonly body?: string }
+  | { readonly problem: string }
+);
+
+/** @param labels blocks with another label are skipped; by default none is */
+export function* pemBlocks(text: string, labels?: readonly string[]): Generator<PemBlock> {
+  let open: { readonly label: string; readonly line: number } | undefined;
+  let body: string[] = [];
+  let isSkipping = false;
+  for (const [line, content] of linesOf(text)) {
+    const [, label] = /^-----BEGIN ([A-Z0-9 ]{1,64})-----$/.exec(content) ?? [];
+    if (label !== undefined) {
+      if (open !== undefined) yield open;
+      isSkipping = labels?.includes(label) === false;
+      [open, body] = [isSkipping ? undefined : { label, line }, []];
+      if (isSkipping) yield { line, problem: `its label is ${label}` };
+    } else if (open === undefined) {
+      const isBegin = content.includes('-----BEGIN ');
+      const isEnd = content.includes('-----END ');
+      if (isBegin) yield { line, problem: beginProblem(content) };
+      else if (isEnd && !isSkipping) yield { line, problem: 'it ends there and has no BEGIN line' };
+      if (isBegin || isEnd) isSkipping = !isEnd;
+    } else if (content.startsWith(`-----END ${open.label}-----`)) {
+      yield { ...open, body: body.join('\n') };
+      open = undefined;
+    } else body.push(content);
+  }
+  if (open !== undefined) yield open;
 }
 
 /** `cat` leaves a byte-order mark at the start of a line, and joins END and BEGIN if a file has no final newline. */
@@ -87,18 +101,28 @@ function trustedBody(base64: string, purpose: PemPurpose): string | undefined {
   return certificate.whole.toString('base64').replace(/.{64}(?=.)/g, '$&\n');
 }
 
+/** Where the content of the DER value at that offset lies; undefined if it has another tag or a wrong length. */
+export function derElement(
+  der: Buffer,
+  at: number,
+  tag = der[at],
+): { start: number; end: number } | undefined {
+  const first = der[at + 1] ?? 0x80;
+  const count = Math.max(0, first - 0x80);
+  const start = at + 2 + count;
+  if (der[at] !== tag || first === 0x80 || count > 4 || start > der.length) return undefined;
+  const end = start + (count === 0 ? first : der.readUIntBE(at + 2, count));
+  return end > der.length ? undefined : { start, end };
+}
+
 /** Consecutive DER values; undefined if a length is wrong. */
 function derValues(bytes: Buffer): { readonly whole: Buffer; readonly content: Buffer }[] | undefined {
   const values = [];
   for (let at = 0; at < bytes.length; ) {
-    const first = bytes[at + 1] ?? 0x80;
-    const count = first < 0x80 ? 0 : first - 0x80;
-    const start = at + 2 + count;
-    if (first === 0x80 || count > 3 || start > bytes.length) return undefined;
-    const end = start + (count === 0 ? first : bytes.readUIntBE(at + 2, count));
-    if (end > bytes.length) return undefined;
-    values.push({ whole: bytes.subarray(at, end), content: bytes.subarray(start, end) });
-    at = end;
+    const value = derElement(bytes, at);
+    if (value === undefined) return undefined;
+    values.push({ whole: bytes.subarray(at, value.end), content: bytes.subarray(value.start, value.end) });
+    at = value.end;
   }
   return values;
 }

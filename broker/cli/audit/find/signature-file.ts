@@ -1,8 +1,9 @@
 /** Reads the signatures in a file, and says by which digests the log would know each. */
 
 import { z } from 'zod';
+import { derElement } from '../../../identity/x509/pem.ts';
 import { ecdsaFromDer, FACTS, normaliseEcdsa, sha256Text } from '../../../keys/algorithms.ts';
-import { derElement, derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
+import { derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
 import { jsonDocuments } from '../../input/list.ts';
 
 interface FileSignature {
@@ -95,7 +96,7 @@ function signedStructure(der: Buffer): FileSignature[] {
   const signed = whole && derElement(der, whole.start, SEQUENCE);
   const algorithm = signed && derElement(der, signed.end, SEQUENCE);
   const bits = algorithm && derElement(der, algorithm.end, BIT_STRING);
-  if (bits === undefined || bits.end !== whole?.end || bits.end > der.length) return [];
+  if (bits === undefined || bits.end !== whole?.end) return [];
   const signature = der.subarray(bits.start + 1, bits.end);
   return [{ digests: digestsOf(signature), content: der.subarray(whole.start, signed!.end) }];
 }
