@@ -18,7 +18,7 @@ import type { SinkConfig, SinkSource } from './sink-protocol.ts';
  * | Full      | ← courier | notice | UTF-8: the destinations that it has no room for; on disk for the others |
  * | NotWritten| ← courier | notice | UTF-8: the system's error; it may be on disk for some |
  * | Outcome   | ← courier | queued | JSON `Outcome`; the id is how many deliveries are still to be made |
- * | Try       | broker →  | 0      | as `Configure`: it reads the files, answers `Ready` or `Failed`, and leaves the queue alone |
+ * | Try       | broker →  | 0      | as `Configure`: it reads the files and leaves the queue alone. Answers `Failed`, or `Ready` with a line of UTF-8 for each unreachable peer |
  * | Finish    | broker →  | 0      | –: it begins no more deliveries, and exits after those that are under way |
  * | Call      | broker →  | call   | a line of JSON, `[method, request]`, then the body: for a service (child/service.ts) |
  * | Answer    | ← courier | call   | JSON |

@@ -34,6 +34,7 @@ export class CourierInForce implements ConfigPart {
   /** Of the files as the courier has them, by path. */
   #stamps: ReadonlyMap<string, string>;
   #refusal = '';
+  #unreachable: readonly string[] = [];
   #audit: Pick<AuditLog, 'append'> | undefined;
   #watched: WatchedFiles | undefined;
 
@@ -72,6 +73,15 @@ export class CourierInForce implements ConfigPart {
   async look(): Promise<void> {
     if (this.#refusal !== '') this.#watched?.forget();
     await this.#watched?.look();
+    const before = this.#unreachable;
+    if (before.length === 0) return;
+    const now = await tryCourier(this.#optionsOf(this.#config)).catch(() => before);
+    if (this.#unreachable === before) this.#unreachable = now;
+  }
+
+  /** The peers that were unreachable when the settings changed, and at each `look` since. They may be down, so nothing is refused. */
+  warnings(): readonly string[] {
+    return this.#unreachable;
   }
 
   refusals(): readonly string[] {
@@ -83,12 +93,14 @@ export class CourierInForce implements ConfigPart {
   async prepare(next: LastmileConfig): Promise<Prepared | undefined> {
     if (isDeepStrictEqual(configurationOf(next), configurationOf(this.#config))) return undefined;
     const stamps = stampsOf(next);
-    if (isNeeded(next)) await tryCourier(this.#optionsOf(next));
+    const unreachable = isNeeded(next) ? await tryCourier(this.#optionsOf(next)) : [];
     return {
       commit: async () => {
         const before = this.#courier;
         this.#watched?.close();
         [this.#config, this.#stamps, this.#refusal] = [next, stamps, ''];
+        this.#unreachable = unreachable;
+        for (const warning of unreachable) this.#options.log('warn', warning);
         this.#courier = isNeeded(next) ? (before ?? startCourier(this.#optionsOf(next))) : undefined;
         if (!isNeeded(next)) await before?.stop();
         else await before?.replace(this.#optionsOf(next).configuration);

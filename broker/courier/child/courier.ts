@@ -13,6 +13,7 @@ import { Dispatcher } from './dispatcher.ts';
 import { runHook } from './hook.ts';
 import { otlpService } from './otlp-service.ts';
 import { checkRoots } from './outbound/roots.ts';
+import { peerCheck } from './peers.ts';
 import { Queue } from './queue.ts';
 import { answerCall, type CourierService } from './service.ts';
 import { sinkService } from './sink-service.ts';
@@ -74,12 +75,13 @@ function configure(configuration: CourierConfiguration, isTrial: boolean): void 
       if (destination.kind === 'webhook') credentials.set(destination.name, readCredentials(destination));
     }
     services = SERVICES.map((open) => open(configuration, isTrial));
+    for (const [name, { ca }] of credentials)
+      if (isTrial && ca !== undefined) checkRoots(ca, `destination ${name}: its`);
+    const checkPeers = isTrial ? peerCheck(configuration) : undefined;
     dropPrivileges(user);
-    if (isTrial) {
-      for (const [name, { ca }] of credentials)
-        if (ca !== undefined) checkRoots(ca, `destination ${name}: its`);
-      channel.send(CourierFrame.Ready, 0);
-    } else start(configuration, credentials);
+    if (checkPeers === undefined) start(configuration, credentials);
+    else
+      void checkPeers().then((lines) => channel.send(CourierFrame.Ready, 0, Buffer.from(lines.join('\n'))));
   } catch (error) {
     channel.send(CourierFrame.Failed, 0, Buffer.from(error instanceof Error ? error.message : String(error)));
     channel.end();

@@ -91,6 +91,7 @@ const MAX_UNTAKEN = 4_096;
 const RESERVED_FOR_URGENT = 256;
 const MAX_PENDING_BYTES = 64 << 20;
 const TRIAL_LIMIT_MS = 20_000;
+const MAX_UNREACHABLE = 128;
 
 /**
  * The broker's side of the courier. A notice is kept until the courier has it on disk, and told again to the next
@@ -102,21 +103,26 @@ export function startCourier(options: CourierOptions): Courier {
   return new SupervisedCourier(options);
 }
 
-/** Has a process of its own read the files of a configuration; it delivers nothing. @throws Error with why no courier could work */
-export async function tryCourier(options: CourierOptions): Promise<void> {
-  const { promise, resolve, reject } = Promise.withResolvers<void>();
+/**
+ * Has a separate process read the files of a configuration and connect to its peers. It delivers nothing.
+ *
+ * @returns one line for each unreachable peer
+ * @throws Error with why no courier could work
+ */
+export async function tryCourier(options: CourierOptions): Promise<readonly string[]> {
+  const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
   const child = new SupervisedChild(specOf(options), {
     started: (channel) =>
       channel.send(CourierFrame.Try, 0, Buffer.from(JSON.stringify(options.configuration))),
     frame: (type, _id, payload) =>
-      type === CourierFrame.Ready ? resolve() : reject(new Error(printable(payload))),
+      type === CourierFrame.Ready ? resolve(Buffer.from(payload)) : reject(new Error(printable(payload))),
     exited: ({ error }) => reject(new Error(`a new courier did not start: ${error?.message ?? 'it exited'}`)),
     log: (line) => options.log('warn', line, { process: 'courier' }),
   });
   const limit = setTimeout(() => child.kill(new Error('no answer in time')), TRIAL_LIMIT_MS);
   child.start();
   try {
-    await promise;
+    return (await promise).toString().split('\n', MAX_UNREACHABLE).filter(Boolean).map(printable);
   } finally {
     clearTimeout(limit);
     await child.stop();

@@ -96,6 +96,7 @@ export async function reloadAll(parts: Parts, by: string): Promise<object> {
       ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
       ...(await parts.files.warnings()),
       ...parts.issuers.warnings(),
+      ...pagesAndCourier.inForce.warnings(),
     ],
   };
 }

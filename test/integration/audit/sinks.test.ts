@@ -115,6 +115,18 @@ it('a new credential comes into force, and a malformed one is refused without be
   await untilComplete();
 });
 
+it('a reload reports a new address that it cannot connect to', async () => {
+  const host = `127.0.0.1:${(collector.address() as AddressInfo).port}`;
+  const before = await editYaml(instance, (yaml) =>
+    yaml.setIn(['audit', 'sinks', 0, 'url'], `tls://${host}`),
+  );
+  const warning = expect.stringContaining(`audit.sinks[siem]: cannot connect to ${host}: `);
+  expect((await reload(admin)).warnings).toContainEqual(warning);
+  await putFile(instance, 'lastmile.yaml', before);
+  expect((await reload(admin)).warnings).not.toContainEqual(warning);
+  await untilComplete();
+});
+
 it('a mandatory sink stops key use while it is behind, and a flood of refusals does not lengthen its backlog', async () => {
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'sinks', 0, 'mandatory'], true));
   await vi.waitFor(() => reload(admin), { timeout: 20_000, interval: 500 });
