@@ -42,6 +42,7 @@ it.each([
   ['do not allow clientAuth', trusted(`300ca00a${CLIENT_AUTH}`)],
   ['do not allow clientAuth', trusted(`300c300a${SERVER_AUTH}`)],
   ['do not allow clientAuth', trusted('300c30')],
+  ['do not allow clientAuth', trusted('3004a002060a')],
 ])('reports a block that it does not use: %s', (why, block) => {
   expect(subjects(A + block)).toEqual(['CN=a']);
   expect(pemCertificates([A + block]).unused).toEqual([

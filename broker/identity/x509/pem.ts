@@ -92,6 +92,8 @@ function trustedBody(base64: string, purpose: PemPurpose): string | undefined {
   const [certificate, auxiliary] = derValues(Buffer.from(base64, 'base64')) ?? [];
   const settings = derValues(auxiliary?.content ?? Buffer.alloc(0));
   if (certificate === undefined || settings === undefined) return undefined;
+  const isList = ({ whole }: { readonly whole: Buffer }): boolean => whole[0] === 0x30 || whole[0] === 0xa0;
+  if (settings.some((one) => isList(one) && derValues(one.content) === undefined)) return undefined;
   const lists = (tag: number): boolean | undefined => {
     const list = settings.find((one) => one.whole[0] === tag);
     const uses = list && (derValues(list.content) ?? []).map(({ content }) => content.toString('hex'));
