@@ -160,7 +160,7 @@ it('find answers for a whole release store, and takes no list that it cannot rea
   await done('audit find --digests -', `# signed\nSHA256 (app) = ${hash('sha256', 'release 1')}`);
   expect(await type('audit find --digests -', '\nabc  app')).toMatchObject({
     code: 2,
-    err: expect.stringContaining('-:2'),
+    err: expect.stringContaining('standard input:2'),
   });
   expect(await type('audit find --digests -', '')).toMatchObject({ code: 2 });
 });

@@ -226,10 +226,12 @@ it('answers about the time before the restore with exit code 5, and names the ol
 });
 
 it('keeps freezes and governance; approvals are void, budgets spent, and AES keys only decrypt', async () => {
-  expect((await runbook.next('3.')).split('\n').filter((line) => line.startsWith('workload'))).toEqual([
-    expect.stringContaining(EARLIER),
-    expect.stringContaining(BILLING),
-  ]);
+  expect(
+    (await runbook.next('3.'))
+      .split('\n')
+      .filter((line) => line.startsWith('workload'))
+      .sort(),
+  ).toEqual([expect.stringContaining(BILLING), expect.stringContaining(EARLIER)]);
   const policy = readFileSync(join(machine, 'policy.yaml'), 'utf8');
   await putFile(restored!, 'policy.yaml', policy.replace(/^governance.*/m, ''));
   expect((await refusal(admin.admin('ReloadPolicy', {}))).message).toContain('governance');

@@ -279,7 +279,7 @@ describe('the publication gateway', () => {
 const INTRUDER = (type: number, id: number, text: string) => `
 import { Socket } from 'node:net';
 const pipe = new Socket({ fd: 3, readable: true, writable: true });
-const frame = (type: number, id: number, payload: string) => {
+const frame = (type, id, payload) => {
   const head = Buffer.alloc(9);
   head.writeUInt32BE(5 + Buffer.byteLength(payload), 0);
   head.writeUInt8(type, 4);
