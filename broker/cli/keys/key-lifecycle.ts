@@ -36,9 +36,10 @@ const VERBS: Readonly<Record<string, Verb>> = {
   },
   suspend: {
     method: 'SuspendKeyVersion',
-    description: 'Uses a version for nothing until it is resumed: a suspicion is looked into.',
+    description:
+      'Temporarily disables a version. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
     example: `payments/jwt@2 --reason 'ticket 4711'`,
-    outcome: (id) => `${id} is used for nothing until ${lastmile`keys resume ${id} --reason '…'`}`,
+    outcome: (id) => `${id} serves no request until ${lastmile`keys resume ${id} --reason '…'`}`,
   },
   resume: {
     method: 'ResumeKeyVersion',
