@@ -56,8 +56,11 @@ const children = (): string =>
   readdirSync('/proc/self/task')
     .map((thread) => readFileSync(`/proc/self/task/${thread}/children`, 'utf8'))
     .join('');
-const inReverse = (parts: readonly { readonly name: string }[]): readonly string[] =>
-  parts.map(({ name }) => name).toReversed();
+/** Opening closes the state once, after it has read the schema number and before it migrates. */
+const inReverse = (parts: readonly { readonly name: string }[]): readonly string[] => [
+  StateStore.name,
+  ...parts.map(({ name }) => name).toReversed(),
+];
 
 test('a broker closes its parts in the opposite order, and every entry is under a checkpoint then', async () => {
   const core = await open();

@@ -37,7 +37,7 @@ it('`audit list --on-behalf-of` has what was done for one subject, and nothing e
   expect(out.trim().split('\n').slice(1)).toEqual([
     expect.stringContaining(`x509-svid from example.org, for ${ALICE}`),
   ]);
-  expect((await type('audit list --on-behalf-of alice')).err).toContain('one SPIFFE ID');
+  expect((await type('audit list --on-behalf-of alice')).err).toContain('onBehalfOf is a SPIFFE ID');
 });
 
 it('`policy explain --identity` says whose evidence is too old', async () => {
