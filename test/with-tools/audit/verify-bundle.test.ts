@@ -36,7 +36,11 @@ describe('the verifier in Python', () =>
     );
     const own = await ownVerifier(bytes, trust);
     const report = JSON.parse((await answers.next()).value!) as BundleReport;
-    expect(report).toEqual(own.verdict === 'changed' ? { ...own, message: expect.any(String) } : own);
+    // Only `lastmile` reports `provenSince`, to compare it with the time of a restore.
+    const common = JSON.parse(
+      JSON.stringify(own, (key, value) => (key === 'provenSince' ? undefined : value)),
+    );
+    expect(report).toEqual(own.verdict === 'changed' ? { ...common, message: expect.any(String) } : common);
     return report;
   }));
 

@@ -1,3 +1,4 @@
+import { globSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
 import { becomes, FaultyTokens } from '../../fault/tokens/harness.ts';
 
@@ -16,7 +17,10 @@ afterEach(() => all?.close());
 it(`a worker killed ${KILLS} times at random moments costs no caller anything while the other serves`, async () => {
   all = await FaultyTokens.start();
   const { tokens, keys } = all;
-  const [{ adapter }] = tokens as [(typeof tokens)[number]];
+  const [{ adapter, soft }] = tokens as [(typeof tokens)[number]];
+  // SoftHSM2 truncates and rewrites this file at each login, so a kill at that moment destroys the token. No HSM has that flaw.
+  const [tokenFile] = globSync(`${soft.directory}/tokens/*/token.object`) as [string];
+  const intact = readFileSync(tokenFile);
   let isOver = false;
   let kills = 0;
   let killedStarting = 0;
@@ -29,6 +33,7 @@ it(`a worker killed ${KILLS} times at random moments costs no caller anything wh
       if (adapter.state !== 'ready') killedStarting += 1;
       process.kill(pid, 'SIGKILL');
       await becomes(adapter, ({ worker }) => worker?.pid !== pid);
+      if (statSync(tokenFile).size < intact.length) writeFileSync(tokenFile, intact);
       // Half of the successors are let up; otherwise the pause before the next start would soon be all there is.
       if (kills % 2 === 0) await becomes(adapter, ({ state }) => state === 'ready', 60_000);
     }
