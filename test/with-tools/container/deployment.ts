@@ -1,4 +1,4 @@
-/** What a reader of deploy/container/README.md brings along: a SPIFFE issuer, and a shell on the engine's host. */
+/** What a reader of docs/guides/install-container.md brings along: a SPIFFE issuer, and a shell on the engine's host. */
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -10,7 +10,7 @@ export const BROKER_ID = 'spiffe://example.org/lastmile/broker';
 export const WORKLOAD_ID = 'spiffe://example.org/ns/default/sa/first';
 
 export function readmeOn(engine: Engine, instead: Record<string, (command: string) => unknown> = {}): Guide {
-  return new Guide('deploy/container/README.md', {
+  return new Guide('docs/guides/install-container.md', {
     cwd: REPOSITORY,
     env: engine.env,
     fill: { 'docker build': engine.build },

@@ -1,4 +1,4 @@
-/** The images, built and run on a real engine as deploy/container/README.md says. One file, because one build; in order. */
+/** The images, built and run on a real engine as docs/guides/install-container.md says. One file, because one build; in order. */
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { BROKER_ID, configure, readmeOn, WORKLOAD_ID } from './deployment.ts';
 import { BASE, Engine, REPOSITORY } from './engine.ts';
 
 const PATIENTLY = { timeout: 120_000, interval: 500 };
-const README = readFileSync(join(REPOSITORY, 'deploy/container/README.md'), 'utf8');
+const README = readFileSync(join(REPOSITORY, 'docs/guides/install-container.md'), 'utf8');
 
 let engine: Engine;
 let readme: Guide;
@@ -331,7 +331,7 @@ describe('bad input', () => {
   test('a module that is added to the default image as the page says is used', async () => {
     const context = join(engine.directory, 'own-module');
     mkdirSync(join(context, 'hsm'), { recursive: true });
-    writeFileSync(join(context, 'Dockerfile'), readme.take("Your HSM's module"));
+    writeFileSync(join(context, 'Dockerfile'), readme.take("Add your HSM's module"));
     await engine.sh(`docker create --name vendor lastmile:softhsm
       docker cp --follow-link vendor:/usr/lib/softhsm/libsofthsm2.so ${context}/hsm/
       docker cp vendor:/etc/softhsm/softhsm2.conf ${context}/hsm/

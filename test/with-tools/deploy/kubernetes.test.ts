@@ -96,8 +96,8 @@ describe.each([
   });
 });
 
-test('the overlay for production is what the README’s command writes', async () => {
-  await new Guide('deploy/kubernetes/README.md', { cwd: parent }).next('Production');
+test('the overlay for production is what the guide’s command writes', async () => {
+  await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).next('Production');
   expect(built('lastmile-production')).toEqual(built(join(SHIPPED, 'production')));
 });
 
@@ -185,10 +185,10 @@ describe.runIf(IS_ROOT)('as root: the pod', () => {
       '"defaultMode":288',
       'can be read or changed by others (mode 0440)',
     ],
-  ])('is refused as the README says with %s', async (_what, from, to, reason) => {
+  ])('is refused as the guide says with %s', async (_what, from, to, reason) => {
     pod.apply(edited(development, from, to));
     await expect(pod.start()).rejects.toThrow(reason);
-    expect(readFileSync(join(SHIPPED, 'README.md'), 'utf8')).toContain(reason);
+    expect(readFileSync(join(REPOSITORY, 'docs/guides/install-kubernetes.md'), 'utf8')).toContain(reason);
   });
 
   test('for development starts, answers its probes, and ends in order', async () => {
@@ -260,7 +260,7 @@ describe.runIf(IS_ROOT)('as root: the pod', () => {
     expect(existsSync(join(pod.volume('data'), 'audit/checkpoint'))).toBe(true);
   });
 
-  test('for a cluster runs three times on one PostgreSQL, by the steps of the README', async () => {
+  test('for a cluster runs three times on one PostgreSQL, by the steps of the guide', async () => {
     await using opened = new AsyncDisposableStack();
     const { primary } = opened.use(await Postgres.start());
     const [ca, serverKey] = [join(primary.data, 'server.crt'), join(primary.data, 'server.key')];
@@ -283,7 +283,7 @@ describe.runIf(IS_ROOT)('as root: the pod', () => {
     cpSync(ca, join(parent, 'database-ca.pem'));
     put(join(parent, 'database.password'), PASSWORD);
 
-    const guide = new Guide('deploy/kubernetes/README.md', { cwd: parent });
+    const guide = new Guide('docs/guides/install-kubernetes.md', { cwd: parent });
     const keys = [...(await guide.next('Three brokers')).matchAll(/public_key: "(.*)"/g)].map(
       ([, key]) => key,
     );

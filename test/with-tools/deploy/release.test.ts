@@ -1,4 +1,4 @@
-// deploy/release.md, followed in a clone. What it says of installing, systemd.test.ts follows.
+// docs/guides/verify-a-release.md, followed in a clone. What it says of installing, systemd.test.ts follows.
 
 import { execFileSync } from 'node:child_process';
 import {
@@ -41,7 +41,7 @@ let guide: Guide;
 beforeAll(async () => {
   cloneInto(clone);
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => name !== 'INIT_CWD'));
-  guide = new Guide('deploy/release.md', { cwd: clone, env: env as Record<string, string> });
+  guide = new Guide('docs/guides/verify-a-release.md', { cwd: clone, env: env as Record<string, string> });
   // The other build has stood in another directory, with umask 022 and none of these.
   const otherwise = 'umask 077; TZ=Asia/Kathmandu CXXFLAGS=-g TAR_OPTIONS=--exclude=LICENSE';
   await guide.next('Build', { 'npm run': `${otherwise} npm run` });
@@ -51,7 +51,7 @@ afterAll(() => rmSync(parent, { recursive: true }));
 
 describe('the package', () => {
   test('has the same bytes, and the same SBOM, when it is built again elsewhere, later and under another umask', async () => {
-    await guide.next('Build it again', {
+    await guide.next('Reproduce the build', {
       'npm run package -- ../again': 'diff --recursive release ../again',
     });
   });

@@ -1,4 +1,4 @@
-// deploy/systemd/README.md, followed on a machine whose process 1 is systemd: from the package to a signature, an upgrade and a crash.
+// docs/guides/install-systemd.md, followed on a machine whose process 1 is systemd: from the package to a signature, an upgrade and a crash.
 
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,12 +20,12 @@ const valuesOf = (key: string): readonly string[] =>
 /** Where the guides have what the broker writes outside its own directory. */
 const PROPOSED = {
   metrics: /metrics_file.*such as `(.*?)`/.exec(read('deploy/configuration.md'))![1]!,
-  sink: /^ +file: (\S+)$/m.exec(read('deploy/audit/sinks.md'))![1]!,
-  archive: /^ +archive: (\S+)$/m.exec(read('deploy/audit/storage.md'))![1]!,
+  sink: /^ +file: (\S+)$/m.exec(read('docs/guides/export-audit-log.md'))![1]!,
+  archive: /^ +archive: (\S+)$/m.exec(read('docs/guides/audit-retention.md'))![1]!,
 };
 
-test('the unit lets the broker write where its README says, and nowhere else', () => {
-  const listed = [...read('deploy/systemd/README.md').matchAll(/^\| `(\/[^`]+)` \|/gm)].map(
+test('the unit lets the broker write where the guide says, and nowhere else', () => {
+  const listed = [...read('docs/guides/install-systemd.md').matchAll(/^\| `(\/[^`]+)` \|/gm)].map(
     ([, path]) => path,
   );
   expect(valuesOf('ReadWritePaths').map((path) => path.replace(/^-/, ''))).toEqual(listed);
@@ -70,8 +70,8 @@ describe.runIf(IS_ROOT)('as root: under systemd as process 1', () => {
     await machine.boot();
     cpSync(release, inside('/root/release'), { recursive: true });
     const reader = { cwd: '/', instead: { '': run } };
-    await new Guide('deploy/release.md', reader).follow('Install');
-    guide = new Guide('deploy/systemd/README.md', reader);
+    await new Guide('docs/guides/verify-a-release.md', reader).follow('Install');
+    guide = new Guide('docs/guides/install-systemd.md', reader);
     issuer = await SvidIssuer.create();
     put(inside('/root/PIN-FILE'), 'the-pin-of-a\n');
     put(inside('/root/FILE'), 'the first');
@@ -132,7 +132,7 @@ describe.runIf(IS_ROOT)('as root: under systemd as process 1', () => {
 
   test('a backup goes where the broker cannot write', async () => {
     await run('install -d /var/backups');
-    await guide.next('What the broker can write', { '--instance': '--timeout 60 --instance' });
+    await guide.next('Writable directories', { '--instance': '--timeout 60 --instance' });
     expect(readFileSync(inside('/var/backups/lastmile-sunday/manifest.json'), 'utf8')).toContain(
       'lastmile-backup-v1',
     );
@@ -173,7 +173,7 @@ describe.runIf(IS_ROOT)('as root: under systemd as process 1', () => {
     expect([await shown('Result'), await shown('ExecMainStatus')]).toEqual(['success', '0']);
   });
 
-  test('systemd finds nothing wrong with the units, and their exposure is as low as the README says', async () => {
+  test('systemd finds nothing wrong with the units, and their exposure is as low as the guide says', async () => {
     expect(
       await run(
         'SYSTEMD_UNIT_PATH=/etc/systemd/system systemd-analyze verify --man=no lastmile.service lastmile.socket',
