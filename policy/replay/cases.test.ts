@@ -302,9 +302,9 @@ cases:
     expect(run(text, policy)).toEqual({ failures: [], passed: 3 });
   });
 
-  test('of the README are right', () => {
-    const readme = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
-    const [, example = ''] = /### Cases\n\n```yaml\n([\s\S]*?)```/.exec(readme) ?? [];
+  test('in the policy reference are valid', () => {
+    const page = readFileSync(new URL('../../docs/reference/policy.md', import.meta.url), 'utf8');
+    const [, example = ''] = /## Test cases\n[^#]*?```yaml\n([\s\S]*?)```/.exec(page) ?? [];
     expect(example).not.toBe('');
     expect(mistakes(example)).toEqual([]);
   });

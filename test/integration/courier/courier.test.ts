@@ -19,14 +19,14 @@ afterEach(async () => {
   await place.remove();
 });
 
-/** The recipe of broker/courier/README.md, run as it is written there. */
+/** The recipe of docs/guides/webhooks.md, run as it is written there. */
 function accepts(received: Pick<Received, 'headers' | 'body'>, secret = SECRET, laterSeconds = 0): boolean {
-  const readme = readFileSync(
-    fileURLToPath(new URL('../../../broker/courier/README.md', import.meta.url)),
+  const page = readFileSync(
+    fileURLToPath(new URL('../../../docs/guides/webhooks.md', import.meta.url)),
     'utf8',
   );
-  const recipe = /```python\n([\s\S]*?)```/.exec(readme)?.[1];
-  if (recipe === undefined) throw new Error('README.md has no recipe');
+  const recipe = /```python\n([\s\S]*?)```/.exec(page)?.[1];
+  if (recipe === undefined) throw new Error('webhooks.md has no Python example');
   const program = `${recipe}
 import json
 given = json.load(sys.stdin)

@@ -5,9 +5,9 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { workload } from '../../fakes/instance-clients.ts';
 
-/** deploy/policy-guide.md, followed from top to bottom: its own files and its own commands. */
+/** docs/guides/write-policy.md, followed from top to bottom: its own files and its own commands. */
 
-const guide = readFileSync(new URL('../../../deploy/policy-guide.md', import.meta.url), 'utf8');
+const guide = readFileSync(new URL('../../../docs/guides/write-policy.md', import.meta.url), 'utf8');
 const [policy = '', cases = ''] = [...guide.matchAll(/```yaml\n([\s\S]*?)```/g)].map(([, text]) => text);
 const commands = [...guide.matchAll(/^lastmile .*$/gm)].map(([line]) => line);
 

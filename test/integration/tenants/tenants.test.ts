@@ -16,7 +16,7 @@ import {
   workload,
 } from '../../fakes/instance-clients.ts';
 
-/** deploy/tenants.md as it is written, and then its tenant's owner against every control method of a real broker. */
+/** docs/guides/tenants.md as it is written, and then its tenant's owner against every control method of a real broker. */
 
 const TESS = 'tess' as ProfileName;
 const RIVAL = `version: 1
@@ -38,7 +38,7 @@ afterAll(async () => {
 });
 
 it('the guide works as it is written', async () => {
-  const guide = new Guide('deploy/tenants.md', {
+  const guide = new Guide('docs/guides/tenants.md', {
     cwd: dirname(instance.directory),
     env: { LASTMILE_INSTANCE: instance.directory },
     fill: { '.lastmile': instance.directory },
