@@ -1,5 +1,5 @@
 # promtool test rules alerts.test.yaml
-# In each test the broker `bad` makes the alert fire, and not before its time. `near` comes close and stays quiet.
+# In each test, instance `bad` fires the alert, but not early. Instance `near` stays just short of firing.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
@@ -594,7 +594,7 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileMayLoseSpends",alertstate="firing"})'
         eval_time: 5m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
-  - name: a broker that is not even a target is down
+  - name: LastmileDown fires when the scrape target is missing
     interval: 1m
     alert_rule_test:
       - alertname: LastmileDown
@@ -602,5 +602,5 @@ tests:
         exp_alerts:
           - exp_labels: { job: lastmile, severity: critical }
             exp_annotations:
-              summary: No metrics of the broker can be had
-              runbook: deploy/runbooks/alerts.md#lastmiledown
+              summary: Prometheus cannot scrape the broker
+              runbook: docs/runbooks/alerts.md#lastmiledown

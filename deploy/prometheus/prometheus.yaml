@@ -1,5 +1,5 @@
-# A Prometheus on the broker's machine, with `listen.metrics: 127.0.0.1:9464` in lastmile.yaml.
-# Add `alerting:` with your Alertmanager, or alerts only show on its pages.
+# Scrapes a broker on the same host that has `listen.metrics: 127.0.0.1:9464` in lastmile.yaml.
+# Add an `alerting:` section for your Alertmanager. Without it, alerts appear only in the Prometheus UI.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
