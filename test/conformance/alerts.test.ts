@@ -1,4 +1,4 @@
-/** What can be said of the alert rules without a Prometheus; test/with-tools/prometheus runs them. */
+/** Static checks of the alert rules. test/with-tools/prometheus runs them in Prometheus. */
 
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -9,10 +9,12 @@ import { REASONS } from '../../broker/proto/reasons.ts';
 import { TOKEN_STATES } from '../../hsm-adapters/adapter.ts';
 import { ALERTS } from '../fakes/alert-rules.ts';
 
-const RUNBOOK = 'deploy/runbooks/alerts.md';
+const RUNBOOK = 'docs/runbooks/alerts.md';
+/** Alert rules installed from earlier releases link to this page. */
+const POINTER = 'deploy/runbooks/alerts.md';
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
 
-/** As GitHub makes them of headings. */
+/** The anchors that GitHub generates for a page's headings. */
 const anchorsOf = (path: string, level = '#+'): readonly string[] =>
   [...read(path).matchAll(new RegExp(`^${level} (.*)$`, 'gm'))].map(([, heading]) =>
     heading!
@@ -26,7 +28,7 @@ function expectToResolve(link: string): void {
   expect(anchorsOf(path!), link).toContainEqual(anchor ?? expect.any(String));
 }
 
-test('each alert has a severity, and a runbook that is there; a section of alerts.md names it', () => {
+test('each alert has a severity and a runbook, and each section of alerts.md has an alert', () => {
   for (const { alert, labels, annotations } of ALERTS) {
     expect(labels.severity, alert).toMatch(/^(critical|warning)$/);
     expectToResolve(annotations.runbook);
@@ -36,7 +38,13 @@ test('each alert has a severity, and a runbook that is there; a section of alert
   expect(anchorsOf(RUNBOOK, '##').filter((anchor) => !linked.includes(`${RUNBOOK}#${anchor}`))).toEqual([]);
 });
 
-test.each([RUNBOOK, 'deploy/observability.md'])('%s links to sections that are there', (page) => {
+test('the pointer page keeps the anchors that installed rules link to', () => {
+  const anchors = anchorsOf(POINTER, '##');
+  expect(anchors).toHaveLength(25);
+  for (const anchor of anchors) expect(read(POINTER)).toContain(`(../../${RUNBOOK}#${anchor})`);
+});
+
+test.each([RUNBOOK, POINTER, 'docs/guides/monitoring.md'])('%s links to sections that exist', (page) => {
   for (const [, path, anchor] of read(page).matchAll(/\]\(([^)#]*)#([^)]+)\)/g))
     expectToResolve(`${path === '' ? page : join(dirname(page), path!)}#${anchor}`);
 });

@@ -1,4 +1,4 @@
-/** No runbook is out of reach of its reader or of the tests, and the product names none that is not there. */
+/** Every runbook is indexed and tested, and product messages name only runbooks that exist. */
 
 import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -7,16 +7,18 @@ import { productFiles } from './source-files.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const read = (path: string): string => readFileSync(`${ROOT}${path}`, 'utf8');
-const RUNBOOKS = readdirSync(`${ROOT}deploy/runbooks`).filter((name) => name !== 'README.md');
+const RUNBOOKS = readdirSync(`${ROOT}docs/runbooks`).filter((name) => name !== 'README.md');
 const TESTS = globSync('test/{integration,fault,with-tools}/**/*.test.ts', { cwd: ROOT }).map(read);
 
 test.each(RUNBOOKS)('%s is in the index, and a test reads it', (name) => {
-  expect(read('deploy/runbooks/README.md')).toContain(`](${name})`);
+  expect(read('docs/runbooks/README.md')).toContain(`](${name})`);
   expect(TESTS.some((source) => source.includes(`${name}'`))).toBe(true);
 });
 
 test('every runbook that a message names exists', () => {
-  const named = productFiles(ROOT).flatMap((path) => read(path).match(/deploy\/runbooks\/[\w-]+\.md/g) ?? []);
+  const named = productFiles(ROOT).flatMap(
+    (path) => read(path).match(/(?:deploy|docs)\/runbooks\/[\w-]+\.md/g) ?? [],
+  );
   expect(named.length).toBeGreaterThan(3);
   expect(named.filter((path) => !existsSync(`${ROOT}${path}`))).toEqual([]);
 });

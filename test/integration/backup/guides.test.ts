@@ -1,4 +1,4 @@
-/** deploy/backup.md and deploy/runbooks/machine-lost.md, each command as it is written: a backup under load, a loss, a restore. */
+/** docs/guides/backup-restore.md and docs/runbooks/machine-lost.md, each command as it is written: a backup under load, a loss, a restore. */
 
 import { execFileSync } from 'node:child_process';
 import {
@@ -62,13 +62,13 @@ let origin: string;
 let before: { readonly approval: string; readonly number: number; readonly policy: string };
 
 const fill = { '/mnt/backup': work, '/etc/lastmile': machine, 'example.org/lastmile/1': ORIGIN };
-const runbook = new Guide('deploy/runbooks/machine-lost.md', {
+const runbook = new Guide('docs/runbooks/machine-lost.md', {
   cwd: work,
   env: { LASTMILE_INSTANCE: machine },
   fill,
   instead: { 'systemctl start': start },
 });
-const page = new Guide('deploy/backup.md', { cwd: work, fill });
+const page = new Guide('docs/guides/backup-restore.md', { cwd: work, fill });
 
 const sign = (key: string) => client.sign({ key, algorithm: 'ES256', message });
 const settle = (seq: number) => client.signJwt({ key: 'settle/key', claims: { seq }, lifetimeSeconds: 60 });
@@ -158,13 +158,13 @@ it('backs up a broker under load, in the middle of a rotation, and fails no requ
   await load.more(300);
   const released = load.held.at(-1)!.leafIndex;
   await page.run(`export LASTMILE_INSTANCE=${old.directory}`);
-  const printed = await page.next('Make one');
+  const printed = await page.next('Create a backup');
   await load.more(20);
   await load.stop();
   expect(load.errors).toEqual([]);
   const size = Number(/(\d+) entries/.exec(printed)?.[1]);
   expect([released < size, size <= load.held.at(-1)!.leafIndex]).toEqual([true, true]);
-  await page.next('Verify one');
+  await page.next('Verify a backup');
   expect(readdirSync(join(old.directory, 'state')).filter((name) => name.startsWith('snapshot'))).toEqual([]);
 });
 
@@ -283,7 +283,7 @@ it('goes on with the same log where only the state is lost', async () => {
   await restored!.end();
   rmSync(join(machine, 'state'), { recursive: true });
   await page.run(`export LASTMILE_INSTANCE=${machine}`);
-  await page.next('Only the state');
+  await page.next('Restore only the state');
   await start();
   expect((await refusal(sign(KEY))).reason).toBe('KEY_UNUSABLE');
   expect((await client.encrypt({ key: DATA, plaintext: message })).log.origin).toBe(origin);

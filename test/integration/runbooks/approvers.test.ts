@@ -1,4 +1,4 @@
-/** deploy/runbooks/approver-keys-lost.md under governance: one key is lost, and then so many that no quorum is left. */
+/** docs/runbooks/approver-keys-lost.md under governance: one key is lost, and then so many that no quorum is left. */
 
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync, rmSync } from 'node:fs';
@@ -66,7 +66,7 @@ it('one key is replaced by the votes of the others', LONG, async () => {
 });
 
 it('without a quorum, a new log takes over the keys, and is governed again', LONG, async () => {
-  expect(await runbook.next('No quorum is left')).toContain('vault (1 of 2)');
+  expect(await runbook.next('Quorum lost')).toContain('vault (1 of 2)');
   await runbook.follow('A.');
   for (const name of ['bob', 'carol']) replaceKey(name);
   await runbook.follow('B.');
@@ -74,8 +74,8 @@ it('without a quorum, a new log takes over the keys, and is governed again', LON
   await runbook.follow('B.');
   await writeProfiles(at.instance);
   expect(await at.types('freezes')).toContain('bob');
-  await runbook.follow('No quorum is left');
-  await runbook.follow('It is over');
+  await runbook.follow('Quorum lost');
+  await runbook.follow('Verify recovery');
 
   await signWith('bob', 'carol');
   expect(await at.types('decrypt payments/data message.enc --as payments')).toBe('a message');

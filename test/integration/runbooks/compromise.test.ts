@@ -30,18 +30,18 @@ it('workload-compromised.md', LONG, async () => {
     'sign-certificate payments/ca --self --profile root --subject CN=ca --as payments --out ca.pem',
   );
 
-  await runbook.follow('How you notice', stolen);
+  await runbook.follow('Symptoms', stolen);
   await runbook.follow('1.');
-  runbook.shows('What callers see', await at.signs(1));
+  runbook.shows('Impact', await at.signs(1));
   await at.types('sign billing/invoices message --as billing');
   for (const step of ['2.', '3.', '4.']) await runbook.follow(step);
   await issueSvid(at.instance, 'payments', { spiffeId: PAYMENTS });
   await runbook.follow('5.', stolen);
 
-  await runbook.next('Many workloads');
+  await runbook.next('Multiple workloads');
   expect(await at.types('sign billing/invoices message --as billing', 1)).toContain('CREDENTIAL_FROZEN');
-  await runbook.next('Many workloads');
-  await runbook.follow('It is over', stolen);
+  await runbook.next('Multiple workloads');
+  await runbook.follow('Verify recovery', stolen);
   await at.signs();
   expect(
     await at.types(
@@ -61,19 +61,17 @@ it('key-compromised.md', LONG, async () => {
     sign('sha256', Buffer.from('forged'), { key, dsaEncoding: 'ieee-p1363' }),
   );
 
-  await runbook.follow('How you notice');
+  await runbook.follow('Symptoms');
   await runbook.follow('1.');
-  runbook.shows('What callers see', await at.signs(1));
+  runbook.shows('Impact', await at.signs(1));
   await runbook.follow('Steps');
   await at.types('verify payments/jwt message --signature message.sig --key-version 1 --as payments', 1);
   await at.signs();
 
   await at.types('keys prepare payments/webhook --reason earlier');
   await at.types('keys activate payments/webhook@2 --reason earlier');
-  expect(await runbook.follow('Every key of a token')).toContain(
-    'payments/webhook@1 is used for nothing more',
-  );
-  await runbook.follow('It is over');
+  expect(await runbook.follow('Token compromise')).toContain('payments/webhook@1 is used for nothing more');
+  await runbook.follow('Verify recovery');
   await at.signs();
   expect(await at.types('decrypt payments/data archive/one --as payments')).toBe('a message');
   const left = (await at.types('audit impact --token a')).match(

@@ -1,4 +1,4 @@
-/** deploy/runbooks/disk-full.md, with state and log on a small file system that really fills up. */
+/** docs/runbooks/disk-full.md, with state and log on a small file system that really fills up. */
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync, mkdirSync, readdirSync } from 'node:fs';
@@ -60,8 +60,8 @@ describe.skipIf(!canMount())('disk-full.md (needs the right to mount)', () => {
     try {
       // Publishing gives room back, which a disk that keeps filling takes at once.
       await at.until(({ auditFailure }) => fill().status !== 0 && auditFailure !== '');
-      await runbook.next('When it is full');
-      runbook.shows('What callers see', await at.signs(1));
+      await runbook.next('Out of space');
+      runbook.shows('Impact', await at.signs(1));
       expect(await at.types(`freeze workload ${BILLING} --reason meanwhile`, 1)).toContain(
         'AUDIT_UNAVAILABLE',
       );
@@ -85,11 +85,11 @@ describe.skipIf(!canMount())('disk-full.md (needs the right to mount)', () => {
   it('does not start on a full disk, says why, and starts with the log on another', async () => {
     await at.instance.end();
     fill();
-    runbook.shows('When it is full', await at.start().then(() => 'it serves', String));
+    runbook.shows('Out of space', await at.start().then(() => 'it serves', String));
     await runbook.follow('3.');
     await at.configures(runbook.take('3.'));
     await runbook.follow('3.');
-    expect(await runbook.follow('It is over')).not.toContain('the disk of the log');
+    expect(await runbook.follow('Verify recovery')).not.toContain('the disk of the log');
     await at.signs();
     expect(runbook.left()).toEqual([]);
   });

@@ -34,7 +34,7 @@ export class OnCall {
 
   open(runbook: string): Guide {
     const { directory } = this.instance;
-    return new Guide(`deploy/runbooks/${runbook}`, {
+    return new Guide(`docs/runbooks/${runbook}`, {
       cwd: this.cwd,
       env: this.#env,
       fill: { '/etc/lastmile': directory, '/var/lib/lastmile': dataOf(directory), '/mnt/large': this.cwd },

@@ -81,13 +81,13 @@ it('pin-changed.md', LONG, async () => {
     writeFileSync(at.file(`${token}.pin`), `${pin}\n`);
   }
   await killTokenWorker(admin, 'a');
-  await runbook.follow('How you notice');
+  await runbook.follow('Symptoms');
   await at.signs();
   await killTokenWorker(admin, 'b');
-  runbook.shows('What callers see', await at.signs(1));
+  runbook.shows('Impact', await at.signs(1));
 
   await runbook.follow('Steps');
-  await runbook.follow('It is over');
+  await runbook.follow('Verify recovery');
   await at.signs();
   expect(await entries(admin, { operation: 'login-rejected' })).toHaveLength(2);
   expect(runbook.left()).toEqual([]);
@@ -98,8 +98,8 @@ it('hsm-down.md', LONG, async () => {
   for (const token of ['a', 'b']) plug(token, false);
   expect(await at.signs(1)).toMatch(/KEY_UNUSABLE|TOKEN_UNREACHABLE/);
   await untilAway('a', 'b');
-  await runbook.follow('How you notice');
-  runbook.shows('What callers see', await at.signs(1));
+  await runbook.follow('Symptoms');
+  runbook.shows('Impact', await at.signs(1));
   await runbook.follow('1.');
 
   plug('a', true);
@@ -119,7 +119,7 @@ it('hsm-down.md', LONG, async () => {
   await at.until((now) => tokenOf(now, 'b').state === 'blocked');
   expect(await runbook.next('4.')).toContain(serial);
   await runbook.next('4.', { SERIAL: serial });
-  await runbook.follow('It is over');
+  await runbook.follow('Verify recovery');
   await at.signs();
   expect(runbook.left()).toEqual([]);
 });
@@ -129,14 +129,14 @@ it('log-key-lost.md: the key is stolen, and the token of the next one is destroy
   const copy = { 'copy/': join(directory, 'audit') };
   await at.types('audit verifier-key --out log.vkey');
   await at.types('audit checkpoint --out kept.checkpoint');
-  await runbook.follow('Somebody else may have it', copy);
+  await runbook.follow('Compromised key', copy);
 
   renameSync(at.file('new.vkey'), at.file('log.vkey'));
   await at.types('audit checkpoint --newest --out kept.checkpoint');
   await wipe({ directory, token: 'b' });
   await at.signs();
   await untilAway('b');
-  await runbook.follow('How you notice');
+  await runbook.follow('Symptoms');
   const { log } = JSON.parse(await at.types('sign payments/jwt message --as payments --json'));
   await at.types(`receipt ${log.leafIndex} --as payments`, 1);
   expect(
@@ -145,8 +145,8 @@ it('log-key-lost.md: the key is stolen, and the token of the next one is destroy
 
   await runbook.next('2.');
   await editYaml(at.instance, (yaml) => yaml.deleteIn(['tokens', 1]));
-  await runbook.follow('It is lost', copy);
-  await runbook.follow('It is over');
+  await runbook.follow('Lost key', copy);
+  await runbook.follow('Verify recovery');
   await at.types(`receipt ${log.leafIndex} --as payments`);
   expect(await at.types('status')).not.toContain('not signed');
   expect(runbook.left()).toEqual([]);

@@ -5,22 +5,22 @@ import { Guide } from '../../fakes/guide.ts';
 import { MAIN, startInstance } from '../../fakes/instance.ts';
 import { Collector } from './collector.ts';
 
-it('deploy/tracing.md turns traces on in a broker that serves, and begins one', async () => {
+it('docs/guides/tracing.md turns traces on in a broker that serves, and begins one', async () => {
   const collector = new Collector();
   await collector.listen();
   onTestFinished(() => collector.close());
   const { directory, stop } = await startInstance();
   onTestFinished(async () => void (await stop()));
-  const guide = new Guide('deploy/tracing.md', {
+  const guide = new Guide('docs/guides/tracing.md', {
     cwd: directory,
     program: MAIN,
     env: { LASTMILE_INSTANCE: directory, OTEL_EXPORTER_OTLP_ENDPOINT: collector.url },
     fill: { 'http://127.0.0.1:4318': collector.url },
   });
   await writeFile(join(directory, 'README.md'), 'anything');
-  await appendFile(join(directory, 'lastmile.yaml'), `${guide.take('Turn it on')}\n`);
+  await appendFile(join(directory, 'lastmile.yaml'), `${guide.take('Enable tracing')}\n`);
 
-  const id = /^trace (\w{32})$/m.exec(await guide.next('Turn it on'))?.[1];
+  const id = /^trace (\w{32})$/m.exec(await guide.next('Enable tracing'))?.[1];
 
   const services = () =>
     new Set(

@@ -1,4 +1,4 @@
-/** deploy/upgrade.md from top to bottom, each command as it is written, under load. */
+/** docs/guides/upgrade.md from top to bottom, each command as it is written, under load. */
 
 import { readFileSync, symlinkSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
@@ -42,7 +42,7 @@ beforeAll(async () => {
   for (const key of ['limited/key', 'treasury/batch'])
     await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
   load = new Load(client, 'upgrade', 2);
-  guide = new Guide('deploy/upgrade.md', {
+  guide = new Guide('docs/guides/upgrade.md', {
     cwd: builds.directory,
     fill: {
       '/opt': builds.directory,
@@ -71,7 +71,7 @@ const sign = (key: string, options = {}) => client.sign({ key, algorithm: 'ES256
 const warnings = async (): Promise<string> => (await status(admin)).warnings.join('\n');
 
 it('names the steps that the code has', () => {
-  const page = readFileSync(new URL('../../../deploy/upgrade.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../../docs/guides/upgrade.md', import.meta.url), 'utf8');
   expect([...page.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, step]) => step)).toEqual(Object.keys(STEPS));
 });
 
@@ -135,13 +135,13 @@ it('offers no roll-back over a change of the schema, and goes back by the copy w
   builds.install('9.0.0', NEWER_STATE);
   const { out } = await upgrade(instance);
   expect(out).not.toContain('--back');
-  guide.shows('Over a change', out);
+  guide.shows('After a schema change', out);
   expect((await upgrade(instance, '--back')).err).toMatch(
     /serves on; the build before cannot read the state/,
   );
   await admin.admin('Freeze', { kind: 'key', subject: 'limited/key', reason: 'meanwhile' });
 
-  await guide.follow('Over a change');
+  await guide.follow('After a schema change');
   client.close();
   admin.close();
   [client, admin] = await Promise.all([workload(instance, 'payments'), operator(instance)]);

@@ -1,4 +1,4 @@
-/** deploy/cluster.md and its runbooks, each command as it is written, on three real brokers and a real pair of servers. In this order. */
+/** Runs docs/guides/cluster.md and the cluster runbooks as written, on three brokers and two PostgreSQL servers. The tests run in order. */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
@@ -71,7 +71,7 @@ async function settles(broker: ClusterBroker, seq: number): Promise<unknown> {
 
 beforeAll(async () => {
   postgres = opened.use(await Postgres.start('asynchronous'));
-  page = guide('deploy/cluster.md');
+  page = guide('docs/guides/cluster.md');
   expect(
     (await page.run('dropdb --maintenance-db postgres lastmile && PGDATABASE=postgres dropuser lastmile'))
       .code,
@@ -120,7 +120,7 @@ test('from one broker to three, and another password', async () => {
 });
 
 test('a broker is cut off', async () => {
-  const runbook = guide('deploy/runbooks/partition.md', {
+  const runbook = guide('docs/runbooks/partition.md', {
     fill: { '10.0.1.13:7444': `127.0.0.1:${three.instance.controlPort}` },
   });
   three.path.cut();
@@ -136,7 +136,7 @@ test('a broker is cut off', async () => {
 
 test('the primary is lost, and its standby was behind: what it lacks is put back, and so is all into an empty database', async () => {
   const { primary, standby } = postgres;
-  const runbook = guide('deploy/runbooks/database-lost.md', { env: standby.environment });
+  const runbook = guide('docs/runbooks/database-lost.md', { env: standby.environment });
   await primary.set('synchronous_standby_names', '');
   await postgres.replicated();
   await standby.stop();
@@ -147,7 +147,7 @@ test('the primary is lost, and its standby was behind: what it lacks is put back
   for (const broker of [one, two, three]) await warns(broker, /cannot be reached/);
   await runbook.next();
   await standby.start();
-  await runbook.next('With a standby');
+  await runbook.next('Promote a standby');
   await postgres.promote();
   await allInTouch();
   expect((await refusal(settles(three, 6))).reason).toBe('POLICY_DENIED');
@@ -158,13 +158,13 @@ test('the primary is lost, and its standby was behind: what it lacks is put back
   for (const broker of [one, two, three]) await warns(broker, /not permitted to log in/);
   await standby.query('ALTER ROLE lastmile LOGIN');
   await allInTouch();
-  await runbook.next('Afterwards');
+  await runbook.next('Verify recovery');
   expect(runbook.left()).toEqual([]);
   await settles(one, 8);
 });
 
 test('the database is restored while a broker is gone, and then a row is forged', async () => {
-  const runbook = guide('deploy/runbooks/database-restored.md', {
+  const runbook = guide('docs/runbooks/database-restored.md', {
     fill: { '/mnt/backup/sunday.dump': await postgres.backup() },
   });
   expect(await spends(three)).toBe('ok');
@@ -176,7 +176,7 @@ test('the database is restored while a broker is gone, and then a row is forged'
   expect((await one.type('config reload')).err).toContain('is waited for, and stays in cluster.members');
   await editYaml(one, (yaml) => yaml.setIn(['cluster', 'members'], parse(before).cluster.members));
   expect((await one.type('cluster go-on --reason forgotten')).err).toContain('lastmile/3 is waited for too');
-  await runbook.follow('A broker is waited for');
+  await runbook.follow('Waiting for a broker');
   await inTouch(two);
   // A third was left of the budget.
   expect([await spends(two), (await refusal(settles(two, 9))).reason]).toEqual([
@@ -204,7 +204,7 @@ test('the database is restored while a broker is gone, and then a row is forged'
     await using own = await broker.operator();
     await reload(own);
   }
-  await runbook.follow('Rows were forged');
+  await runbook.follow('Forged or deleted rows');
   for (const broker of [one, two]) await inTouch(broker);
   expect((await two.type('freezes')).out).toContain('payments/data');
   expect(runbook.left()).toEqual([]);
@@ -213,7 +213,7 @@ test('the database is restored while a broker is gone, and then a row is forged'
 test('a new broker takes the place of the lost one, and a backup is not restored beside the others', async () => {
   const fill = { '/etc/lastmile': join(three.directory, 'secrets') };
   const start = () => three.start().then(allInTouch);
-  const runbook = guide('deploy/runbooks/broker-lost.md', { fill, instead: { 'systemctl start': start } });
+  const runbook = guide('docs/runbooks/broker-lost.md', { fill, instead: { 'systemctl start': start } });
   for (const lost of ['state', 'audit', 'secrets/cluster.key'])
     rmSync(join(three.directory, lost), { recursive: true });
   const [member] = parse(await runbook.next('1.'));
@@ -264,7 +264,7 @@ test('back to one broker: by leaving, and by a restore when all are lost', async
   for (const broker of [two, three]) await editYaml(broker, (yaml) => yaml.delete('cluster'));
   await expect(two.start()).rejects.toThrow(/this state is of a cluster.*cluster leave/);
   await page.run(`LASTMILE_INSTANCE=${two.directory}`);
-  await page.next('Back to one broker');
+  await page.next('Return to one broker');
   expect(page.left()).toEqual([]);
   await two.start();
   expect([await plain(two), await spends(two)]).toEqual(['ok', 'RATE_LIMITED']);

@@ -1,5 +1,5 @@
 /**
- * deploy/prometheus, deploy/observability.md and deploy/runbooks/alerts.md with Debian's Prometheus, which scrapes an instance that has
+ * deploy/prometheus, docs/guides/monitoring.md and docs/runbooks/alerts.md with Debian's Prometheus, which scrapes an instance that has
  * been through the demonstration. The tests run in order.
  */
 
@@ -40,7 +40,7 @@ beforeAll(async () => {
   instance = await startInstance({
     prepare: async (directory) => {
       await putFile({ directory }, 'witnesses.policy', witnessPolicyText([witness]));
-      const shown = new Guide('deploy/observability.md', { cwd: directory }).take('', {
+      const shown = new Guide('docs/guides/monitoring.md', { cwd: directory }).take('', {
         [LISTENER]: '127.0.0.1:0',
       });
       await editYaml({ directory }, (yaml) => {
@@ -54,8 +54,8 @@ beforeAll(async () => {
   const { directory, metricsPort } = instance;
   const fill = { [LISTENER]: `127.0.0.1:${metricsPort}` };
   const env = { PATH: `${BIN}:${process.env['PATH']}`, LASTMILE_INSTANCE: directory };
-  page = new Guide('deploy/observability.md', { cwd: ROOT, env, fill });
-  runbook = new Guide('deploy/runbooks/alerts.md', { cwd: directory, env, fill });
+  page = new Guide('docs/guides/monitoring.md', { cwd: ROOT, env, fill });
+  runbook = new Guide('docs/runbooks/alerts.md', { cwd: directory, env, fill });
 
   copyFileSync(join(ROOT, 'deploy/prometheus/alerts.yaml'), join(directory, 'alerts.yaml'));
   const shipped = readFileSync(join(ROOT, 'deploy/prometheus/prometheus.yaml'), 'utf8');
@@ -112,8 +112,8 @@ async function activeAlerts(): Promise<readonly string[]> {
 }
 
 test('the first steps work as written, and promtool finds nothing wrong with rules, configuration or metrics', async () => {
-  page.take('Health, metrics');
-  await page.next('Health, metrics');
+  page.take('Enable the listener');
+  await page.next('Enable the listener');
   expect(await page.follow('Alerts')).toContain(`${ALERTS.length} rules found`);
   const [, input] = await probe(instance, '/metrics');
   const lint = spawnSync(join(BIN, 'promtool'), ['check', 'metrics'], { input, encoding: 'utf8' });
@@ -154,7 +154,7 @@ test('a bad day raises the alerts that tell of it', async () => {
       ['FileNotInForce', 'NotServing', 'RequestsFailing', 'WitnessProblem'].map((name) => `Lastmile${name}`),
     ),
   );
-  page.shows('Health', (await probe(instance, '/readyz'))[1]);
+  page.shows('Health checks', (await probe(instance, '/readyz'))[1]);
   // Debian has no package of it. test/integration/broker/health.test.ts makes its call.
   expect(page.left()).toEqual([expect.stringContaining('grpc-health-probe')]);
 });
