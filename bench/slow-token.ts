@@ -5,7 +5,7 @@ import type { Row } from './targets.ts';
 /**
  * A token as a network HSM is: 2 ms an operation, sixteen at once whoever else asks, and no processor time of ours. How
  * much of that capacity was used, by the module's own clock, with more work at hand than it can do. Pool, supervisor,
- * pipe and worker; MACs, so that the processors are not what is measured. Sessions as deploy/sizing-pools.md has it;
+ * pipe and worker; MACs, so that the processors are not what is measured. Sessions as docs/guides/size-pools.md has it;
  * `slow_token_session_use` is with no more of them than the token works on at once.
  */
 

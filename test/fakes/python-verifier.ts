@@ -1,4 +1,4 @@
-/** PyJWT in one long-lived process, with its own cache of the published keys: the two lines that deploy/verifiers.md shows. */
+/** PyJWT in one long-lived process, with its own cache of the published keys: the two lines that docs/guides/publish-keys.md shows. */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline';
 
 /** Debian's Python, which Debian's PyJWT belongs to. */
 const PYTHON = existsSync('/usr/bin/python3') ? '/usr/bin/python3' : 'python3';
-const GUIDE = new URL('../../deploy/verifiers.md', import.meta.url);
+const GUIDE = new URL('../../docs/guides/publish-keys.md', import.meta.url);
 
 export interface PythonVerifier extends AsyncDisposable {
   /** The claims of a JWT. Calls may overlap. @throws Error with PyJWT's exception, or when the process has ended */

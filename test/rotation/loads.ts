@@ -40,7 +40,7 @@ export class Loads {
     const watched = new AbortController();
     const watching = this.#follow(watched.signal);
     const stream = client.signStream();
-    // As deploy/verifiers.md says: what is withdrawn is believed for no longer than `maxAge`.
+    // As docs/guides/publish-keys.md says: what is withdrawn is believed for no longer than `maxAge`.
     const keys = createRemoteJWKSet(new URL(`${this.#issuer}/jwks.json`), {
       cacheMaxAge: 10_000,
       cooldownDuration: 0,

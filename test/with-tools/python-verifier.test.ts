@@ -1,4 +1,4 @@
-/** What deploy/verifiers.md tells users of PyJWT: its lines verify what the broker signs, through a change of keys. */
+/** What docs/guides/publish-keys.md tells users of PyJWT: its lines verify what the broker signs, through a change of keys. */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../broker/client/client.ts';

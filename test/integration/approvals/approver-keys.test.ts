@@ -1,4 +1,4 @@
-/** The section "Approvers' keys" of deploy/rotation.md as it is written, under `governance`. */
+/** The section "Approver keys" of docs/guides/rotate-credentials.md as it is written, under `governance`. */
 
 import { copyFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -12,11 +12,11 @@ import { endPolicyWith } from '../../fakes/instance-policy.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
 const [diff, propose, activate, show, approve] = readFileSync(
-  new URL('../../../deploy/rotation.md', import.meta.url),
+  new URL('../../../docs/guides/rotate-credentials.md', import.meta.url),
   'utf8',
 )
   .split('\n## ')
-  .find((section) => section.startsWith("Approvers' keys"))!
+  .find((section) => section.startsWith('Approver keys'))!
   .match(/(?<=^lastmile ).*/gm)!;
 
 it("an approver's key is replaced under an open approval, which says what it lost and is completed", async () => {

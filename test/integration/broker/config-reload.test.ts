@@ -1,4 +1,4 @@
-/** F4: lastmile.yaml changes under one running broker, by the commands of deploy/rotation.md. */
+/** Changes lastmile.yaml under one running broker, with the commands of the guides. */
 
 import { chownSync, copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -22,7 +22,9 @@ import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
 import { addToken, wipe } from '../../fakes/instance-tokens.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
-const GUIDE = readFileSync(new URL('../../../deploy/rotation.md', import.meta.url), 'utf8');
+const GUIDE = ['reload-configuration', 'maintain-tokens']
+  .map((page) => readFileSync(new URL(`../../../docs/guides/${page}.md`, import.meta.url), 'utf8'))
+  .join('\n');
 const blocksOf = (section: string) =>
   GUIDE.split('\n## ')
     .find((text) => text.startsWith(section))!
@@ -69,11 +71,11 @@ afterAll(async () => {
 });
 
 it('a file is checked, compared and put into force, and later uses cite its generation', async () => {
-  const [before, after] = blocksOf('Change the configuration');
+  const [before, after] = [...blocksOf('Check the change'), ...blocksOf('Apply it')];
   const next = `${original}telemetry: { metrics_file: lastmile.prom }\n`;
   await putFile(instance, 'lastmile.new.yaml', next);
   const change = /telemetry.metrics_file +live +\(none\) -> lastmile.prom/;
-  expect(await run(before)).toMatch(change);
+  expect(await run(before!)).toMatch(change);
   expect(existsSync(at('lastmile.prom'))).toBe(false);
   await putFile(instance, 'lastmile.yaml', next);
   expect(await run(after!)).toMatch(change);

@@ -1,4 +1,4 @@
-/** The section "The log's key" of deploy/rotation.md as it is written, with a kill in the overlap and a state from before. */
+/** Runs docs/guides/rotate-log-key.md, with a kill during the overlap and a restore of older state. */
 
 import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -8,12 +8,9 @@ import { startInstance } from '../../fakes/instance.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
 const [begin, verify, back, compromised] = readFileSync(
-  new URL('../../../deploy/rotation.md', import.meta.url),
+  new URL('../../../docs/guides/rotate-log-key.md', import.meta.url),
   'utf8',
-)
-  .split('\n## ')
-  .find((section) => section.startsWith("The log's key"))!
-  .match(/^(?:lastmile .*\n)+/gm)!;
+).match(/^(?:lastmile .*\n)+/gm)!;
 
 it("the log's key is replaced, and whoever has pinned the first one follows", async () => {
   let instance = await startInstance();

@@ -30,8 +30,8 @@ const run = (line: string): Promise<string> =>
 const at = (token: string) => ({ directory: instance.directory, token });
 
 it('runs the commands of the guide on a token that was restored onto another device', async () => {
-  const guide = await readFile(new URL('../../../deploy/rotation.md', import.meta.url), 'utf8');
-  const section = guide.split('\n## ').find((text) => text.startsWith('A token comes back'))!;
+  const guide = await readFile(new URL('../../../docs/guides/maintain-tokens.md', import.meta.url), 'utf8');
+  const section = guide.split('\n## ').find((text) => text.startsWith('Readmit a token'))!;
   const [drain, look, accept, bind, ...others] = section.match(/^lastmile .*/gm)!;
   expect(others).toEqual([]);
   await run(drain);

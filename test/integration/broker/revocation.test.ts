@@ -1,4 +1,4 @@
-/** deploy/certificates.md from top to bottom, each command as it is written there, on one instance. */
+/** Runs the revocation and rotation commands of docs/guides/issue-certificates.md in order, on one instance. */
 
 import { spawnSync } from 'node:child_process';
 import type { X509Certificate } from 'node:crypto';
@@ -15,9 +15,9 @@ import { startPublishingInstance, trustInstance } from '../../fakes/publishing-i
 import { until } from '../../fault/broker/harness.ts';
 
 const guide = [
-  ...readFileSync(new URL('../../../deploy/certificates.md', import.meta.url), 'utf8').matchAll(
-    /^lastmile .*/gm,
-  ),
+  ...readFileSync(new URL('../../../docs/guides/issue-certificates.md', import.meta.url), 'utf8')
+    .split('\n## Publish CRLs')[1]!
+    .matchAll(/^lastmile .*/gm),
 ].flat();
 let instance: RunningInstance;
 let client: LastmileClient;

@@ -1,6 +1,6 @@
 /**
- * Every command of deploy/rotation.md is run. Each block of commands starts from version 1, as its reader does, so each has keys of its
- * own: `payments/` in their names becomes `guide/N/`.
+ * Runs the commands of the rotation and maintenance guides. Each block assumes version 1, so each gets its own keys:
+ * `payments/` in their names becomes `guide/N/`.
  */
 
 import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
@@ -12,19 +12,30 @@ import { allowPayments } from '../../fakes/instance-clients.ts';
 import { placeForeign } from '../../fakes/instance-tokens.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
-/** Sections that the named test reads from the guide and runs, because they need more than an instance. */
+/** Sections that need more than a plain instance, and the tests that run them. */
 const ELSEWHERE: Readonly<Record<string, string>> = {
-  "Change a token's PIN": '../../with-tools/tokens/killed-changes.test.ts',
-  'Swap the PKCS#11 module': '../../with-tools/tokens/killed-changes.test.ts',
-  'Change the configuration': './config-reload.test.ts',
+  'Change a PIN': '../../with-tools/tokens/killed-changes.test.ts',
+  'Update the PKCS#11 module': '../../with-tools/tokens/killed-changes.test.ts',
+  'Check the change': './config-reload.test.ts',
+  'Apply it': './config-reload.test.ts',
   'Add and remove tokens': './config-reload.test.ts',
-  "Approvers' keys": '../approvals/approver-keys.test.ts',
-  "The log's key": './log-key.test.ts',
-  'A token comes back': './readmitted-token.test.ts',
+  'Approver keys': '../approvals/approver-keys.test.ts',
+  'Readmit a token': './readmitted-token.test.ts',
 };
 
-const BLOCKS = readFileSync(new URL('../../../deploy/rotation.md', import.meta.url), 'utf8')
-  .split('\n## ')
+// log-key.test.ts runs rotate-log-key.md.
+const PAGES = [
+  'maintain-tokens',
+  'reload-configuration',
+  'rotate-keys',
+  'bulk-rotation',
+  'retire-keys',
+  'rotate-credentials',
+];
+
+const BLOCKS = PAGES.flatMap((page) =>
+  readFileSync(new URL(`../../../docs/guides/${page}.md`, import.meta.url), 'utf8').split('\n## '),
+)
   .filter((section) => ELSEWHERE[section.split('\n')[0]!] === undefined)
   .flatMap((section) => section.match(/^(?:lastmile .*\n)+/gm) ?? [])
   .map((text, number) => ({ text, number, first: text.split('\n')[0]! }));

@@ -137,7 +137,7 @@ describe('two tokens of one module', () => {
   it('do what the guide says, with the new software generation on record', async () => {
     const cwd = dirname(instance.directory);
     symlinkSync(instance.directory, join(cwd, '.lastmile'));
-    const guide = readFileSync(new URL('../../../deploy/rotation.md', import.meta.url), 'utf8');
+    const guide = readFileSync(new URL('../../../docs/guides/maintain-tokens.md', import.meta.url), 'utf8');
     const sections = guide.replaceAll('91aa03c4f6b27e58', (await changes())[1]!.serial).split('\n## ');
     const follow = async (title: string): Promise<void> => {
       for (const line of sections.find((text) => text.startsWith(title))!.match(/(?<=^lastmile ).*/gm)!)
@@ -145,7 +145,7 @@ describe('two tokens of one module', () => {
     };
     writeNextPins(instance.directory, 'a', 'b');
     configureNextPins(instance.directory);
-    await follow("Change a token's PIN");
+    await follow('Change a PIN');
     // Token a goes back. Token b keeps its new PIN as `next_pin`, through the restarts that follow.
     edit(
       join(instance.directory, 'lastmile.yaml'),
@@ -155,7 +155,7 @@ describe('two tokens of one module', () => {
     expect(await typeIn(cwd, words('config reload'))).toMatchObject({ code: 0 });
     expect(await runTokens(instance.directory, 'change-pin a --others-hold')).toContain('token-a.pin:');
     installNextVersion(module.file);
-    await follow('Swap the PKCS#11 module');
+    await follow('Update the PKCS#11 module');
     const { out } = await typeIn(cwd, words('audit list --operation start --limit 1 --json'));
     expect(out.split(digest())).toHaveLength(3);
   });
