@@ -45,7 +45,7 @@ import { upgradeRows } from './upgrade.ts';
 import { BUSY_LOADS, warmCompilers } from './warm-up.ts';
 import { WorkerPath } from './worker-path.ts';
 
-/** `npm run bench`: what is measured, and how, is described in README.md. */
+/** `npm run bench`: docs/contributing/benchmarks.md describes the measures and the method. */
 const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE] [--profile ROLE] [--slowest]
 
   --json FILE   save the numbers as an array of {measure, value, unit}

@@ -1,5 +1,5 @@
 /**
- * Writes scale.md and scale.svg from the bench's figures in scale.json.
+ * Writes the last section of docs/reference/performance.md, and its plot, from the figures in scale.json.
  *
  *   node bench/scale.ts [FILE]   FILE, of `npm run bench -- --json`, replaces those figures first
  */
@@ -7,6 +7,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { Row } from './targets.ts';
 
+const PAGE = '../docs/reference/performance.md';
+const HEADING = '## Attestation at scale';
 const STARTS_PER_DAY = 12e9;
 const DAY_S = 86_400;
 const CORES = 2;
@@ -47,7 +49,7 @@ export function estimate(rows: readonly Row[], startsPerDay: number, minutes: nu
   };
 }
 
-function page(rows: readonly Row[]): string {
+function section(rows: readonly Row[]): string {
   const shown = (name: string) => whole(figure(rows, name));
   const cpu = (name: string) => ROLES.map((role) => shown(`${name}_cpu_us_${role}`)).join(' | ');
   const line = (minutes: number) => {
@@ -55,54 +57,43 @@ function page(rows: readonly Row[]): string {
     return `| ${minutes} min | ${[exchanges, brokers, connectionsEach, logTbPerDay].map(whole).join(' | ')} |`;
   };
   const { brokers, exchanges, connectionsEach, logTbPerDay } = estimate(rows, STARTS_PER_DAY, 1);
-  return `# Attestation at the scale of a very large cloud
+  return `${HEADING}
 
-12 billion workloads start each day, ${whole(exchanges)} a second, and each exchanges a JWT for a credential. By processor time that takes
-**${whole(brokers)} brokers with ${CORES} cores** if workloads are short-lived. This is arithmetic on the figures of one broker: nobody has run such a
-fleet, and the uses of keys that follow are not counted. To compute this page from your machine's figures:
+At 12 billion workload starts a day (${whole(exchanges)} a second), exchanging each JWT for a credential would take **${whole(brokers)} brokers with ${CORES} cores**
+if the workloads are short-lived. This is an extrapolation from one broker, not a tested deployment, and it excludes key use.
+These commands regenerate this section from your own measurements:
 
 \`\`\`sh
 npm run bench -- --only exchange --only identities --json figures.json
 node bench/scale.ts figures.json
 \`\`\`
 
-## Measured
+| Measured CPU time, µs | ${ROLES.join(' | ')} |
+| --- | ---: | ---: | ---: |
+| Start: handshake, challenge and \`Attest\` | ${cpu('jwt_exchange')} |
+| Renewal on an open connection | ${cpu('jwt_renewal')} |
 
-| Processor time in µs | ${ROLES.join(' | ')} |
-| --- | --- | --- | --- |
-| a start: handshake, challenge, \`Attest\` | ${cpu('jwt_exchange')} |
-| a renewal with a new JWT, on an open connection | ${cpu('jwt_renewal')} |
+An exchange adds ${shown('jwt_exchange_log_bytes')} bytes to the audit log's directory. With 50,000 identities, all processes together use ${shown('identities_50k_rss_total_mib')} MiB,
+and the broker process uses ${figure(rows, 'identities_rss_50k_vs_25k').toFixed(2)} times as much as with 25,000.
 
-An exchange leaves ${shown('jwt_exchange_log_bytes')} bytes in the log's directory. With 50,000 identities all processes together had ${shown('identities_50k_rss_total_mib')} MiB;
-the broker process had ${figure(rows, 'identities_rss_50k_vs_25k').toFixed(2)} times as much as with 25,000. [README.md](README.md) says how this is measured.
+The model assumes evenly spread starts, one gateway per broker, ${LOAD * 100}% CPU utilisation and a renewal every ${RENEWAL_MINUTES} minutes. The brokers are
+independent: they share only their configuration and the issuers' public keys, and fetch each JWKS ${(brokers / 300).toFixed(1)} times a second in total.
 
-## Computed
-
-Assumed: starts are spread evenly, a broker has one gateway and uses ${LOAD * 100} % of its processors, and a workload renews every ${RENEWAL_MINUTES} minutes.
-
-| A workload lives | Exchanges a second | Brokers | Open connections each, if workloads stay connected | Log of all, TB a day |
-| --- | --- | --- | --- | --- |
+| Workload lifetime | Exchanges a second | Brokers | Connections per broker, if kept open | Total audit log, TB a day |
+| --- | ---: | ---: | ---: | ---: |
 ${LIVES_MINUTES.map(line).join('\n')}
 
-![Brokers over starts a day, one line for each length of life](scale.svg)
+![Brokers needed by starts a day, for each workload lifetime](attestation-scale.svg)
 
-## What is shared
+A fleet of this size would meet these limits first:
 
-Only the configuration and the issuers' public keys: the fleet fetches each JWK Set ${(brokers / 300).toFixed(1)} times a second. Challenges, credentials,
-the bindings of bearer tokens and the log belong to one broker. A workload that reaches another broker attests again.
-
-## Where it breaks first
-
-1. **At the second broker: a bearer token is bound once for each broker, not once for all.** A stolen one can be exchanged at another
-   broker with the same audience. Give each broker its own audience, or use JWTs that name the workload's key. One store for all would
-   have to take ${whole(exchanges)} durable writes a second.
-2. **Connections.** Workloads that stay connected for one minute leave ${whole(connectionsEach)} open at each broker. \`limits.max_connections\` is 4,096 by
-   default, which would take ${whole((connectionsEach * brokers) / 4096)} gateways. The memory of that many connections is not measured.
-3. **The log.** Each broker writes ${whole((logTbPerDay * 1000) / brokers)} GB a day, and nothing removes or archives it.
-4. **SPIFFE IDs.** Credentials take a fixed amount of memory, but the broker keeps the head of each SPIFFE ID's chain of entries in memory
-   for as long as the log lives. With an ID for each start that is ${whole(STARTS_PER_DAY / brokers)} more a day, and a \`Map\` ends at 16,777,216.
-   Name a repository or a service account in \`spiffe_id\`, as the defaults do, never a run or a pod.
-5. **Renewals.** Workloads that live an hour need ${(estimate(rows, STARTS_PER_DAY, 60).brokers / brokers).toFixed(1)} times the brokers, unless \`credential_lifetime\` is raised.
+1. **Bearer token replay.** Independent brokers bind a bearer token separately, so a thief can exchange it at another broker with the same
+   audience. Use one audience per broker, or key-bound JWTs. A shared store would need ${whole(exchanges)} durable writes a second.
+2. **Connections.** At the default \`limits.max_connections\` of 4,096, one-minute connections need ${whole((connectionsEach * brokers) / 4096)} gateways. Their memory use is not measured.
+3. **Audit storage.** Each broker writes ${whole((logTbPerDay * 1000) / brokers)} GB a day.
+4. **Distinct SPIFFE IDs.** The broker keeps one chain head per ID in memory for the life of the log, in a \`Map\` limited to 16,777,216 entries.
+   One ID per start would add ${whole(STARTS_PER_DAY / brokers)} a day. Derive \`spiffe_id\` from a repository or a service account, as the defaults do, never from a run or a pod.
+5. **Renewals.** Workloads that live for an hour need ${(estimate(rows, STARTS_PER_DAY, 60).brokers / brokers).toFixed(1)} times as many brokers, unless you raise \`credential_lifetime\`.
 `;
 }
 
@@ -144,17 +135,18 @@ function plot(rows: readonly Row[]): string {
   ].join('\n')}\n</svg>\n`;
 }
 
-/** Content by file name, for the figures in `source`. */
+/** Content by path relative to this folder, for the figures in `source`. */
 export function scaleFiles(
   source: string | URL = new URL('scale.json', import.meta.url),
 ): Record<string, string> {
   const rows = (JSON.parse(readFileSync(source, 'utf8')) as Row[]).filter(({ measure }) =>
     /^(jwt_.*_(cpu|log)_|identities_)/.test(measure),
   );
+  const [handWritten] = readFileSync(new URL(PAGE, import.meta.url), 'utf8').split(HEADING);
   return {
     'scale.json': `${JSON.stringify(rows, null, 2)}\n`,
-    'scale.md': page(rows),
-    'scale.svg': plot(rows),
+    [PAGE]: `${handWritten}${section(rows)}`,
+    '../docs/reference/attestation-scale.svg': plot(rows),
   };
 }
 

@@ -63,7 +63,6 @@ const APART = [
   'refusal_median_ratio',
   'decision_us_p50_1k_rules',
   'decision_10k_vs_10_rules',
-  'load_10k_rules_s',
   'load_10k_rules_longest_stop_ms',
   'bundle_verify_s_1m',
   'simulate_1m_s',

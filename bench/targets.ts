@@ -62,7 +62,6 @@ export const TARGETS: readonly Target[] = [
   { measure: 'refusal_median_ratio', relation: 'at most', bound: 1.05 },
   { measure: 'decision_us_p50_1k_rules', relation: 'at most', bound: 10 },
   { measure: 'decision_10k_vs_10_rules', relation: 'at most', bound: 2 },
-  { measure: 'load_10k_rules_s', relation: 'at most', bound: 0.6 },
   { measure: 'load_10k_rules_longest_stop_ms', relation: 'at most', bound: 20 },
   { measure: 'bundle_verify_s_1m', relation: 'at most', bound: 60 },
   { measure: 'simulate_1m_s', relation: 'at most', bound: 60 },

@@ -24,31 +24,34 @@ const GRPC_CODES = new Set([
   'DATA_LOSS',
 ]);
 
-describe('README.md', () => {
-  const readme = read('README.md');
-  const rows = [...readme.matchAll(/^\| `([A-Z_]+)` \| ([A-Z_]+) \| ([^|]+) \| ([^|]+) \|$/gm)];
+describe('the error reference', () => {
+  const ROW = /^\| `([A-Z_]+)` \| `?([A-Z_]+)`? \| ([^|]+) \| ([^|]+) \|$/gm;
+  const rows = () => [...read('docs/reference/errors.md').matchAll(ROW)];
 
   test('lists every reason that a caller can be told, and no other', () => {
-    expect(rows.map((row) => row[1])).toEqual([...REASONS]);
+    expect(rows().map((row) => row[1])).toEqual([...REASONS]);
   });
 
   test('gives each a gRPC code that Lastmile sends, a meaning and an advice', () => {
-    for (const [, reason, code = '', meaning = '', advice = ''] of rows) {
+    for (const [, reason, code = '', meaning = '', advice = ''] of rows()) {
       expect([reason, GRPC_CODES.has(code)]).toEqual([reason, true]);
       expect([reason, meaning.trim().length > 10, advice.trim().length > 5]).toEqual([reason, true, true]);
     }
   });
+});
 
-  test('maps the tree as it is', () => {
-    const map = /## The tree\n\n```\n([\s\S]*?)```/.exec(readme)?.[1] ?? '';
-    const lines = [...map.matchAll(/^( *)([\w./-]+) {2,}\S/gm)].map(([, indent = '', name = '']) =>
-      indent === '' ? name : `broker/${name}`,
-    );
-    expect(lines.length).toBeGreaterThan(15);
-    const named = lines.filter((path) => path.endsWith('/')).map((path) => path.slice(0, -1));
+describe('the architecture page', () => {
+  test('lists every source folder, and the README every top-level one', () => {
+    const listed = (path: string, pattern: RegExp) =>
+      [...read(path).matchAll(pattern)].map(([, name]) => name);
+    const named = [
+      ...listed('README.md', /^([\w-]+)\/ {2,}\S/gm),
+      ...listed('docs/concepts/architecture.md', /^\|(?: \d \|)? `(broker\/[\w-]+)\/` \|/gm),
+    ];
+    expect(named.length).toBeGreaterThan(15);
     const tracked = execFileSync(
       'git',
-      ['ls-files', '--', 'broker', 'policy', 'hsm-adapters', 'test', 'bench', 'deploy'],
+      ['ls-files', '--', 'broker', 'policy', 'hsm-adapters', 'test', 'bench', 'deploy', 'docs'],
       {
         cwd: root,
         encoding: 'utf8',
@@ -78,6 +81,13 @@ describe('links between documents', () => {
 
   test('there are documents', () => {
     expect(documents).toContain('README.md');
+  });
+
+  test('the index of the manual links to every page', () => {
+    const index = read('docs/README.md');
+    const pages = documents.flatMap((path) => /^docs\/((?!runbooks\/)\w+\/.+)$/.exec(path)?.[1] ?? []);
+    expect(pages.length).toBeGreaterThan(0);
+    expect(pages.filter((page) => !index.includes(`](${page})`))).toEqual([]);
   });
 
   test.each(documents)('%s links to files that exist', (document) => {

@@ -11,10 +11,13 @@ const DOCUMENTS = globSync('**/*.md', { cwd: ROOT, exclude: ['**/node_modules', 
 
 const CODE_BLOCK = /^```\w*\n([\s\S]*?)^```/gm;
 
-/** Lines of code blocks that run the command. */
+/** Lines of code blocks that run the command, also after the prompt `$ npx`. */
 function commandsIn(markdown: string): readonly string[] {
   const blocks = [...markdown.matchAll(CODE_BLOCK)].map((match) => match[1] ?? '');
-  return blocks.flatMap((block) => block.split('\n')).filter((line) => line.startsWith('lastmile '));
+  return blocks
+    .flatMap((block) => block.split('\n'))
+    .map((line) => line.replace(/^\$ npx /, ''))
+    .filter((line) => line.startsWith('lastmile '));
 }
 
 const TOP: ReadonlySet<string> = new Set(VERBS.map(({ path }) => path.split(' ')[0]!));
@@ -36,8 +39,8 @@ describe('a command that is documented is one that exists, with those arguments'
   );
 
   test('there are such commands', () => {
-    for (const path of ['README.md', 'deploy/policy-guide.md'])
-      expect(lines.filter(([, at]) => at === path).length).toBeGreaterThan(10);
+    for (const path of ['docs/tutorials/', 'docs/guides/write-policy.md'])
+      expect(lines.filter(([, at]) => at.startsWith(path)).length).toBeGreaterThan(10);
     expect(names.length).toBeGreaterThan(40);
     expect(inPolicy.length).toBe(2);
   });

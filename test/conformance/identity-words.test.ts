@@ -1,4 +1,4 @@
-/** README.md ("Names") gives evidence, attestation result, claim and bearer token one meaning each. Whatever users read keeps to it. */
+/** The glossary gives evidence, attestation result, claim and bearer token one meaning each. Whatever users read keeps to it. */
 
 import { globSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -75,16 +75,16 @@ const TEXTS = [
   ...VERBS.map(({ path, command }) => [`lastmile ${path} --help`, prose(command.helpInformation())] as const),
 ];
 
-test('documents, contract and help are read, and the README defines the words', () => {
+test('documents, contract and help are read, and the glossary defines the words', () => {
   const texts = new Map<string, string>(TEXTS);
   for (const place of [
-    'policy/README.md',
+    'docs/reference/policy.md',
     'broker/proto/lastmile/v1/attestation.proto',
     'lastmile attest --help',
   ])
     expect(texts.get(place), place).toMatch(/evidence/i);
   for (const word of ['Evidence is', 'attestation result is', 'claim is', 'bearer token is'])
-    expect(texts.get('README.md')?.split('## Names')[1]).toContain(word);
+    expect(texts.get('docs/reference/glossary.md')).toContain(word);
 });
 
 test.each(MISUSES)('%s', (_truth, source, ...examples) => {

@@ -179,9 +179,9 @@ describe('N10: the client as a package of its own', () => {
   test.each([
     ['in this clone', () => mkdtempSync(join(ROOT, '.lastmile.snippet-'))],
     ['where it is installed', () => project],
-  ])('does what README.md says, as it is written there, %s', async (_where, place) => {
+  ])('runs the documented examples as written, %s', async (_where, place) => {
     const snippets = [
-      ['README.md', readFileSync(join(ROOT, 'README.md'), 'utf8')],
+      ['the SDK reference', readFileSync(join(ROOT, 'docs/reference/sdk.md'), 'utf8')],
       ['the package’s README.md', readFileSync(join(installed(), 'README.md'), 'utf8')],
     ].flatMap(([from = '', text = '']) =>
       [...text.matchAll(/```ts\n([\s\S]*?)```/g)].map((match) => ({ from, source: match[1] ?? '' })),
