@@ -67,12 +67,15 @@ test('issuers change live, by name', () => {
   ]);
 });
 
-test("the verifier's README has an example that loads, and each type as it is", () => {
-  const readme = readFileSync(new URL('../identity/attest/README.md', import.meta.url), 'utf8');
-  const example = parseYaml(/```yaml([^`]*)/.exec(readme)![1]!) as { attestation: object };
+test('the documented issuers load, and the documented types match the presets', () => {
+  const page = readFileSync(
+    new URL('../../docs/reference/credentials-and-proofs.md', import.meta.url),
+    'utf8',
+  );
+  const example = parseYaml(/```yaml([^`]*)/.exec(page)![1]!) as { attestation: object };
   expect(parse([], example.attestation).attestation.issuers).toHaveLength(4);
   for (const [type, { path, record }] of Object.entries(PRESETS))
-    expect(readme).toContain(`| \`${type}\` | \`${path}\` | ${record.join(', ') || 'none'} |`);
+    expect(page).toContain(`| \`${type}\` | \`${path}\` | ${record.join(', ') || 'none'} |`);
 });
 
 test('no issuer has the name of a trust domain, which rules and freezes could not tell from it', () => {

@@ -1,4 +1,4 @@
-// broker/identity/README.md names a test for every MUST of the SPIFFE standards.
+// docs/concepts/identity.md names a test for every MUST of the SPIFFE standards.
 
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
@@ -13,17 +13,15 @@ const MUSTS = {
   SPIFFE_Trust_Domain_and_Bundle: '4.1=1 4.1.1=2 4.1.2=1 4.1.3=3 4.2=1 4.2.1=2 4.2.2=2 5.1.1=4',
 };
 
-const FILE = new URL('../../broker/identity/README.md', import.meta.url);
-const README = readFileSync(FILE, 'utf8');
+const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
+const PAGE = read('docs/concepts/identity.md');
+/** The source of each test suite, by its short name in the tables. */
 const sources = new Map(
-  [...README.matchAll(/^\[(\w+)\]: (.+)$/gm)].map(([, name, path]) => [
-    name,
-    readFileSync(new URL(path!, FILE), 'utf8'),
-  ]),
+  [...PAGE.matchAll(/^\| (\w+) \| `(.+\.test\.ts)` \|$/gm)].map(([, name, path]) => [name, read(path!)]),
 );
 
 describe.each(Object.entries(MUSTS))('%s', (name, musts) => {
-  const table = README.split('\n### ').find((part) => part.startsWith(`${name}\n`)) ?? '';
+  const table = PAGE.split('\n### ').find((part) => part.startsWith(`${name}\n`)) ?? '';
   const rows = [...table.matchAll(/^\| ([\d.]+) \| (\d) \| .+ \| (.+) \|$/gm)];
 
   test('has a row for every MUST', () => {
@@ -34,20 +32,20 @@ describe.each(Object.entries(MUSTS))('%s', (name, musts) => {
 
   test('names tests that exist', () => {
     for (const [row, , , cell = ''] of rows) {
-      const named = [...cell.matchAll(/\[(.+?)\]\[(\w+)\]/g)];
-      expect(named.length === 0, row).toBe(cell.startsWith('binds '));
-      for (const [, title, file] of named) expect(sources.get(file)?.includes(`'${title}`), row).toBe(true);
+      const named = [...cell.matchAll(/(\w+): "(.+?)"/g)];
+      expect(named.length === 0, row).toBe(cell.startsWith('applies to '));
+      for (const [, file, title] of named) expect(sources.get(file)?.includes(`'${title}`), row).toBe(true);
     }
   });
 });
 
-test('three requirements have no test, because they bind others', () => {
-  expect(README.match(/\| binds /g)).toHaveLength(3);
+test('three requirements have no test, because they apply to other parties', () => {
+  expect(PAGE.match(/\| applies to /g)).toHaveLength(3);
 });
 
 test('the example configuration is accepted', () => {
   const rest = SMALLEST_CONFIG.replace(/^(trust_|broker).*\n/gm, '');
   const tokens = 'tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]';
-  const text = rest + /```yaml\n([^`]+)/.exec(README)?.[1] + tokens;
+  const text = rest + /```yaml\n([^`]+)/.exec(PAGE)?.[1] + tokens;
   expect(parseConfig(Buffer.from(text), { file: '/l.yaml' }).trustDomains).toHaveLength(5);
 });

@@ -1,4 +1,4 @@
-/** deploy/attested-workloads.md from top to bottom against a real broker. SPIRE, GitHub, GitLab and the cluster are fakes. */
+/** Runs docs/guides/workload-identity.md against a real broker. SPIRE, GitHub, GitLab and the cluster are fakes. */
 
 import { execFile } from 'node:child_process';
 import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -20,7 +20,7 @@ import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
 import { writeProfiles } from '../approvals/treasury.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
-const guide = readFileSync(join(ROOT, 'deploy/attested-workloads.md'), 'utf8');
+const guide = readFileSync(join(ROOT, 'docs/guides/workload-identity.md'), 'utf8');
 const blocks = [...guide.matchAll(/^```\w+\n(.*?)\n```/gms)].map(([, block]) => block!);
 const exec = promisify(execFile);
 const github = new FakeIssuer('github');
