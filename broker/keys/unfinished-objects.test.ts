@@ -84,11 +84,15 @@ it('only reports a version that the audit log knows and the state has lost', asy
   expect(objects()).toEqual([2, 2]);
 });
 
-it('in a cluster waits until the version exists with other objects', async () => {
+it('in a cluster only reports an object, because a peer may have imported it', async () => {
   await killWhilePreparing('before');
   const started = await start(true);
   expect([objects(), started.warnings().length]).toEqual([[2, 2], 2]);
   await started.prepareNext(KEY, []);
+  await started.removeLeftovers();
+  expect([objects(), started.warnings().length]).toEqual([[3, 3], 2]);
+  for (const token of fixture.tokens)
+    await token.administration.destroy({ ckaId: token.objects[1]!, kind: 'private' });
   await started.removeLeftovers();
   expect([objects(), started.warnings()]).toEqual([[2, 2], []]);
 });

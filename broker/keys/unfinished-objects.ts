@@ -19,6 +19,7 @@ import { everyObject, type KeyCatalog } from './key-catalog.ts';
 import { isLoggedIn, type TokenKeys } from './token-keys.ts';
 
 const FILE = 'unfinished-objects.json';
+const BY_HAND = "import it, or remove it with the token's tools";
 
 interface Unfinished {
   readonly key: string;
@@ -119,12 +120,11 @@ export class UnfinishedObjects {
       if (error instanceof AdapterError && error.reason === 'KEY_MISSING_ON_TOKEN') return undefined;
       throw error;
     }
+    // A peer can import the object at any moment, so even a fresh replica cannot prove that it is unused.
+    if (isCluster) return `another broker may have imported it; if no key has that CKA_ID, ${BY_HAND}`;
     // Once the catalog has this version with other objects, these can never become part of it.
-    if (catalog.find(key, version) === undefined) {
-      if (isCluster) return 'the shared database may still record it; create that version again';
-      if ((await catalog.nextNumber(key)) > version)
-        return "the audit log knows that version, so it may have been used; import it, or remove it with the token's tools";
-    }
+    if (catalog.find(key, version) === undefined && (await catalog.nextNumber(key)) > version)
+      return `the audit log knows that version, so it may have been used; ${BY_HAND}`;
     const detail = { token: serial, version, ckaId };
     await recordedChange(
       audit,
