@@ -280,3 +280,16 @@ describe('SignStream', () => {
     expect(broker.handshakes).toBe(0);
   });
 });
+
+it('sends `emergency` and `waitForApproval` with the request that sets them', async () => {
+  const stream = await open();
+  const calls = [sign(stream, 'a', { emergency: true, waitForApproval: true }), sign(stream, 'b')];
+  await arrived(2);
+  for (const { request, stream } of received)
+    stream.write({ requestId: request.requestId, signed: { signature: request.sign.message } });
+  await Promise.all(calls);
+  expect(received.map(({ request }) => request.sign)).toMatchObject([
+    { emergency: true, waitForApproval: true },
+    { emergency: false, waitForApproval: false },
+  ]);
+});

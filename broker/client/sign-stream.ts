@@ -10,7 +10,7 @@ import { checkedMessage, checkedOptions } from './transport/arguments.ts';
 import { deferred } from './transport/deferred.ts';
 import { fromServiceError, fromStatus, LastmileError } from './transport/errors.ts';
 import { cancelled, deadlineExceeded, type Patience, within, withRetries } from './transport/retry.ts';
-import { type CallOptions, requestIdFor, type Transport } from './transport/transport.ts';
+import { approvalFields, type CallOptions, requestIdFor, type Transport } from './transport/transport.ts';
 
 const PATH = '/lastmile.v1.KeyUse/SignStream';
 const SIGN_REQUEST = messageType('lastmile.v1.SignRequest');
@@ -61,7 +61,7 @@ export class SignStream {
   sign(request: SignRequest, options: CallOptions = {}): Promise<SignResponse__Output> {
     // Checked before it is queued: a request that cannot be encoded would end the stream for all others.
     const requestId = requestIdFor(checkedOptions(options));
-    const named = checkedMessage(SIGN_REQUEST, { ...request, requestId });
+    const named = checkedMessage(SIGN_REQUEST, { ...request, ...approvalFields(options), requestId });
     return this.#transport.traced(PATH, (traceparent) => {
       const patience = this.#transport.patience(options, traceparent);
       return withRetries(() => this.#attempt(named, patience), this.#transport.retryPolicy, patience, true);

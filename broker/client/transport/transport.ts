@@ -77,6 +77,11 @@ export function requestIdFor({ requestId }: CallOptions): Uint8Array {
   });
 }
 
+/** The call options that travel as fields of the request. */
+export function approvalFields({ waitForApproval, emergency }: CallOptions): object {
+  return { ...(waitForApproval === true && { waitForApproval }), ...(emergency === true && { emergency }) };
+}
+
 /** What a test may put in place of time and chance. */
 export interface TransportSeams extends Partial<SvidClocks> {
   readonly backoff?: (attempt: number) => number;
@@ -181,8 +186,7 @@ export class Transport {
     // Encoded once: every attempt sends the identical bytes.
     const complete = {
       ...checkedObject(request, 'input'),
-      ...(options.waitForApproval === true ? { waitForApproval: true } : {}),
-      ...(options.emergency === true ? { emergency: true } : {}),
+      ...approvalFields(options),
       ...(method.isNamed ? { requestId: requestIdFor(options) } : {}),
     };
     const bytes = encoded(method.request, method.check?.(complete) ?? complete);
