@@ -1,7 +1,8 @@
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { RotatingFixture } from '../../test/fakes/rotating-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import type { StartRotationPlanResponse__Output as Started } from '../proto/gen/lastmile/v1/StartRotationPlanResponse.ts';
+import { PlanRows } from '../state/rotation/plan-rows.ts';
 
 const KEYS = ['app/a', 'app/b', 'app/c'];
 const OLD = 'born-on:firmware<7.8.4';
@@ -235,6 +236,21 @@ describe('a plan', () => {
     await expect(broker.admin('CancelRotationPlan', { plan: '', reason })).rejects.toMatchObject({
       reason: 'REQUEST_INVALID',
     });
+  });
+
+  it('applies a pause that cannot be stored, until the plan is resumed', async () => {
+    const { plan } = await start('app/*', { atMost: 1, overlapSeconds: 60 });
+    vi.spyOn(PlanRows.prototype, 'pause').mockImplementationOnce(() => {
+      throw new Error('disk full');
+    });
+    await expect(broker.admin('PauseRotationPlan', { plan, reason })).rejects.toMatchObject({
+      metadata: { durable: 'no' },
+    });
+    await broker.pass(2 * MINUTE);
+    expect(inUse()).toEqual([1, 1, 1]);
+    await broker.admin('ResumeRotationPlan', { plan, reason });
+    await broker.pass(0);
+    expect(inUse()[0]).toBe(2);
   });
 
   it('warns, once, as soon as it cannot keep its deadline', async () => {

@@ -5,7 +5,7 @@
 
 import { lastmile } from '../advice/command.ts';
 import { Failure } from '../failure/failure.ts';
-import { SerialWork } from '../state/restriction-writes.ts';
+import { RestrictionWrites, SerialWork } from '../state/restriction-writes.ts';
 import {
   type PlanKey,
   type PlanRow,
@@ -27,6 +27,8 @@ export interface RotationPlansOptions extends PlanSources {
   readonly store: PlanStore;
   /** Every broker looks what keys wait for; the steward gives them their turns. */
   readonly cluster?: Cluster | undefined;
+  /** Retries a pause that could not be stored. */
+  readonly writes?: RestrictionWrites | undefined;
   /** Leaf index of the software generation in force. */
   readonly generation: () => number;
   /** It cannot keep its deadline. Told again after a restart. */
@@ -42,6 +44,8 @@ export class RotationPlans {
   readonly #options: RotationPlansOptions;
   #plans: ReadonlyMap<string, PlanRow> = new Map();
   readonly #obstacles = new Map<string, string>();
+  /** Plans whose pause is in effect and not stored yet. */
+  readonly #unstoredPauses = new Set<string>();
   readonly #late = new Set<string>();
   #history: { readonly generation: number; readonly value: FirmwareHistory } | undefined;
   #measured: { readonly at: number; readonly value: MakingTime } = { at: 0, value: () => undefined };
@@ -116,12 +120,32 @@ export class RotationPlans {
 
   /** Steps that are under way come to their end; no other begins. @throws Failure REQUEST_INVALID */
   async pause(id: string): Promise<void> {
-    await this.#options.store.pause(this.#planOf(id).id, true).finally(() => this.#reload());
+    const { store, cluster, writes = new RestrictionWrites() } = this.#options;
+    const plan = this.#planOf(id);
+    const write = () => store.pause(id, true).finally(() => this.#reload());
+    // In a cluster no step can run while the database is unreachable, so a pause is refused then.
+    if (cluster !== undefined) return void (await write());
+    await writes.restrict({
+      about: `plan ${id}`,
+      outcome: `plan ${id} is paused`,
+      apply: () => {
+        this.#unstoredPauses.add(id);
+        this.#plans = new Map(this.#plans).set(id, { ...plan, isPaused: true });
+      },
+      write: async () => {
+        if (!this.#unstoredPauses.has(id)) return;
+        await write();
+        this.#unstoredPauses.delete(id);
+      },
+    });
   }
 
   /** Keys that were paused one by one stay so. @throws Failure REQUEST_INVALID */
   async resume(id: string): Promise<void> {
-    await this.#changeRotations(this.#planOf(id).keys, () => this.#options.store.pause(id, false));
+    await this.#changeRotations(this.#planOf(id).keys, async () => {
+      await this.#options.store.pause(id, false);
+      this.#unstoredPauses.delete(id);
+    });
   }
 
   /** Every key stays as it is now: no further version is made, used or deactivated. @throws Failure REQUEST_INVALID */
@@ -173,7 +197,13 @@ export class RotationPlans {
   /** One after the other: an older answer of the store never takes the place of a newer one. */
   #reload(): Promise<void> {
     return this.#work.inTurn('store', async () => {
-      this.#plans = new Map((await this.#options.store.all()).map((plan) => [plan.id, plan]));
+      const stored = await this.#options.store.all();
+      this.#plans = new Map(
+        stored.map((plan) => [
+          plan.id,
+          this.#unstoredPauses.has(plan.id) ? { ...plan, isPaused: true } : plan,
+        ]),
+      );
     });
   }
 

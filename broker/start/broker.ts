@@ -203,7 +203,7 @@ export async function openCore(
   );
   const freshness = cluster && freshnessOf(cluster, () => configuration.current.cluster!.graceMs);
   const sharedUses = sharedKeys && new SharedUses(sharedKeys.questions, consumers, audit.reader);
-  const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster);
+  const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const keyUse: KeyUse = new KeyUse({
     onIssued: (certificate) => certificates.issued(certificate),
     policy: () => policy.current,
@@ -256,6 +256,7 @@ export async function openCore(
       ...onTokens,
       ...deciding,
       signers: signedLog.signers,
+      writes,
       sharedUses,
       consumers,
       onChange: (key) => keyUse.watch.changed(key),

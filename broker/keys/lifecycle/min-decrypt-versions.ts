@@ -2,7 +2,7 @@
 
 import { lastmile } from '../../advice/command.ts';
 import { Failure } from '../../failure/failure.ts';
-import { SerialWork } from '../../state/restriction-writes.ts';
+import { RestrictionWrites, SerialWork } from '../../state/restriction-writes.ts';
 import {
   type MinDecryptRow,
   MinDecryptRows,
@@ -17,9 +17,17 @@ export class MinDecryptVersions {
   readonly #catalog: Pick<KeyCatalog, 'versions'>;
   readonly #byKey: Map<string, number>;
   readonly #work = new SerialWork();
+  readonly #writes: RestrictionWrites;
+  #isShared = false;
 
   /** @param rows what the store has */
-  constructor(store: MinDecryptStore, catalog: Pick<KeyCatalog, 'versions'>, rows: readonly MinDecryptRow[]) {
+  constructor(
+    store: MinDecryptStore,
+    catalog: Pick<KeyCatalog, 'versions'>,
+    rows: readonly MinDecryptRow[],
+    writes = new RestrictionWrites(),
+  ) {
+    this.#writes = writes;
     this.#store = store;
     this.#catalog = catalog;
     this.#byKey = new Map(rows.map(({ key, version }) => [key, version]));
@@ -29,8 +37,10 @@ export class MinDecryptVersions {
     store: MinDecryptStore,
     catalog: KeyCatalog,
     cluster?: Cluster,
+    writes?: RestrictionWrites,
   ): Promise<MinDecryptVersions> {
-    const versions = new MinDecryptVersions(store, catalog, await store.all());
+    const versions = new MinDecryptVersions(store, catalog, await store.all(), writes);
+    versions.#isShared = cluster !== undefined;
     cluster?.follow(MinDecryptRows, async (calls) => {
       // At first: what has changed since they were read.
       const keys =
@@ -93,21 +103,35 @@ export class MinDecryptVersions {
     return now;
   }
 
-  /** Durable, and in force for waiting requests too, when it resolves. @throws Failure CONFLICT when it is above `from` by now */
-  change(key: string, from: number, to: number): Promise<void> {
+  /**
+   * A raise takes effect before it is stored, for queued requests too. The change is durable when this resolves.
+   *
+   * @throws Failure CONFLICT when the minimum is above `from` by now; see also `RestrictionWrites.restrict`
+   */
+  async change(key: string, from: number, to: number): Promise<void> {
+    const about = `min_decrypt_version of ${key}`;
+    const apply = (): void => void this.#byKey.set(key, Math.max(this.of(key), to));
+    const write = async (): Promise<void> => {
+      apply();
+      const [wanted, stored] = [this.of(key), await this.#store.of(key)];
+      if (stored < wanted) await this.#store.change(key, stored, wanted);
+    };
+    // A cluster does not retry: a late write could undo a peer's later change.
+    if (to < from || this.#isShared)
+      await this.#writes.allow(about, () => this.#compareAndSet(key, from, to));
+    else await this.#writes.restrict({ about, outcome: `${about} is ${to}`, apply, write });
+    if (this.of(key) !== to)
+      throw new Failure('CONFLICT', `${about} is ${this.of(key)} by now: run the command again`);
+  }
+
+  #compareAndSet(key: string, from: number, to: number): Promise<void> {
     return this.#work.inTurn(key, async () => {
-      // Until the store has answered, and if it never does, the stricter of the two holds.
+      // The stricter value applies until the store responds, and stays if it never does.
       if (to > from) this.#byKey.set(key, Math.max(this.of(key), to));
       const stored = await this.#store.of(key);
-      // Less than `from` is stored after a raise that could not be written.
+      // The store has less than `from` after a raise that could not be written.
       const isChanged = stored <= from && (await this.#store.change(key, stored, to));
-      const now = isChanged ? to : await this.#store.of(key);
-      this.#byKey.set(key, now);
-      if (now !== to)
-        throw new Failure(
-          'CONFLICT',
-          `min_decrypt_version of ${key} is ${now} by now: run the command again`,
-        );
+      this.#byKey.set(key, isChanged ? to : await this.#store.of(key));
     });
   }
 }

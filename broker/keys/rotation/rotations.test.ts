@@ -6,6 +6,7 @@ import { awkward } from '../../../test/fakes/awkward-store.ts';
 import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
 import { asPort } from '../../state/port.ts';
+import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { ConsumerRows } from '../../state/rotation/consumer-rows.ts';
 import { RotationRows, type RotationStore } from '../../state/rotation/rotation-rows.ts';
 import { KeyConsumers } from '../consumers/key-consumers.ts';
@@ -212,6 +213,25 @@ describe('a rotation', () => {
     await pass(60_000);
     expect(current()).toBe(2);
   });
+
+  it.each([true, false])(
+    'applies a pause that cannot be stored; still paused at the retry: %s',
+    async (isPaused) => {
+      const writes = new RestrictionWrites();
+      await rotations.close();
+      rotations = await Rotations.open({ ...options, writes });
+      await rotations.begin({ ...asked, keepMs: HOUR });
+      fixture.store.sql('PRAGMA query_only = 1').run();
+      await expect(rotations.pause(KEY, true)).rejects.toMatchObject({ metadata: { durable: 'no' } });
+      fixture.store.sql('PRAGMA query_only = 0').run();
+      await rotations.changedInStore([KEY], async () => undefined);
+      await pass(HOUR);
+      expect(current()).toBe(1);
+      if (!isPaused) await rotations.pause(KEY, false);
+      await writes.settle();
+      expect(await options.store.all()).toMatchObject([{ isPaused }]);
+    },
+  );
 
   it('stands still while it is paused', async () => {
     await rotations.begin(asked);

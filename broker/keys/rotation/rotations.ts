@@ -8,7 +8,7 @@ import { lastmile } from '../../advice/command.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { isDiskFull, whyNotStored } from '../../failure/disk-full.ts';
 import { Failure } from '../../failure/failure.ts';
-import { SerialWork } from '../../state/restriction-writes.ts';
+import { RestrictionWrites, SerialWork } from '../../state/restriction-writes.ts';
 import { givesWay, type RotationRow, type RotationStore } from '../../state/rotation/rotation-rows.ts';
 import type { Cluster } from '../../state/shared/cluster.ts';
 import type { Log } from '../../telemetry/log.ts';
@@ -22,6 +22,8 @@ import { dueAt, type Rotation, rotatesAlready, type Step } from './step.ts';
 export interface RotationsOptions extends DeedOptions {
   readonly store: RotationStore;
   readonly cluster?: Cluster | undefined;
+  /** Retries a pause that could not be stored. */
+  readonly writes?: RestrictionWrites | undefined;
   readonly logKey?: LogKeySteps | undefined;
   /** What is planned for this key, or what it waits for, may be something else now. */
   readonly onChange?: ((key: string) => void) | undefined;
@@ -93,7 +95,11 @@ export class Rotations {
     const rows = await this.#options.store.all(keys?.length === 1 ? keys[0] : undefined);
     const stored = new Map(rows.map((row) => [row.key, row]));
     for (const key of keys ?? new Set([...this.#rows.keys(), ...stored.keys()])) {
-      this.#remember(key, stored.get(key));
+      const [known, row] = [this.#rows.get(key), stored.get(key)];
+      // A standalone broker keeps a pause that the store may not have yet.
+      const staysPaused =
+        this.#options.cluster === undefined && known?.isPaused && known.since === row?.since;
+      this.#remember(key, staysPaused ? { ...row, isPaused: true } : row);
       this.#wake(key, 0);
     }
   }
@@ -231,12 +237,30 @@ export class Rotations {
     const changed = await this.#work.inTurn(key, async () => {
       const before = this.#rowOf(key);
       const row = pausedOrResumed(before, isPaused, this.#options.clock.now());
-      await this.#change(row, before);
+      // In a cluster no step can run while the database is unreachable, so a pause is refused then.
+      if (isPaused && this.#shared === undefined) await this.#pauseAtOnce(row);
+      else await this.#change(row, before);
       this.#wake(key, 0);
       return row;
     });
     if (!isPaused && changed.step !== 'queued') await this.#attend(key);
     return this.#described(this.#rows.get(key) ?? changed);
+  }
+
+  /** @throws Failure see `RestrictionWrites.restrict` */
+  #pauseAtOnce(paused: RotationRow): Promise<void> {
+    const { store, writes = new RestrictionWrites() } = this.#options;
+    const { key } = paused;
+    return writes.restrict({
+      about: `rotation ${key}`,
+      outcome: `the rotation of ${key} is paused`,
+      apply: () => this.#remember(key, paused),
+      // Runs outside `#work`, because a step may wait for `writes`. By a retry, the rotation may have resumed or ended.
+      write: async () => {
+        const row = this.#rows.get(key);
+        if (row?.isPaused) await store.change(row);
+      },
+    });
   }
 
   /**

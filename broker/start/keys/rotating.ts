@@ -27,6 +27,7 @@ type Needs = Pick<
   | 'onChange'
   | 'log'
   | 'cluster'
+  | 'writes'
   | 'sharedUses'
 > &
   Omit<LogKeyOptions, 'isPublishing' | 'signers'> &

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { awkward } from '../../../../test/fakes/awkward-store.ts';
 import {
   API,
@@ -12,6 +12,7 @@ import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../tes
 import type { KeyState } from '../../../keys/key-state.ts';
 import { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
 import { asPort } from '../../../state/port.ts';
+import { RestrictionWrites } from '../../../state/restriction-writes.ts';
 import { MinDecryptRows } from '../../../state/rotation/min-decrypt-rows.ts';
 
 const key = KEYS.encrypt;
@@ -132,4 +133,22 @@ it('is the stricter of the two when the answer of the store is lost', async () =
   await expect(minimums.change(key, 1, 2)).rejects.toThrow();
   await expect(minimums.change(key, 2, 1)).rejects.toThrow();
   expect(minimums.of(key)).toBe(2);
+});
+
+it.each([
+  ['is stored by the retry', 2],
+  ['is not stored by the retry once it is lowered', 1],
+])('a raise that cannot be stored takes effect, and %s', async (_, last) => {
+  const [rows, writes] = [new MinDecryptRows(fixture.store), new RestrictionWrites()];
+  const store = { ...asPort(rows), of: async () => rows.of(key), change: vi.fn(asPort(rows).change) };
+  store.change.mockRejectedValueOnce(new Error('disk full'));
+  const minimums = new MinDecryptVersions(store, fixture.catalog, [], writes);
+  await expect(minimums.change(key, 1, 2)).rejects.toMatchObject({
+    performed: 'yes',
+    metadata: { durable: 'no' },
+  });
+  expect([minimums.of(key), rows.of(key)]).toEqual([2, 1]);
+  if (last === 1) await minimums.change(key, 2, 1);
+  await writes.settle();
+  expect([minimums.of(key), rows.of(key)]).toEqual([last, last]);
 });
