@@ -128,7 +128,9 @@ describe('LastmileClient', () => {
     });
 
     answers('SignCertificate', { certificate: BYTES, version: 1, log: LOG });
-    const pem = '-----BEGIN CERTIFICATE REQUEST-----\nAQID\n-----END CERTIFICATE REQUEST-----\n';
+    const block = (body: string) =>
+      `-----BEGIN CERTIFICATE REQUEST-----\n${body}\n-----END CERTIFICATE REQUEST-----\n`;
+    const pem = `# ${block('BAUG')}  ${block('AQID')}`;
     await expect(client.signCertificate({ key: 'k', profile: 'web', csr: pem })).resolves.toEqual({
       certificate: BYTES,
       pem: `-----BEGIN CERTIFICATE-----\n${Buffer.from(BYTES).toString('base64')}\n-----END CERTIFICATE-----\n`,

@@ -3,8 +3,9 @@
 import type { SignCertificateRequest } from '../proto/gen/lastmile/v1/SignCertificateRequest.ts';
 import type { SignDsseRequest } from '../proto/gen/lastmile/v1/SignDsseRequest.ts';
 import type { SignJwtRequest } from '../proto/gen/lastmile/v1/SignJwtRequest.ts';
+import { pastedDer } from '../text/pem.ts';
 import { checkedBytes, checkedObject, checkedPayload } from './transport/arguments.ts';
-import { invalidRequest, LastmileError } from './transport/errors.ts';
+import { invalidRequest } from './transport/errors.ts';
 
 interface TypedKey {
   readonly key: string;
@@ -111,14 +112,7 @@ function keyOf(input: TypedKey): {
 function der(content: Uint8Array | string, label: string): Uint8Array {
   if (typeof content !== 'string') return content;
   // OpenSSL has written `NEW CERTIFICATE REQUEST`, and still reads it.
-  const body = new RegExp(
-    `-----BEGIN (?:NEW )?${label}-----([A-Za-z0-9+/=\\s]+)-----END (?:NEW )?${label}-----`,
-  ).exec(content)?.[1];
-  if (body === undefined) {
-    throw new LastmileError('REQUEST_INVALID', `the text is not PEM of a ${label}`, {
-      code: 'INVALID_ARGUMENT',
-      performed: 'no',
-    });
-  }
-  return Buffer.from(body, 'base64');
+  const [first] = pastedDer(content, label, `NEW ${label}`);
+  if (first === undefined) throw invalidRequest(`the text is not PEM of a ${label}`);
+  return first;
 }

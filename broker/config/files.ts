@@ -9,8 +9,8 @@ import { dirname, join } from 'node:path';
 import type { TokenConfig } from '../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../policy/source/source.ts';
 import { pathWaySync } from '../files/path-way.ts';
-import { pemCertificates, unusedSuffix } from '../identity/x509/pem.ts';
 import { InputFileError } from '../text/decode.ts';
+import { pemCertificates, unusedSuffix } from '../text/pem.ts';
 import { readTextSync } from '../text/read-file.ts';
 import type { Place, PlaceKind } from './places.ts';
 

@@ -2,8 +2,8 @@
 
 import { hash, X509Certificate } from 'node:crypto';
 import { parseCertificate } from '../identity/x509/certificate.ts';
-import { pemCertificates } from '../identity/x509/pem.ts';
 import { possibleTwinsOf } from '../identity/x509/twin.ts';
+import { pemCertificates } from '../text/pem.ts';
 import type { Suspect } from './report.ts';
 
 /** Every CA in the file, or the leaf of a chain as a credential. @param file PEM or DER @throws Error when it holds no such thing */

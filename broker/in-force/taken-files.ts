@@ -3,8 +3,8 @@
 import { type Judging, objectionTo } from '../config/files.ts';
 import type { Place } from '../config/places.ts';
 import { type FileContent, readContent } from '../files/file-content.ts';
-import { type PemPurpose, pemCertificates } from '../identity/x509/pem.ts';
 import { decodeText, InputFileError } from '../text/decode.ts';
+import { type PemPurpose, pemCertificates } from '../text/pem.ts';
 
 /** Files that are not to be used: what is wrong with them, for the operator. */
 export class NotTaken extends Error {

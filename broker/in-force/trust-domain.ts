@@ -15,8 +15,8 @@ import {
 } from '../identity/bundles/spiffe-bundle.ts';
 import { checkSequence, summaryOf } from '../identity/bundles/succession.ts';
 import type { Fetch } from '../identity/fetch/protocol.ts';
-import type { PemPurpose } from '../identity/x509/pem.ts';
 import { trustBundleFromPem } from '../identity/x509/trust-bundle.ts';
+import type { PemPurpose } from '../text/pem.ts';
 import { asNotTaken } from './successors.ts';
 import { NotTaken, TakenFiles } from './taken-files.ts';
 

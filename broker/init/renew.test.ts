@@ -83,6 +83,14 @@ describe('renewSvids', () => {
     expect(certificate('billing').validToDate.getTime()).toBe(NOW + 51 * DAY_MS);
   });
 
+  test('neither reads nor replaces a certificate that is commented out', async () => {
+    const comment = `# ${readFileSync(pki('billing.crt'), 'utf8')}`;
+    writeFileSync(pki('payments.crt'), comment + readFileSync(pki('payments.crt'), 'utf8'));
+    expect((await renewSvids(directory, DUE)).renewed).toContain('payments');
+    expect(readFileSync(pki('payments.crt'), 'utf8').startsWith(comment)).toBe(true);
+    expect(certificate('payments').validToDate.getTime()).toBe(NOW + 51 * DAY_MS);
+  });
+
   test('needs no private key of a workload: that may be where nobody else can read it', async () => {
     rmSync(pki('payments.key'));
     expect((await renewSvids(directory, DUE)).renewed).toContain('payments');

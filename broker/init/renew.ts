@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { commandName, lastmile } from '../advice/command.ts';
 import { isFileMissing, replaceFile } from '../files/replace-file.ts';
 import { InputFileError } from '../text/decode.ts';
+import { pemBlocks } from '../text/pem.ts';
 import { readBytes, readText } from '../text/read-file.ts';
 import { InitError } from './init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
@@ -86,7 +87,15 @@ interface Authority extends PemPair {
   readonly certificate: X509Certificate;
 }
 
-const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g;
+/** The block that a renewal replaces in place. Its BEGIN starts a line, as `pemBlocks` requires. */
+const PEM_CERTIFICATE = /(?<=^\ufeff?)-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/m;
+
+/** An entry is undefined if its block cannot be parsed. */
+function parseCertificates(text: string): (X509Certificate | undefined)[] {
+  return [...pemBlocks(text, ['CERTIFICATE'])].flatMap((block) =>
+    'problem' in block || block.body === undefined ? [] : parseCertificate(Buffer.from(block.body, 'base64')),
+  );
+}
 
 /** The CA that init made, or why there is none to issue with. Its certificate may stand in `ca.crt` among others. */
 async function readAuthority(directory: string, now: number): Promise<Authority | string> {
@@ -95,10 +104,9 @@ async function readAuthority(directory: string, now: number): Promise<Authority 
   const publicKey = publicKeyOf(keyPem);
   if (publicKey === undefined) return 'pki/ca.key is not a private key';
   const { DEVELOPMENT_CA_NAME } = await import('./pki.ts');
-  for (const [pem] of ((await readIfPresent(join(directory, 'pki', 'ca.crt'))) ?? '').matchAll(
-    PEM_CERTIFICATE,
+  for (const certificate of parseCertificates(
+    (await readIfPresent(join(directory, 'pki', 'ca.crt'))) ?? '',
   )) {
-    const certificate = parseCertificate(pem);
     if (certificate === undefined || !certificate.publicKey.equals(publicKey)) continue;
     if (!certificate.ca || !certificate.subject.split('\n').includes(`CN=${DEVELOPMENT_CA_NAME}`)) {
       return `the CA in pki/ is not the one that ${commandName('init')} made`;
@@ -106,7 +114,7 @@ async function readAuthority(directory: string, now: number): Promise<Authority 
     if (certificate.validToDate.getTime() <= now) {
       return `the development CA has expired: move the instance away and make a new one with ${lastmile`init`}`;
     }
-    return { certificate, certificatePem: `${pem}\n`, keyPem };
+    return { certificate, certificatePem: certificate.toString(), keyPem };
   }
   return 'pki/ca.crt holds no certificate of the key pki/ca.key';
 }
@@ -124,7 +132,7 @@ function objection(certificate: X509Certificate, authority: Authority): string |
 
 /** At least one, or what the file holds instead. */
 function certificatesIn(bytes: Buffer): readonly [X509Certificate, ...X509Certificate[]] | string {
-  const parsed = (bytes.toString('utf8').match(PEM_CERTIFICATE) ?? []).map(parseCertificate);
+  const parsed = parseCertificates(bytes.toString('utf8'));
   const readable = parsed.filter((certificate) => certificate !== undefined);
   if (readable.length < parsed.length) return 'it holds a certificate that cannot be read';
   const [first, ...others] = readable;
@@ -138,9 +146,9 @@ function systemError(error: unknown): string {
   return `it cannot be read: ${String(error.code)}`;
 }
 
-function parseCertificate(pem: string): X509Certificate | undefined {
+function parseCertificate(der: Buffer): X509Certificate | undefined {
   try {
-    return new X509Certificate(pem);
+    return new X509Certificate(der);
   } catch (error) {
     if (!(error instanceof Error && 'code' in error)) throw error;
     return undefined;

@@ -9,6 +9,7 @@ import { formatDuration } from '../../policy/names/duration.ts';
 import { isProfileFor } from '../../policy/tenant.ts';
 import { lastmile } from '../advice/command.ts';
 import type { SeveralKeys } from '../keys/public-keys.ts';
+import { pastedDer } from '../text/pem.ts';
 
 /** Milliseconds of the Unix epoch. */
 interface Term {
@@ -134,13 +135,12 @@ function subjectKeyIdentifierOf({ raw }: X509Certificate): string | undefined {
 function issuerKeys(profile: CertificateProfile): readonly IssuerKey[] {
   const seen = known.get(profile);
   if (seen !== undefined) return seen;
-  const pems = profile.issuer.match(/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----/g) ?? [];
   const byKey = new Map<
     string,
     { sha256: string; subject: string; terms: Term[]; identifiers: Set<string> }
   >();
-  for (const pem of pems) {
-    const certificate = new X509Certificate(pem);
+  for (const der of pastedDer(profile.issuer, 'CERTIFICATE')) {
+    const certificate = new X509Certificate(der);
     const sha256 = digest(certificate.publicKey.export({ format: 'der', type: 'spki' }));
     const subject = certificate.subject?.replaceAll('\n', ', ') ?? '';
     const key = byKey.get(sha256) ?? { sha256, subject, terms: [], identifiers: new Set<string>() };

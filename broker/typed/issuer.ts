@@ -10,6 +10,7 @@ import {
   SubjectKeyIdentifier,
 } from '@peculiar/asn1-x509';
 import { Failure } from '../failure/failure.ts';
+import { pastedDer } from '../text/pem.ts';
 import type { CertificateProfile } from './certificate-profile.ts';
 import { encoded } from './der.ts';
 import { invalid } from './invalid.ts';
@@ -131,18 +132,18 @@ export function pathLengthProblem(
 
 function parseIssuers(pem: string): readonly Issuer[] {
   if (pem.length > MAX_PEM_CHARACTERS) throw unusable('the issuer of the profile is too long');
-  const blocks = pem.match(/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----/g) ?? [];
+  const blocks = pastedDer(pem, 'CERTIFICATE');
   if (blocks.length === 0 || blocks.length > MAX_ISSUERS) {
     throw unusable(`the issuer of the profile must be 1 to ${MAX_ISSUERS} certificates`);
   }
   return blocks.map(parseIssuer);
 }
 
-function parseIssuer(pem: string): Issuer {
+function parseIssuer(der: Buffer): Issuer {
   let x509: X509Certificate;
   let certificate: Certificate;
   try {
-    x509 = new X509Certificate(pem);
+    x509 = new X509Certificate(der);
     certificate = AsnConvert.parse(x509.raw, Certificate);
   } catch (cause) {
     throw unusable('a certificate of the issuer cannot be read', cause);

@@ -73,6 +73,15 @@ describe('certificate profiles', () => {
       'is neither `self` nor certificates',
     ],
     [
+      'an issuer that is commented out',
+      (text: string) =>
+        text.replace(
+          'issuer: self',
+          'issuer: "# -----BEGIN CERTIFICATE-----\\nAQID\\n-----END CERTIFICATE-----"',
+        ),
+      'is neither `self` nor certificates',
+    ],
+    [
       'CA usage without ca',
       (text: string) => text.replace('digitalSignature', 'keyCertSign'),
       '`keyCertSign` and `ca` go together',

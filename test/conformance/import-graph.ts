@@ -618,7 +618,6 @@ export const RULES: Readonly<Record<string, Rule>> = {
       'broker/cli/',
       'broker/impact/',
       'broker/client/',
-      'broker/identity/x509/pem.ts',
       // A ciphertext names its key and its version.
       'broker/keys/ciphertext.ts',
       // A signature is looked up in the form in which it was logged.
@@ -679,8 +678,6 @@ export const RULES: Readonly<Record<string, Rule>> = {
       // The witness policy is read with it, and comes into force with it.
       'broker/audit/witness/policy-file.ts',
       PROXY,
-      // Production refuses a trust bundle with a development root.
-      'broker/identity/x509/pem.ts',
       // What it can say of issuers.
       'broker/identity/oidc/',
       // What lastmile.yaml can say of destinations.

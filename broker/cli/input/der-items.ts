@@ -1,7 +1,7 @@
 /** Splits a file of certificates, CRLs or requests into its DER items, whether the file is PEM or DER. */
 
-import { derElement, pemBlocks } from '../../identity/x509/pem.ts';
 import { decodeText, InputFileError } from '../../text/decode.ts';
+import { derElement, pastedPemBlocks } from '../../text/pem.ts';
 
 interface DerItem {
   /** The PEM label. Undefined in a DER file. */
@@ -25,12 +25,7 @@ export function derItems(bytes: Buffer, file: string): DerItem[] {
     at = end;
   }
   if (items.length > 0 && /^\s*$/.test(bytes.toString('latin1', at))) return items;
-  // Unlike a trust bundle, this PEM may be indented or on one line. A line that is commented out still starts no block.
-  const text = (textIn(bytes, file) ?? '')
-    .replaceAll(/^[ \t]*#.*/gm, '')
-    .replaceAll(/-----(?:BEGIN|END) [A-Z0-9 ]+-----/g, '\n$&\n');
-  return [...pemBlocks(text)].flatMap((block) => {
-    if ('problem' in block) return [];
+  return pastedPemBlocks(textIn(bytes, file) ?? '').map((block) => {
     if (block.body === undefined)
       throw new InputFileError(`${file} has a PEM block without its END line: the file may be cut off`);
     return { label: block.label, der: Buffer.from(block.body, 'base64') };

@@ -1,8 +1,8 @@
 /** The bundles that a listener verifies its clients with, and the part of them that OpenSSL can verify as well. */
 
 import type { X509Certificate } from 'node:crypto';
+import { pemCertificates } from '../../text/pem.ts';
 import type { WorkloadIdentity } from '../identity.ts';
-import { pemCertificates } from './pem.ts';
 import { bundleFor, hasAuthority, type TrustBundle, trustBundleOf } from './trust-bundle.ts';
 
 /** Roots in PEM: of the broker's own trust domain, and of the others that are served. */

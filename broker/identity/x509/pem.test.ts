@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { createTestPki } from '../../../test/fakes/pki.ts';
-import { pemCertificates } from './pem.ts';
+import { pemCertificates } from '../../text/pem.ts';
 import { trustBundleFromPem } from './trust-bundle.ts';
 
 const [A, B] = await Promise.all(

@@ -1,8 +1,8 @@
 /** The authorities of a trust domain. */
 
 import { hash, X509Certificate } from 'node:crypto';
+import { type PemPurpose, pemCertificates, unusedSuffix } from '../../text/pem.ts';
 import { IdentityError } from '../identity.ts';
-import { type PemPurpose, pemCertificates, unusedSuffix } from './pem.ts';
 
 /**
  * The X.509 authorities of one trust domain. Bundles of different trust domains are never merged

@@ -7,10 +7,10 @@ import { ConfigError, issueAt, type LastmileConfig, loadConfig } from '../../con
 import { missingFilesOf } from '../../config/files.ts';
 import type { Place } from '../../config/places.ts';
 import { MAX_JWKS_BYTES, readJwks, type SkippedKey } from '../../identity/jwt/jwks.ts';
-import { pemCertificates, unusedSuffix } from '../../identity/x509/pem.ts';
 import { readServerCertificate } from '../../identity/x509/server-certificate.ts';
 import { TlsInForce } from '../../in-force/tls-in-force.ts';
 import { readPolicyFile } from '../../policy-in-force/history.ts';
+import { pemCertificates, unusedSuffix } from '../../text/pem.ts';
 import { readBytes, readText } from '../../text/read-file.ts';
 
 /** @throws ConfigError, TlsError */

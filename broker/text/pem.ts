@@ -67,6 +67,21 @@ export function* pemBlocks(text: string, labels?: readonly string[]): Generator<
   if (open !== undefined) yield open;
 }
 
+/** Like `pemBlocks`, for pasted PEM that may be indented or on one line. Never use it for a trust bundle. */
+export function pastedPemBlocks(text: string): { readonly label: string; readonly body?: string }[] {
+  const lines = text
+    .replaceAll(/^[ \t]*(?:#|(?:\/\/|;)[ \t]*-----BEGIN ).*/gm, '')
+    .replaceAll(/-----(?:BEGIN|END) [A-Z0-9 ]+-----/g, '\n$&\n');
+  return [...pemBlocks(lines)].flatMap((block) => ('problem' in block ? [] : block));
+}
+
+/** The DER of each complete block in `pastedPemBlocks` that has one of these labels. */
+export function pastedDer(text: string, ...labels: readonly string[]): Buffer[] {
+  return pastedPemBlocks(text).flatMap(({ label, body = '' }) =>
+    labels.includes(label) && /^[A-Za-z0-9+/=\s]+$/.test(body) ? [Buffer.from(body, 'base64')] : [],
+  );
+}
+
 /** `cat` leaves a byte-order mark at the start of a line, and joins END and BEGIN if a file has no final newline. */
 function* linesOf(text: string): Generator<readonly [number, string]> {
   for (const [i, line] of text.split(/\r\n?|\n/).entries())
