@@ -5,9 +5,9 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /** Unit tests that replace modules or process-wide state, and so need a process of their own. */
 const ISOLATED = [
-  'broker/in-force/files-in-force.test.ts',
-  'broker/files/private-database.test.ts',
-  'broker/telemetry/metrics.test.ts',
+  'broker/server/reload/files-in-force.test.ts',
+  'broker/common/fs/private-database.test.ts',
+  'broker/common/telemetry/metrics.test.ts',
 ];
 
 /** The integration tests of `npm test`: sign, encrypt, deny, freeze, approve, rotate, audit verify, restart, isolation. */
@@ -37,7 +37,7 @@ function startingFromBuild(modules: RegExp): Plugin {
     },
   };
 }
-const THREADS = startingFromBuild(/\/broker\/(policy-in-force\/reader|verify\/verifying-thread)\.ts$/);
+const THREADS = startingFromBuild(/\/broker\/(server\/policy\/reader|common\/crypto\/verifying-thread)\.ts$/);
 const CHILDREN = startingFromBuild(/\/hsm-adapters\/processes\/(isolation|role-code)\.ts$/);
 
 /** Files that take minutes. A fresh clone has no timings, and would start these small files last. */

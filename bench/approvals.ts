@@ -1,7 +1,7 @@
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { LastmileClient } from '../broker/client/client.ts';
-import { Failure } from '../broker/failure/failure.ts';
+import { Failure } from '../broker/common/errors/failure.ts';
 import { ApprovalFixture, petition } from '../test/fakes/approval-fixture.ts';
 import { operator, PAYMENTS, workload } from '../test/fakes/instance-clients.ts';
 import { approver, KEY, startTreasury, type Treasury } from '../test/integration/approvals/treasury.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { POLICY_YAML } from '../broker/init/instance-files.ts';
+import { POLICY_YAML } from '../broker/server/dev/instance-files.ts';
 import { compilePolicy } from '../policy/decide/compile.ts';
 import { loadPolicy } from '../policy/load/load.ts';
 import {

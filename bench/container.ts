@@ -2,7 +2,7 @@
 
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { HEAP_ENVIRONMENT, HEAP_FLAGS } from '../broker/start/process/heap-flags.ts';
+import { HEAP_ENVIRONMENT, HEAP_FLAGS } from '../broker/server/process/heap-flags.ts';
 import { configure, readmeOn } from '../test/with-tools/container/deployment.ts';
 import { BASE, Engine } from '../test/with-tools/container/engine.ts';
 import { median } from './statistics.ts';

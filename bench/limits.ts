@@ -1,7 +1,7 @@
-import type { Charge } from '../broker/consumption/limits/charges.ts';
-import { MemoryLimits } from '../broker/consumption/limits/memory-limits.ts';
-import { StateStore } from '../broker/state/database.ts';
-import { SqliteWriter } from '../broker/state/writes.ts';
+import type { Charge } from '../broker/keyuse/enforcement/limits/charges.ts';
+import { MemoryLimits } from '../broker/keyuse/enforcement/limits/memory-limits.ts';
+import { StateStore } from '../broker/state/sqlite/database.ts';
+import { SqliteWriter } from '../broker/state/tables/writes.ts';
 import type { Limit } from '../policy/decision.ts';
 import { short, table } from './table.ts';
 

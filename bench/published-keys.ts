@@ -5,7 +5,7 @@
 
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
-import { PublicationGateway } from '../broker/gateway/parent/publication-gateway.ts';
+import { PublicationGateway } from '../broker/api/gateway/parent/publication-gateway.ts';
 import { roleUsers, treeRoot } from '../hsm-adapters/processes/isolation.ts';
 import { createTestPki } from '../test/fakes/pki.ts';
 import { brokerSvid } from '../test/integration/gateway/edge.ts';

@@ -1,12 +1,13 @@
 #!/usr/bin/env node
 /** The `lastmile` command. With start/ the composition root: it knows everybody, and nobody imports it. */
 
-import { type CliContext, CliError, EXIT } from './cli/shared/context.ts';
+import type { CliContext } from './cli/shared/context.ts';
+import { CliError, EXIT } from './common/errors/cli-error.ts';
 
 // Before the rest is loaded, which would be loaded twice. The broker of an upgrade has its flags from the keeper.
 if (process.argv[2] === 'serve') {
-  const { START_VARIABLE } = await import('./start/upgrade/messages.ts');
-  const { keepHeapModest } = await import('./start/process/heap-flags.ts');
+  const { START_VARIABLE } = await import('./server/upgrade/messages.ts');
+  const { keepHeapModest } = await import('./server/process/heap-flags.ts');
   if (process.env[START_VARIABLE] === undefined) keepHeapModest(process);
 }
 const { runCli } = await import('./cli/program.ts');
@@ -29,17 +30,17 @@ const context: CliContext = {
   env: process.env,
   cwd: process.cwd(),
   serve: async (configPath) => {
-    const { serve } = await import('./start/service/serve.ts');
+    const { serve } = await import('./server/serve.ts');
     await explained(() => serve(configPath, process.stdout));
   },
   profileFindings: async (bytes, file) => {
-    const { profileFindingsOf } = await import('./policy-in-force/profile-check.ts');
+    const { profileFindingsOf } = await import('./server/policy/profile-check.ts');
     return profileFindingsOf(bytes, file, Date.now());
   },
   init: async (options) => {
     const [{ makeDevelopmentInstance }, { createLog }] = await Promise.all([
-      import('./start/demo/development.ts'),
-      import('./telemetry/log.ts'),
+      import('./cli/demo/development.ts'),
+      import('./common/telemetry/log.ts'),
     ]);
     const log = createLog();
     await explained(() =>
@@ -52,27 +53,27 @@ const context: CliContext = {
     process.stdout.write(`Instance ready in ${printable(options.directory)}\n`);
   },
   initProduction: async (options) => {
-    const { makeProductionConfiguration } = await import('./start/production.ts');
+    const { makeProductionConfiguration } = await import('./cli/init/init-production.ts');
     return explained(() => makeProductionConfiguration(options));
   },
   addClient: async (client) => {
-    const { addClientTo } = await import('./start/client-files.ts');
+    const { addClientTo } = await import('./server/dev/client-files.ts');
     return explained(() => addClientTo(client));
   },
   checkConfig: async (file) => {
-    const { checkConfig } = await import('./start/config/check-config.ts');
+    const { checkConfig } = await import('./cli/local/check-config.ts');
     return explained(() => checkConfig(file));
   },
   doctor: async (options) => {
-    const { diagnose } = await import('./doctor/doctor.ts');
+    const { diagnose } = await import('./cli/doctor/doctor.ts');
     return explained(() => diagnose(options));
   },
   acceptLog: async (configPath, reason) => {
-    const { acceptLog } = await import('./start/accept-log.ts');
+    const { acceptLog } = await import('./server/backup/accept-log.ts');
     return explained(() => acceptLog(configPath, reason));
   },
   backups: async () => {
-    const { create, verify, restore } = (await import('./start/backup/backups.ts')).BACKUPS;
+    const { create, verify, restore } = (await import('./server/backup/backups.ts')).BACKUPS;
     return {
       create: (options) => explained(() => create(options)),
       verify: (directory, keys) => explained(() => verify(directory, keys)),
@@ -80,15 +81,15 @@ const context: CliContext = {
     };
   },
   memberKey: async (file) => {
-    const { memberKey } = await import('./start/cluster/member-key.ts');
+    const { memberKey } = await import('./server/cluster/member-key.ts');
     return explained(() => memberKey(file));
   },
   leaveCluster: async (options) => {
-    const { leaveCluster } = await import('./start/backup/leaving.ts');
+    const { leaveCluster } = await import('./server/backup/leaving.ts');
     return explained(() => leaveCluster(options));
   },
   demo: async (options) => {
-    const { demonstrate } = await import('./start/demo/demo.ts');
+    const { demonstrate } = await import('./cli/demo/demo.ts');
     await explained(() => demonstrate(options, process.stdout));
   },
 };

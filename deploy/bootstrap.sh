@@ -67,7 +67,7 @@ attended() {
   return "$code"
 }
 
-# The same places as in broker/init/module-path.ts; a test compares the two lists.
+# The same places as in broker/server/dev/module-path.ts; a test compares the two lists.
 has_softhsm() {
   local path
   for path in \

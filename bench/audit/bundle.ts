@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';
 import { fetchBundle } from '../../broker/cli/audit/bundle/fetch.ts';
-import { policyHash } from '../../broker/policy-in-force/history.ts';
+import { policyHash } from '../../broker/server/policy/history.ts';
 import { pagesOf } from '../../test/fakes/exporting-log.ts';
 import { MAIN } from '../../test/fakes/instance.ts';
 import { makeLogSigner } from '../../test/fakes/log-signer.ts';

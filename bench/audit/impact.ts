@@ -1,9 +1,9 @@
 /** `impact_s_10m`: the slowest of four whole impact reports over six weeks, with the index at hand as a broker has it. */
 
-import { claimDimension } from '../../broker/audit/question/dimensions.ts';
-import { countAll } from '../../broker/audit/question/questions.ts';
-import { assessImpact } from '../../broker/impact/impact.ts';
-import type { ImpactQuestion } from '../../broker/impact/report.ts';
+import { claimDimension } from '../../broker/audit/query/dimensions.ts';
+import { countAll } from '../../broker/audit/query/questions.ts';
+import { assessImpact } from '../../broker/incident/impact/impact.ts';
+import type { ImpactQuestion } from '../../broker/incident/impact/report.ts';
 import type { Row } from '../targets.ts';
 import { generatedLog } from './generated-log.ts';
 import { LARGEST, type Sized, sizeName } from './size.ts';

@@ -3,12 +3,12 @@
 import { mkdtempDisposableSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { LogIndex } from '../../broker/audit/ask/log-index.ts';
-import type { Filter } from '../../broker/audit/question/filter.ts';
-import { countAll, firstEntries, type Questions } from '../../broker/audit/question/questions.ts';
-import { BLOCK_ROWS } from '../../broker/audit/search/block.ts';
-import { openCopy } from '../../broker/audit/search/copy.ts';
-import { entryAt } from '../../broker/audit/search/search-index.ts';
+import type { Filter } from '../../broker/audit/query/filter.ts';
+import { BLOCK_ROWS } from '../../broker/audit/query/index/block.ts';
+import { openCopy } from '../../broker/audit/query/index/copy.ts';
+import { entryAt } from '../../broker/audit/query/index/search-index.ts';
+import { countAll, firstEntries, type Questions } from '../../broker/audit/query/questions.ts';
+import { LogIndex } from '../../broker/audit/reader/log-index.ts';
 import { TILE_WIDTH } from '../../broker/audit/tlog/tile.ts';
 import { rowOf } from '../../broker/audit/write/batch.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';

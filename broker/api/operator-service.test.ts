@@ -15,8 +15,8 @@ import {
   operatorServicesOf,
 } from '../../test/fakes/operator-services.ts';
 import { AuditError } from '../audit/entry/entry.ts';
-import { Failure } from '../failure/failure.ts';
-import { FreezeRows } from '../state/freeze-rows.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { FreezeRows } from '../state/tables/freeze-rows.ts';
 import type { PolicyVersions } from './control/policy-service.ts';
 import type { OperatorServices } from './operator-service.ts';
 

@@ -1,6 +1,6 @@
 /** Puts the methods of Admin and Audit together. */
 
-import type { Reconciler } from '../noticing/reconciler.ts';
+import type { Reconciler } from '../incident/reconciliation/reconciler.ts';
 import { serveExport } from './control/audit/export-service.ts';
 import { type AskedLog, serveQuestions } from './control/audit/question-service.ts';
 import { serveReconciliation } from './control/audit/reconciliation-service.ts';

@@ -5,10 +5,10 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Quorum } from '../../policy/quorum.ts';
-import type { ApprovalRow, ApprovalStore } from '../state/approval-rows.ts';
-import { type ApprovalState, parseAct } from './act/act.ts';
+import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
 import { OPEN_STATES, type OpenApprovals, type Others } from './open-approvals.ts';
 import { answered } from './refusals.ts';
+import { type ApprovalState, parseAct } from './request/act.ts';
 import { isQuorate } from './signatures/tally.ts';
 import type { Validity } from './validity.ts';
 import { type ApprovalView, viewOf } from './views/approval-view.ts';

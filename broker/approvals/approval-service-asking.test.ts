@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ApprovalFixture, failureOf, petition, QUORUM, SETTLE } from '../../test/fakes/approval-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
-import { ApprovalRows } from '../state/approval-rows.ts';
+import { ApprovalRows } from '../state/tables/approval-rows.ts';
 
 let fixture: ApprovalFixture;
 beforeEach(async () => {

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ApprovalFixture, failureOf, petition, QUORUM, SETTLE } from '../../test/fakes/approval-fixture.ts';
-import type { ApprovalUse, Petition } from './act/petition.ts';
+import type { ApprovalUse, Petition } from './request/petition.ts';
 
 let fixture: ApprovalFixture;
 beforeEach(async () => {

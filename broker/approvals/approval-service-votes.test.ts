@@ -4,8 +4,8 @@ import type { ApproverKey, Quorum } from '../../policy/quorum.ts';
 import { ApprovalFixture, failureOf, petition, SETTLE } from '../../test/fakes/approval-fixture.ts';
 import { makePasskey, passkeyAssertion } from '../../test/fakes/passkey.ts';
 import { skPublicKey, skSignature } from '../../test/fakes/ssh-sk.ts';
-import { actDigest, actDocument, contentProof, SSHSIG_NAMESPACE, type VoteSignature } from './act/act.ts';
-import type { Petition } from './act/petition.ts';
+import { actDigest, actDocument, contentProof, SSHSIG_NAMESPACE, type VoteSignature } from './request/act.ts';
+import type { Petition } from './request/petition.ts';
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('base64url');
 

@@ -5,18 +5,18 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
-import { Failure } from '../failure/failure.ts';
-import type { StateWriter } from '../state/writes.ts';
-import type { Act, VoteSignature } from './act/act.ts';
-import type { ApprovalBefore, Approvals, ApprovalUse, AskedApprovals, Petition } from './act/petition.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { StateWriter } from '../state/tables/writes.ts';
 import { ApprovalLists } from './approval-lists.ts';
 import { Asking } from './asking.ts';
 import { type AskingLimits, AskingQuota } from './asking-quota.ts';
+import { type Actor, acceptDraft } from './audit/approval-entries.ts';
 import { type EndingOptions, Endings } from './ending.ts';
-import { type Actor, acceptDraft } from './logged/approval-entries.ts';
 import { LostVotes } from './lost-votes.ts';
 import { OPEN_STATES, OpenApprovals, type Others } from './open-approvals.ts';
 import { answered, appended, PUT_BACK, requireReason } from './refusals.ts';
+import type { Act, VoteSignature } from './request/act.ts';
+import type { ApprovalBefore, Approvals, ApprovalUse, AskedApprovals, Petition } from './request/petition.ts';
 import { snapshotDrafts } from './snapshots.ts';
 import { type ApprovalLog, checkState, type StateCheck } from './state-against-log.ts';
 import { type Uses, Using, type UsingOptions } from './using.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { rejectionOf } from '../../test/fakes/rejection.ts';
-import { Failure } from '../failure/failure.ts';
-import type { ApprovalRow } from '../state/approval-rows.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import { DEFAULT_LIMITS } from './approval-service.ts';
 import { AskingQuota, howEnded } from './asking-quota.ts';
 import { closedAlready, requiredOfEnded } from './refusals.ts';

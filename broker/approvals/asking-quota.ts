@@ -2,8 +2,8 @@
 
 import { visible } from '../../policy/names/visible.ts';
 import { isIdOf } from '../../policy/tenant.ts';
-import { Failure } from '../failure/failure.ts';
-import type { Act } from './act/act.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { Act } from './request/act.ts';
 
 export interface AskingLimits {
   /** Open approvals of one requester under one rule, of one rule, and of all. */

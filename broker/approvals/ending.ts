@@ -8,11 +8,11 @@
 
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
-import { isDiskFull } from '../failure/disk-full.ts';
-import type { ApprovalRow, ApprovalStore } from '../state/approval-rows.ts';
+import { isDiskFull } from '../common/errors/disk-full.ts';
 import { notDurable } from '../state/restriction-writes.ts';
+import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
 import { type AskingQuota, howEnded } from './asking-quota.ts';
-import { type Actor, closeDraft, OPERATIONS } from './logged/approval-entries.ts';
+import { type Actor, closeDraft, OPERATIONS } from './audit/approval-entries.ts';
 import {
   type Ending,
   OPEN_STATES,

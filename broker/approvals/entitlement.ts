@@ -5,13 +5,13 @@
 
 import type { Quorum } from '../../policy/quorum.ts';
 import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
-import { type Act, actDocument } from './act/act.ts';
-import { type UseReport, uncovered } from './act/coverage.ts';
-import type { Petition } from './act/petition.ts';
-import { actOf } from './act/terms.ts';
-import { useRecord } from './logged/used-approval.ts';
+import { useRecord } from './audit/used-approval.ts';
 import type { OpenApproval, OpenApprovals } from './open-approvals.ts';
 import { JUST_CLOSED, required, standing } from './refusals.ts';
+import { type Act, actDocument } from './request/act.ts';
+import { type UseReport, uncovered } from './request/coverage.ts';
+import type { Petition } from './request/petition.ts';
+import { actOf } from './request/terms.ts';
 import { type CastVote, isQuorate } from './signatures/tally.ts';
 import type { Validity, ValidityOptions } from './validity.ts';
 import type { VoteCheck } from './vote-check.ts';

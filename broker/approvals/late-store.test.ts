@@ -3,10 +3,10 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ApprovalFixture, failureOf, petition } from '../../test/fakes/approval-fixture.ts';
 import { type Awkwardness, awkward } from '../../test/fakes/awkward-store.ts';
 import { AuditError } from '../audit/entry/entry.ts';
-import { Failure } from '../failure/failure.ts';
-import { SqliteWriter, type Write } from '../state/writes.ts';
-import type { ApprovalUse, Petition } from './act/petition.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { SqliteWriter, type Write } from '../state/tables/writes.ts';
 import type { ApprovalService } from './approval-service.ts';
+import type { ApprovalUse, Petition } from './request/petition.ts';
 
 let fixture: ApprovalFixture;
 let others: ApprovalService[];

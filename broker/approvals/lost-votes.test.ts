@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { ApprovalFixture, failureOf, Person, petition } from '../../test/fakes/approval-fixture.ts';
-import { approvalDesk } from '../console/server/webauthn-desk.ts';
+import { approvalDesk } from '../api/console/server/webauthn-desk.ts';
 
 let fixture: ApprovalFixture;
 let alice: Person;

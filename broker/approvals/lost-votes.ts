@@ -5,8 +5,8 @@
 
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
+import { lostVoteDraft } from './audit/approval-entries.ts';
 import type { EndingOptions } from './ending.ts';
-import { lostVoteDraft } from './logged/approval-entries.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import { answered, appended } from './refusals.ts';
 import { type CastVote, isEnrolled, isQuorate } from './signatures/tally.ts';

@@ -16,11 +16,11 @@ import type {
   ApprovalStore,
   ApprovalVoteRow,
   NewApproval,
-} from '../state/approval-rows.ts';
-import { numbersIn, type UseCount } from '../state/approval-uses.ts';
-import { type Act, parseAct, type VoteSignature } from './act/act.ts';
+} from '../state/tables/approval-rows.ts';
+import { numbersIn, type UseCount } from '../state/tables/approval-uses.ts';
 import { type AskingQuota, howEnded } from './asking-quota.ts';
 import { PUT_BACK } from './refusals.ts';
+import { type Act, parseAct, type VoteSignature } from './request/act.ts';
 import type { CastVote } from './signatures/tally.ts';
 
 export interface OpenApproval {

@@ -4,11 +4,11 @@ import { visible } from '../../policy/names/visible.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { AuditError, type AuditLog, type EntryDraft } from '../audit/entry/entry.ts';
 import { BOUNDS } from '../audit/entry/entry-format.ts';
-import { isDiskFull, whyNotStored } from '../failure/disk-full.ts';
-import { Failure } from '../failure/failure.ts';
-import type { ApprovalRow } from '../state/approval-rows.ts';
-import { contentProof } from './act/act.ts';
+import { isDiskFull, whyNotStored } from '../common/errors/disk-full.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import type { OpenApproval } from './open-approvals.ts';
+import { contentProof } from './request/act.ts';
 
 /** Why an approval was closed, as its row says it. */
 export const CHANGED = 'the rule or the key has changed';

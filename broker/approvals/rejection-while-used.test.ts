@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ApprovalFixture, failureOf, petition, SETTLE } from '../../test/fakes/approval-fixture.ts';
-import type { Petition } from './act/petition.ts';
+import type { Petition } from './request/petition.ts';
 
 let fixture: ApprovalFixture;
 beforeEach(async () => {

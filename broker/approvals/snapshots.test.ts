@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { ApprovalFixture, Person, petition } from '../../test/fakes/approval-fixture.ts';
 import { AuditLogFixture } from '../../test/fakes/audit-log-fixture.ts';
-import { ApprovalRows } from '../state/approval-rows.ts';
+import { ApprovalRows } from '../state/tables/approval-rows.ts';
 import { OPEN_STATES } from './open-approvals.ts';
 import { readSnapshot } from './snapshots.ts';
 

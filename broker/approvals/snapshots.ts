@@ -7,8 +7,8 @@ import { hash } from 'node:crypto';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryDraft } from '../audit/entry/entry.ts';
 import { BOUNDS } from '../audit/entry/entry-format.ts';
-import type { ApprovalRow, ApprovalVoteRow } from '../state/approval-rows.ts';
-import { numbersIn } from '../state/approval-uses.ts';
+import type { ApprovalRow, ApprovalVoteRow } from '../state/tables/approval-rows.ts';
+import { numbersIn } from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
 
 const SNAPSHOT = { kind: 'log', operation: 'approvals.snapshot' } as const;

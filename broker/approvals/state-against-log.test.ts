@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ApprovalFixture, petition } from '../../test/fakes/approval-fixture.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 
 let fixture: ApprovalFixture;
 beforeEach(async () => {

@@ -6,12 +6,12 @@
 
 import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryDraft } from '../audit/entry/entry.ts';
-import type { ApprovalClosing, ApprovalRow, ApprovalStore } from '../state/approval-rows.ts';
-import { isReturned, numbersIn } from '../state/approval-uses.ts';
-import { parseAct } from './act/act.ts';
-import { type ApprovalDetail, OPERATIONS } from './logged/approval-entries.ts';
-import { citedApproval } from './logged/used-approval.ts';
+import type { ApprovalClosing, ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
+import { isReturned, numbersIn } from '../state/tables/approval-uses.ts';
+import { type ApprovalDetail, OPERATIONS } from './audit/approval-entries.ts';
+import { citedApproval } from './audit/used-approval.ts';
 import { OPEN_STATES } from './open-approvals.ts';
+import { parseAct } from './request/act.ts';
 import { type ApprovalSnapshot, readSnapshot, type SnapshotLog } from './snapshots.ts';
 
 export interface ApprovalLog extends SnapshotLog {

@@ -6,7 +6,7 @@
  * store has answered; what was taken before and that nobody has is the approval's own.
  */
 
-import { freeNumbers, numbersIn, type UseCount, withTaken } from '../state/approval-uses.ts';
+import { freeNumbers, numbersIn, type UseCount, withTaken } from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
 
 /** Between two steps, milliseconds: under load one of them serves many. */

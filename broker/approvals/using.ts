@@ -7,16 +7,14 @@
  */
 
 import type { EntryValue } from '../audit/entry/entry.ts';
-import type { Failure } from '../failure/failure.ts';
-import type { UseAnswer, UseTaking } from '../state/approval-rows.ts';
-import { withReturned } from '../state/approval-uses.ts';
-import type { StateWriter, Write } from '../state/writes.ts';
-import type { Log } from '../telemetry/log.ts';
-import type { Act } from './act/act.ts';
-import type { ApprovalBefore, Approvals, ApprovalUse, Petition } from './act/petition.ts';
+import type { Failure } from '../common/errors/failure.ts';
+import type { Log } from '../common/telemetry/log.ts';
+import type { UseAnswer, UseTaking } from '../state/tables/approval-rows.ts';
+import { withReturned } from '../state/tables/approval-uses.ts';
+import type { StateWriter, Write } from '../state/tables/writes.ts';
 import type { Asking, AskingOptions } from './asking.ts';
+import { citedApproval } from './audit/used-approval.ts';
 import { type Entitled, Entitlement } from './entitlement.ts';
-import { citedApproval } from './logged/used-approval.ts';
 import { approvalOf, type OpenApproval } from './open-approvals.ts';
 import {
   answered,
@@ -29,6 +27,8 @@ import {
   requiredOfEnded,
   SET_BACK,
 } from './refusals.ts';
+import type { Act } from './request/act.ts';
+import type { ApprovalBefore, Approvals, ApprovalUse, Petition } from './request/petition.ts';
 import { Draw, Gathering, isSetBack } from './use-batches.ts';
 
 export interface UsingOptions extends AskingOptions {

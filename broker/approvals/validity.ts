@@ -4,14 +4,14 @@
  */
 
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
-import { Failure } from '../failure/failure.ts';
-import type { ApprovalRow } from '../state/approval-rows.ts';
-import type { Act, Requesting } from './act/act.ts';
-import { isWithin } from './act/coverage.ts';
-import type { Petition } from './act/petition.ts';
-import { type ActTerms, authorityDigest, termsOf } from './act/terms.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import type { Ending, OpenApproval, Others } from './open-approvals.ts';
 import { CHANGED, IS_OVER } from './refusals.ts';
+import type { Act, Requesting } from './request/act.ts';
+import { isWithin } from './request/coverage.ts';
+import type { Petition } from './request/petition.ts';
+import { type ActTerms, authorityDigest, termsOf } from './request/terms.ts';
 
 export interface ValidityOptions {
   readonly policy: () => ApprovalPolicy & { readonly maxClockDoubtMs: number };

@@ -6,9 +6,9 @@
  */
 
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../policy/quorum.ts';
-import { Failure } from '../failure/failure.ts';
-import type { VoteSignature } from './act/act.ts';
+import { Failure } from '../common/errors/failure.ts';
 import type { OpenApproval } from './open-approvals.ts';
+import type { VoteSignature } from './request/act.ts';
 import type { RelyingParty } from './signatures/passkey.ts';
 import {
   approverObjection,

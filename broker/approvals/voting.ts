@@ -5,11 +5,10 @@
 
 import type { Quorum } from '../../policy/quorum.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
-import { Failure } from '../failure/failure.ts';
-import type { VoteSignature } from './act/act.ts';
+import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalLists } from './approval-lists.ts';
 import type { AskingOptions } from './asking.ts';
-import { type Actor, OPERATIONS, refusalDraft, voteCopyDraft, voteDraft } from './logged/approval-entries.ts';
+import { type Actor, OPERATIONS, refusalDraft, voteCopyDraft, voteDraft } from './audit/approval-entries.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import {
   answered,
@@ -20,6 +19,7 @@ import {
   requireReason,
   requireRoom,
 } from './refusals.ts';
+import type { VoteSignature } from './request/act.ts';
 import {
   approverObjection,
   type CastVote,

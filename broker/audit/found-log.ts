@@ -1,12 +1,12 @@
 /** Everything that a log goes on from when it is opened: its recovered files, its index and the heads of its subjects. */
 
-import { whyNotOpened } from '../files/private-database.ts';
-import { LogIndex } from './ask/log-index.ts';
-import { missingFrom } from './ask/log-reader.ts';
+import { whyNotOpened } from '../common/fs/private-database.ts';
 import { AuditError } from './entry/entry.ts';
 import { parseEntry } from './entry/entry-format.ts';
 import { HeadsHistory } from './heads/heads-history.ts';
 import type { AuditLogOptions } from './options.ts';
+import { LogIndex } from './reader/log-index.ts';
+import { missingFrom } from './reader/log-reader.ts';
 import { catchUp, type Recovered, recover, requireUnretiredSigner } from './recovery.ts';
 import { TlogError } from './tlog/hash.ts';
 import { SNAPSHOTS } from './tlog/heads/snapshot.ts';

@@ -1,6 +1,5 @@
 /** Reads a log's files when it is opened, holds them against each other, and brings the index up to them. */
 
-import type { LogIndex } from './ask/log-index.ts';
 import { parseEntry } from './entry/entry-format.ts';
 import type { SignedTree } from './options.ts';
 import { sumsOf } from './publish/pruned-sums.ts';
@@ -11,8 +10,9 @@ import {
   type SignedCheckpoint,
   TREE_HEAD,
 } from './publish/publisher.ts';
-import type { LeafRange } from './question/questions.ts';
-import { Search } from './search/search.ts';
+import { Search } from './query/index/search.ts';
+import type { LeafRange } from './query/questions.ts';
+import type { LogIndex } from './reader/log-index.ts';
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from './tlog/checkpoint.ts';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from './tlog/hash.ts';
 import { KEY_LIST_OPERATION, keyListIn, namesAny, TrustedKeys } from './tlog/key-list.ts';

@@ -1,7 +1,5 @@
 // The log's writing side: gives entries their order, makes them durable, and has them published.
 
-import type { LogIndex } from './ask/log-index.ts';
-import { LogReader } from './ask/log-reader.ts';
 import { type Appended, AuditError, type AuditLog, type EntryDraft } from './entry/entry.ts';
 import type { EntryView } from './entry/entry-format.ts';
 import { type FoundLog, findLog } from './found-log.ts';
@@ -11,6 +9,8 @@ import { DirectoryWatch } from './publish/directory-watch.ts';
 import { PublishSchedule } from './publish/publish-schedule.ts';
 import { Publisher } from './publish/publisher.ts';
 import type { CheckpointSigner } from './publish/signers.ts';
+import type { LogIndex } from './reader/log-index.ts';
+import { LogReader } from './reader/log-reader.ts';
 import { Retention } from './retention/retention.ts';
 import { type Batch, BatchBuilder, type Waiter } from './write/batch.ts';
 import { type Clock, sleep, systemClock } from './write/clock.ts';

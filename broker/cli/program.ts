@@ -1,9 +1,10 @@
 /** The `lastmile` command: every verb, and what a failed one prints and exits with. */
 
 import { Command, CommanderError } from 'commander';
-import { VERSION } from '../telemetry/version.ts';
+import { EXIT } from '../common/errors/cli-error.ts';
+import { VERSION } from '../common/telemetry/version.ts';
 import { Confirmations } from './shared/confirmations.ts';
-import { type CliContext, EXIT } from './shared/context.ts';
+import type { CliContext } from './shared/context.ts';
 import { onIgnoredOptions } from './shared/dropped.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
 import { VERBS } from './verbs.ts';

@@ -72,7 +72,7 @@ export const VERBS: readonly Verbs[] = [
   ),
   operators(
     { rotate: 'rotate all keys that an incident or advisory affects' },
-    async () => (await import('./rotate/rotate.ts')).addRotate,
+    async () => (await import('./keys/rotate.ts')).addRotate,
   ),
   operators(
     { certificates: 'list and revoke issued certificates' },
@@ -80,7 +80,7 @@ export const VERBS: readonly Verbs[] = [
   ),
   operators(
     { tokens: 'look at tokens, take them out of service, unblock and readmit them' },
-    async () => (await import('./operator/tokens.ts')).addTokens,
+    async () => (await import('./tokens/tokens.ts')).addTokens,
   ),
   operators(
     { freeze: 'the kill switch', unfreeze: 'lift a freeze', freezes: 'what is frozen' },
@@ -88,11 +88,11 @@ export const VERBS: readonly Verbs[] = [
   ),
   operators(
     { policy: 'check, test, compare, rehearse, activate the policy' },
-    async () => (await import('./operator/policy.ts')).addPolicy,
+    async () => (await import('./policy/policy.ts')).addPolicy,
   ),
   operators(
     { tenants: 'teams with keys and rules of their own; orphans' },
-    async () => (await import('./tenants/tenants.ts')).addTenants,
+    async () => (await import('./operator/tenants.ts')).addTenants,
   ),
   operators(
     { config: 'check, compare and reload lastmile.yaml' },
@@ -102,7 +102,10 @@ export const VERBS: readonly Verbs[] = [
     { clock: 'what time the broker thinks it is' },
     async () => (await import('./operator/clock.ts')).addClock,
   ),
-  operators({ audit: 'read and verify the log' }, async () => (await import('./operator/audit.ts')).addAudit),
+  operators(
+    { audit: 'read and verify the log' },
+    async () => (await import('./audit/log/audit.ts')).addAudit,
+  ),
   approvers(
     { approvals: 'see and approve exactly one act' },
     async () => (await import('./approver/approvals.ts')).addApprovals,
@@ -130,7 +133,7 @@ export const VERBS: readonly Verbs[] = [
   broker({ restore: 'go on from a backup' }, async () => (await import('./backup/restore.ts')).addRestore),
   broker(
     { cluster: "make a member's key, repair or leave a cluster" },
-    async () => (await import('./cluster/cluster.ts')).addCluster,
+    async () => (await import('./operator/cluster.ts')).addCluster,
   ),
   broker({ demo: 'see it work' }, async () => (await import('./local/demo.ts')).addDemo),
   broker(

@@ -1,9 +1,9 @@
 /** Typed signing: the broker builds what is signed, and rules look at what it says. */
 
+import { pastedDer } from '../common/text/pem.ts';
 import type { SignCertificateRequest } from '../proto/gen/lastmile/v1/SignCertificateRequest.ts';
 import type { SignDsseRequest } from '../proto/gen/lastmile/v1/SignDsseRequest.ts';
 import type { SignJwtRequest } from '../proto/gen/lastmile/v1/SignJwtRequest.ts';
-import { pastedDer } from '../text/pem.ts';
 import { checkedBytes, checkedObject, checkedPayload } from './transport/arguments.ts';
 import { invalidRequest } from './transport/errors.ts';
 

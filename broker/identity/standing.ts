@@ -4,8 +4,8 @@
  */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
-import { auditFailure } from '../failure/audit-failure.ts';
-import { Failure } from '../failure/failure.ts';
+import { auditFailure } from '../audit/entry/audit-failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import type { Caller } from './caller.ts';
 import { callerFields } from './caller-facts.ts';
 

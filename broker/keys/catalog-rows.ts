@@ -1,13 +1,13 @@
 /** Versions of keys as the state has them, and as steps of the journal tell of them. */
 
 import type { Algorithm, KeyPurpose, KeySpec } from '../../hsm-adapters/algorithms.ts';
+import type { CallOf } from '../state/cluster/call.ts';
 import {
   type KeyRows,
   type KeyVersionRow,
   stateAfterRestriction,
   type TokenObjectRow,
-} from '../state/key-rows.ts';
-import type { CallOf } from '../state/shared/call.ts';
+} from '../state/tables/key-rows.ts';
 import type { KeyVersion, TokenObject, Verification } from './key-catalog.ts';
 import type { KeyState } from './key-state.ts';
 

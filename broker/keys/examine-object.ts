@@ -2,7 +2,7 @@
 
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
-import type { Log } from '../telemetry/log.ts';
+import type { Log } from '../common/telemetry/log.ts';
 import { differenceFrom, kindOf } from './expected-attributes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
 import { isPassing, type Proving, prove } from './key-proof.ts';

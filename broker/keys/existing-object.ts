@@ -3,10 +3,10 @@
 import { createPublicKey } from 'node:crypto';
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { KeyPurpose } from '../../hsm-adapters/algorithms.ts';
-import { commandName } from '../advice/command.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
-import { Failure } from '../failure/failure.ts';
-import { sameBytes } from '../verify/same-bytes.ts';
+import { commandName } from '../common/command-hint.ts';
+import { sameBytes } from '../common/crypto/same-bytes.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { canBeNarrowed, kindOf } from './expected-attributes.ts';
 import { everyObject, type KeyCatalog } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';

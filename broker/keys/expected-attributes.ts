@@ -4,7 +4,7 @@ import { createPublicKey } from 'node:crypto';
 import type { ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import type { KeySpec } from '../../hsm-adapters/algorithms.ts';
 import { rsaProblem } from '../../policy/names/rsa-floor.ts';
-import { sameBytes } from '../verify/same-bytes.ts';
+import { sameBytes } from '../common/crypto/same-bytes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
 
 /** What is looked for: the private half of a pair, or the secret key itself. */

@@ -7,10 +7,10 @@ import { AnswerLost, type Awkwardness, awkward } from '../../test/fakes/awkward-
 import { MemoryCluster, once } from '../../test/fakes/memory-cluster.ts';
 import { rejectionOf } from '../../test/fakes/rejection.ts';
 import { encryptionsIn } from '../../test/fakes/stores.ts';
-import { Failure } from '../failure/failure.ts';
-import { StateStore } from '../state/database.ts';
-import { EncryptionRows } from '../state/encryption-rows.ts';
-import { asPort, portOf } from '../state/port.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { StateStore } from '../state/sqlite/database.ts';
+import { asPort, portOf } from '../state/sqlite/port.ts';
+import { EncryptionRows } from '../state/tables/encryption-rows.ts';
 import { EncryptionCounter, MAX_ENCRYPTIONS, RecentIvs, WARN_ENCRYPTIONS } from './gcm-uses.ts';
 
 const BLOCK = 65_536;

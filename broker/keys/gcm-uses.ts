@@ -1,8 +1,8 @@
 /** Counts how often each AES-GCM key has encrypted, because random IVs run out. */
 
-import { Failure } from '../failure/failure.ts';
-import type { EncryptionRows, EncryptionStore } from '../state/encryption-rows.ts';
-import type { Cluster } from '../state/shared/cluster.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { Cluster } from '../state/cluster/cluster.ts';
+import type { EncryptionRows, EncryptionStore } from '../state/tables/encryption-rows.ts';
 import { IV_BYTES } from './ciphertext.ts';
 
 /** NIST SP 800-38D, section 8.3: at most 2^32 invocations a key with random 96-bit IVs. */

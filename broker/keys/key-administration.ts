@@ -8,8 +8,8 @@ import {
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
 import { isOnePerToken, specFor } from '../../hsm-adapters/algorithms.ts';
-import { toOperatorFailure } from '../failure/adapter-failure.ts';
-import { Failure } from '../failure/failure.ts';
+import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { findExisting, publicKeyOf, refuseOwned, wayOut } from './existing-object.ts';
 import { kindOf, objectionTo, specText } from './expected-attributes.ts';
 import type { EncryptionCounter } from './gcm-uses.ts';

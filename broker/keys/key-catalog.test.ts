@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { awkward } from '../../test/fakes/awkward-store.ts';
 import { catalogIn } from '../../test/fakes/stores.ts';
-import { StateStore } from '../state/database.ts';
-import { KeyRows } from '../state/key-rows.ts';
-import { asPort, type Port } from '../state/port.ts';
+import { StateStore } from '../state/sqlite/database.ts';
+import { asPort, type Port } from '../state/sqlite/port.ts';
+import { KeyRows } from '../state/tables/key-rows.ts';
 import { catalogEntryOf, KeyCatalog, type KeyVersion, type TokenObject } from './key-catalog.ts';
 import { distinctPublicKeys } from './public-keys.ts';
 

@@ -3,7 +3,7 @@ import { isOnePerToken } from '../../hsm-adapters/algorithms.ts';
 import type { CallKind, TokenFault } from '../../test/fakes/fake-token.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
-import { KeyRows } from '../state/key-rows.ts';
+import { KeyRows } from '../state/tables/key-rows.ts';
 import { FACTS } from './algorithms.ts';
 import type { CreateKeyOptions } from './new-key-request.ts';
 

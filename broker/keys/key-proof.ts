@@ -13,9 +13,9 @@ import {
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
 import type { SignatureAlgorithm } from '../../hsm-adapters/algorithms.ts';
-import { Failure } from '../failure/failure.ts';
-import { sameBytes } from '../verify/same-bytes.ts';
-import { verifyNow } from '../verify/signature-verifier.ts';
+import { sameBytes } from '../common/crypto/same-bytes.ts';
+import { verifyNow } from '../common/crypto/signature-verifier.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { encryptForPublicKey, FACTS, sha256 } from './algorithms.ts';
 import {
   associatedDataFor,

@@ -10,8 +10,8 @@ import {
   specFor,
 } from '../../hsm-adapters/algorithms.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
-import { lastmile } from '../advice/command.ts';
-import { Failure } from '../failure/failure.ts';
+import { lastmile } from '../common/command-hint.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { FACTS } from './algorithms.ts';
 import type { ExistingOptions } from './existing-object.ts';
 import type { KeyCatalog, KeyVersion, Verification } from './key-catalog.ts';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(async () => {

@@ -1,7 +1,7 @@
 /** What has become of each replica of a key: absence has to be told from health, and one kind of absence from another. */
 
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
 import { isGivenUp } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';

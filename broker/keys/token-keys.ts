@@ -8,7 +8,7 @@ import {
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
-import type { Log } from '../telemetry/log.ts';
+import type { Log } from '../common/telemetry/log.ts';
 import { type Examined, examineObject, recordProof } from './examine-object.ts';
 import type { EncryptionCounter } from './gcm-uses.ts';
 import type { KeyCatalog, KeyVersion, TokenObject } from './key-catalog.ts';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
-import { KeyRows } from '../state/key-rows.ts';
+import { KeyRows } from '../state/tables/key-rows.ts';
 import { KeyAdministration } from './key-administration.ts';
 import { UnfinishedObjects } from './unfinished-objects.ts';
 

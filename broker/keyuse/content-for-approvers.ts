@@ -1,8 +1,8 @@
 /** What people see of a request that they are to agree to: all of its content, in a form that cannot deceive them. */
 
-import type { ActContent } from '../approvals/act/act.ts';
-import { timelessFacts } from '../approvals/act/facts-for-approvers.ts';
-import type { Petition } from '../approvals/act/petition.ts';
+import type { ActContent } from '../approvals/request/act.ts';
+import { timelessFacts } from '../approvals/request/facts-for-approvers.ts';
+import type { Petition } from '../approvals/request/petition.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { sha256Text } from '../keys/algorithms.ts';
 import type { Content } from './request-form.ts';

@@ -11,9 +11,9 @@ import {
   SECRET,
 } from '../../test/fakes/key-use-fixture.ts';
 import { typedSigner } from '../../test/fakes/typed-signer.ts';
-import { type Applicant, certificateRequest } from '../typed/sign-certificate.ts';
-import { dsseRequest } from '../typed/sign-dsse.ts';
-import { jwtRequest } from '../typed/sign-jwt.ts';
+import { type Applicant, certificateRequest } from './certificates/issuance/sign-certificate.ts';
+import { dsseRequest } from './typed/sign-dsse.ts';
+import { jwtRequest } from './typed/sign-jwt.ts';
 
 /** A7: what `unit: bytes` and `request.bytes` count, of every operation that there is. */
 

@@ -9,9 +9,9 @@ import {
   policyOf,
   USES,
 } from '../../test/fakes/key-use-fixture.ts';
-import { decodeCharges } from '../consumption/limits/charges.ts';
-import { MemoryLimits } from '../consumption/limits/memory-limits.ts';
-import { SqliteWriter } from '../state/writes.ts';
+import { SqliteWriter } from '../state/tables/writes.ts';
+import { decodeCharges } from './enforcement/limits/charges.ts';
+import { MemoryLimits } from './enforcement/limits/memory-limits.ts';
 
 /** What a limit has counted, as it is told to who remembers it over a restart. */
 let remembered: number;

@@ -2,7 +2,7 @@
 
 import { type Algorithm, type KeyPurpose, parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { Decision, Operation } from '../../policy/decision.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
 import type { Reason } from '../proto/reasons.ts';

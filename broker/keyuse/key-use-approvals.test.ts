@@ -9,9 +9,9 @@ import {
   policyOf,
 } from '../../test/fakes/key-use-fixture.ts';
 import { ANNA, BEN, PEOPLE } from '../../test/fakes/quorum-policy.ts';
-import type { Approvals, ApprovalUse } from '../approvals/act/petition.ts';
-import type { Call } from '../consumption/repeat/call.ts';
-import { Failure } from '../failure/failure.ts';
+import type { Approvals, ApprovalUse } from '../approvals/request/petition.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { Call } from './idempotency/call.ts';
 
 const TWO_OF = `
 version: 1

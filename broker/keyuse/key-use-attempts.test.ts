@@ -10,8 +10,8 @@ import {
   POLICY,
   policyOf,
 } from '../../test/fakes/key-use-fixture.ts';
-import type { Call } from '../consumption/repeat/call.ts';
 import type { FreezeKind } from '../state/freezes.ts';
+import type { Call } from './idempotency/call.ts';
 
 const message = { kind: 'message', bytes: Buffer.from('sign this') } as const;
 

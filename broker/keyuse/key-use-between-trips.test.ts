@@ -11,13 +11,13 @@ import {
   POLICY,
   policyOf,
 } from '../../test/fakes/key-use-fixture.ts';
-import type { Call } from '../consumption/repeat/call.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import type { Caller } from '../identity/caller.ts';
 import type { FreezeKind } from '../state/freezes.ts';
-import { SqliteWriter } from '../state/writes.ts';
-import { jwtRequest } from '../typed/sign-jwt.ts';
+import { SqliteWriter } from '../state/tables/writes.ts';
 import { GuardedToken } from './guarded-token.ts';
+import type { Call } from './idempotency/call.ts';
+import { jwtRequest } from './typed/sign-jwt.ts';
 
 const JWT = `
   - id: app-jwts

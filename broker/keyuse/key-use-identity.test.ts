@@ -9,11 +9,11 @@ import { type Person, SETTLE } from '../../test/fakes/approval-fixture.ts';
 import { ANNA, actingFor, appraised, BEN, withCredential } from '../../test/fakes/attested.ts';
 import { callerOf, failureOf, policyOf } from '../../test/fakes/key-use-fixture.ts';
 import { RepeatFixture } from '../../test/fakes/repeat-fixture.ts';
-import { parseAct, renderAct } from '../approvals/act/act.ts';
-import { checkUse } from '../approvals/logged/logged-use.ts';
+import { checkUse } from '../approvals/audit/logged-use.ts';
+import { parseAct, renderAct } from '../approvals/request/act.ts';
 import { noticeOf } from '../approvals/views/approval-view.ts';
-import { Call } from '../consumption/repeat/call.ts';
 import type { Caller } from '../identity/caller.ts';
+import { Call } from './idempotency/call.ts';
 
 const ALICE = 'spiffe://example.org/people/alice';
 const [AGENT, PEOPLE] = [SETTLE, 'spiffe://example.org/people/*'].map(

@@ -10,7 +10,7 @@ import {
   KeyUseFixture,
   type UseName,
 } from '../../test/fakes/key-use-fixture.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import type { KeyState } from '../keys/key-state.ts';
 
 /** What becomes of uses whose key changes its state under them: in queues and at tokens too. */

@@ -10,8 +10,8 @@ import {
   policyOf,
   USES,
 } from '../../test/fakes/key-use-fixture.ts';
-import { MemoryLimits } from '../consumption/limits/memory-limits.ts';
-import { SqliteWriter } from '../state/writes.ts';
+import { SqliteWriter } from '../state/tables/writes.ts';
+import { MemoryLimits } from './enforcement/limits/memory-limits.ts';
 
 let fixture: KeyUseFixture;
 let uses: Awaited<ReturnType<typeof everyUse>>;

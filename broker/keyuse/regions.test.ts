@@ -5,8 +5,8 @@ import { diffPolicies } from '../../policy/diff/diff.ts';
 import type { FakeToken } from '../../test/fakes/fake-token.ts';
 import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../test/fakes/key-use-fixture.ts';
 import { Regions } from '../keys/regions/regions.ts';
-import { residencyWarnings } from '../status/token-warnings.ts';
-import { lossesOf } from '../tokens/loss-of-token.ts';
+import { lossesOf } from '../keys/tokens/loss-of-token.ts';
+import { residencyWarnings } from '../server/status/token-warnings.ts';
 
 let fixture: KeyUseFixture;
 let [eu1, eu2, us, ap] = [] as unknown as [FakeToken, FakeToken, FakeToken, FakeToken];

@@ -1,9 +1,9 @@
 /** What is kept of a use while its result can be asked for again. Tens of thousands are: those that were alike share most of it. */
 
 import type { Circumstances } from '../../policy/decision.ts';
-import type { Call } from '../consumption/repeat/call.ts';
-import type { Released } from '../consumption/repeat/request-use.ts';
 import type { Caller } from '../identity/caller.ts';
+import type { Call } from './idempotency/call.ts';
+import type { Released } from './idempotency/request-use.ts';
 import type { Permitted } from './use.ts';
 
 /** A permitted use without its call, which would keep the whole request. */

@@ -2,7 +2,7 @@
 
 import { parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { DigestedContent } from '../audit/entry/entry.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { FACTS, sha256Text } from '../keys/algorithms.ts';
 import { RESERVED_PREFIX } from '../keys/key-proof.ts';
 

@@ -1,6 +1,6 @@
 /** Holds back "ask again" while a key has no active version and is about to get one, so that a single retry succeeds. */
 
-import type { Failure } from '../failure/failure.ts';
+import type { Failure } from '../common/errors/failure.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { needsSuccessor } from './key-fitness.ts';
 import type { Use } from './use.ts';

@@ -3,10 +3,10 @@
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { Allowance, Decision, PolicySet } from '../../policy/decision.ts';
 import { ANY_REGION } from '../../policy/names/region.ts';
-import type { Consumed } from '../consumption/consumed.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
+import type { Consumed } from './enforcement/consumed.ts';
 import type { Permitted } from './use.ts';
 
 type Rules = Pick<Allowance, 'rule' | 'rules'>;

@@ -1,7 +1,7 @@
-/** What a type of typed signing (`broker/typed/`) makes of a request: sign what you understand. */
+/** What a type of typed signing (`broker/keyuse/certificates/issuance/`) makes of a request: sign what you understand. */
 
 import type { Facts } from '../../policy/decision.ts';
-import type { CertificateSummary } from '../state/certificates/certificate-rows.ts';
+import type { CertificateSummary } from '../state/tables/certificate-rows.ts';
 import type { Content } from './request-form.ts';
 
 export type TypedOperation = 'sign-jwt' | 'sign-certificate' | 'sign-dsse';

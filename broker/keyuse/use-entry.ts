@@ -3,11 +3,11 @@
 import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { encodeInputs } from '../../policy/replay/replay-inputs.ts';
 import type { Attempt, DigestedContent, EntryDraft, EntryValue } from '../audit/entry/entry.ts';
-import type { Consumed } from '../consumption/consumed.ts';
-import { Failure } from '../failure/failure.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { callerFields } from '../identity/caller-facts.ts';
 import { isCompromised } from '../keys/key-state.ts';
 import type { Performed, Reason } from '../proto/reasons.ts';
+import type { Consumed } from './enforcement/consumed.ts';
 import type { Permitted, Use, Work } from './use.ts';
 
 /** What an entry has room for (broker/audit/README.md). */

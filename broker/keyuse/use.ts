@@ -4,13 +4,13 @@ import type { OperationContext } from '../../hsm-adapters/adapter.ts';
 import type { Algorithm } from '../../hsm-adapters/algorithms.ts';
 import type { Circumstances, Decision, Operation } from '../../policy/decision.ts';
 import type { Attempt, DigestedContent, EntryValue } from '../audit/entry/entry.ts';
-import type { Consumed } from '../consumption/consumed.ts';
-import type { Call } from '../consumption/repeat/call.ts';
-import type { Failure } from '../failure/failure.ts';
+import type { Failure } from '../common/errors/failure.ts';
 import type { Caller } from '../identity/caller.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
 import type { Binding } from '../keys/token-keys.ts';
+import type { Consumed } from './enforcement/consumed.ts';
 import type { GuardedToken } from './guarded-token.ts';
+import type { Call } from './idempotency/call.ts';
 
 /** Of a use whose result was released: its entry is durable. */
 export interface Done {

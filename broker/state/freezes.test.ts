@@ -2,11 +2,11 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AnswerLost, awkward } from '../../test/fakes/awkward-store.ts';
 import { freezesIn } from '../../test/fakes/stores.ts';
-import { StateStore } from './database.ts';
-import { FreezeRows } from './freeze-rows.ts';
 import { FREEZE_KINDS, Freezes } from './freezes.ts';
-import { asPort } from './port.ts';
 import { RestrictionWrites } from './restriction-writes.ts';
+import { StateStore } from './sqlite/database.ts';
+import { asPort } from './sqlite/port.ts';
+import { FreezeRows } from './tables/freeze-rows.ts';
 
 const row = (kind: string, subject: string) => ({
   kind,

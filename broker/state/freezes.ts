@@ -1,8 +1,8 @@
 /** The freezes in force: of workloads, keys, tokens, trust domains, credentials, approvers, issuers, subjects and rules. */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
-import type { FreezeRow, FreezeStore } from './freeze-rows.ts';
 import type { RestrictionWrites } from './restriction-writes.ts';
+import type { FreezeRow, FreezeStore } from './tables/freeze-rows.ts';
 
 export const FREEZE_KINDS = [
   'workload',

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { STATE_IDS, STATE_SCHEMA } from './database.ts';
-import { MIGRATIONS } from './file/migrations.ts';
 import { openState } from './open-state.ts';
+import { STATE_IDS, STATE_SCHEMA } from './sqlite/database.ts';
+import { MIGRATIONS } from './sqlite/migrations.ts';
 
 let directory: string;
 beforeEach(() => {

@@ -2,8 +2,8 @@
 
 import { open, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { whyNotOpened } from '../files/private-database.ts';
-import { removeStateCopy, STATE_SCHEMA, StateError, StateStore } from './database.ts';
+import { whyNotOpened } from '../common/fs/private-database.ts';
+import { removeStateCopy, STATE_SCHEMA, StateError, StateStore } from './sqlite/database.ts';
 
 /** The copy of state.db from before the migration of this schema. The earlier release can run on it. */
 export function stateCopyPath(directory: string, schema: number): string {

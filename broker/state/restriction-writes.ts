@@ -1,7 +1,7 @@
 /** Writes of what forbids something, and the order in which they and other work about the same are done. */
 
-import { whyNotStored } from '../failure/disk-full.ts';
-import { Failure } from '../failure/failure.ts';
+import { whyNotStored } from '../common/errors/disk-full.ts';
+import { Failure } from '../common/errors/failure.ts';
 
 /** Work about the same thing is done one after the other, in the order in which it was asked for. */
 export class SerialWork {

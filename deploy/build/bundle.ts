@@ -10,11 +10,11 @@ export const COMMAND_DIRECTORY = 'broker/bundle';
 /** Child processes, threads and browser scripts. Each becomes one file at its source's path, so that a read grant can name exactly it. */
 const SINGLE_FILES = [
   ...ROLES.map(({ program }) => program),
-  'broker/policy-in-force/reader-thread',
-  'broker/verify/verifier-thread',
-  'broker/start/demo/demo-client',
+  'broker/server/policy/reader-thread',
+  'broker/common/crypto/verifier-thread',
+  'broker/cli/demo/demo-client',
   'hsm-adapters/pkcs11/doctor/token-init',
-  ...['approvals', 'enrol', 'wire'].map((script) => `broker/console/pages/${script}`),
+  ...['approvals', 'enrol', 'wire'].map((script) => `broker/api/console/pages/${script}`),
 ];
 
 /** @returns the paths of all bundled modules */

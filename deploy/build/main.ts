@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { sourceCommit } from '../../broker/telemetry/version.ts';
+import { sourceCommit } from '../../broker/common/telemetry/version.ts';
 import { buildTree } from './build.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));

@@ -49,7 +49,7 @@ describe('grants', () => {
     ]);
     expect(granted(gatewayFlags(root))).toEqual([
       ...GATEWAY_CODE.own.map(inClone),
-      '/clone/broker/console/pages/',
+      '/clone/broker/api/console/pages/',
       '/clone/node_modules/long/',
       '/clone/package.json',
     ]);

@@ -23,34 +23,34 @@ export interface RoleCode {
 export const NATIVE_PACKAGE = 'pkcs11js';
 
 export const GATEWAY_CODE: RoleCode = {
-  program: 'broker/gateway/child/gateway',
-  data: ['broker/console/pages/'],
+  program: 'broker/api/gateway/child/gateway',
+  data: ['broker/api/console/pages/'],
   own: [
-    'broker/gateway/child/answering',
-    'broker/gateway/child/arrivals',
-    'broker/gateway/child/auditor-tiles',
-    'broker/gateway/child/calls',
-    'broker/gateway/child/gateway',
-    'broker/gateway/child/https-listener',
-    'broker/gateway/child/listener',
-    'broker/gateway/child/local-failures',
-    'broker/gateway/child/misnamed',
-    'broker/gateway/child/open-calls',
-    'broker/gateway/child/opening/',
-    'broker/gateway/child/page-files',
-    'broker/gateway/child/pages',
-    'broker/gateway/child/strangers',
-    'broker/gateway/child/timing',
-    'broker/gateway/child/workload',
-    'broker/gateway/protocol',
-    'broker/gateway/refusal',
+    'broker/api/gateway/child/answering',
+    'broker/api/gateway/child/arrivals',
+    'broker/api/gateway/child/auditor-tiles',
+    'broker/api/gateway/child/calls',
+    'broker/api/gateway/child/gateway',
+    'broker/api/gateway/child/https-listener',
+    'broker/api/gateway/child/listener',
+    'broker/api/gateway/child/local-failures',
+    'broker/api/gateway/child/misnamed',
+    'broker/api/gateway/child/open-calls',
+    'broker/api/gateway/child/opening/',
+    'broker/api/gateway/child/page-files',
+    'broker/api/gateway/child/pages',
+    'broker/api/gateway/child/strangers',
+    'broker/api/gateway/child/timing',
+    'broker/api/gateway/child/workload',
+    'broker/api/gateway/protocol',
+    'broker/api/gateway/refusal',
     'broker/identity/identity',
     'broker/identity/x509/',
+    'broker/common/text/pem',
     'broker/proto/methods',
     'broker/proto/page-calls',
     'broker/proto/retry-advice',
-    'broker/text/pem',
-    'broker/tokens/fair-queue',
+    'broker/common/fair-queue',
     'hsm-adapters/processes/',
     'policy/names/',
   ],
@@ -76,14 +76,14 @@ export const GATEWAY_CODE: RoleCode = {
 };
 
 export const PUBLICATION_CODE: RoleCode = {
-  program: 'broker/gateway/child/publication/publication',
+  program: 'broker/api/gateway/child/publication/publication',
   own: [
-    'broker/gateway/child/begin-listening',
-    'broker/gateway/child/https-listener',
-    'broker/gateway/child/publication/',
-    'broker/gateway/child/strangers',
-    'broker/gateway/protocol',
-    'broker/gateway/refusal',
+    'broker/api/gateway/child/begin-listening',
+    'broker/api/gateway/child/https-listener',
+    'broker/api/gateway/child/publication/',
+    'broker/api/gateway/child/strangers',
+    'broker/api/gateway/protocol',
+    'broker/api/gateway/refusal',
     'broker/identity/identity',
     'hsm-adapters/processes/',
     'policy/names/',
@@ -92,14 +92,14 @@ export const PUBLICATION_CODE: RoleCode = {
 };
 
 export const METRICS_CODE: RoleCode = {
-  program: 'broker/gateway/child/metrics/metrics',
+  program: 'broker/api/gateway/child/metrics/metrics',
   own: [
-    'broker/gateway/child/begin-listening',
-    'broker/gateway/child/https-listener',
-    'broker/gateway/child/metrics/',
-    'broker/gateway/child/strangers',
-    'broker/gateway/protocol',
-    'broker/gateway/refusal',
+    'broker/api/gateway/child/begin-listening',
+    'broker/api/gateway/child/https-listener',
+    'broker/api/gateway/child/metrics/',
+    'broker/api/gateway/child/strangers',
+    'broker/api/gateway/protocol',
+    'broker/api/gateway/refusal',
     'broker/identity/identity',
     'hsm-adapters/processes/',
     'policy/names/',
@@ -108,14 +108,14 @@ export const METRICS_CODE: RoleCode = {
 };
 
 export const FETCHER_CODE: RoleCode = {
-  program: 'broker/identity/fetch/child/fetcher',
+  program: 'broker/identity/bundles/fetcher/child/fetcher',
   own: [
-    'broker/egress/',
-    'broker/identity/fetch/child/',
-    'broker/identity/fetch/protocol',
+    'broker/common/http/',
+    'broker/identity/bundles/fetcher/child/',
+    'broker/identity/bundles/fetcher/protocol',
     'broker/identity/identity',
     'broker/identity/x509/',
-    'broker/text/pem',
+    'broker/common/text/pem',
     'hsm-adapters/processes/',
     'policy/names/',
   ],
@@ -131,12 +131,12 @@ export const FETCHER_CODE: RoleCode = {
 };
 
 export const WORKLOAD_API_CODE: RoleCode = {
-  program: 'broker/identity/workload-api/child/client',
+  program: 'broker/identity/bundles/workload-api/child/client',
   data: ['broker/proto/third-party/spiffe/'],
   own: [
     'broker/client/workload-api/',
-    'broker/identity/workload-api/child/',
-    'broker/identity/workload-api/protocol',
+    'broker/identity/bundles/workload-api/child/',
+    'broker/identity/bundles/workload-api/protocol',
     'hsm-adapters/processes/',
   ],
   // gRPC without the parsers of certificates, and what reads a .proto file.
@@ -177,14 +177,14 @@ export const DOCTOR_CODE: RoleCode = {
 };
 
 export const VERIFIER_CODE: RoleCode = {
-  program: 'broker/identity/attest/child/verifier',
+  program: 'broker/identity/verifier/child/verifier',
   own: [
-    'broker/failure/failure',
-    'broker/identity/attest/child/',
-    'broker/identity/attest/protocol',
+    'broker/common/errors/failure',
+    'broker/identity/verifier/child/',
+    'broker/identity/verifier/protocol',
     'broker/identity/jwt/',
     'broker/identity/oidc/',
-    'broker/text/decode',
+    'broker/common/text/decode',
     'hsm-adapters/processes/',
     'policy/names/',
   ],
@@ -192,13 +192,13 @@ export const VERIFIER_CODE: RoleCode = {
 };
 
 export const COURIER_CODE: RoleCode = {
-  program: 'broker/courier/child/courier',
+  program: 'broker/api/egress/child/courier',
   own: [
-    'broker/courier/child/',
-    'broker/courier/notice',
-    'broker/courier/protocol',
-    'broker/egress/',
-    'broker/text/',
+    'broker/api/egress/child/',
+    'broker/api/egress/notice',
+    'broker/api/egress/protocol',
+    'broker/common/http/',
+    'broker/common/text/',
     'hsm-adapters/processes/',
   ],
   packages: [],

@@ -1,6 +1,6 @@
 /** Decides whether a token may be logged into, and records every attempt before it is made. */
 
-import { lastmile } from '../../broker/advice/command.ts';
+import { lastmile } from '../../broker/common/command-hint.ts';
 import type { Device, TokenConfig, TokenInfo } from '../adapter.ts';
 import { deviceText, unmetBy } from '../firmware.ts';
 import type { LoginLedger } from './ledger.ts';

@@ -1,6 +1,6 @@
 /** The phase that a token's supervisor is in, and what operators are told of it. */
 
-import { lastmile } from '../../broker/advice/command.ts';
+import { lastmile } from '../../broker/common/command-hint.ts';
 import type { TokenState } from '../adapter.ts';
 import type { BlockedBy } from './login-gate.ts';
 import type { Obstacle } from './token-files.ts';

@@ -7,7 +7,7 @@
  */
 
 import { Composer, CST, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, type Node, Parser } from 'yaml';
-import { decodeText, InputFileError } from '../../broker/text/decode.ts';
+import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
 import { mayHaveNearMiss, specialIndent, valueNearMiss, withCause } from './near-misses.ts';
 import { type Place, readPlainYaml } from './plain-yaml.ts';
 import { quoteSource, type SourceIssue } from './source-issue.ts';

@@ -3,7 +3,7 @@
  * a line `--- # tenant ID`. The parts are cut apart before any is parsed, so that no quote or bracket reaches into the next.
  */
 
-import { decodeText, InputFileError } from '../../broker/text/decode.ts';
+import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
 import { PolicyError } from '../source/source-issue.ts';
 
 /** A hundred of them leave room in a policy for the platform's own. */

@@ -3,7 +3,7 @@
 import { deepStrictEqual, equal, ok } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { ImpactReport } from '../../broker/impact/report.ts';
+import type { ImpactReport } from '../../broker/incident/impact/report.ts';
 import { runLastmile } from '../fakes/instance.ts';
 import { type At, operator } from '../fakes/instance-clients.ts';
 import { putFile } from '../fakes/instance-config.ts';

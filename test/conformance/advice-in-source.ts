@@ -1,4 +1,4 @@
-/** Finds in a source file what its texts tell people to run: by broker/advice/command.ts, or past it. */
+/** Finds in a source file what its texts tell people to run: by broker/common/command-hint.ts, or past it. */
 
 import { VERBS } from './lastmile-program.ts';
 import { withoutComments } from './source-files.ts';

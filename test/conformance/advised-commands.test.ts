@@ -13,11 +13,11 @@ const FOREIGN =
 /** Options of docker, kubectl and systemctl, in the files that write their command lines. */
 const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/input/file-attributes.ts': /^--(attributes-only|(no-)?preserve)$/,
-  'broker/init/production/container.ts':
+  'broker/cli/init/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
-  'broker/init/production/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
-  'broker/init/production/systemd.ts': /^--now$/,
-  'broker/telemetry/version.ts': /^--(always|dirty|abbrev|exclude)$/,
+  'broker/cli/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
+  'broker/cli/init/systemd.ts': /^--now$/,
+  'broker/common/telemetry/version.ts': /^--(always|dirty|abbrev|exclude)$/,
 };
 
 describe('N15: what a text of the product tells people to run is a command line that is taken', () => {

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { REFUSALS } from '../../broker/gateway/protocol.ts';
+import { REFUSALS } from '../../broker/api/gateway/protocol.ts';
 import { REASONS } from '../../broker/proto/reasons.ts';
 import { TOKEN_STATES } from '../../hsm-adapters/adapter.ts';
 import { ALERTS } from '../fakes/alert-rules.ts';

@@ -7,8 +7,8 @@ import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { LastmileClient } from '../../broker/client/client.ts';
-import { configSchema } from '../../broker/config/schema.ts';
-import { type MetricSources, metricTable } from '../../broker/telemetry/metric-table.ts';
+import { type MetricSources, metricTable } from '../../broker/common/telemetry/metric-table.ts';
+import { configSchema } from '../../broker/server/config/schema.ts';
 import { policySchema } from '../../policy/schema/schema.ts';
 import { VERBS } from './lastmile-program.ts';
 
@@ -70,7 +70,9 @@ export function schemaItems(file: string, schema: z.ZodType): readonly string[] 
 function* metricItems(): Generator<string> {
   // The table reads its sources only when a metric is collected.
   for (const { name, kind } of metricTable({} as MetricSources)) yield `metrics ${kind}: ${name}`;
-  for (const [, name] of read('broker/telemetry/metrics.ts').matchAll(/createHistogram\(\s*'([^']+)'/g))
+  for (const [, name] of read('broker/common/telemetry/metrics.ts').matchAll(
+    /createHistogram\(\s*'([^']+)'/g,
+  ))
     yield `metrics histogram: ${name}`;
 }
 

@@ -3,8 +3,8 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { SOFTHSM2_PLACES } from '../../broker/init/module-path.ts';
 import { REASONS } from '../../broker/proto/reasons.ts';
+import { SOFTHSM2_PLACES } from '../../broker/server/dev/module-path.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');

@@ -1,7 +1,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { POLICY_YAML } from '../../broker/init/instance-files.ts';
+import { POLICY_YAML } from '../../broker/server/dev/instance-files.ts';
 import { parse, parseNamed, VERBS } from './lastmile-program.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));

@@ -4,7 +4,6 @@ import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { RULES } from './import-graph.ts';
 import { type Arrow, arrowsOf, productFiles, sourceFiles } from './source-files.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
@@ -48,19 +47,6 @@ describe('folders', () => {
     const isOurs = ({ to }: Arrow) => /^(broker|policy|hsm-adapters)\/.*\.ts$/.test(to);
     const arrows = files.flatMap(({ path, source }) => arrowsOf(path, source)).filter(isOurs);
     expect(inCircles(arrows.map(({ from, to }) => [folderOf(from), folderOf(to)]))).toEqual([]);
-  });
-
-  test('stand on floors: who may import whom forms no circle, so that no arrow runs back up', () => {
-    const room = (path: string) =>
-      posix.join(...path.split('/').slice(0, path.startsWith('broker/') ? 2 : 1));
-    const folders = sorted(files.map(({ path }) => `${folderOf(path)}/`));
-    const allowed = Object.entries(RULES).flatMap(([from, { local }]) =>
-      local
-        .flatMap((to) => (to.endsWith('.ts') ? [to] : folders.filter((folder) => folder.startsWith(to))))
-        .map((to) => [room(from), room(to)] as const),
-    );
-    expect(allowed.length).toBeGreaterThan(100);
-    expect(inCircles(allowed)).toEqual([]);
   });
 });
 

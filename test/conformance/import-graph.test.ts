@@ -3,14 +3,14 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
 import { COURIER_CODE, GATEWAY_CODE, WORKER_CODE } from '../../hsm-adapters/processes/role-code.ts';
-import { objection } from './import-graph.ts';
+import { violation } from './import-graph.ts';
 import { type Arrow, arrowsOf, readArrows } from './source-files.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
 function wrong(arrows: readonly Arrow[]): readonly string[] {
   return arrows.flatMap((arrow) => {
-    const why = objection(arrow);
+    const why = violation(arrow);
     return why === undefined ? [] : [`${arrow.from} → ${arrow.to}: ${why}`];
   });
 }
@@ -50,11 +50,11 @@ describe('the import graph', () => {
       // A command runs cp on two of the user's own files.
       'broker/cli/input/file-attributes.ts',
       // The courier was started so itself, and may not look at its descriptors.
-      'broker/courier/child/hook.ts',
+      'broker/api/egress/child/hook.ts',
       // As a workload, to show that openssl agrees.
-      'broker/start/demo/demo-client.ts',
+      'broker/cli/demo/demo-client.ts',
       // Asks git for `lastmile version`, never in a broker.
-      'broker/telemetry/version.ts',
+      'broker/common/telemetry/version.ts',
       // The type alone.
       'hsm-adapters/processes/child-process.ts',
       'hsm-adapters/processes/start-process.ts',
@@ -63,8 +63,8 @@ describe('the import graph', () => {
 
   // In both directions, with its packages, and by trying: test/integration/isolation/role-code.test.ts.
   test.each([
-    ['broker/gateway/child/gateway.ts', GATEWAY_CODE],
-    ['broker/courier/child/courier.ts', COURIER_CODE],
+    ['broker/api/gateway/child/gateway.ts', GATEWAY_CODE],
+    ['broker/api/egress/child/courier.ts', COURIER_CODE],
     ['hsm-adapters/pkcs11/worker/worker.ts', WORKER_CODE],
   ])('leads %s to nothing that its process may not read', (program, { own }) => {
     const isGranted = (path: string) =>
@@ -82,45 +82,43 @@ describe('a wrong arrow is caught', () => {
   test.each([
     ['policy/rule/windows.ts', 'node:fs'],
     ['policy/rule/windows.ts', 'zod'],
-    ['policy/rule/windows.ts', 'broker/failure/failure.ts'],
+    ['policy/rule/windows.ts', 'broker/common/errors/failure.ts'],
     ['hsm-adapters/supervisor/token-supervisor.ts', 'hsm-adapters/pkcs11/cryptoki/cryptoki.ts'],
     ['hsm-adapters/supervisor/token-supervisor.ts', 'pkcs11js'],
     ['hsm-adapters/pkcs11/sessions/session-pool.ts', 'pkcs11js'],
-    ['hsm-adapters/processes/frame-channel.ts', 'broker/telemetry/log.ts'],
+    ['hsm-adapters/processes/frame-channel.ts', 'broker/common/telemetry/log.ts'],
     ['hsm-adapters/processes/frame-channel.ts', 'policy/decision.ts'],
     ['broker/audit/tlog/proof.ts', 'node:fs'],
     ['broker/audit/tlog/proof.ts', 'broker/audit/entry/entry.ts'],
-    ['broker/identity/x509/x509-svid.ts', 'broker/failure/failure.ts'],
+    ['broker/identity/x509/x509-svid.ts', 'broker/common/errors/failure.ts'],
     ['broker/identity/x509/x509-svid.ts', '@peculiar/x509'],
     ['broker/keyuse/steps.ts', '@grpc/grpc-js'],
     ['broker/keyuse/steps.ts', 'hsm-adapters/pkcs11/cryptoki/ckr.ts'],
-    ['broker/keyuse/steps.ts', 'broker/typed/sign-jwt.ts'],
-    ['broker/api/workload/key-use-service.ts', 'hsm-adapters/adapter.ts'],
-    ['broker/gateway/child/gateway.ts', 'broker/failure/failure.ts'],
-    ['broker/gateway/child/gateway.ts', 'broker/gateway/parent/gateway-process.ts'],
-    ['broker/gateway/parent/gateway-process.ts', 'broker/gateway/child/listener.ts'],
-    ['broker/start/listening.ts', 'broker/gateway/child/listener.ts'],
-    ['broker/courier/child/courier.ts', 'broker/files/replace-file.ts'],
-    ['broker/cli/operator/status.ts', 'broker/failure/failure.ts'],
-    ['broker/cli/local/init.ts', 'broker/init/instance.ts'],
-    ['broker/cli/local/serve.ts', 'broker/config/config.ts'],
+    ['broker/keyuse/steps.ts', 'broker/api/wire/router.ts'],
+    ['broker/keys/key-state.ts', 'broker/identity/caller.ts'],
+    ['broker/api/gateway/child/gateway.ts', 'broker/common/errors/failure.ts'],
+    ['broker/api/gateway/child/gateway.ts', 'broker/api/gateway/parent/gateway-process.ts'],
+    ['broker/api/gateway/parent/gateway-process.ts', 'broker/api/gateway/child/listener.ts'],
+    ['broker/server/wiring/listening.ts', 'broker/api/gateway/child/listener.ts'],
+    ['broker/api/egress/child/courier.ts', 'broker/common/fs/replace-file.ts'],
+    ['broker/cli/operator/status.ts', 'broker/server/config/config.ts'],
     ['broker/cli/local/serve.ts', 'broker/main.ts'],
     ['broker/main.ts', 'hsm-adapters/pkcs11/cryptoki/cryptoki.ts'],
     ['broker/unheard-of/file.ts', 'node:fs'],
     ['broker/cli/operator/status.ts', 'left-pad'],
   ])('%s → %s', (from, to) => {
-    expect(objection({ from, to })).toBeTypeOf('string');
+    expect(violation({ from, to })).toBeTypeOf('string');
   });
 
   test.each([
     ['hsm-adapters/pkcs11/cryptoki/cryptoki.ts', 'pkcs11js'],
     ['broker/keyuse/steps.ts', 'hsm-adapters/adapter.ts'],
-    ['broker/gateway/child/gateway.ts', 'hsm-adapters/processes/child-side.ts'],
-    ['broker/cli/operator/audit.ts', 'broker/audit/tlog/verify/verify-log.ts'],
-    ['broker/start/production.ts', 'broker/init/instance.ts'],
+    ['broker/api/gateway/child/gateway.ts', 'hsm-adapters/processes/child-side.ts'],
+    ['broker/cli/audit/log/audit.ts', 'broker/audit/tlog/verify/verify-log.ts'],
+    ['broker/cli/init/init-production.ts', 'broker/server/dev/instance.ts'],
     ['policy/schema/schema.ts', 'zod'],
   ])('and a right one is not: %s → %s', (from, to) => {
-    expect(objection({ from, to })).toBeUndefined();
+    expect(violation({ from, to })).toBeUndefined();
   });
 
   test('in every form that an import can be written in', () => {

@@ -1,8 +1,14 @@
 import { describe, expect, test } from 'vitest';
+import {
+  BUSY,
+  DEADLINE,
+  DRAINING,
+  MALFORMED,
+  TOO_LARGE,
+} from '../../broker/api/gateway/child/local-failures.ts';
 import { wireStatus } from '../../broker/api/wire/status.ts';
 import { fromStatus, isRetryable, retryAfterMs } from '../../broker/client/transport/errors.ts';
-import { Failure } from '../../broker/failure/failure.ts';
-import { BUSY, DEADLINE, DRAINING, MALFORMED, TOO_LARGE } from '../../broker/gateway/child/local-failures.ts';
+import { Failure } from '../../broker/common/errors/failure.ts';
 import { codec } from '../../broker/proto/codec.ts';
 import type { Status__Output } from '../../broker/proto/gen/google/rpc/Status.ts';
 import { REASONS } from '../../broker/proto/reasons.ts';

@@ -14,20 +14,19 @@ const ASSIGNED_FUNCTION =
   /(?<!: \w*)(?:\.#?\w+|\w\[[^\]]+\]) (?:\?\?|\|\||&&)?=\s+(?:async )?(?:function\b|(?:<.*>)?\([^()]*\)(?:: [^=;]+)? =>)/;
 
 /** Which no request passes through. */
-const ASIDE = ['broker/cli/', 'broker/console/', 'broker/start/'];
+const ASIDE = ['broker/cli/', 'broker/api/console/', 'broker/server/'];
 
 /** What they assign is made once for a process, a token, a policy or a stream, or a few times a second. */
 const SELDOM = [
   'broker/audit/retention/retention.ts',
   'broker/client/transport/write-ahead.ts',
   'broker/client/workload-api/until-closed.ts',
-  'broker/cluster/exchange.ts',
-  'broker/courier/child/dispatcher.ts',
-  'broker/policy-in-force/cluster/cluster-policy.ts',
+  'broker/state/cluster/member/exchange.ts',
+  'broker/api/egress/child/dispatcher.ts',
   'broker/proto/codec.ts',
-  'broker/tokens/cluster/share.ts',
-  'broker/tokens/token-journal.ts',
-  'broker/tokens/workers/swapping-token.ts',
+  'broker/keys/tokens/cluster/share.ts',
+  'broker/keys/tokens/token-journal.ts',
+  'broker/keys/tokens/workers/swapping-token.ts',
   'hsm-adapters/supervisor/token-supervisor.ts',
   'policy/decide/compile.ts',
 ];
@@ -50,5 +49,5 @@ test('no function that is made for a request is assigned to a property where it 
   const assigning = productFiles(root)
     .filter((path) => !ASIDE.some((folder) => path.startsWith(folder)))
     .filter((path) => ASSIGNED_FUNCTION.test(withoutComments(readFileSync(join(root, path), 'utf8'))));
-  expect(assigning.sort()).toEqual(SELDOM);
+  expect(assigning.sort()).toEqual(SELDOM.toSorted());
 });

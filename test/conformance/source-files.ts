@@ -15,7 +15,7 @@ export interface Arrow {
 // and strings from being read as one. Type positions may say `import('x').T`; that is an arrow as well.
 const STATEMENT = /^(?:import|export)\b(?:[^;'"`]*?\bfrom)?\s*['"]([^'"\n]+)['"]/gm;
 const CALL = /(?<![.\w$])(?:import|require)\s*\(\s*(['"])([^'"\n]+)\1\s*\)/g;
-const COMPUTED = /(?<![.\w$])(?:import|require)\s*\(\s*(?!['"])/;
+const COMPUTED = /(?<![.\w$])(?:import|require)\s*\((?!\s*['"])/;
 
 /** The arrows of one file. @throws Error for an import whose target is computed: no rule could judge it */
 export function arrowsOf(from: string, source: string): readonly Arrow[] {

@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { parseConfig } from '../../broker/config/config.ts';
+import { parseConfig } from '../../broker/server/config/config.ts';
 import { SMALLEST_CONFIG } from '../fakes/smallest-config.ts';
 
 /** `section=count` of the word MUST in standards/NAME.md of github.com/spiffe/spiffe, commit 665a28f. */

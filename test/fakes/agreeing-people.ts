@@ -1,6 +1,6 @@
-import type { ApprovalUse, Petition } from '../../broker/approvals/act/petition.ts';
+import type { ApprovalUse, Petition } from '../../broker/approvals/request/petition.ts';
 import { canonicalize } from '../../broker/audit/entry/canonical.ts';
-import { Failure } from '../../broker/failure/failure.ts';
+import { Failure } from '../../broker/common/errors/failure.ts';
 
 /** Agrees to exactly what was asked for. */
 export class People {

@@ -1,12 +1,12 @@
 /** The approvals of three brokers over a database in memory: the people and the policy of one fixture, and a log and a clock each. */
 
-import type { Petition } from '../../broker/approvals/act/petition.ts';
 import type { ApprovalService } from '../../broker/approvals/approval-service.ts';
 import { SharedApprovals } from '../../broker/approvals/cluster/shared-approvals.ts';
+import type { Petition } from '../../broker/approvals/request/petition.ts';
 import type { ApprovalView, Notice } from '../../broker/approvals/views/approval-view.ts';
-import { ApprovalRows } from '../../broker/state/approval-rows.ts';
-import { portOf } from '../../broker/state/port.ts';
-import { SqliteWriter } from '../../broker/state/writes.ts';
+import { portOf } from '../../broker/state/sqlite/port.ts';
+import { ApprovalRows } from '../../broker/state/tables/approval-rows.ts';
+import { SqliteWriter } from '../../broker/state/tables/writes.ts';
 import { ApprovalFixture, failureOf, SETTLE } from './approval-fixture.ts';
 import { FakeLog } from './fake-log.ts';
 import { MemoryCluster, type MemoryMember } from './memory-cluster.ts';

@@ -3,7 +3,7 @@
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import type { STEPS } from '../../broker/start/upgrade/messages.ts';
+import type { STEPS } from '../../broker/server/upgrade/messages.ts';
 import { MAIN, type RunningInstance, serveInstance } from './instance.ts';
 import { type Ended, typeIn } from './terminal.ts';
 
@@ -98,7 +98,7 @@ await import(${JSON.stringify(MAIN)});
 }
 
 /** The prelude of version 9.0.0, which adds a table to the state. */
-export const NEWER_STATE = `patch('state/file/migrations.ts', /\\];\\s*$/, "].concat('CREATE TABLE later (a TEXT) STRICT;');");
+export const NEWER_STATE = `patch('state/sqlite/migrations.ts', /\\];\\s*$/, "].concat('CREATE TABLE later (a TEXT) STRICT;');");
 patch('telemetry/version.ts', 'manifest.version', "'9.0.0'");`;
 
 export function upgrade(

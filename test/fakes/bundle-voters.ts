@@ -2,7 +2,12 @@
 
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { FlattenedSign } from 'jose';
-import { actDigest, JWS_TYPE, SSHSIG_NAMESPACE, type VoteSignature } from '../../broker/approvals/act/act.ts';
+import {
+  actDigest,
+  JWS_TYPE,
+  SSHSIG_NAMESPACE,
+  type VoteSignature,
+} from '../../broker/approvals/request/act.ts';
 import { readApproverKey } from '../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../policy/quorum.ts';
 import { makePasskey, passkeyAssertion } from './passkey.ts';

@@ -3,14 +3,14 @@ import { type KeyObject, X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Failure } from '../../broker/failure/failure.ts';
-import type { Reason } from '../../broker/proto/reasons.ts';
-import type { CertificateProfile } from '../../broker/typed/certificate-profile.ts';
+import { Failure } from '../../broker/common/errors/failure.ts';
+import type { CertificateProfile } from '../../broker/keyuse/certificates/issuance/certificate-profile.ts';
 import {
   type Applicant,
   type CertificateInput,
   certificateRequest,
-} from '../../broker/typed/sign-certificate.ts';
+} from '../../broker/keyuse/certificates/issuance/sign-certificate.ts';
+import type { Reason } from '../../broker/proto/reasons.ts';
 import { type TypedSigner, typedSigner } from './typed-signer.ts';
 
 export const DAY = 86_400;

@@ -1,7 +1,7 @@
 /** What the operator's log says at each step of a PIN change and of a worker swap, by the lists that the product goes by. */
 
-import { PIN_STEPS } from '../../broker/state/rotation/pin-rows.ts';
-import { SWAP_STEPS } from '../../broker/tokens/workers/swapping-token.ts';
+import { SWAP_STEPS } from '../../broker/keys/tokens/workers/swapping-token.ts';
+import { PIN_STEPS } from '../../broker/state/tables/pin-rows.ts';
 
 export const PIN_LINES: readonly string[] = PIN_STEPS.map((step) => `PIN change: ${step}`);
 export const SWAP_LINES: readonly string[] = SWAP_STEPS.map((step) => `worker swap: ${step}`);

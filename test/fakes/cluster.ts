@@ -10,7 +10,7 @@ import { rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Document } from 'yaml';
-import { memberKey } from '../../broker/start/cluster/member-key.ts';
+import { memberKey } from '../../broker/server/cluster/member-key.ts';
 import { words } from '../conformance/lastmile-program.ts';
 import { MAIN, type RunningInstance, serveInstance, startInstance } from './instance.ts';
 import { operator, type ProfileName, workload } from './instance-clients.ts';

@@ -2,14 +2,14 @@
 
 import { hash } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
-import { type Act, actDocument, actTime, approvalId } from '../../broker/approvals/act/act.ts';
 import {
   openDraft,
   requestCopyDraft,
   voteCopyDraft,
   voteDraft,
-} from '../../broker/approvals/logged/approval-entries.ts';
-import { useRecord } from '../../broker/approvals/logged/used-approval.ts';
+} from '../../broker/approvals/audit/approval-entries.ts';
+import { useRecord } from '../../broker/approvals/audit/used-approval.ts';
+import { type Act, actDocument, actTime, approvalId } from '../../broker/approvals/request/act.ts';
 import type { CastVote } from '../../broker/approvals/signatures/tally.ts';
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 import { exportPage } from '../../broker/audit/export/export-page.ts';

@@ -1,5 +1,5 @@
 import type { AuditError, EntryDraft } from '../../broker/audit/entry/entry.ts';
-import type { ActivationReader, PolicyLog } from '../../broker/policy-in-force/activations.ts';
+import type { ActivationReader, PolicyLog } from '../../broker/server/policy/activations.ts';
 
 const TIME = '2026-11-21T07:00:00.000Z';
 

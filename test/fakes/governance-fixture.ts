@@ -1,14 +1,14 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { ApprovalUse, AskedApprovals, Petition } from '../../broker/approvals/act/petition.ts';
+import type { ApprovalUse, AskedApprovals, Petition } from '../../broker/approvals/request/petition.ts';
 import { canonicalize } from '../../broker/audit/entry/canonical.ts';
-import { Failure } from '../../broker/failure/failure.ts';
-import { PolicyHistory, policyHash } from '../../broker/policy-in-force/history.ts';
-import { PolicyHolder } from '../../broker/policy-in-force/policy-in-force.ts';
-import { StateStore } from '../../broker/state/database.ts';
-import { PolicyRows, type PolicyStore } from '../../broker/state/policy-rows.ts';
-import { asPort } from '../../broker/state/port.ts';
+import { Failure } from '../../broker/common/errors/failure.ts';
+import { PolicyHistory, policyHash } from '../../broker/server/policy/history.ts';
+import { PolicyHolder } from '../../broker/server/policy/policy-in-force.ts';
+import { StateStore } from '../../broker/state/sqlite/database.ts';
+import { asPort } from '../../broker/state/sqlite/port.ts';
+import { PolicyRows, type PolicyStore } from '../../broker/state/tables/policy-rows.ts';
 import { FakePolicyLog } from './fake-policy-log.ts';
 
 export const ALICE = 'spiffe://example.org/human/alice';

@@ -1,7 +1,7 @@
 /** The verdicts of `SignatureVerifier` without its thread, which takes longer to start than most tests run. */
 
-import { type SignatureVerifier, verifyNow } from '../../broker/verify/signature-verifier.ts';
-import { VerifierError } from '../../broker/verify/verifier-error.ts';
+import { type SignatureVerifier, verifyNow } from '../../broker/common/crypto/signature-verifier.ts';
+import { VerifierError } from '../../broker/common/crypto/verifier-error.ts';
 
 export function inlineVerifier(): SignatureVerifier {
   let isClosed = false;

@@ -13,10 +13,10 @@ import {
 import { connect, type LastmileClient, LastmileError } from '../../broker/client/client.ts';
 import { type ControlClient, connectControl } from '../../broker/client/control-client.ts';
 import type { ConnectOptions } from '../../broker/client/transport/transport.ts';
-import { issueX509Svid, type PemPair, type SvidRequest } from '../../broker/init/pki.ts';
 import { codec } from '../../broker/proto/codec.ts';
 import type { ErrorInfo__Output } from '../../broker/proto/gen/google/rpc/ErrorInfo.ts';
 import type { Status__Output } from '../../broker/proto/gen/google/rpc/Status.ts';
+import { issueX509Svid, type PemPair, type SvidRequest } from '../../broker/server/dev/pki.ts';
 
 /** Clients of a whole instance, as the profiles that `lastmile init` wrote make them. */
 

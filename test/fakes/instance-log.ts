@@ -7,13 +7,13 @@ import type { AuditLogOptions } from '../../broker/audit/options.ts';
 import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
 import { systemClock } from '../../broker/audit/write/clock.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';
-import { loadConfig } from '../../broker/config/config.ts';
 import { KeyCatalog } from '../../broker/keys/key-catalog.ts';
-import { verifierKeysIn } from '../../broker/start/signed-log.ts';
-import { StateStore } from '../../broker/state/database.ts';
-import { KeyRows } from '../../broker/state/key-rows.ts';
-import { LogRows } from '../../broker/state/log-rows.ts';
-import { asPort } from '../../broker/state/port.ts';
+import { loadConfig } from '../../broker/server/config/config.ts';
+import { verifierKeysIn } from '../../broker/server/wiring/signed-log.ts';
+import { StateStore } from '../../broker/state/sqlite/database.ts';
+import { asPort } from '../../broker/state/sqlite/port.ts';
+import { KeyRows } from '../../broker/state/tables/key-rows.ts';
+import { LogRows } from '../../broker/state/tables/log-rows.ts';
 import { DAY_MS, signatureDraft } from './aged-log.ts';
 
 export async function openLogOf(directory: string, more: Partial<AuditLogOptions> = {}): Promise<Sequencer> {

@@ -3,9 +3,9 @@ import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { addClient } from '../../broker/init/add-client.ts';
-import { loopbackReach } from '../../broker/init/client-profiles.ts';
-import { ADMINISTRATOR } from '../../broker/init/demo-identities.ts';
+import { addClient } from '../../broker/server/dev/add-client.ts';
+import { loopbackReach } from '../../broker/server/dev/client-profiles.ts';
+import { ADMINISTRATOR } from '../../broker/server/dev/demo-identities.ts';
 import { MAIN } from './instance.ts';
 import type { At } from './instance-clients.ts';
 

@@ -1,12 +1,12 @@
 /** `IssuersInForce` with the verifier's code in this process, JWKS URLs answered from memory, and a clock of the test's. */
 
-import { parseConfig } from '../../broker/config/config.ts';
-import { Failure } from '../../broker/failure/failure.ts';
-import { appraiseJwt } from '../../broker/identity/attest/child/appraise-jwt.ts';
-import { readAnswer } from '../../broker/identity/attest/parent/answers.ts';
-import type { Answer, Authority } from '../../broker/identity/attest/protocol.ts';
+import { Failure } from '../../broker/common/errors/failure.ts';
 import { readSpiffeBundle } from '../../broker/identity/bundles/spiffe-bundle.ts';
-import { IssuersInForce } from '../../broker/in-force/issuers-in-force.ts';
+import { appraiseJwt } from '../../broker/identity/verifier/child/appraise-jwt.ts';
+import { readAnswer } from '../../broker/identity/verifier/parent/answers.ts';
+import type { Answer, Authority } from '../../broker/identity/verifier/protocol.ts';
+import { parseConfig } from '../../broker/server/config/config.ts';
+import { IssuersInForce } from '../../broker/server/reload/issuers-in-force.ts';
 import { FakeClock } from './fake-clock.ts';
 import { AUDIENCE, FakeIssuer } from './issuers.ts';
 import { SMALLEST_CONFIG } from './smallest-config.ts';

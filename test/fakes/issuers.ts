@@ -3,7 +3,7 @@
 import { generateKeyPairSync, randomUUID, sign } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Appraisal, AppraisalRequest, Appraiser } from '../../broker/identity/attest/appraiser.ts';
+import type { Appraisal, AppraisalRequest, Appraiser } from '../../broker/identity/verifier/appraiser.ts';
 
 export const AUDIENCE = 'https://lastmile.example.org';
 

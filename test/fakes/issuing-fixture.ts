@@ -2,13 +2,13 @@
 
 import { X509Certificate } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { StaticDocuments } from '../../broker/gateway/child/publication/static-documents.ts';
+import { StaticDocuments } from '../../broker/api/gateway/child/publication/static-documents.ts';
 import type { KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { KeyState } from '../../broker/keys/key-state.ts';
 import { distinctPublicKeys } from '../../broker/keys/public-keys.ts';
+import { certificateRequest } from '../../broker/keyuse/certificates/issuance/sign-certificate.ts';
 import type { CertificateOutlet, CertificateUpdate } from '../../broker/proto/certificate-update.ts';
 import type { RevokeCertificatesResponse__Output } from '../../broker/proto/gen/lastmile/v1/RevokeCertificatesResponse.ts';
-import { certificateRequest } from '../../broker/typed/sign-certificate.ts';
 import { input, NONE, SELF } from './certificate-fixture.ts';
 import { API, callerOf, callFor, KeyUseFixture, OTHER, policyOf } from './key-use-fixture.ts';
 import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from './operator-services.ts';

@@ -4,8 +4,8 @@ import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Member, type MemberOptions } from '../../broker/cluster/member.ts';
-import { StateStore } from '../../broker/state/database.ts';
+import { Member, type MemberOptions } from '../../broker/state/cluster/member/member.ts';
+import { StateStore } from '../../broker/state/sqlite/database.ts';
 import { type Line, MemoryDatabase } from './memory-journal.ts';
 
 export interface MemoryMember {

@@ -12,7 +12,7 @@ import {
   type Signed,
   type Snapshot,
   type StoredRecord,
-} from '../../broker/state/shared/journal.ts';
+} from '../../broker/state/cluster/journal.ts';
 
 interface Content {
   cluster: string | undefined;

@@ -1,9 +1,9 @@
 import { type OperatorServices, operatorHandlers } from '../../broker/api/operator-service.ts';
-import type { Call } from '../../broker/consumption/repeat/call.ts';
 import type { Caller } from '../../broker/identity/caller.ts';
 import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';
+import { acceptToken } from '../../broker/keys/tokens/accept-token.ts';
+import type { Call } from '../../broker/keyuse/idempotency/call.ts';
 import { codec } from '../../broker/proto/codec.ts';
-import { acceptToken } from '../../broker/tokens/accept-token.ts';
 import { callerOf, callFor, type KeyUseFixture } from './key-use-fixture.ts';
 
 /** The operator that policies of these tests name. */

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import type { DatabaseSettings } from '../../broker/state/postgres/session.ts';
+import type { DatabaseSettings } from '../../broker/state/cluster/postgres/session.ts';
 import { freePort } from './free-port.ts';
 
 /** Of the role `lastmile`, which owns the database `lastmile` and has no other right. */

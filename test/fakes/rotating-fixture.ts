@@ -1,17 +1,17 @@
 /** Rotations and bulk plans as the broker joins them, over fake tokens, a log in memory and a clock that the test moves. */
 
 import { vi } from 'vitest';
-import { UseSums } from '../../broker/audit/ask/use-sums.ts';
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 import type { Entry } from '../../broker/audit/entry/entry-format.ts';
+import { UseSums } from '../../broker/audit/reader/use-sums.ts';
 import { rowOf } from '../../broker/audit/write/batch.ts';
-import type { PlanSources } from '../../broker/bulk/sources.ts';
 import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';
-import type { LogSigners } from '../../broker/log-key/log-signers.ts';
-import type { PolicyHolder } from '../../broker/policy-in-force/policy-in-force.ts';
-import { openRotating, type Rotating } from '../../broker/start/keys/rotating.ts';
-import { asPort } from '../../broker/state/port.ts';
-import { KeySetAgeRows } from '../../broker/state/rotation/key-set-age-rows.ts';
+import type { LogSigners } from '../../broker/keys/log-key/log-signers.ts';
+import type { PlanSources } from '../../broker/keys/rotation/bulk/sources.ts';
+import type { PolicyHolder } from '../../broker/server/policy/policy-in-force.ts';
+import { openRotating, type Rotating } from '../../broker/server/wiring/rotating.ts';
+import { asPort } from '../../broker/state/sqlite/port.ts';
+import { KeySetAgeRows } from '../../broker/state/tables/key-set-age-rows.ts';
 import { People } from './agreeing-people.ts';
 import { KeyUseFixture, policyOf } from './key-use-fixture.ts';
 import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from './operator-services.ts';

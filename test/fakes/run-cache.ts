@@ -4,7 +4,7 @@ import { chmodSync, cpSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { sourceCommit } from '../../broker/telemetry/version.ts';
+import { sourceCommit } from '../../broker/common/telemetry/version.ts';
 import { buildTree } from '../../deploy/build/build.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));

@@ -3,9 +3,9 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { ConfiguredTokens } from '../../broker/keys/tokens/configured-tokens.ts';
+import type { SwappingToken } from '../../broker/keys/tokens/workers/swapping-token.ts';
 import { RestrictionWrites } from '../../broker/state/restriction-writes.ts';
-import { ConfiguredTokens } from '../../broker/tokens/configured-tokens.ts';
-import type { SwappingToken } from '../../broker/tokens/workers/swapping-token.ts';
 import type { PinReference, TokenConfig } from '../../hsm-adapters/adapter.ts';
 import type { ChildHandlers, ChildSpec } from '../../hsm-adapters/processes/child-process.ts';
 import { WorkerFrame } from '../../hsm-adapters/protocol/worker-frames.ts';

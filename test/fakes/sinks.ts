@@ -2,10 +2,10 @@
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { sinksSchema, toSink } from '../../broker/config/sinks.ts';
-import { type SentEntry, toSentEntry } from '../../broker/courier/child/sinks/formats.ts';
-import type { SinkConfig } from '../../broker/courier/sink-protocol.ts';
-import { createDevelopmentCa, issueX509Svid } from '../../broker/init/pki.ts';
+import { type SentEntry, toSentEntry } from '../../broker/api/egress/child/sinks/formats.ts';
+import type { SinkConfig } from '../../broker/api/egress/sink-protocol.ts';
+import { sinksSchema, toSink } from '../../broker/server/config/sinks.ts';
+import { createDevelopmentCa, issueX509Svid } from '../../broker/server/dev/pki.ts';
 
 export const SOURCE = { origin: 'example.org/lastmile/1', hostname: 'broker-1', version: '1.2.3' };
 

@@ -3,17 +3,17 @@ import { KeyConsumers } from '../../broker/keys/consumers/key-consumers.ts';
 import { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
 import { KeyCatalog } from '../../broker/keys/key-catalog.ts';
 import { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
-import type { StateStore } from '../../broker/state/database.ts';
-import { EncryptionRows } from '../../broker/state/encryption-rows.ts';
-import { FreezeRows } from '../../broker/state/freeze-rows.ts';
+import { StoredLedger } from '../../broker/keys/tokens/login-ledger.ts';
 import { Freezes } from '../../broker/state/freezes.ts';
-import { KeyRows } from '../../broker/state/key-rows.ts';
-import { asPort } from '../../broker/state/port.ts';
 import { RestrictionWrites } from '../../broker/state/restriction-writes.ts';
-import { ConsumerRows } from '../../broker/state/rotation/consumer-rows.ts';
-import { MinDecryptRows } from '../../broker/state/rotation/min-decrypt-rows.ts';
-import { KnownTokenRows, TokenRows, type TokenStore } from '../../broker/state/token-rows.ts';
-import { StoredLedger } from '../../broker/tokens/login-ledger.ts';
+import type { StateStore } from '../../broker/state/sqlite/database.ts';
+import { asPort } from '../../broker/state/sqlite/port.ts';
+import { ConsumerRows } from '../../broker/state/tables/consumer-rows.ts';
+import { EncryptionRows } from '../../broker/state/tables/encryption-rows.ts';
+import { FreezeRows } from '../../broker/state/tables/freeze-rows.ts';
+import { KeyRows } from '../../broker/state/tables/key-rows.ts';
+import { MinDecryptRows } from '../../broker/state/tables/min-decrypt-rows.ts';
+import { KnownTokenRows, TokenRows, type TokenStore } from '../../broker/state/tables/token-rows.ts';
 
 export function freezesIn(store: StateStore, writes: RestrictionWrites = new RestrictionWrites()): Freezes {
   const rows = new FreezeRows(store);

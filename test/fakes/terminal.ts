@@ -1,12 +1,12 @@
 /** The `lastmile` command inside the test's own process, against a real instance: no process is started for each line. */
 
 import { Readable, Writable } from 'node:stream';
+import { checkConfig } from '../../broker/cli/local/check-config.ts';
 import { runCli } from '../../broker/cli/program.ts';
 import type { CliContext } from '../../broker/cli/shared/context.ts';
-import { profileFindingsOf } from '../../broker/policy-in-force/profile-check.ts';
-import { addClientTo } from '../../broker/start/client-files.ts';
-import { memberKey } from '../../broker/start/cluster/member-key.ts';
-import { checkConfig } from '../../broker/start/config/check-config.ts';
+import { memberKey } from '../../broker/server/cluster/member-key.ts';
+import { addClientTo } from '../../broker/server/dev/client-files.ts';
+import { profileFindingsOf } from '../../broker/server/policy/profile-check.ts';
 
 export interface Ended {
   readonly code: number;
@@ -42,10 +42,10 @@ async function run(
     addClient: addClientTo,
     doctor: none,
     acceptLog: none,
-    backups: async () => (await import('../../broker/start/backup/backups.ts')).BACKUPS,
+    backups: async () => (await import('../../broker/server/backup/backups.ts')).BACKUPS,
     memberKey,
     leaveCluster: async (options) =>
-      (await import('../../broker/start/backup/leaving.ts')).leaveCluster(options),
+      (await import('../../broker/server/backup/leaving.ts')).leaveCluster(options),
     checkConfig,
     demo: none,
   };

@@ -1,5 +1,5 @@
 import { constants, createHash, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
-import type { VerifyInput } from '../../broker/verify/verify-input.ts';
+import type { VerifyInput } from '../../broker/common/crypto/verify-input.ts';
 import { SCHEMES, type SignatureAlgorithm } from '../../hsm-adapters/algorithms.ts';
 
 /** Questions for whoever verifies signatures: by `node:crypto`, with a key in memory for each algorithm. */

@@ -2,11 +2,11 @@ import { X509Certificate } from 'node:crypto';
 import fc from 'fast-check';
 import { decodeJwt } from 'jose';
 import { describe, expect, test } from 'vitest';
-import { Failure } from '../../broker/failure/failure.ts';
-import { namesFor } from '../../broker/typed/certificate-names.ts';
-import type { CertificateProfile } from '../../broker/typed/certificate-profile.ts';
-import { certificateRequest } from '../../broker/typed/sign-certificate.ts';
-import { jwtRequest } from '../../broker/typed/sign-jwt.ts';
+import { Failure } from '../../broker/common/errors/failure.ts';
+import { namesFor } from '../../broker/keyuse/certificates/issuance/certificate-names.ts';
+import type { CertificateProfile } from '../../broker/keyuse/certificates/issuance/certificate-profile.ts';
+import { certificateRequest } from '../../broker/keyuse/certificates/issuance/sign-certificate.ts';
+import { jwtRequest } from '../../broker/keyuse/typed/sign-jwt.ts';
 import type { FactValue } from '../../policy/decision.ts';
 import { typedSigner } from '../fakes/typed-signer.ts';
 

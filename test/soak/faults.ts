@@ -99,6 +99,6 @@ function roleOf(pid: number): string | undefined {
     if (code === 'ENOENT' || code === 'ESRCH') return undefined;
     throw error;
   }
-  if (command.includes('/broker/gateway/child/')) return 'gateway';
+  if (command.includes('/broker/api/gateway/child/')) return 'gateway';
   return command.includes('/hsm-adapters/pkcs11/worker/') ? 'token worker' : undefined;
 }

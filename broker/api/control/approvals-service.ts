@@ -1,16 +1,16 @@
 /** The methods of Approvals: who calls, as what; everything else is the approval service's to say. */
 
 import type { MethodDecision } from '../../../policy/decision.ts';
-import type { VoteSignature } from '../../approvals/act/act.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
-import type { Actor } from '../../approvals/logged/approval-entries.ts';
+import type { Actor } from '../../approvals/audit/approval-entries.ts';
+import type { VoteSignature } from '../../approvals/request/act.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import type { Voter } from '../../approvals/voting.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Standing } from '../../identity/standing.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { AcceptStateRequest__Output } from '../../proto/gen/lastmile/v1/AcceptStateRequest.ts';
 import type { ApproveRequest__Output } from '../../proto/gen/lastmile/v1/ApproveRequest.ts';
 import type { GetApprovalRequest__Output } from '../../proto/gen/lastmile/v1/GetApprovalRequest.ts';

@@ -9,8 +9,8 @@ import {
   policyOf,
 } from '../../../test/fakes/key-use-fixture.ts';
 import { ALICE, OPERATORS_POLICY, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import { KeptEvidence } from '../../audit/evidence/kept-evidence.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
+import { KeptEvidence } from '../../audit/write/kept-evidence.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import { codec } from '../../proto/codec.ts';
 import { type OperatorServices, operatorHandlers } from '../operator-service.ts';
 

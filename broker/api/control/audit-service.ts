@@ -2,16 +2,16 @@
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { compileScope } from '../../../policy/rule/scope.ts';
-import type { LogReader } from '../../audit/ask/log-reader.ts';
-import type { EntryFilter, EntryPage } from '../../audit/ask/query.ts';
-import { useTotals } from '../../audit/ask/use-totals.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
-import { KEPT, type KeptEvidence } from '../../audit/evidence/kept-evidence.ts';
 import type { HeadsHistory } from '../../audit/heads/heads-history.ts';
+import type { EntryFilter, EntryPage } from '../../audit/reader/durable-entries.ts';
+import type { LogReader } from '../../audit/reader/log-reader.ts';
+import { useTotals } from '../../audit/reader/use-totals.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { parseSnapshotPath } from '../../audit/tlog/heads/snapshot.ts';
 import { PRUNED } from '../../audit/tlog/pruned.ts';
-import { Failure } from '../../failure/failure.ts';
+import { KEPT, type KeptEvidence } from '../../audit/write/kept-evidence.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { CountUsesRequest__Output } from '../../proto/gen/lastmile/v1/CountUsesRequest.ts';
 import type { GetCheckpointRequest__Output } from '../../proto/gen/lastmile/v1/GetCheckpointRequest.ts';

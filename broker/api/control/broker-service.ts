@@ -1,6 +1,6 @@
 /** Admin's methods on the broker itself. None of them takes a path: a caller chooses when the program changes, never to which. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { DrainBrokerRequest__Output } from '../../proto/gen/lastmile/v1/DrainBrokerRequest.ts';
 import type { UpgradeBrokerRequest__Output } from '../../proto/gen/lastmile/v1/UpgradeBrokerRequest.ts';
 import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';

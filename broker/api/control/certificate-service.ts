@@ -3,10 +3,11 @@
 import { randomUUID } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
-import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/question/questions.ts';
-import type { Certificates } from '../../certificates/certificates.ts';
-import { Failure } from '../../failure/failure.ts';
+import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/query/questions.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { Certificates } from '../../keyuse/certificates/certificates.ts';
+import { invalid } from '../../keyuse/typed/invalid.ts';
 import type { CertificateSelection__Output } from '../../proto/gen/lastmile/v1/CertificateSelection.ts';
 import type { CreateCsrRequest__Output } from '../../proto/gen/lastmile/v1/CreateCsrRequest.ts';
 import type { ListCertificatesRequest__Output } from '../../proto/gen/lastmile/v1/ListCertificatesRequest.ts';
@@ -17,8 +18,7 @@ import type {
   CertificateRow,
   Revocation,
   RevokedCertificate,
-} from '../../state/certificates/certificate-rows.ts';
-import { invalid } from '../../typed/invalid.ts';
+} from '../../state/tables/certificate-rows.ts';
 import { instant, requireExactNames } from './filter-values.ts';
 import {
   bounded,
@@ -50,7 +50,7 @@ export function serveCertificates(
 
   serve<CreateCsrRequest__Output>('Admin', 'CreateCsr', async ({ key, version }, permission) => {
     // Loaded by the first who asks: most brokers sign no certificates.
-    const { issuerCsrs } = await import('../../certificates/issuer-csr.ts');
+    const { issuerCsrs } = await import('../../keyuse/certificates/issuer-csr.ts');
     const { value, leafIndex } = await change(
       permission,
       { version },
@@ -192,7 +192,7 @@ async function toRevoke(services: CertificateServices, request: RevokeCertificat
   for (const what of ['serials', 'certificates'] as const)
     if (request[what].length > MAX_REVOKED[what])
       throw invalid(`one call takes ${MAX_REVOKED[what]} ${what} at most`);
-  const { findNamed } = await import('../../certificates/named-certificates.ts');
+  const { findNamed } = await import('../../keyuse/certificates/named-certificates.ts');
   const issuers = await certificates.keys.of(policy().certificateProfiles);
   return { ...(await findNamed(certificates.store, issuers, request, filter.liveAt)), continueBefore: 0 };
 }

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { ALICE, callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import { BrokerClock } from '../../consumption/clock.ts';
+import { BrokerClock } from '../../keyuse/enforcement/clock.ts';
 import type { OperatorServices } from '../operator-service.ts';
 
 const HOUR = 3_600_000;

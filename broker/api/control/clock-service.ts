@@ -1,6 +1,6 @@
 /** Admin's methods on the broker's clock: what it says, and that the machine's time is right again. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { AcceptClockRequest__Output } from '../../proto/gen/lastmile/v1/AcceptClockRequest.ts';
 import type { OperatorMethods } from './operator-methods.ts';
 

@@ -3,7 +3,7 @@
 import { parseInstant } from '../../../policy/names/instant.ts';
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { UNAUTHENTICATED } from '../../identity/caller.ts';
 
 /** Empty: any. @throws Failure REQUEST_INVALID */

@@ -2,7 +2,7 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { FreezeRequest__Output } from '../../proto/gen/lastmile/v1/FreezeRequest.ts';

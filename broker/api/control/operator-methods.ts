@@ -3,11 +3,11 @@
 import { randomUUID } from 'node:crypto';
 import type { MethodDecision, PolicySet } from '../../../policy/decision.ts';
 import { AuditError, type AuditLog, type EntryDraft, type EntryValue } from '../../audit/entry/entry.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
-import { isDiskFull } from '../../failure/disk-full.ts';
-import { Failure } from '../../failure/failure.ts';
-import { type Note, recordedChange } from '../../failure/recorded-change.ts';
+import { type Note, recordedChange } from '../../audit/entry/recorded-change.ts';
+import { isDiskFull } from '../../common/errors/disk-full.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { AdminMethod, AuditMethod } from '../../proto/methods.ts';
 import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { Handler } from '../wire/handler.ts';

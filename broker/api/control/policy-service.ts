@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { AskedRequestError, questionOf } from '../../../policy/decide/explain-question.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { PolicyCheck } from '../../../policy/load/check.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { AbortPolicyStageRequest__Output } from '../../proto/gen/lastmile/v1/AbortPolicyStageRequest.ts';
 import type { ActivatePolicyRequest__Output } from '../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
 import type { CheckPolicyRequest__Output } from '../../proto/gen/lastmile/v1/CheckPolicyRequest.ts';

@@ -1,6 +1,6 @@
 /** Admin's methods for when a cluster's database and its brokers disagree, and that does not mend itself. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { GoOnWithoutRequest__Output } from '../../proto/gen/lastmile/v1/GoOnWithoutRequest.ts';
 import type { RewriteJournalRequest__Output } from '../../proto/gen/lastmile/v1/RewriteJournalRequest.ts';
 import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';

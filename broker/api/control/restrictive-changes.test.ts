@@ -5,9 +5,9 @@ import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-serv
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { Differences } from '../../replay/differences.ts';
-import { KeySettingsReplay } from '../../replay/keys.ts';
-import { KeyRows } from '../../state/key-rows.ts';
+import { Differences } from '../../server/recovery/differences.ts';
+import { KeySettingsReplay } from '../../server/recovery/keys.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
 
 const parent = await ParentCa.make();
 let ca: IssuingFixture;

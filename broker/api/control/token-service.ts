@@ -1,16 +1,16 @@
 /** Admin's methods on tokens. */
 
-import { lastmile } from '../../advice/command.ts';
-import { Failure } from '../../failure/failure.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
+import { type LossSources, lossesOf } from '../../keys/tokens/loss-of-token.ts';
+import type { TokenLoad } from '../../keys/tokens/token-pool.ts';
 import type { AcceptTokenRequest__Output } from '../../proto/gen/lastmile/v1/AcceptTokenRequest.ts';
 import type { DrainTokenRequest__Output } from '../../proto/gen/lastmile/v1/DrainTokenRequest.ts';
 import type { UnblockTokenRequest__Output } from '../../proto/gen/lastmile/v1/UnblockTokenRequest.ts';
 import type { UndrainTokenRequest__Output } from '../../proto/gen/lastmile/v1/UndrainTokenRequest.ts';
 import type { Freezes } from '../../state/freezes.ts';
-import { type LossSources, lossesOf } from '../../tokens/loss-of-token.ts';
-import type { TokenLoad } from '../../tokens/token-pool.ts';
 import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';
 
 export interface TokenServices {

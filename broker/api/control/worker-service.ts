@@ -1,13 +1,13 @@
 /** Admin's methods that change a token's PIN or module. Neither a PIN nor a path comes through them: lastmile.yaml names both. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { isLoggedIn } from '../../keys/token-keys.ts';
+import type { SwappingToken } from '../../keys/tokens/workers/swapping-token.ts';
+import type { TokenWorkers } from '../../keys/tokens/workers/token-workers.ts';
 import type { ChangePinRequest__Output } from '../../proto/gen/lastmile/v1/ChangePinRequest.ts';
 import type { HoldLoginsRequest__Output } from '../../proto/gen/lastmile/v1/HoldLoginsRequest.ts';
 import type { ReleaseLoginsRequest__Output } from '../../proto/gen/lastmile/v1/ReleaseLoginsRequest.ts';
 import type { SwapModuleRequest__Output } from '../../proto/gen/lastmile/v1/SwapModuleRequest.ts';
-import type { SwappingToken } from '../../tokens/workers/swapping-token.ts';
-import type { TokenWorkers } from '../../tokens/workers/token-workers.ts';
 import { bounded, type OperatorMethods, type Permission, requireReason } from './operator-methods.ts';
 
 export interface WorkerServices {

@@ -1,7 +1,7 @@
 /** The one way from a connection, and the credential and proof of a request, to the `Caller` that a handler is given. */
 
 import type { KeyObject } from 'node:crypto';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
 import { holderOf } from '../../identity/credential/holder.ts';
 import type { Method } from '../../proto/methods.ts';

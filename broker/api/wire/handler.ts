@@ -1,8 +1,8 @@
 /** What a request is handed to once its method is known. */
 
-import type { Call } from '../../consumption/repeat/call.ts';
-import type { Failure } from '../../failure/failure.ts';
+import type { Failure } from '../../common/errors/failure.ts';
 import type { Caller, Connected } from '../../identity/caller.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
 
 /** One undecoded request, from whatever carried it here. */

@@ -1,6 +1,6 @@
 /** Stands in for the router while a new broker's gateways accept already and the old broker still has the log. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Connected } from '../../identity/caller.ts';
 import { bytesOf, type IncomingRequest } from './handler.ts';
 import { type Reply, type Router, refuse } from './router.ts';

@@ -1,6 +1,6 @@
 /** Requests and answers between their bytes and plain objects. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
 
 /** Nothing can be read of a request, so that nobody else puts its refusal on record. */

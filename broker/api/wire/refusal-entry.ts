@@ -1,13 +1,13 @@
 /** Refusals that no handler has put on record: of a request that cannot be read, or whose credential or proof does not count. */
 
 import { AuditError, type AuditLog, type EntryKind } from '../../audit/entry/entry.ts';
-import { asFailure, Failure } from '../../failure/failure.ts';
+import { asFailure, Failure } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
 import { type Connected, nameOf } from '../../identity/caller.ts';
 import { callerFields } from '../../identity/caller-facts.ts';
 import { holderOf } from '../../identity/credential/holder.ts';
 import { NonceNeeded } from '../../identity/proof/proofs.ts';
 import type { Method } from '../../proto/methods.ts';
-import type { Log } from '../../telemetry/log.ts';
 import { Unreadable } from './messages.ts';
 
 const KINDS: Partial<Record<Method['service'], EntryKind>> = {

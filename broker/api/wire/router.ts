@@ -2,14 +2,14 @@
 
 import { TransientMap } from '../../../hsm-adapters/processes/transient-map.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { Call } from '../../consumption/repeat/call.ts';
-import { asFailure, brokerEnding, Failure } from '../../failure/failure.ts';
+import { asFailure, brokerEnding, Failure } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { RequestTrace, Tracer } from '../../common/telemetry/traces/request-trace.ts';
 import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
 import { Leases } from '../../identity/credential/leases.ts';
+import { Call } from '../../keyuse/idempotency/call.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
-import type { Log } from '../../telemetry/log.ts';
-import type { RequestTrace, Tracer } from '../../telemetry/traces/request-trace.ts';
 import { type Authenticating, authenticate, nameBeforeProof } from './authenticate.ts';
 import {
   type AttestationHandlers,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { toFailure } from '../../failure/adapter-failure.ts';
-import { asFailure, Failure } from '../../failure/failure.ts';
+import { toFailure } from '../../common/errors/adapter-failure.ts';
+import { asFailure, Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
 import { REASONS, type Reason } from '../../proto/reasons.ts';
 import { codeOf, encodeStatus, wireStatus } from './status.ts';

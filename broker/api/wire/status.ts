@@ -1,6 +1,6 @@
 /** Failures as gRPC tells them: a code, a message and details. */
 
-import type { Failure } from '../../failure/failure.ts';
+import type { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
 import type { Status } from '../../proto/gen/google/rpc/Status.ts';
 import type { Reason } from '../../proto/reasons.ts';

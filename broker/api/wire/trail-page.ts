@@ -5,8 +5,8 @@ import { AuditError } from '../../audit/entry/entry.ts';
 import { type ExportedLog, type ExportQuestion, exportPage } from '../../audit/export/export-page.ts';
 import type { Disclosure } from '../../audit/export/page-writer.ts';
 import { ExportError } from '../../audit/export/position.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { GetTrailRequest__Output } from '../../proto/gen/lastmile/v1/GetTrailRequest.ts';
 import { whileWanted } from './while-wanted.ts';
 

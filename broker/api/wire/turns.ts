@@ -1,6 +1,6 @@
 /** The order in which requests are begun, workload by workload. */
 
-import { FairQueue } from '../../tokens/fair-queue.ts';
+import { FairQueue } from '../../common/fair-queue.ts';
 
 /** Requests that are begun in one turn of the event loop: what comes meanwhile of others is next. */
 const AT_ONCE = 32;

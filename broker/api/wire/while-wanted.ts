@@ -1,7 +1,7 @@
 /** Ends the work of a request that nobody waits for any more. */
 
-import type { Call } from '../../consumption/repeat/call.ts';
-import { brokerEnding, Failure } from '../../failure/failure.ts';
+import { brokerEnding, Failure } from '../../common/errors/failure.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 
 /** Hands `work` a signal that ends it when its caller has gone, or waits no longer. */
 export async function whileWanted<T>(call: Call, work: (signal: AbortSignal) => Promise<T>): Promise<T> {

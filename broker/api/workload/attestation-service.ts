@@ -2,7 +2,7 @@
 
 import type { OwnRule } from '../../../policy/decision.ts';
 import type { AppraisedEvidence } from '../../../policy/names/attested.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { attestedOf, type Exchange } from '../../identity/credential/exchange.ts';
 import type { Standing } from '../../identity/standing.ts';

@@ -11,8 +11,8 @@ import {
   KeyUseFixture,
   OTHER,
 } from '../../../test/fakes/key-use-fixture.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
-import type { Failure } from '../../failure/failure.ts';
+import type { Failure } from '../../common/errors/failure.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import { codec } from '../../proto/codec.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
 import { keyUseHandlers } from './key-use-service.ts';

@@ -2,10 +2,10 @@
 
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { leafHash } from '../../audit/tlog/hash.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
-import { asFailure, denied, Failure } from '../../failure/failure.ts';
+import { asFailure, denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
 import type { Signed } from '../../keyuse/operations/signing.ts';
 import type { Content } from '../../keyuse/request-form.ts';

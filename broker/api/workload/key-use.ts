@@ -1,9 +1,10 @@
 /** Key use as the broker serves it: every operation over the same steps, and each request answered once for its id. */
 
-import { Answers } from '../../consumption/repeat/answers.ts';
-import type { RequestMemory } from '../../consumption/repeat/request-use.ts';
+import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
 import { Standing, type StandingOptions } from '../../identity/standing.ts';
 import type { EncryptionCounter } from '../../keys/gcm-uses.ts';
+import { Answers } from '../../keyuse/idempotency/answers.ts';
+import type { RequestMemory } from '../../keyuse/idempotency/request-use.ts';
 import { Encryption } from '../../keyuse/operations/encryption.ts';
 import { Foresight } from '../../keyuse/operations/foresight.ts';
 import { KeyLookup } from '../../keyuse/operations/key-lookup.ts';
@@ -16,7 +17,6 @@ import { Signing } from '../../keyuse/operations/signing.ts';
 import { type OnIssued, TypedSigning } from '../../keyuse/operations/typed-signing.ts';
 import { Verification } from '../../keyuse/operations/verification.ts';
 import { Steps, type StepsOptions } from '../../keyuse/steps.ts';
-import type { SignatureVerifier } from '../../verify/signature-verifier.ts';
 import { type Once, onceFor } from './once.ts';
 
 export interface KeyUseOptions

@@ -1,10 +1,10 @@
 /** Answers a request once for its id: made again, it gets what it got, and takes nothing a second time. */
 
 import { hash as digestNow } from 'node:crypto';
-import type { Answers } from '../../consumption/repeat/answers.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
+import type { Answers } from '../../keyuse/idempotency/answers.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import { canonicalEncoder } from '../../proto/canonical.ts';
 
 /** Says nothing of what is asked for: the id itself, and how long the caller would wait for people. */

@@ -1,7 +1,7 @@
 /** KeyUse.GetTrail: a workload reads its own chain of entries. It needs no rule, so it is paced. */
 
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor, callerFields } from '../../identity/caller-facts.ts';
 import type { Standing } from '../../identity/standing.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
 import { callerOf } from '../../../test/fakes/key-use-fixture.ts';
-import { Call } from '../../consumption/repeat/call.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { Call } from '../../keyuse/idempotency/call.ts';
 import type { TypedRequest } from '../../keyuse/typed-request.ts';
 import { codec } from '../../proto/codec.ts';
 import { type TypedKeyUse, typedHandlers } from './typed-handlers.ts';

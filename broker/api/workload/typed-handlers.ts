@@ -2,18 +2,18 @@
 
 import type { JwtNotBefore } from '../../../policy/decision.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
-import { denied, Failure } from '../../failure/failure.ts';
+import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
+import type { CertificateProfile } from '../../keyuse/certificates/issuance/certificate-profile.ts';
+import type { Applicant } from '../../keyuse/certificates/issuance/sign-certificate.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
+import { dsseRequest } from '../../keyuse/typed/sign-dsse.ts';
+import { jwtRequest } from '../../keyuse/typed/sign-jwt.ts';
 import type { TypedRequest } from '../../keyuse/typed-request.ts';
 import type { SignCertificateRequest__Output } from '../../proto/gen/lastmile/v1/SignCertificateRequest.ts';
 import type { SignDsseRequest__Output } from '../../proto/gen/lastmile/v1/SignDsseRequest.ts';
 import type { SignJwtRequest__Output } from '../../proto/gen/lastmile/v1/SignJwtRequest.ts';
-import type { CertificateProfile } from '../../typed/certificate-profile.ts';
-import type { Applicant } from '../../typed/sign-certificate.ts';
-import { dsseRequest } from '../../typed/sign-dsse.ts';
-import { jwtRequest } from '../../typed/sign-jwt.ts';
 import { message, reply } from '../wire/messages.ts';
 import type { KeyUse } from './key-use.ts';
 
@@ -80,7 +80,9 @@ export function typedHandlers(
       const done = await onceCertificate(caller, call, request, async () => {
         const typed = await made(caller, call, 'sign-certificate', request, async () => {
           // Loaded by the first who asks: most brokers sign no certificates.
-          const { certificateRequest, isSameFor } = await import('../../typed/sign-certificate.ts');
+          const { certificateRequest, isSameFor } = await import(
+            '../../keyuse/certificates/issuance/sign-certificate.ts'
+          );
           const inForce = (): CertificateProfile | undefined => {
             const found = sources.profileOf(profile);
             return found !== undefined && isProfileFor(found, key) ? found : undefined;

@@ -5,7 +5,7 @@
 
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { AskingOptions } from '../asking.ts';
-import { requestCopyDraft, voteCopyDraft } from '../logged/approval-entries.ts';
+import { requestCopyDraft, voteCopyDraft } from '../audit/approval-entries.ts';
 import type { OpenApproval } from '../open-approvals.ts';
 import { appended } from '../refusals.ts';
 import { type CastVote, placeOf } from '../signatures/tally.ts';

@@ -3,11 +3,11 @@
  * copy, in one turn of the event loop. Owns how far it has read.
  */
 
-import type { ApprovalRow, ApprovalRows } from '../../state/approval-rows.ts';
-import { type Act, parseAct } from '../act/act.ts';
+import type { ApprovalRow, ApprovalRows } from '../../state/tables/approval-rows.ts';
 import type { AskingOptions } from '../asking.ts';
 import { howEnded } from '../asking-quota.ts';
 import { approvalOf, type Ending, OPEN_STATES, type OpenApproval } from '../open-approvals.ts';
+import { type Act, parseAct } from '../request/act.ts';
 import { placeOf } from '../signatures/tally.ts';
 
 type Options = Pick<AskingOptions, 'approvals' | 'quota' | 'votes' | 'validity' | 'notices' | 'clock'> & {

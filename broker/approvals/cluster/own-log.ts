@@ -3,10 +3,10 @@
  * have not was lost: before the cluster was founded, or with a database that was gone on without.
  */
 
-import type { ApprovalRow } from '../../state/approval-rows.ts';
-import { isReturned } from '../../state/approval-uses.ts';
-import { OPERATIONS } from '../logged/approval-entries.ts';
-import { citedApproval } from '../logged/used-approval.ts';
+import type { ApprovalRow } from '../../state/tables/approval-rows.ts';
+import { isReturned } from '../../state/tables/approval-uses.ts';
+import { OPERATIONS } from '../audit/approval-entries.ts';
+import { citedApproval } from '../audit/used-approval.ts';
 import type { ApprovalLog } from '../state-against-log.ts';
 
 /** What this broker has done under an approval. */

@@ -7,8 +7,8 @@ import {
   startApprovalCluster,
 } from '../../../test/fakes/approval-cluster.ts';
 import { failureOf, Person, petition, QUORUM, SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { ApprovalRows } from '../../state/approval-rows.ts';
-import { portOf } from '../../state/port.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 
 let all: ApprovalCluster;
 let a: ApprovingBroker;

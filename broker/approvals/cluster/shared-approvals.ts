@@ -1,18 +1,18 @@
 /** Approvals among the brokers of a cluster: follows what the others do, and as steward does what falls due for all. */
 
-import { Failure } from '../../failure/failure.ts';
-import { type ApprovalNoticeRow, ApprovalRows, type NewApproval } from '../../state/approval-rows.ts';
-import { SharedApprovalRows } from '../../state/approvals/shared-approval-rows.ts';
-import type { StateStore } from '../../state/database.ts';
-import { type Port, portOf } from '../../state/port.ts';
-import type { Cluster } from '../../state/shared/cluster.ts';
-import { WriteRows } from '../../state/writes.ts';
-import type { Act } from '../act/act.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { type Port, portOf } from '../../state/sqlite/port.ts';
+import { type ApprovalNoticeRow, ApprovalRows, type NewApproval } from '../../state/tables/approval-rows.ts';
+import { SharedApprovalRows } from '../../state/tables/shared-approval-rows.ts';
+import { WriteRows } from '../../state/tables/writes.ts';
 import type { SharedParts, Sharing } from '../approval-service.ts';
-import { lostVoteDraft } from '../logged/approval-entries.ts';
+import { lostVoteDraft } from '../audit/approval-entries.ts';
 import { lostBy } from '../lost-votes.ts';
 import { approvalOf, OPEN_STATES, type OpenApproval } from '../open-approvals.ts';
 import { answered, appended, PUT_BACK } from '../refusals.ts';
+import type { Act } from '../request/act.ts';
 import { isQuorate, placeOf } from '../signatures/tally.ts';
 import type { ApprovalLog } from '../state-against-log.ts';
 import type { Uses, UsingOptions } from '../using.ts';

@@ -10,12 +10,12 @@ import { failureOf, petition, QUORUM, SETTLE } from '../../../test/fakes/approva
 import { once } from '../../../test/fakes/memory-cluster.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { AuditError, type EntryValue } from '../../audit/entry/entry.ts';
-import type { Failure } from '../../failure/failure.ts';
-import { ApprovalRows } from '../../state/approval-rows.ts';
-import { RequestRows } from '../../state/request-rows.ts';
-import type { Petition } from '../act/petition.ts';
-import { checkUse, type LoggedValue } from '../logged/logged-use.ts';
-import { citedApproval } from '../logged/used-approval.ts';
+import type { Failure } from '../../common/errors/failure.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { RequestRows } from '../../state/tables/request-rows.ts';
+import { checkUse, type LoggedValue } from '../audit/logged-use.ts';
+import { citedApproval } from '../audit/used-approval.ts';
+import type { Petition } from '../request/petition.ts';
 
 let all: ApprovalCluster;
 let a: ApprovingBroker;

@@ -4,17 +4,17 @@
  */
 
 import type { EntryValue } from '../../audit/entry/entry.ts';
-import type { Failure } from '../../failure/failure.ts';
-import type { ApprovalRows } from '../../state/approval-rows.ts';
-import { freeNumbers, isReturned } from '../../state/approval-uses.ts';
-import type { SharedApprovalRows } from '../../state/approvals/shared-approval-rows.ts';
-import type { Port } from '../../state/port.ts';
-import type { Write } from '../../state/writes.ts';
-import type { ApprovalBefore, ApprovalUse, Petition } from '../act/petition.ts';
+import type { Failure } from '../../common/errors/failure.ts';
+import type { Port } from '../../state/sqlite/port.ts';
+import type { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { freeNumbers, isReturned } from '../../state/tables/approval-uses.ts';
+import type { SharedApprovalRows } from '../../state/tables/shared-approval-rows.ts';
+import type { Write } from '../../state/tables/writes.ts';
+import { citedApproval } from '../audit/used-approval.ts';
 import { type Entitled, Entitlement } from '../entitlement.ts';
-import { citedApproval } from '../logged/used-approval.ts';
 import { approvalOf, type OpenApproval } from '../open-approvals.ts';
 import { answered, HAS_CHANGED, IS_OVER, JUST_CLOSED, required, requiredOfEnded } from '../refusals.ts';
+import type { ApprovalBefore, ApprovalUse, Petition } from '../request/petition.ts';
 import { objectionTo, type Uses, type UsingOptions, warnOfEmergency } from '../using.ts';
 import { VOID } from '../validity.ts';
 import type { Cited, Copies } from './copies.ts';

@@ -7,7 +7,7 @@ import { flattenedVerify } from 'jose/jws/flattened/verify';
 import { currentName } from '../../../hsm-adapters/algorithms.ts';
 import { jwkKindFor } from '../../../policy/load/approver-key.ts';
 import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
-import { JWS_TYPE } from '../act/act.ts';
+import { JWS_TYPE } from '../request/act.ts';
 
 const MAX_JWS_BYTES = 40 * 1024;
 

@@ -2,7 +2,7 @@
 
 import type { ApprovalPolicy, Approver, ApproverKey, Quorum } from '../../../policy/quorum.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
-import type { Requesting, VoteSignature } from '../act/act.ts';
+import type { Requesting, VoteSignature } from '../request/act.ts';
 import type { VerifiedVote } from './vote-signature.ts';
 
 /** An approval as it was handed in. */

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { ApprovalFixture, failureOf, SshPerson } from '../../../test/fakes/approval-fixture.ts';
 import { makePasskey, passkeyAssertion } from '../../../test/fakes/passkey.ts';
-import { actDigest, type VoteSignature } from '../act/act.ts';
+import { actDigest, type VoteSignature } from '../request/act.ts';
 import { sshString } from './ssh-wire.ts';
 import { voteFault } from './vote-fault.ts';
 

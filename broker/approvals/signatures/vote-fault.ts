@@ -4,7 +4,7 @@
  */
 
 import type { ApproverKey } from '../../../policy/quorum.ts';
-import { actDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../act/act.ts';
+import { actDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../request/act.ts';
 import { payloadOf, verifyJws } from './jws.ts';
 import type { RelyingParty } from './passkey.ts';
 import { keyFingerprint, parseSshPublicKey } from './ssh-wire.ts';

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ApproverKey } from '../../../policy/quorum.ts';
 import { makePasskey, passkeyAssertion } from '../../../test/fakes/passkey.ts';
 import { skPublicKey, skSignature } from '../../../test/fakes/ssh-sk.ts';
-import { actDigest, JWS_TYPE, SSHSIG_NAMESPACE, type VoteSignature } from '../act/act.ts';
+import { actDigest, JWS_TYPE, SSHSIG_NAMESPACE, type VoteSignature } from '../request/act.ts';
 import { spkiOf, VoteFormatError, verifyVote } from './vote-signature.ts';
 
 const DOCUMENT = '{"act":"one"}';

@@ -5,7 +5,7 @@
 
 import { createHash } from 'node:crypto';
 import type { ApproverKey } from '../../../policy/quorum.ts';
-import { actDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../act/act.ts';
+import { actDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../request/act.ts';
 import { detached, JwsFormatError, jwkToKey, verifyJws } from './jws.ts';
 import { AssertionFormatError, coseToSpki, type RelyingParty, verifyAssertion } from './passkey.ts';
 import { parseSshPublicKey, SshFormatError } from './ssh-wire.ts';

@@ -2,8 +2,8 @@
 
 import { visible } from '../../../policy/names/visible.ts';
 import type { Quorum } from '../../../policy/quorum.ts';
-import type { ApprovalNoticeRow, ApprovalRow, ApprovalVoteRow } from '../../state/approval-rows.ts';
-import { type Act, type ApprovalState, parseAct, type VoteSignature } from '../act/act.ts';
+import type { ApprovalNoticeRow, ApprovalRow, ApprovalVoteRow } from '../../state/tables/approval-rows.ts';
+import { type Act, type ApprovalState, parseAct, type VoteSignature } from '../request/act.ts';
 import { type CastVote, placeOf } from '../signatures/tally.ts';
 
 export interface ApprovalView {

@@ -4,8 +4,8 @@
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { ApprovalNoticeRow, ApprovalRow, ApprovalStore } from '../../state/approval-rows.ts';
-import type { Log } from '../../telemetry/log.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { ApprovalNoticeRow, ApprovalRow, ApprovalStore } from '../../state/tables/approval-rows.ts';
 import { type ApprovalView, type Notice, type NoticeKind, noticeOf } from './approval-view.ts';
 
 export interface NoticeOptions {

@@ -1,9 +1,9 @@
 /** Exports one log's section of an audit bundle (../tlog/bundle/README.md), a bounded page at a time. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { LogReader } from '../ask/log-reader.ts';
 import type { LogHeads } from '../heads/log-heads.ts';
-import { firstEntries, MAX_LIMIT } from '../question/questions.ts';
+import { firstEntries, MAX_LIMIT } from '../query/questions.ts';
+import type { LogReader } from '../reader/log-reader.ts';
 import { encodeText, formatHashes, formatRecord } from '../tlog/bundle/records.ts';
 import type { Commitment } from '../tlog/heads/commitment.ts';
 import { parseKeyList } from '../tlog/key-list.ts';

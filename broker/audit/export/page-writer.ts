@@ -1,7 +1,7 @@
 /** Writes the lines of one page of an export: entries with their proofs, each behind what it refers to. */
 
 import type { Entry } from '../entry/entry-format.ts';
-import type { LoggedEntry } from '../question/questions.ts';
+import type { LoggedEntry } from '../query/questions.ts';
 import { formatHashes, formatRecord } from '../tlog/bundle/records.ts';
 import { membersOf, RECENT, type Reference, referencesOf } from '../tlog/bundle/references.ts';
 import { shortProof } from '../tlog/bundle/short-proof.ts';

@@ -1,8 +1,8 @@
 import { beforeAll, beforeEach, expect, it } from 'vitest';
 import { AgedLog, signatureDraft } from '../../../test/fakes/aged-log.ts';
 import type { FakeStorage } from '../../../test/fakes/fake-storage.ts';
-import { KeptEvidence } from '../evidence/kept-evidence.ts';
 import { Archive } from '../retention/archive.ts';
+import { KeptEvidence } from '../write/kept-evidence.ts';
 import { fsck, fsckAndRepair } from './fsck.ts';
 
 const aged = new AgedLog();

@@ -2,7 +2,6 @@
 
 import { hash } from 'node:crypto';
 import { parseEntry } from '../entry/entry-format.ts';
-import { EVIDENCE_FILE, KEPT } from '../evidence/kept-evidence.ts';
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
 import { TREE_HEAD } from '../publish/publisher.ts';
 import { type Archive, inSegment } from '../retention/archive.ts';
@@ -13,6 +12,7 @@ import { equalHashes, HASH_BYTES, leafHash, TlogError } from '../tlog/hash.ts';
 import { parseSnapshot, parseSnapshotPath, SNAPSHOTS, snapshotPath } from '../tlog/heads/snapshot.ts';
 import { MissingError, type PublishedLog, readTile, requireTile } from '../tlog/published.ts';
 import { parseTilePath, splitBundle, TILE_WIDTH, type TileName, tileWidth } from '../tlog/tile.ts';
+import { EVIDENCE_FILE, KEPT } from '../write/kept-evidence.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from '../write/segment.ts';
 import { filesIn, readIfPresent, type Storage } from '../write/storage.ts';
 

@@ -1,10 +1,10 @@
 /** Writes the entries `log.heads`, finds them by their time, and proves a subject's head against any of them. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type LogReader, missingFrom } from '../ask/log-reader.ts';
 import { type Appended, AuditError, type EntryDraft } from '../entry/entry.ts';
 import { parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';
+import { type LogReader, missingFrom } from '../reader/log-reader.ts';
 import { TlogError } from '../tlog/hash.ts';
 import {
   type Commitment,

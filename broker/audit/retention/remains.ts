@@ -1,8 +1,8 @@
 /** What stays in a log of the entries that are pruned: a few of them whole, and totals of the rest. */
 
-import { UseSums } from '../ask/use-sums.ts';
 import { type Entry, parseEntry } from '../entry/entry-format.ts';
 import { type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
+import { UseSums } from '../reader/use-sums.ts';
 import { KEY_LIST_OPERATION } from '../tlog/key-list.ts';
 import { type Pruned, prunedBody } from '../tlog/pruned.ts';
 import { rowOf } from '../write/batch.ts';

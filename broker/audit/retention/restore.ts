@@ -1,12 +1,12 @@
 /** Puts archived segments back into a log's directory, newest first, so that every tool can read them again. */
 
-import { EVIDENCE } from '../evidence/kept-evidence.ts';
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { parseSnapshot, snapshotPath } from '../tlog/heads/snapshot.ts';
 import { PRUNED, parsePruned, readPruned, recordOf, requireOnRecord } from '../tlog/pruned.ts';
 import { MissingError, type PublishedLog, requireTile } from '../tlog/published.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
+import { EVIDENCE } from '../write/kept-evidence.ts';
 import { filesIn, readIfPresent, type Storage } from '../write/storage.ts';
 import { INCOMING, removeIncoming, type WholeFile, WholeFiles } from '../write/whole-files.ts';
 import { type Archive, inSegment } from './archive.ts';

@@ -1,18 +1,18 @@
 /** Moves entries that are old enough to the archive, on record. The tree stays. README.md argues the order of the steps. */
 
 import { hash } from 'node:crypto';
-import type { LogReader } from '../ask/log-reader.ts';
 import type { AuditLog } from '../entry/entry.ts';
 import { parseEntry } from '../entry/entry-format.ts';
-import { EVIDENCE, KEPT } from '../evidence/kept-evidence.ts';
 import type { HeadsHistory } from '../heads/heads-history.ts';
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
 import type { Publisher } from '../publish/publisher.ts';
-import { allEntries } from '../question/questions.ts';
+import { allEntries } from '../query/questions.ts';
+import type { LogReader } from '../reader/log-reader.ts';
 import { snapshotPath } from '../tlog/heads/snapshot.ts';
 import { formatPruned, PRUNE_OPERATION, PRUNED, parsePruned } from '../tlog/pruned.ts';
 import { splitBundle, TILE_WIDTH } from '../tlog/tile.ts';
 import type { Clock } from '../write/clock.ts';
+import { EVIDENCE, KEPT } from '../write/kept-evidence.ts';
 import type { Storage } from '../write/storage.ts';
 import { parentOf } from '../write/whole-files.ts';
 import { Archive, inSegment, type Seal } from './archive.ts';

@@ -2,8 +2,8 @@
 
 import { hash } from 'node:crypto';
 import { statSync } from 'node:fs';
-import { decodeText } from '../../text/decode.ts';
-import { readBytesSync } from '../../text/read-file.ts';
+import { decodeText } from '../../common/text/decode.ts';
+import { readBytesSync } from '../../common/text/read-file.ts';
 import { MAX_WITNESS_POLICY_BYTES, parseWitnessPolicy, type WitnessPolicy } from '../tlog/witness/policy.ts';
 
 export interface WitnessPolicyFile extends WitnessPolicy {

@@ -1,7 +1,7 @@
 /** The newest checkpoint that has a quorum of cosignatures, in memory and as a file of the log. */
 
-import type { LogReader } from '../ask/log-reader.ts';
 import type { SignedCheckpoint } from '../publish/publisher.ts';
+import type { LogReader } from '../reader/log-reader.ts';
 import { parseTreeHead } from '../tlog/checkpoint.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { parseNote } from '../tlog/note.ts';

@@ -1,7 +1,7 @@
 /** The lock of a log's directory. */
 
 import { join } from 'node:path';
-import { lockPrivateFile } from '../../files/private-database.ts';
+import { lockPrivateFile } from '../../common/fs/private-database.ts';
 import { AuditError } from '../entry/entry.ts';
 
 export const LOCK = 'lock';

@@ -1,6 +1,6 @@
 /** The part of Node's file handles that the log writes through, with errors in the words of `Storage`. */
 
-import { InputFileError } from '../../text/decode.ts';
+import { InputFileError } from '../../common/text/decode.ts';
 import { StorageError, type StorageReason } from './storage.ts';
 
 /** What is used of a `FileHandle` that is open for writing. */

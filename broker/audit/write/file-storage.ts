@@ -3,7 +3,7 @@
 import { constants } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import { readBytes } from '../../text/read-file.ts';
+import { readBytes } from '../../common/text/read-file.ts';
 import { told, writeWhole } from './file-handle.ts';
 import { ReservingFile } from './reserving-file.ts';
 import { type AppendFile, type DurableFile, type Storage, StorageError } from './storage.ts';

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { petition } from '../../../test/fakes/approval-fixture.ts';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
-import { type Act, actDocument, approvalId, contentProof } from '../../approvals/act/act.ts';
+import { type Act, actDocument, approvalId, contentProof } from '../../approvals/request/act.ts';
 import { verifyVote } from '../../approvals/signatures/vote-signature.ts';
 
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('base64url');

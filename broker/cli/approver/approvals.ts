@@ -4,7 +4,6 @@ import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { folded } from '../../../policy/names/visible.ts';
-import { lastmile } from '../../advice/command.ts';
 import {
   type Act,
   ActError,
@@ -13,13 +12,15 @@ import {
   parseAct,
   renderAct,
   whoAsks,
-} from '../../approvals/act/act.ts';
+} from '../../approvals/request/act.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Approval__Output } from '../../proto/gen/lastmile/v1/Approval.ts';
 import { positiveInteger, seconds } from '../input/arguments.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { confirm } from '../shared/confirm.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { approverSignature, type SignatureFlags } from './approver-signature.ts';

@@ -3,9 +3,10 @@
 import { spawn } from 'node:child_process';
 import { createPrivateKey, type KeyObject, sign } from 'node:crypto';
 import { resolve } from 'node:path';
-import { JWS_TYPE, SSHSIG_NAMESPACE } from '../../approvals/act/act.ts';
+import { JWS_TYPE, SSHSIG_NAMESPACE } from '../../approvals/request/act.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { readTextFile } from '../input/files.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { printableLines } from '../shared/output.ts';
 
 /** As ApproveRequest takes it. */

@@ -2,9 +2,10 @@
 
 import { hash, X509Certificate } from 'node:crypto';
 import type { Command } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { writeOutput } from '../input/files.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
 
 export function addAuditEvidence(audit: Command, context: CliContext): void {

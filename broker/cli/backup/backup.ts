@@ -2,8 +2,8 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import type { BackupReport } from '../../server/backup/reports.ts';
 import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
-import type { BackupReport } from '../shared/backups.ts';
 import { atControl, type ConnectionFlags, jsonOption, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';

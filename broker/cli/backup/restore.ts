@@ -2,9 +2,9 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../advice/command.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import type { RestoreReport } from '../../server/backup/reports.ts';
 import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
-import type { RestoreReport } from '../shared/backups.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';

@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import type { Content, LastmileClient } from '../../client/client.ts';
-import { CliError, EXIT } from '../shared/context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { ByteSource } from './byte-source.ts';
 
 /** What the broker takes as a message. */

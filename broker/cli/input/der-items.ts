@@ -1,7 +1,7 @@
 /** Splits a file of certificates, CRLs or requests into its DER items, whether the file is PEM or DER. */
 
-import { decodeText, InputFileError } from '../../text/decode.ts';
-import { derElement, pastedPemBlocks } from '../../text/pem.ts';
+import { decodeText, InputFileError } from '../../common/text/decode.ts';
+import { derElement, pastedPemBlocks } from '../../common/text/pem.ts';
 
 interface DerItem {
   /** The PEM label. Undefined in a DER file. */

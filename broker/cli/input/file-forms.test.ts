@@ -14,7 +14,7 @@ import { makeLogSigner } from '../../../test/fakes/log-signer.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { textForms } from '../../../test/fakes/text-forms.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
-import { readManifest } from '../../start/backup/manifest.ts';
+import { readManifest } from '../../server/backup/manifest.ts';
 import { readSought } from '../audit/find/sought.ts';
 import { certificatesIn } from '../audit/review/certificate-files.ts';
 import { writeOutput } from './files.ts';

@@ -1,7 +1,7 @@
 /** Reads lists of values in the forms that people type and tools export: lines, CSV, JSON and JSON Lines. */
 
 import { type Command, Option } from 'commander';
-import { CliError, EXIT } from '../shared/context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 
 export interface ListFlags {
   readonly column?: string;

@@ -16,9 +16,10 @@ import { splitBundle, TILE_WIDTH } from '../../audit/tlog/tile.ts';
 import { readLogFile } from '../../audit/write/file-storage.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { isFileMissing } from '../../files/replace-file.ts';
-import { InputFileError } from '../../text/decode.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { isFileMissing } from '../../common/fs/replace-file.ts';
+import { InputFileError } from '../../common/text/decode.ts';
+import type { CliContext } from '../shared/context.ts';
 import { isUnsigned } from './verifier-key.ts';
 
 /** A log to read from its beginning to its end: of a broker, or a directory. */

@@ -3,7 +3,7 @@
 import { InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../policy/names/duration.ts';
 import { parseInstant } from '../../../policy/names/instant.ts';
-import { CliError, EXIT } from '../shared/context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 
 const MONTHS = 'jan feb mar apr may jun jul aug sep oct nov dec'.split(' ');
 const ISO_DATE = String.raw`(?<year>\d{4})-(?<month>\d\d)-(?<day>\d\d)`;

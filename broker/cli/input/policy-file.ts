@@ -10,7 +10,8 @@ import {
   type PolicyOptions,
 } from '../../../policy/load/load.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { CliContext } from '../shared/context.ts';
 import { readWhole } from './files.ts';
 
 /** A policy file that decides, without a broker. @throws CliError with every mistake in it */

@@ -1,13 +1,14 @@
 /** Verifier keys and checkpoints of a log, as they are given on the command line. */
 
 import { Option } from 'commander';
-import { lastmile } from '../../advice/command.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetCheckpointResponse__Output } from '../../proto/gen/lastmile/v1/GetCheckpointResponse.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { collect } from './arguments.ts';
 import { readTextFile } from './files.ts';
 import { type ListKind, parseList } from './list.ts';

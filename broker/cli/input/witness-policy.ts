@@ -7,7 +7,8 @@ import {
   parseWitnessPolicy,
   type WitnessPolicy,
 } from '../../audit/tlog/witness/policy.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { CliContext } from '../shared/context.ts';
 import { readTextFile } from './files.ts';
 import { givenVerifierKeys } from './verifier-key.ts';
 

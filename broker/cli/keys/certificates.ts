@@ -2,8 +2,9 @@
 
 import { X509Certificate } from 'node:crypto';
 import { type Command, Option } from 'commander';
-import { lastmile } from '../../advice/command.ts';
 import type { ControlClient } from '../../client/control-client.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { IssuedCertificate__Output } from '../../proto/gen/lastmile/v1/IssuedCertificate.ts';
 import type { RevokeCertificatesRequest } from '../../proto/gen/lastmile/v1/RevokeCertificatesRequest.ts';
 import type { RevokeCertificatesResponse__Output } from '../../proto/gen/lastmile/v1/RevokeCertificatesResponse.ts';
@@ -14,7 +15,7 @@ import { readWhole } from '../input/files.ts';
 import { moment } from '../input/moment.ts';
 import { confirm } from '../shared/confirm.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { json, printable, table, write } from '../shared/output.ts';
 import { versionOfKey } from './key-lifecycle.ts';
 

@@ -1,10 +1,11 @@
 /** `lastmile keys outstanding` and `keys destroy`: what would be lost with a version of a key, and its end. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../advice/command.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { positiveInteger } from '../input/arguments.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { eachOf } from '../shared/each-of.ts';
 import { json, printable, table, write } from '../shared/output.ts';
 import { versionOfKey } from './key-lifecycle.ts';

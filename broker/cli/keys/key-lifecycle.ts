@@ -1,13 +1,14 @@
 /** `lastmile keys prepare`, and the commands that bring versions of keys into use and out of it. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../advice/command.ts';
-import type { Gap } from '../../audit/question/completeness.ts';
+import type { Gap } from '../../audit/query/completeness.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../proto/methods.ts';
 import { requireComplete } from '../audit/query/completeness.ts';
 import { collect } from '../input/arguments.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { eachOf } from '../shared/each-of.ts';
 import { json, printable, write } from '../shared/output.ts';
 import { usesOf, usesText } from './key-uses.ts';

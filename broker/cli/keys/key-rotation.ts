@@ -1,10 +1,11 @@
 /** `lastmile keys rotate` and `lastmile keys rotation`: keys whose version is replaced over time. */
 
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../advice/command.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Rotation__Output } from '../../proto/gen/lastmile/v1/Rotation.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { eachOf } from '../shared/each-of.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { type RotationFlags, rotationSettings, withRotationOptions } from './rotation-options.ts';

@@ -1,13 +1,13 @@
 /** What a version of a key was used for, as `keys uses` and `keys compromise` print it. */
 
 import { InvalidArgumentError } from 'commander';
-import { lastmile } from '../../advice/command.ts';
-import { type Gap, gapsIn } from '../../audit/question/completeness.ts';
-import type { LogStart } from '../../audit/question/questions.ts';
+import { type Gap, gapsIn } from '../../audit/query/completeness.ts';
+import type { LogStart } from '../../audit/query/questions.ts';
 import type { ControlClient } from '../../client/control-client.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { UseTotal__Output } from '../../proto/gen/lastmile/v1/UseTotal.ts';
 import { moment } from '../input/moment.ts';
-import { CliError, EXIT } from '../shared/context.ts';
 import { printable, table } from '../shared/output.ts';
 
 interface Uses {

@@ -1,14 +1,15 @@
 /** `lastmile keys`: makes and imports keys, and leads them through their lives. */
 
 import { type Command, Option } from 'commander';
-import { lastmile } from '../../advice/command.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { ImportKeyRequest } from '../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { KeyVersion__Output } from '../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Replica__Output } from '../../proto/gen/lastmile/v1/Replica.ts';
 import { collect, positiveInteger } from '../input/arguments.ts';
 import { readTextFile, readWhole } from '../input/files.ts';
 import { asWorkload, atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { addKeyBind } from './key-bind.ts';

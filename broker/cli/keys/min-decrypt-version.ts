@@ -1,8 +1,8 @@
 /** `lastmile keys min-decrypt-version`: stops old versions of keys from decrypting, and says what they still protect. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../advice/command.ts';
 import type { ControlClient } from '../../client/control-client.ts';
+import { lastmile } from '../../common/command-hint.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { eachOf } from '../shared/each-of.ts';

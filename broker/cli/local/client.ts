@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { lastmileLine } from '../../advice/command.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, write } from '../shared/output.ts';

@@ -2,7 +2,8 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../advice/command.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { ConfigurationChange__Output } from '../../proto/gen/lastmile/v1/ConfigurationChange.ts';
 import { readWhole } from '../input/files.ts';
 import {
@@ -12,7 +13,7 @@ import {
   jsonOption,
   withConnection,
 } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 

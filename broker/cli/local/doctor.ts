@@ -2,8 +2,9 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { collect, plainSeconds, positiveInteger } from '../input/arguments.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import type { DoctorExamination, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 

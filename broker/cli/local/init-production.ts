@@ -2,8 +2,9 @@
 
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { collect, port } from '../input/arguments.ts';
-import { type CliContext, CliError, EXIT, type ProductionOptions } from '../shared/context.ts';
+import type { CliContext, ProductionOptions } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { write } from '../shared/output.ts';
 import { environmentOf } from './doctor.ts';

@@ -2,12 +2,13 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { lastmile } from '../../advice/command.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { isRetryable, LastmileError } from '../../client/transport/errors.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { delay } from '../input/arguments.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags {

@@ -1,7 +1,7 @@
 /** `lastmile version`: prints the version and the commit. */
 
 import type { Command } from 'commander';
-import { sourceCommit, VERSION } from '../../telemetry/version.ts';
+import { sourceCommit, VERSION } from '../../common/telemetry/version.ts';
 import { jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';

@@ -2,14 +2,15 @@
 
 import type { Command } from 'commander';
 import { formatDuration } from '../../../policy/names/duration.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetStatusResponse__Output } from '../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { tokenTable } from '../tokens/tokens.ts';
+import { clusterText, showAll } from './brokers.ts';
 import { doubtText } from './clock.ts';
 import { freezeTable } from './freeze.ts';
-import { clusterText, showAll } from './status-of-cluster/brokers.ts';
-import { tokenTable } from './tokens.ts';
 
 export function addStatus(program: Command, context: CliContext): void {
   const command = program

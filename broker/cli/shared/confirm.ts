@@ -1,7 +1,8 @@
 /** Asks whoever sits at the terminal before something that is not easily undone. */
 
 import { createInterface } from 'node:readline/promises';
-import { type CliContext, CliError, EXIT } from './context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { CliContext } from './context.ts';
 import { printableLines } from './output.ts';
 
 interface Question {

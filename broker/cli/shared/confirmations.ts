@@ -1,9 +1,9 @@
 /** How a command that has changed something in a cluster ends: with the brokers that have confirmed it, and those that have not. */
 
-import { lastmile } from '../../advice/command.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { UnconfirmedBroker__Output } from '../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
-import { CliError, EXIT } from './context.ts';
 import { printable } from './output.ts';
 
 const STATES: Readonly<Record<string, string>> = {

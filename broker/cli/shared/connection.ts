@@ -3,14 +3,15 @@
 import { readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { lastmile } from '../../advice/command.ts';
 import type { LastmileClient } from '../../client/client.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { ConnectOptions } from '../../client/transport/transport.ts';
-import { InputFileError } from '../../text/decode.ts';
-import { readTextSync } from '../../text/read-file.ts';
-import { type CliContext, CliError, EXIT } from './context.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { InputFileError } from '../../common/text/decode.ts';
+import { readTextSync } from '../../common/text/read-file.ts';
+import type { CliContext } from './context.ts';
 import { checkedProfile, identityOf, needed, type Profile } from './profile.ts';
 
 /** What every command that speaks to a broker takes. */

@@ -3,7 +3,7 @@
 import type { Readable, Writable } from 'node:stream';
 import type { PolicyCheck } from '../../../policy/load/check.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
-import type { Backups, UsedUp } from './backups.ts';
+import type { Backups, LeaveOptions, UsedUp } from '../../server/backup/reports.ts';
 import type { DoctorOptions, DoctorReport } from './doctor-report.ts';
 
 /** What `lastmile` commands may touch: handed in by main.ts, and by tests. */
@@ -55,13 +55,6 @@ export interface CliContext {
   demo(options: DemoOptions): Promise<void>;
 }
 
-export interface LeaveOptions {
-  readonly configPath: string;
-  readonly reason: string;
-  /** No other broker has used anything that this one has not seen, and none will. */
-  readonly isNothingLost: boolean;
-}
-
 interface InitOptions {
   /** Absolute. */
   readonly directory: string;
@@ -110,33 +103,4 @@ export interface DemoOptions {
   readonly directory: string;
   /** Stop after the demonstration instead of serving on. */
   readonly once: boolean;
-}
-
-/** What a command ends with; `lastmile --help` lists them. */
-export const EXIT = {
-  ok: 0,
-  /** Refused or failed: the reason is on standard error. */
-  failed: 1,
-  /** The command line, a file or a profile is wrong; nothing was sent. */
-  usage: 2,
-  /** No answer: the broker is away, or the answer did not come in time. */
-  unreachable: 3,
-  /** The answer is there, and it is: no. A signature, MAC, ciphertext, receipt or log does not verify. */
-  unverified: 4,
-  /** Nothing that is there is wrong, and something is not there: files of a log, or a broker's confirmation. */
-  incomplete: 5,
-} as const;
-export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
-
-/** Ends a command: what failed, what to do next, and with which code. */
-export class CliError extends Error {
-  override readonly name: string = 'CliError';
-  readonly exitCode: ExitCode;
-  readonly advice: string | undefined;
-
-  constructor(exitCode: ExitCode, message: string, options: { advice?: string; cause?: unknown } = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
-    this.exitCode = exitCode;
-    this.advice = options.advice;
-  }
 }

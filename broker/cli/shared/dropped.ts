@@ -1,7 +1,7 @@
 /** Reports options that were given and have no effect, because the user believes that they count. */
 
 import type { Command } from 'commander';
-import { CliError, EXIT } from './context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 
 const CONNECTION_OPTIONS = [
   'instance',

@@ -1,7 +1,8 @@
 /** Changes each of several subjects, and prints what became of it: one that fails keeps none of the others from it. */
 
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { asOperator } from './connection.ts';
-import { type CliContext, CliError, EXIT } from './context.ts';
+import type { CliContext } from './context.ts';
 import { formatReport, reportJson, reportOf } from './failure.ts';
 import { json, printable, write } from './output.ts';
 

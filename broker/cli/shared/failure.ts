@@ -1,10 +1,10 @@
 /** What a failed command says: its exit code, the reason, and what to do. */
 
-import { commandName, lastmile } from '../../advice/command.ts';
 import { LastmileError, type LastmileReason } from '../../client/transport/errors.ts';
-import { InputFileError } from '../../text/decode.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT, type ExitCode } from '../../common/errors/cli-error.ts';
+import { InputFileError } from '../../common/text/decode.ts';
 import { type Asker, askerOf } from './connection.ts';
-import { CliError, EXIT, type ExitCode } from './context.ts';
 import { printable } from './output.ts';
 
 /** Everything that a failed command says, for people and as JSON. */

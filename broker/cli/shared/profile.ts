@@ -7,7 +7,7 @@ import {
   type IdentityOptions,
   PROOF_MODES,
 } from '../../client/transport/identity-options.ts';
-import { CliError, EXIT } from './context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 
 function schemaIn(instance: string) {
   const text = z.string().min(1);

@@ -1,7 +1,8 @@
 /** `--trace`: the command as an application with OpenTelemetry's SDK, so that its request is the beginning of a trace. */
 
 import type { ConnectOptions } from '../../client/transport/transport.ts';
-import { type CliContext, CliError, EXIT } from './context.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { CliContext } from './context.ts';
 import { write } from './output.ts';
 
 /**

@@ -2,13 +2,14 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
-import { lastmile, lastmileLine } from '../../advice/command.ts';
 import type { ControlClient } from '../../client/control-client.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { TokenChange__Output } from '../../proto/gen/lastmile/v1/TokenChange.ts';
 import { delay } from '../input/arguments.ts';
 import { confirm } from '../shared/confirm.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { eachOf } from '../shared/each-of.ts';
 import { printable, write } from '../shared/output.ts';
 

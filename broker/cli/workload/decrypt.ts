@@ -1,14 +1,15 @@
 /** `lastmile decrypt`: the broker's own ciphertexts, and envelopes of any size. */
 
 import type { Command } from 'commander';
-import { commandName } from '../../advice/command.ts';
 import type { DecryptInput, LastmileClient } from '../../client/client.ts';
+import { commandName } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import type { ByteSource } from '../input/byte-source.ts';
 import { EnvelopeError, openEnvelope, readHeader, wrappingAssociatedData } from '../input/envelope.ts';
 import { openInput, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags, AskingFlags {

@@ -1,13 +1,14 @@
 /** `lastmile mac`: computes or verifies an HMAC. */
 
 import type { Command } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { pinned, positiveInteger } from '../input/arguments.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import { MAX_MESSAGE_BYTES } from '../input/content.ts';
 import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
 import { openInput, readWhole, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
 

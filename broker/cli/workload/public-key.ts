@@ -1,10 +1,11 @@
 /** `lastmile public-key`: the public half of a key, as PEM or JWK. */
 
 import { type Command, Option } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { collect, pinned, positiveInteger } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
 

@@ -5,9 +5,10 @@ import { readdir, realpath, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import type { Command } from 'commander';
-import { commandName } from '../../advice/command.ts';
 import type { LastmileClient } from '../../client/client.ts';
-import { isFileMissing } from '../../files/replace-file.ts';
+import { commandName } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { isFileMissing } from '../../common/fs/replace-file.ts';
 import { parseCiphertext } from '../../keys/ciphertext.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import { ByteSource } from '../input/byte-source.ts';
@@ -15,7 +16,7 @@ import { EnvelopeError, readHeader, rewrappedHeader, wrappingAssociatedData } fr
 import { canCopyAttributes } from '../input/file-attributes.ts';
 import { rewriteBeginning, UNFINISHED } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { formatReport, reportOf } from '../shared/failure.ts';
 import { json, printable, write } from '../shared/output.ts';
 

@@ -1,18 +1,19 @@
 /** `lastmile receipt`: proof that an own use of a key is in the log. */
 
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../advice/command.ts';
 import { leafHash, TlogError } from '../../audit/tlog/hash.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProofOfLeaf } from '../../audit/tlog/tlog-proof.ts';
 import type { WitnessPolicy } from '../../audit/tlog/witness/policy.ts';
 import { checkWitnesses, describeWitnessing, type Witnessing } from '../../audit/tlog/witness/quorum.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { count } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
 import { verifierKeyOption } from '../input/verifier-key.ts';
 import { givenTrust, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags, TrustFlags {

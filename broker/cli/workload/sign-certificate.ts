@@ -2,13 +2,14 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { CertificateApplicant } from '../../client/client.ts';
-import { decodeText } from '../../text/decode.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { decodeText } from '../../common/text/decode.ts';
 import { collect, pinned, positiveInteger, seconds } from '../input/arguments.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import { derItems } from '../input/der-items.ts';
 import { readWhole, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Attribute {

@@ -1,12 +1,13 @@
 /** `lastmile sign-jwt`: signs a JWT of claims. */
 
 import { type Command, Option } from 'commander';
-import { decodeText } from '../../text/decode.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { decodeText } from '../../common/text/decode.ts';
 import { pinned, positiveInteger, seconds } from '../input/arguments.ts';
 import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import { inputName, openInput, readAtMost, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags, AskingFlags {

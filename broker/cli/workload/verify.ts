@@ -1,11 +1,12 @@
 /** `lastmile verify`: verifies a signature of a file. */
 
 import type { Command } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { pinned, positiveInteger } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
 import { openInput, readWhole } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags {

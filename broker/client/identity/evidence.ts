@@ -1,6 +1,6 @@
 /** Fetches the JWTs that a workload shows as evidence. No error of this file quotes one. */
 
-import { readText } from '../../text/read-file.ts';
+import { readText } from '../../common/text/read-file.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transport/identity-options.ts';
 import { type Patience, within } from '../transport/retry.ts';

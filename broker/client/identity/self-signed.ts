@@ -11,7 +11,7 @@ import {
 } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { link, rm, writeFile } from 'node:fs/promises';
-import { readText } from '../../text/read-file.ts';
+import { readText } from '../../common/text/read-file.ts';
 import { LastmileError } from '../transport/errors.ts';
 import type { SelfSigned } from '../transport/identity-options.ts';
 import { readPem, type SvidOrigin } from '../transport/svid.ts';

@@ -2,8 +2,8 @@
 
 import { createHash, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
-import { InputFileError } from '../../text/decode.ts';
-import { readText } from '../../text/read-file.ts';
+import { InputFileError } from '../../common/text/decode.ts';
+import { readText } from '../../common/text/read-file.ts';
 import { LastmileError } from './errors.ts';
 
 /** Where the workload's own X.509-SVID lies. All three are PEM; whoever rotates them replaces the files. */

@@ -3,10 +3,10 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import type { Egress } from '../../egress/proxy.ts';
-import { replaceFile } from '../../files/replace-file.ts';
-import { decodeText } from '../../text/decode.ts';
-import type { Fetch } from '../fetch/protocol.ts';
+import { replaceFile } from '../../common/fs/replace-file.ts';
+import type { Egress } from '../../common/http/proxy.ts';
+import { decodeText } from '../../common/text/decode.ts';
+import type { Fetch } from './fetcher/protocol.ts';
 import { checkSize, readSpiffeBundle, type SpiffeBundle } from './spiffe-bundle.ts';
 import { authoritiesOf, type BundleSummary, checkSequence, narrowed, summaryOf } from './succession.ts';
 

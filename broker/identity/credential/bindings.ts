@@ -1,10 +1,10 @@
 /** Binds each bearer token to the first key that shows it. */
 
 import { hash } from 'node:crypto';
-import { Failure } from '../../failure/failure.ts';
-import { groupCommit } from '../../files/group-commit.ts';
-import type { BearerClaim, BearerRow, BearerStore, Bound } from '../../state/identity/bearer-rows.ts';
-import type { Appraisal } from '../attest/appraiser.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { groupCommit } from '../../common/fs/group-commit.ts';
+import type { BearerClaim, BearerRow, BearerStore, Bound } from '../../state/tables/bearer-rows.ts';
+import type { Appraisal } from '../verifier/appraiser.ts';
 
 /** All bearer tokens among `appraisals`, or none; durable when it resolves. @throws Failure EVIDENCE_REPLAYED, AUDIT_UNAVAILABLE, STATE_UNAVAILABLE */
 export type Bind = (

@@ -1,7 +1,7 @@
 /** The one-time values of `Attestation.GetChallenge`. */
 
 import { randomBytes } from 'node:crypto';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Connected } from '../caller.ts';
 
 const LIFETIME_MS = 60_000;

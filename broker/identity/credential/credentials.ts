@@ -7,7 +7,7 @@ import { createHmac, createPublicKey, hash, type KeyObject, randomBytes, timingS
 import type { Attested } from '../../../policy/names/attested.ts';
 import { RecentMemo } from '../../../policy/names/recent-memo.ts';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Connected } from '../caller.ts';
 import type { WorkloadIdentity } from '../identity.ts';
 import { credentialExpired, credentialRevoked } from '../standing.ts';

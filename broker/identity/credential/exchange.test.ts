@@ -7,10 +7,10 @@ import { API, isSettled, OTHER, policyOf } from '../../../test/fakes/key-use-fix
 import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/operator-services.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { METHODS } from '../../proto/methods.ts';
-import { BearerReplay } from '../../replay/bearer-tokens.ts';
-import { Differences } from '../../replay/differences.ts';
-import { StateStore } from '../../state/database.ts';
-import { BearerRows } from '../../state/identity/bearer-rows.ts';
+import { BearerReplay } from '../../server/recovery/bearer-tokens.ts';
+import { Differences } from '../../server/recovery/differences.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { BearerRows } from '../../state/tables/bearer-rows.ts';
 import { holderOf, strangerOf } from './holder.ts';
 
 const [ANN, BOB, EVE] = ['ann', 'bob', 'eve'].map((name) => `spiffe://example.org/people/${name}`);

@@ -10,7 +10,7 @@
 import type { Attested } from '../../../policy/names/attested.ts';
 import { evidenceOf } from '../../../policy/names/identity-facts.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
 import {
   algorithmOfKey,
@@ -19,11 +19,11 @@ import {
   keyThumbprint,
   WORKLOAD_KEYS,
 } from '../../proto/key-signature.ts';
-import type { Appraisal, Appraiser } from '../attest/appraiser.ts';
 import type { Caller, Connected } from '../caller.ts';
 import { callerFields } from '../caller-facts.ts';
 import type { WorkloadIdentity } from '../identity.ts';
 import type { Standing } from '../standing.ts';
+import type { Appraisal, Appraiser } from '../verifier/appraiser.ts';
 import type { Bind } from './bindings.ts';
 import { Challenges } from './challenges.ts';
 import type { Content, Credentials } from './credentials.ts';

@@ -1,7 +1,7 @@
 /** The client certificate of a connection, as far as credentials and proofs are bound to it. */
 
 import { hash, type KeyObject, X509Certificate } from 'node:crypto';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Connected } from '../caller.ts';
 
 interface Holder {

@@ -1,6 +1,6 @@
 /** How many credentials one SPIFFE ID gets. Each is an entry, and valid evidence must not be enough to fill the log. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 
 /** What is due in this time may be had at once: a whole fleet attests when the broker has been restarted. */
 const BURST_MS = 600_000;

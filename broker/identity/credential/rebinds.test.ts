@@ -2,9 +2,9 @@
 
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
-import { BearerRows } from '../../state/identity/bearer-rows.ts';
-import { portOf } from '../../state/port.ts';
-import type { Appraisal } from '../attest/appraiser.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { BearerRows } from '../../state/tables/bearer-rows.ts';
+import type { Appraisal } from '../verifier/appraiser.ts';
 import { bindingsIn } from './bindings.ts';
 import { type Content, Credentials } from './credentials.ts';
 import { followRebinds } from './rebinds.ts';

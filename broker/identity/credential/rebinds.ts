@@ -1,7 +1,7 @@
 /** A bearer token that another broker of the cluster binds to a new key ends the credentials that this one gave for it. */
 
-import { BearerRows, type BearerStore } from '../../state/identity/bearer-rows.ts';
-import type { Cluster } from '../../state/shared/cluster.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import { BearerRows, type BearerStore } from '../../state/tables/bearer-rows.ts';
 import type { Credentials } from './credentials.ts';
 
 export function followRebinds(

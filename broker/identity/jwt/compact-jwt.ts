@@ -1,6 +1,6 @@
 /** Takes a stranger's JWT apart, as strictly as RFC 8725 and JWT-SVID.md (section 2) ask. Verifies no signature. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { JWS_ALGORITHMS } from './jwks.ts';
 import { isJsonObject, type JsonObject, parseStrictJson } from './strict-json.ts';
 

@@ -1,6 +1,6 @@
 /** Checks when a JWT counts, for which audience, and in whose hands: RFC 7519 (4.1), RFC 7800, RFC 8693 (4.1, 4.4). */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { invalid, quoted } from './compact-jwt.ts';
 import { isJsonObject, type JsonObject, type JsonValue } from './strict-json.ts';
 

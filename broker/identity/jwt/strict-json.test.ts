@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { parseStrictJson } from './strict-json.ts';
 
 const parse = (text: string | Uint8Array, integers = true): unknown =>

@@ -1,6 +1,6 @@
 /** A JSON reader that refuses what two readers could understand in two ways. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 
 export type JsonValue = string | number | boolean | null | readonly JsonValue[] | JsonObject;
 export interface JsonObject {

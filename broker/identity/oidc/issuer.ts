@@ -1,6 +1,6 @@
 /** An OIDC issuer as lastmile.yaml describes it, and what is known of GitHub Actions, GitLab CI and Kubernetes. */
 
-import type { Egress } from '../../egress/proxy.ts';
+import type { Egress } from '../../common/http/proxy.ts';
 
 /** All that decides whether a JWT of this issuer is accepted, and what it shows, apart from the issuer's keys. */
 export interface Issuer {

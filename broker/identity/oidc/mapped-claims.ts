@@ -1,6 +1,6 @@
 /** Applies an issuer's `require`, `spiffe_id` and `record` to the claims of a JWT that it has signed. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { invalid } from '../jwt/compact-jwt.ts';
 import { isJsonObject, type JsonObject, type JsonValue } from '../jwt/strict-json.ts';
 import { fillTemplate } from './id-template.ts';

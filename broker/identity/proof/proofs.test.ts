@@ -7,7 +7,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 import { type Proving, streamProof, unaryProof } from '../../client/proof/make-proof.ts';
 import { SealKey } from '../../client/proof/seal-key.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
 import { signWithKey } from '../../proto/key-signature.ts';
 import { METHODS } from '../../proto/methods.ts';

@@ -1,7 +1,7 @@
 /** Verifies, in the broker, that a request is the workload's own: signed with its key, for this broker, now, and once. */
 
 import { type KeyObject, randomBytes } from 'node:crypto';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Method } from '../../proto/methods.ts';
 import { proofDigest, SEALED_PATHS } from '../../proto/proof-format.ts';
 import type { Caller } from '../caller.ts';

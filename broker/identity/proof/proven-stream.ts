@@ -1,7 +1,7 @@
 /** The messages of one SignStream that was opened with a proof: each is signed, and counts once and in its place only. */
 
 import type { KeyObject } from 'node:crypto';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
 import { isSignedWithKey } from '../../proto/key-signature.ts';
 import { PROVEN_STREAM_MS, SEQUENCE_BYTES, streamSigningInput } from '../../proto/proof-format.ts';

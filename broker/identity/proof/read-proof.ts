@@ -1,7 +1,7 @@
 /** Reads `lastmile-proof`, a DPoP proof (RFC 9449, section 4.2). No JSON is parsed before the signature has been verified. */
 
 import type { KeyObject } from 'node:crypto';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { algorithmOfKey, isSignedWithKey } from '../../proto/key-signature.ts';
 import { PROOF_TYPE } from '../../proto/proof-format.ts';
 

@@ -1,6 +1,6 @@
 /** Values that must be kept until they expire, in bounded memory: when it is full, new ones are refused and none is evicted. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 
 /** Values that expire within the same period are dropped together. */
 const PERIOD_MS = 10_000;

@@ -1,7 +1,7 @@
 /** The bundles that a listener verifies its clients with, and the part of them that OpenSSL can verify as well. */
 
 import type { X509Certificate } from 'node:crypto';
-import { pemCertificates } from '../../text/pem.ts';
+import { pemCertificates } from '../../common/text/pem.ts';
 import type { WorkloadIdentity } from '../identity.ts';
 import { bundleFor, hasAuthority, type TrustBundle, trustBundleOf } from './trust-bundle.ts';
 

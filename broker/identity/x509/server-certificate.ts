@@ -2,7 +2,7 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
-import { pemCertificates, unusedSuffix } from '../../text/pem.ts';
+import { pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 
 /** Certificate and key cannot be shown to clients: what is wrong, for the operator. */
 export class ServerCertificateError extends Error {

@@ -1,7 +1,7 @@
 /** The authorities of a trust domain. */
 
 import { hash, X509Certificate } from 'node:crypto';
-import { type PemPurpose, pemCertificates, unusedSuffix } from '../../text/pem.ts';
+import { type PemPurpose, pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 import { IdentityError } from '../identity.ts';
 
 /**

@@ -1,6 +1,6 @@
 /** What is known of one workload and one key. */
 
-import type { ConsumerRow } from '../../state/rotation/consumer-rows.ts';
+import type { ConsumerRow } from '../../state/tables/consumer-rows.ts';
 import type { Looks } from './looks.ts';
 import { LOOK_LASTS_MS, type Statements } from './statements.ts';
 

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { awkward } from '../../../test/fakes/awkward-store.ts';
-import { StateStore } from '../../state/database.ts';
-import { asPort } from '../../state/port.ts';
-import { ConsumerRows, type ConsumerStore } from '../../state/rotation/consumer-rows.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { asPort } from '../../state/sqlite/port.ts';
+import { ConsumerRows, type ConsumerStore } from '../../state/tables/consumer-rows.ts';
 import { type ConsumerLimits, KeyConsumers } from './key-consumers.ts';
 
 const HOUR = 3_600_000;

@@ -1,8 +1,8 @@
 /** Who uses which versions of a key, who would notice another one, and who of them knows it already. */
 
-import { type ConsumerRow, ConsumerRows, type ConsumerStore } from '../../state/rotation/consumer-rows.ts';
-import type { Cluster } from '../../state/shared/cluster.ts';
-import type { Log } from '../../telemetry/log.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import { type ConsumerRow, ConsumerRows, type ConsumerStore } from '../../state/tables/consumer-rows.ts';
 import { type Consumer, knownVersion, longestAgo, oldestOf, type Trace } from './consumer.ts';
 import { type HandedLooks, makeRoom, noteWatch, takeOverLooks } from './looks.ts';
 import { LOOK_LASTS_MS, Statements } from './statements.ts';

@@ -1,7 +1,7 @@
 /** Destroys a version of a key on one token: what is proven to be that key, and nothing else. */
 
 import { AdapterError, type PermittedAlgorithms, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { kindOf } from '../expected-attributes.ts';
 import type { EncryptionCounter } from '../gcm-uses.ts';
 import type { KeyVersion, TokenObject } from '../key-catalog.ts';

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { asPort } from '../../state/port.ts';
-import { DestructionRows } from '../../state/rotation/destruction-rows.ts';
+import { asPort } from '../../state/sqlite/port.ts';
+import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import { Destructions, type DestructionsOptions } from './destructions.ts';
 

@@ -7,24 +7,24 @@
 
 import { isServing } from '../../../hsm-adapters/adapter.ts';
 import type { KeyTerms } from '../../../policy/decision.ts';
-import { lastmile } from '../../advice/command.ts';
 import { AuditError, type AuditLog, type EntryValue } from '../../audit/entry/entry.ts';
-import { toOperatorFailure } from '../../failure/adapter-failure.ts';
-import { Failure } from '../../failure/failure.ts';
-import { type Note, recordedOwnChange } from '../../failure/recorded-change.ts';
+import { type Note, recordedOwnChange } from '../../audit/entry/recorded-change.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { toOperatorFailure } from '../../common/errors/adapter-failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import {
   type DestructionRow,
   DestructionRows,
   type DestructionStore,
-} from '../../state/rotation/destruction-rows.ts';
-import type { Cluster } from '../../state/shared/cluster.ts';
-import type { Log } from '../../telemetry/log.ts';
+} from '../../state/tables/destruction-rows.ts';
+import { onTakingOver, StewardNotes } from '../cluster/steward.ts';
 import type { EncryptionCounter } from '../gcm-uses.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf, type TokenObject } from '../key-catalog.ts';
 import { isGivenUp, type KeyState } from '../key-state.ts';
 import type { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
-import { onTakingOver, StewardNotes } from '../shared/steward.ts';
 import type { TokenKeys } from '../token-keys.ts';
 import { destroyObject, type Held } from './destroy-object.ts';
 import { type LossSources, outstandingIn, refuseLoss } from './loss.ts';

@@ -1,12 +1,12 @@
 /** What would be lost with a version of a key, by the logs of all brokers. */
 
-import { lastmile } from '../../advice/command.ts';
 import type { VersionUses } from '../../audit/entry/version-use.ts';
-import { Failure } from '../../failure/failure.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { SharedUses } from '../cluster/shared-uses.ts';
 import { type LoggedUses, type Outstanding, outstandingOf } from '../consumers/outstanding.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { madeWith } from '../rotation/made-with.ts';
-import type { SharedUses } from '../shared/shared-uses.ts';
 
 export interface LossSources {
   readonly reader: LoggedUses & VersionUses;

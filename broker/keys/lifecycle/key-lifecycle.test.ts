@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { KeyRows } from '../../state/key-rows.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
 import type { KeyState } from '../key-state.ts';
 import { KeyLifecycle, stateAfter, TRANSITIONS, type Transition } from './key-lifecycle.ts';
 

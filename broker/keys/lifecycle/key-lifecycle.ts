@@ -1,13 +1,13 @@
 /** Brings versions of keys from one state of NIST SP 800-57 to another, as operators say. */
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { lastmile } from '../../advice/command.ts';
-import { Failure } from '../../failure/failure.ts';
-import type { RotationStep } from '../../state/key-rows.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { RotationStep } from '../../state/tables/key-rows.ts';
+import type { SharedKeys } from '../cluster/shared-keys.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isInService, type KeyState } from '../key-state.ts';
 import { lostOn } from '../replicas.ts';
-import type { SharedKeys } from '../shared/shared-keys.ts';
 import type { TokenKeys } from '../token-keys.ts';
 
 export type Transition =

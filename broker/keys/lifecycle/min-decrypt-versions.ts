@@ -1,14 +1,14 @@
 /** `min_decrypt_version`: versions of a key below it decrypt nothing, whatever their state, until an operator lowers it. */
 
-import { lastmile } from '../../advice/command.ts';
-import { Failure } from '../../failure/failure.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites, SerialWork } from '../../state/restriction-writes.ts';
 import {
   type MinDecryptRow,
   MinDecryptRows,
   type MinDecryptStore,
-} from '../../state/rotation/min-decrypt-rows.ts';
-import type { Cluster } from '../../state/shared/cluster.ts';
+} from '../../state/tables/min-decrypt-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 
 /** Durable in the store and asked in memory, as the catalog is. */

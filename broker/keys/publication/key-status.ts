@@ -8,9 +8,9 @@
 
 import { formatDuration } from '../../../policy/names/duration.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { verifyNow } from '../../common/crypto/signature-verifier.ts';
+import type { Log } from '../../common/telemetry/log.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
-import type { Log } from '../../telemetry/log.ts';
-import { verifyNow } from '../../verify/signature-verifier.ts';
 import { sha256Text } from '../algorithms.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyState } from '../key-state.ts';

@@ -1,7 +1,7 @@
 /** Where this broker and its tokens stand, and which of them may have a key. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 
 export class Regions {
   /** Undefined: nor has any token one. */

@@ -1,7 +1,7 @@
 /** Chooses the tokens that a new version of a key is made on. */
 
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Regions } from './regions.ts';
 
 /**

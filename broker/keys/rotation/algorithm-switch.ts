@@ -1,8 +1,8 @@
 /** Who has stated that they do not accept an algorithm. Checked when a switch is asked for, and again at activation, days later. */
 
 import type { KeyTerms } from '../../../policy/decision.ts';
-import { lastmile } from '../../advice/command.ts';
-import { Failure } from '../../failure/failure.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { LOOKBACK_MS } from './awareness.ts';

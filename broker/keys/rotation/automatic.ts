@@ -1,7 +1,7 @@
 /** Which keys the policy wants replaced by now: by age or by number of uses, inside its windows. */
 
 import { formatDuration } from '../../../policy/names/duration.ts';
-import { givesWay } from '../../state/rotation/rotation-rows.ts';
+import { givesWay } from '../../state/tables/rotation-rows.ts';
 import type { DeedOptions } from './deeds.ts';
 import { madeWith } from './made-with.ts';
 import { AUTOMATIC } from './plan.ts';

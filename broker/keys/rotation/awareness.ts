@@ -1,12 +1,12 @@
 /** For whom a rotation waits after the overlap: workloads that would notice the next version, and do not know it. */
 
 import type { KeyTerms } from '../../../policy/decision.ts';
-import { lastmile } from '../../advice/command.ts';
-import { Failure } from '../../failure/failure.ts';
-import type { RotationRow } from '../../state/rotation/rotation-rows.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
-import type { SharedUses } from '../shared/shared-uses.ts';
 import { dueAt } from './step.ts';
 
 /** Where the policy says nothing else. */

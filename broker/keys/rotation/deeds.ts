@@ -1,19 +1,19 @@
 /** What each step of a rotation does to the key. `Rotations` says when, and keeps the row. */
 
 import type { KeyTerms } from '../../../policy/decision.ts';
-import { lastmile } from '../../advice/command.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
+import { recordedOwnChange } from '../../audit/entry/recorded-change.ts';
 import type { VersionUses } from '../../audit/entry/version-use.ts';
-import { Failure } from '../../failure/failure.ts';
-import { recordedOwnChange } from '../../failure/recorded-change.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Freezes } from '../../state/freezes.ts';
-import type { KeySetAgeStore } from '../../state/rotation/key-set-age-rows.ts';
-import type { RotationRow } from '../../state/rotation/rotation-rows.ts';
+import type { KeySetAgeStore } from '../../state/tables/key-set-age-rows.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../key-administration.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
-import type { SharedUses } from '../shared/shared-uses.ts';
 import { requireAccepted, switchesTo } from './algorithm-switch.ts';
 import { waitForConsumers } from './awareness.ts';
 import { madeWith } from './made-with.ts';

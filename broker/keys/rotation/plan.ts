@@ -3,9 +3,9 @@
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { lastmile } from '../../advice/command.ts';
-import { Failure } from '../../failure/failure.ts';
-import type { RotationRow } from '../../state/rotation/rotation-rows.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
 
 /** After the overlap, where the policy says nothing else. */

@@ -4,14 +4,14 @@
  */
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { lastmile } from '../../advice/command.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
-import { isDiskFull, whyNotStored } from '../../failure/disk-full.ts';
-import { Failure } from '../../failure/failure.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { isDiskFull, whyNotStored } from '../../common/errors/disk-full.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites, SerialWork } from '../../state/restriction-writes.ts';
-import { givesWay, type RotationRow, type RotationStore } from '../../state/rotation/rotation-rows.ts';
-import type { Cluster } from '../../state/shared/cluster.ts';
-import type { Log } from '../../telemetry/log.ts';
+import { givesWay, type RotationRow, type RotationStore } from '../../state/tables/rotation-rows.ts';
 import { beginDue } from './automatic.ts';
 import { awaitedConsumers, pausedOrResumed, Unaware } from './awareness.ts';
 import { bring, DEEDS, type DeedOptions, type LogKeySteps, type Wait } from './deeds.ts';

@@ -1,9 +1,9 @@
 /** Rotations in a cluster: the steward takes the steps, and every broker knows how far they are and what they wait for. */
 
-import { PlanRows } from '../../state/rotation/plan-rows.ts';
-import { type RotationRow, RotationRows } from '../../state/rotation/rotation-rows.ts';
-import type { Cluster } from '../../state/shared/cluster.ts';
-import { type Note, onTakingOver, StewardNotes, until } from '../shared/steward.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import { PlanRows } from '../../state/tables/plan-rows.ts';
+import { type RotationRow, RotationRows } from '../../state/tables/rotation-rows.ts';
+import { type Note, onTakingOver, StewardNotes, until } from '../cluster/steward.ts';
 
 /** Long enough for a steward that has died to be succeeded. */
 const ATTEND_MS = 8000;

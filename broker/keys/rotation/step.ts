@@ -1,8 +1,8 @@
 /** What a rotation does next, and when. */
 
-import { lastmile } from '../../advice/command.ts';
-import { Failure } from '../../failure/failure.ts';
-import type { RotationRow } from '../../state/rotation/rotation-rows.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 /**

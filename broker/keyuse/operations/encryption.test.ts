@@ -11,7 +11,7 @@ import {
 import { sha256Text } from '../../keys/algorithms.ts';
 import { parseCiphertext } from '../../keys/ciphertext.ts';
 import { MAX_ENCRYPTIONS } from '../../keys/gcm-uses.ts';
-import { EncryptionRows } from '../../state/encryption-rows.ts';
+import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 
 const NONE = new Uint8Array();
 const plaintext = Buffer.from('the plaintext');

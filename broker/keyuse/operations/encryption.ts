@@ -3,8 +3,8 @@
 import { hash as digestNow } from 'node:crypto';
 import { AdapterError, type DecryptOperation, type OperationContext } from '../../../hsm-adapters/adapter.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
-import { ciphertextRejected, Failure } from '../../failure/failure.ts';
+import { sameBytes } from '../../common/crypto/same-bytes.ts';
+import { ciphertextRejected, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { encryptForPublicKey, sha256Text } from '../../keys/algorithms.ts';
 import {
@@ -15,8 +15,8 @@ import {
 } from '../../keys/ciphertext.ts';
 import { type EncryptionCounter, RecentIvs } from '../../keys/gcm-uses.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
-import { sameBytes } from '../../verify/same-bytes.ts';
 import type { GuardedToken } from '../guarded-token.ts';
+import type { Call } from '../idempotency/call.ts';
 import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 import { type Done, type KeyPermitted, type Performed, Refused, type Run } from '../use.ts';

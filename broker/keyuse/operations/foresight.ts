@@ -6,12 +6,12 @@
 import { randomBytes } from 'node:crypto';
 import type { Circumstances, KeyUseQuestion, PolicySet, RuleVerdict } from '../../../policy/decision.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
-import type { Consumption } from '../../consumption/consumption.ts';
-import { Call } from '../../consumption/repeat/call.ts';
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { type ContentForApprovers, contentForApprovers } from '../content-for-approvers.ts';
+import type { Consumption } from '../enforcement/consumption.ts';
+import { Call } from '../idempotency/call.ts';
 import { signingProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 import { type Objecting, Refused, type Use } from '../use.ts';

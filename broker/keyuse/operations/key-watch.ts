@@ -4,7 +4,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isKeyName, isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { RecentMemo } from '../../../policy/names/recent-memo.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
@@ -13,6 +12,7 @@ import { type KeyCatalog, type KeyVersion, type PublishedKey, publishKey } from 
 import { isWithdrawn } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { Rotation } from '../../keys/rotation/step.ts';
+import type { Call } from '../idempotency/call.ts';
 import { PURPOSE_OF } from '../key-fitness.ts';
 import { acceptsProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';

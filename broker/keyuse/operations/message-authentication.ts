@@ -2,9 +2,9 @@
 
 import { hash as digestNow } from 'node:crypto';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
+import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { sameBytes } from '../../verify/same-bytes.ts';
+import type { Call } from '../idempotency/call.ts';
 import { messageProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 import type { Done, KeyPermitted, Performed, Use } from '../use.ts';

@@ -1,8 +1,8 @@
 /** Random bytes of a token's own generator. They use no key: any token will do. */
 
 import { hash as digestNow } from 'node:crypto';
-import type { Call } from '../../consumption/repeat/call.ts';
 import type { Caller } from '../../identity/caller.ts';
+import type { Call } from '../idempotency/call.ts';
 import type { Steps } from '../steps.ts';
 import type { Permitted } from '../use.ts';
 

@@ -7,11 +7,11 @@ import { randomInt } from 'node:crypto';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { Algorithm, SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
-import { Failure } from '../../failure/failure.ts';
+import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
+import { VerifierError } from '../../common/crypto/verifier-error.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { FACTS, normaliseEcdsa, sha256Text } from '../../keys/algorithms.ts';
 import type { Performed } from '../../proto/reasons.ts';
-import type { SignatureVerifier } from '../../verify/signature-verifier.ts';
-import { VerifierError } from '../../verify/verifier-error.ts';
 import type { Content } from '../request-form.ts';
 import type { KeyPermitted } from '../use.ts';
 

@@ -1,10 +1,10 @@
 /** Signatures over a message or digest that the caller hands in, as it is. */
 
 import { hash as digestNow } from 'node:crypto';
-import type { Call } from '../../consumption/repeat/call.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { ecdsaToDer, FACTS } from '../../keys/algorithms.ts';
 import { contentForApprovers } from '../content-for-approvers.ts';
+import type { Call } from '../idempotency/call.ts';
 import { type Content, contentProblem, describeContent, wholeMessage } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 import type { Done } from '../use.ts';

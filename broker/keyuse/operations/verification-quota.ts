@@ -1,6 +1,6 @@
 /** How many verifications callers may wait for: the verifier is there for signatures before their release. */
 
-import { Failure } from '../../failure/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { Refused, type Use } from '../use.ts';
 
 const MAX_VERIFICATIONS = 512;

@@ -2,15 +2,15 @@
 
 import { hash as digestNow } from 'node:crypto';
 import type { SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
-import type { Consumption } from '../../consumption/consumption.ts';
-import type { Call } from '../../consumption/repeat/call.ts';
-import { Failure } from '../../failure/failure.ts';
+import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
+import { VerifierError } from '../../common/crypto/verifier-error.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { ecdsaFromDer, FACTS } from '../../keys/algorithms.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
-import type { SignatureVerifier } from '../../verify/signature-verifier.ts';
-import { VerifierError } from '../../verify/verifier-error.ts';
 import { nothingToShow } from '../content-for-approvers.ts';
+import type { Consumption } from '../enforcement/consumption.ts';
+import type { Call } from '../idempotency/call.ts';
 import { contentProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 import { Refused } from '../use.ts';

@@ -1,14 +1,14 @@
 /** What every store of approvals does, however many people vote and brokers use at the same time. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
+import type { Port } from '../../../broker/state/sqlite/port.ts';
 import type {
   ApprovalClosing,
   ApprovalStore,
   NewApproval,
   UseTaking,
-} from '../../../broker/state/approval-rows.ts';
-import type { SharedApprovalRows } from '../../../broker/state/approvals/shared-approval-rows.ts';
-import type { Port } from '../../../broker/state/port.ts';
+} from '../../../broker/state/tables/approval-rows.ts';
+import type { SharedApprovalRows } from '../../../broker/state/tables/shared-approval-rows.ts';
 
 const approval = (id: string): NewApproval => ({
   id,

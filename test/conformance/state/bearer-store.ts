@@ -1,7 +1,7 @@
 /** What every store of the bindings of bearer tokens does. */
 
 import { describe, expect, it } from 'vitest';
-import type { BearerClaim, BearerStore } from '../../../broker/state/identity/bearer-rows.ts';
+import type { BearerClaim, BearerStore } from '../../../broker/state/tables/bearer-rows.ts';
 
 const HOUR = 3_600_000;
 const claim = (digest: string, holder: string, more: Partial<BearerClaim> = {}): BearerClaim => ({

@@ -1,9 +1,9 @@
 /** What every store of budgets for life does, however many uses take the last of one at once. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { BudgetClaim, BudgetStore } from '../../../broker/state/budget-rows.ts';
-import type { Port } from '../../../broker/state/port.ts';
-import type { ReservationStore } from '../../../broker/state/writes.ts';
+import type { Port } from '../../../broker/state/sqlite/port.ts';
+import type { BudgetClaim, BudgetStore } from '../../../broker/state/tables/budget-rows.ts';
+import type { ReservationStore } from '../../../broker/state/tables/writes.ts';
 import { AnswerLost, awkward } from '../../fakes/awkward-store.ts';
 
 /** Rows behind their port, and the store that takes and writes them in one step. */

@@ -1,11 +1,8 @@
 /** What every store of certificates and CRLs does: a revocation is never undone or missed, and no CRL replaces a later one. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type {
-  CertificateStore,
-  IssuedCertificate,
-} from '../../../broker/state/certificates/certificate-rows.ts';
-import type { CrlStore } from '../../../broker/state/certificates/crl-rows.ts';
+import type { CertificateStore, IssuedCertificate } from '../../../broker/state/tables/certificate-rows.ts';
+import type { CrlStore } from '../../../broker/state/tables/crl-rows.ts';
 
 const OF_KEY = { authorityKeyId: 'aa', key: 'ca', version: 1 };
 const issued = (serial: string, more: Partial<IssuedCertificate> = {}): IssuedCertificate => ({

@@ -1,7 +1,7 @@
 /** What every store of consumers does: what was heard last of a workload holds, whichever broker heard it. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { ConsumerRow, ConsumerStore } from '../../../broker/state/rotation/consumer-rows.ts';
+import type { ConsumerRow, ConsumerStore } from '../../../broker/state/tables/consumer-rows.ts';
 
 const row = (workload: string, more: Partial<ConsumerRow> = {}): ConsumerRow => ({
   key: 'a/b',

@@ -1,7 +1,7 @@
 /** What every store of destructions does: what is done on one token is not forgotten for what is done on another. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { DestructionRow, DestructionStore } from '../../../broker/state/rotation/destruction-rows.ts';
+import type { DestructionRow, DestructionStore } from '../../../broker/state/tables/destruction-rows.ts';
 
 const row = (key: string, more: Partial<DestructionRow> = {}): DestructionRow => ({
   key,

@@ -1,6 +1,6 @@
 /** What every store of encryption counts does, however many brokers encrypt with the same key. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { EncryptionStore } from '../../../broker/state/encryption-rows.ts';
+import type { EncryptionStore } from '../../../broker/state/tables/encryption-rows.ts';
 
 const LIMIT = 2 ** 32;
 const BLOCK = 65_536;

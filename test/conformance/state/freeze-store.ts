@@ -1,6 +1,6 @@
 /** What every store of freezes does, whoever else writes to it at the same time. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { FreezeRow, FreezeStore } from '../../../broker/state/freeze-rows.ts';
+import type { FreezeRow, FreezeStore } from '../../../broker/state/tables/freeze-rows.ts';
 
 const freeze = (subject: string, more: Partial<FreezeRow> = {}): FreezeRow => ({
   kind: 'workload',

@@ -1,9 +1,9 @@
 /** What every store of guarded values does, however many contents are to be signed with one value at once. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { GuardClaim, GuardRows } from '../../../broker/state/guard-rows.ts';
-import type { Port } from '../../../broker/state/port.ts';
-import type { ReservationStore } from '../../../broker/state/writes.ts';
+import type { Port } from '../../../broker/state/sqlite/port.ts';
+import type { GuardClaim, GuardRows } from '../../../broker/state/tables/guard-rows.ts';
+import type { ReservationStore } from '../../../broker/state/tables/writes.ts';
 import { AnswerLost, awkward } from '../../fakes/awkward-store.ts';
 
 const contentOf = (byte: number) => new Uint8Array(32).fill(byte);

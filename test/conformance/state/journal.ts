@@ -8,7 +8,7 @@ import {
   type Position,
   recordId,
   type Signed,
-} from '../../../broker/state/shared/journal.ts';
+} from '../../../broker/state/cluster/journal.ts';
 
 export const BASE: Position = { version: 0, root: 'ab'.repeat(32) };
 

@@ -1,7 +1,7 @@
 /** What every store of the key catalog does, however many brokers make keys on the same tokens. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { KeyStore, KeyVersionRow, TokenObjectRow } from '../../../broker/state/key-rows.ts';
+import type { KeyStore, KeyVersionRow, TokenObjectRow } from '../../../broker/state/tables/key-rows.ts';
 
 const object = (tokenSerial: string, ckaId: string): TokenObjectRow => ({
   tokenSerial,

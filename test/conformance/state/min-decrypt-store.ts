@@ -1,7 +1,7 @@
 /** What every store of `min_decrypt_version` does. */
 
 import { expect, it } from 'vitest';
-import type { MinDecryptStore } from '../../../broker/state/rotation/min-decrypt-rows.ts';
+import type { MinDecryptStore } from '../../../broker/state/tables/min-decrypt-rows.ts';
 
 /** @param make an empty store */
 export function describeMinDecryptStore(name: string, make: () => MinDecryptStore): void {

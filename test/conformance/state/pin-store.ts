@@ -1,7 +1,7 @@
 /** What every store of PIN changes and holds does. */
 
 import { expect, it } from 'vitest';
-import type { PinStore } from '../../../broker/state/rotation/pin-rows.ts';
+import type { PinStore } from '../../../broker/state/tables/pin-rows.ts';
 
 /** @param make an empty store */
 export function describePinStore(name: string, make: () => PinStore): void {

@@ -4,13 +4,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import {
-  PolicyHistory,
-  type PolicyHistoryStore,
-  policyHash,
-} from '../../../broker/policy-in-force/history.ts';
-import type { ActivatedStore, Activation } from '../../../broker/state/policy/activated-rows.ts';
-import type { KnownPolicy, PolicyStore } from '../../../broker/state/policy-rows.ts';
+import { PolicyHistory, type PolicyHistoryStore, policyHash } from '../../../broker/server/policy/history.ts';
+import type { ActivatedStore, Activation } from '../../../broker/state/tables/activated-rows.ts';
+import type { KnownPolicy, PolicyStore } from '../../../broker/state/tables/policy-rows.ts';
 
 const [one, two]: readonly KnownPolicy[] = [
   { hash: 'sha256:1', isGoverned: true },

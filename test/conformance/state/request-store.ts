@@ -1,8 +1,8 @@
 /** What every store of requests that carry an id does: a row is there exactly while what it tells of is taken. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { RequestRow, RequestStore } from '../../../broker/state/request-rows.ts';
-import type { Claim, ReservationStore } from '../../../broker/state/writes.ts';
+import type { RequestRow, RequestStore } from '../../../broker/state/tables/request-rows.ts';
+import type { Claim, ReservationStore } from '../../../broker/state/tables/writes.ts';
 import { AnswerLost, awkward } from '../../fakes/awkward-store.ts';
 
 const ID = new Uint8Array(16).fill(1);

@@ -1,9 +1,9 @@
 /** What every store of rotations does: a key rotates once at a time, whoever began it. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { KeySetAgeStore } from '../../../broker/state/rotation/key-set-age-rows.ts';
-import type { PlanStore } from '../../../broker/state/rotation/plan-rows.ts';
-import type { RotationRow, RotationStore } from '../../../broker/state/rotation/rotation-rows.ts';
+import type { KeySetAgeStore } from '../../../broker/state/tables/key-set-age-rows.ts';
+import type { PlanStore } from '../../../broker/state/tables/plan-rows.ts';
+import type { RotationRow, RotationStore } from '../../../broker/state/tables/rotation-rows.ts';
 
 const row = (key: string, more: Partial<RotationRow> = {}): RotationRow => ({
   key,

@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach } from 'vitest';
-import { Member } from '../../../broker/cluster/member.ts';
-import { StateStore } from '../../../broker/state/database.ts';
-import type { Journal } from '../../../broker/state/shared/journal.ts';
+import type { Journal } from '../../../broker/state/cluster/journal.ts';
+import { Member } from '../../../broker/state/cluster/member/member.ts';
+import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import type { Way } from './suites.ts';
 
 /** To be called at the top of a test file. @param empty a journal without anything in it, for a cluster of one */

@@ -1,8 +1,8 @@
 /** What every store of logins, findings and drains does, however many brokers have the same tokens. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { TokenStore } from '../../../broker/state/token-rows.ts';
-import type { SerialStore } from '../../../broker/state/tokens/serial-rows.ts';
+import type { SerialStore } from '../../../broker/state/tables/serial-rows.ts';
+import type { TokenStore } from '../../../broker/state/tables/token-rows.ts';
 
 const PIN = 'file:/etc/pin';
 

@@ -1,8 +1,8 @@
 /** Each store of the broker's state against the suite of its port: its own file, the same behind a bad network, and a cluster's journal. */
 
 import { expect, test } from 'vitest';
-import { StateStore } from '../../../broker/state/database.ts';
-import { OWN_TABLES } from '../../../broker/state/shared/ports.ts';
+import { OWN_TABLES } from '../../../broker/state/cluster/ports.ts';
+import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { awkward } from '../../fakes/awkward-store.ts';
 import { MemoryDatabase } from '../../fakes/memory-journal.ts';
 import { behindPorts, describeOwnStores, describeSharedStores, type Way } from './suites.ts';

@@ -1,7 +1,7 @@
 /** What every store of windows that brokers share does: what is held and what is spent is never more than `max`. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { LeaseAsk, WindowClaim, WindowRows } from '../../../broker/state/limits/window-rows.ts';
+import type { LeaseAsk, WindowClaim, WindowRows } from '../../../broker/state/tables/window-rows.ts';
 import type { TakenStore } from './budget-store.ts';
 
 const WINDOW = { counter: 'c', subject: 's', perMs: 1000, max: 100, spentUpTo: 0, heldUpTo: 0 };

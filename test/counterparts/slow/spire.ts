@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { uriNames } from '../../../broker/client/transport/names.ts';
-import { replaceFile } from '../../../broker/files/replace-file.ts';
+import { replaceFile } from '../../../broker/common/fs/replace-file.ts';
 import { freePort } from '../../fakes/free-port.ts';
 import { Daemon } from '../../with-tools/modules/daemon.ts';
 import { built, goInstall, HERE, must, put, run } from '../support.ts';

@@ -13,7 +13,7 @@ import { keepPorts, processOf, until, verifyAudit } from './harness.ts';
 
 /**
  * L1: what becomes of a use that people approved once, of a number that has to rise, when somebody dies while it is under
- * way. (That the broker may die at each of its own steps is tested beside `broker/consumption/repeat`.)
+ * way. (That the broker may die at each of its own steps is tested beside `broker/keyuse/idempotency`.)
  */
 const KEY = 'settlement/jwt';
 let instance: RunningInstance;

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { ConfigError, parseConfig } from '../../../broker/config/config.ts';
+import { ConfigError, parseConfig } from '../../../broker/server/config/config.ts';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { KeyUseQuestion } from '../../../policy/decision.ts';
 import { checkPolicy } from '../../../policy/load/check.ts';

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Failure } from '../../../broker/failure/failure.ts';
-import { type CertificationRequest, parseCsr } from '../../../broker/typed/csr.ts';
-import { subjectKey } from '../../../broker/typed/subject-key.ts';
+import { Failure } from '../../../broker/common/errors/failure.ts';
+import { type CertificationRequest, parseCsr } from '../../../broker/keyuse/certificates/issuance/csr.ts';
+import { subjectKey } from '../../../broker/keyuse/certificates/issuance/subject-key.ts';
 import { runsOf } from '../../fakes/property-runs.ts';
 
 /** A CSR is bytes of a stranger's: nothing but typed errors, in bounded time. */

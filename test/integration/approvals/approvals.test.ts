@@ -2,7 +2,12 @@ import { execFileSync } from 'node:child_process';
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type Act, actDigest, actDocument, type VoteSignature } from '../../../broker/approvals/act/act.ts';
+import {
+  type Act,
+  actDigest,
+  actDocument,
+  type VoteSignature,
+} from '../../../broker/approvals/request/act.ts';
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';

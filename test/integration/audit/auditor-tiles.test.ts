@@ -6,11 +6,11 @@ import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import protobuf from 'protobufjs';
 import { afterAll, afterEach, expect, test } from 'vitest';
-import { serveLogFile } from '../../../broker/gateway/child/auditor-tiles.ts';
-import type { Connection } from '../../../broker/gateway/child/listener.ts';
-import { BUSY } from '../../../broker/gateway/child/local-failures.ts';
-import type { Desk } from '../../../broker/gateway/child/open-calls.ts';
-import { HeldBytes, Workload } from '../../../broker/gateway/child/workload.ts';
+import { serveLogFile } from '../../../broker/api/gateway/child/auditor-tiles.ts';
+import type { Connection } from '../../../broker/api/gateway/child/listener.ts';
+import { BUSY } from '../../../broker/api/gateway/child/local-failures.ts';
+import type { Desk } from '../../../broker/api/gateway/child/open-calls.ts';
+import { HeldBytes, Workload } from '../../../broker/api/gateway/child/workload.ts';
 
 const { root: proto } = protobuf.parse(
   readFileSync(new URL('../../../broker/proto/lastmile/v1/audit.proto', import.meta.url), 'utf8'),

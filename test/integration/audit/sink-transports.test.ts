@@ -10,9 +10,9 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { createServer as createTlsServer } from 'node:tls';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { openExporter } from '../../../broker/courier/child/sinks/exporter.ts';
-import { jsonLine } from '../../../broker/courier/child/sinks/formats.ts';
-import type { SinkConfig } from '../../../broker/courier/sink-protocol.ts';
+import { openExporter } from '../../../broker/api/egress/child/sinks/exporter.ts';
+import { jsonLine } from '../../../broker/api/egress/child/sinks/formats.ts';
+import type { SinkConfig } from '../../../broker/api/egress/sink-protocol.ts';
 import { SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/sinks.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-sink-'));

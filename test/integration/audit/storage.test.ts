@@ -3,7 +3,7 @@
 import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type LastmileConfig, loadConfig } from '../../../broker/config/config.ts';
+import { type LastmileConfig, loadConfig } from '../../../broker/server/config/config.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { backdate } from '../../fakes/instance-log.ts';

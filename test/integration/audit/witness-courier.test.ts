@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, expect, test } from 'vitest';
-import { openWitnesses } from '../../../broker/courier/child/witnesses.ts';
+import { openWitnesses } from '../../../broker/api/egress/child/witnesses.ts';
 
 const server = createServer(({ url }, response) => {
   if (url === '/long/add-checkpoint') response.end(Buffer.alloc(1 << 20));

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { LastmileError } from '../../../broker/client/transport/errors.ts';
 import type { ConnectOptions } from '../../../broker/client/transport/transport.ts';
-import { createDevelopmentCa, type PemPair, SVID_LIFE_MS } from '../../../broker/init/pki.ts';
 import { codec } from '../../../broker/proto/codec.ts';
+import { createDevelopmentCa, type PemPair, SVID_LIFE_MS } from '../../../broker/server/dev/pki.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {
   issueSvid,

@@ -5,15 +5,15 @@ import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest';
 import { KeyUse } from '../../../broker/api/workload/key-use.ts';
 import { ApprovalService } from '../../../broker/approvals/approval-service.ts';
 import { Sequencer } from '../../../broker/audit/sequencer.ts';
-import { loadConfig } from '../../../broker/config/config.ts';
-import { openCore } from '../../../broker/start/broker.ts';
-import type { Core } from '../../../broker/start/core.ts';
-import { StateInStep } from '../../../broker/start/state-in-step.ts';
-import { StateStore } from '../../../broker/state/database.ts';
-import { RefusedHandshakes } from '../../../broker/status/refused-handshakes.ts';
-import { ConfiguredTokens } from '../../../broker/tokens/configured-tokens.ts';
-import { TokenProbe } from '../../../broker/tokens/token-health.ts';
-import { SignatureVerifier } from '../../../broker/verify/signature-verifier.ts';
+import { SignatureVerifier } from '../../../broker/common/crypto/signature-verifier.ts';
+import { ConfiguredTokens } from '../../../broker/keys/tokens/configured-tokens.ts';
+import { TokenProbe } from '../../../broker/keys/tokens/token-health.ts';
+import { loadConfig } from '../../../broker/server/config/config.ts';
+import { RefusedHandshakes } from '../../../broker/server/status/refused-handshakes.ts';
+import { openCore } from '../../../broker/server/wiring/broker.ts';
+import type { Core } from '../../../broker/server/wiring/core.ts';
+import { StateInStep } from '../../../broker/server/wiring/state-in-step.ts';
+import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { runLastmile } from '../../fakes/instance.ts';
 
 /** In the order in which they are opened. The tokens come before the log: one of them signs its last checkpoint. */

@@ -2,9 +2,9 @@ import { chmodSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { parseConfig } from '../../../broker/config/config.ts';
-import { CourierInForce } from '../../../broker/in-force/courier-in-force.ts';
-import { createDevelopmentCa, issueX509Svid } from '../../../broker/init/pki.ts';
+import { parseConfig } from '../../../broker/server/config/config.ts';
+import { createDevelopmentCa, issueX509Svid } from '../../../broker/server/dev/pki.ts';
+import { CourierInForce } from '../../../broker/server/reload/courier-in-force.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { FakeLog } from '../../fakes/fake-log.ts';
 import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';

@@ -3,7 +3,7 @@ import { chmodSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import type { Destination } from '../../../broker/courier/protocol.ts';
+import type { Destination } from '../../../broker/api/egress/protocol.ts';
 import { createTestPki } from '../../fakes/pki.ts';
 import { brokerSvid } from '../gateway/edge.ts';
 import type { Received } from './receiver.ts';

@@ -2,7 +2,7 @@ import { chmodSync, cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { startCourier } from '../../../broker/courier/parent/courier-supervisor.ts';
+import { startCourier } from '../../../broker/api/egress/parent/courier-supervisor.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 
 /** Runs in the courier's place, with its flags, its user, its environment and its directory. */
@@ -43,9 +43,9 @@ async function letIn(hasHooks: boolean): Promise<Record<string, string>> {
   cpSync(join(treeRoot(), 'hsm-adapters/processes/'), join(tree, 'hsm-adapters/processes/'), {
     recursive: true,
   });
-  mkdirSync(join(tree, 'broker/courier/child'), { recursive: true });
+  mkdirSync(join(tree, 'broker/api/egress/child'), { recursive: true });
   writeFileSync(join(tree, 'package.json'), '{"type":"module"}');
-  writeFileSync(join(tree, 'broker/courier/child/courier.ts'), INTRUDER);
+  writeFileSync(join(tree, 'broker/api/egress/child/courier.ts'), INTRUDER);
   mkdirSync(join(base, 'state'), { mode: 0o700 });
   writeFileSync(join(base, 'open'), 'anybody may read this', { mode: 0o644 });
   const lines: string[] = [];

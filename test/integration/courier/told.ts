@@ -1,10 +1,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Notice } from '../../../broker/courier/notice.ts';
-import { NOTICE_TYPES } from '../../../broker/courier/notice.ts';
-import { type Courier, startCourier } from '../../../broker/courier/parent/courier-supervisor.ts';
-import type { CourierConfiguration, Destination, Outcome } from '../../../broker/courier/protocol.ts';
+import type { Notice } from '../../../broker/api/egress/notice.ts';
+import { NOTICE_TYPES } from '../../../broker/api/egress/notice.ts';
+import { type Courier, startCourier } from '../../../broker/api/egress/parent/courier-supervisor.ts';
+import type { CourierConfiguration, Destination, Outcome } from '../../../broker/api/egress/protocol.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { type Receiver, startReceiver } from './receiver.ts';
 

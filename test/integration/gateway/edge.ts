@@ -12,13 +12,13 @@ import {
   type Peer,
   type Responder,
   startGateway,
-} from '../../../broker/gateway/parent/gateway-supervisor.ts';
+} from '../../../broker/api/gateway/parent/gateway-supervisor.ts';
 import type {
   EdgeRequest,
   GatewayConfiguration,
   Refusal,
   RefusedPeer,
-} from '../../../broker/gateway/protocol.ts';
+} from '../../../broker/api/gateway/protocol.ts';
 import { METHODS, type Method } from '../../../broker/proto/methods.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { createTestPki, type IssuedSvid, type TestPki } from '../../fakes/pki.ts';

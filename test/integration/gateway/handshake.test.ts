@@ -13,8 +13,8 @@ import { text } from 'node:stream/consumers';
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from 'node:tls';
 import { ExtendedKeyUsage } from '@peculiar/x509';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type Connection, Listener } from '../../../broker/gateway/child/listener.ts';
-import type { Refusal } from '../../../broker/gateway/protocol.ts';
+import { type Connection, Listener } from '../../../broker/api/gateway/child/listener.ts';
+import type { Refusal } from '../../../broker/api/gateway/protocol.ts';
 import { createTestPki, type IssuedSvid, type IssueOptions, type TestPki } from '../../fakes/pki.ts';
 import { brokerSvid, call, connect, type FakeBroker, method, startFakeBroker, workloadSvid } from './edge.ts';
 

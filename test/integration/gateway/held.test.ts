@@ -8,7 +8,7 @@ import {
 import type { AddressInfo } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, test } from 'vitest';
-import { Arrivals } from '../../../broker/gateway/child/arrivals.ts';
+import { Arrivals } from '../../../broker/api/gateway/child/arrivals.ts';
 import type { IssuedSvid } from '../../fakes/pki.ts';
 import { call, connect, type FakeBroker, method, startFakeBroker, workloadSvid } from './edge.ts';
 

@@ -2,9 +2,9 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { type GatewayEvents, startGateway } from '../../../broker/gateway/parent/gateway-supervisor.ts';
-import { ListenerProcess } from '../../../broker/gateway/parent/listener-process.ts';
-import { EdgeFrame, type GatewayConfiguration } from '../../../broker/gateway/protocol.ts';
+import { type GatewayEvents, startGateway } from '../../../broker/api/gateway/parent/gateway-supervisor.ts';
+import { ListenerProcess } from '../../../broker/api/gateway/parent/listener-process.ts';
+import { EdgeFrame, type GatewayConfiguration } from '../../../broker/api/gateway/protocol.ts';
 import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
 import { method } from './edge.ts';
 
@@ -45,9 +45,9 @@ afterEach(async () => {
 function treeWith(script: string): string {
   const root = mkdtempSync(join(tmpdir(), 'lastmile-hostile-'));
   cleanups.push(() => rmSync(root, { recursive: true }));
-  mkdirSync(join(root, 'broker/gateway/child'), { recursive: true });
+  mkdirSync(join(root, 'broker/api/gateway/child'), { recursive: true });
   writeFileSync(join(root, 'package.json'), '{"type":"module"}');
-  writeFileSync(entryUrl('broker/gateway/child/gateway', root), PROGRAM(script));
+  writeFileSync(entryUrl('broker/api/gateway/child/gateway', root), PROGRAM(script));
   return root;
 }
 
@@ -227,7 +227,7 @@ it('a gateway that does not read what it is brought is ended before that fills t
   const gateway = new ListenerProcess({
     role: 'metrics-gateway',
     name: 'metrics-gateway',
-    program: 'broker/gateway/child/gateway',
+    program: 'broker/api/gateway/child/gateway',
     flags: [],
     user: undefined,
     root: treeWith(`${LISTENING} pipe.pause(); setTimeout(() => process.exit(0), 60_000);`),

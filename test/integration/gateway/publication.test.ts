@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { PublicationGateway } from '../../../broker/gateway/parent/publication-gateway.ts';
-import { ANSWERS, type Answer, type Refusal } from '../../../broker/gateway/protocol.ts';
+import { PublicationGateway } from '../../../broker/api/gateway/parent/publication-gateway.ts';
+import { ANSWERS, type Answer, type Refusal } from '../../../broker/api/gateway/protocol.ts';
 import type { StaticDocument } from '../../../broker/proto/static-document.ts';
 import { entryUrl, roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { createTestPki, type TestPki } from '../../fakes/pki.ts';
@@ -302,9 +302,9 @@ test.each<[string, number, number, string]>([
   ['has published what it was not given', 19, 0, ''],
 ])('one that was taken over and %s is ended', async (_what, type, id, text) => {
   const root = mkdtempSync(join(tmpdir(), 'lastmile-hostile-'));
-  mkdirSync(join(root, 'broker/gateway/child/publication'), { recursive: true });
+  mkdirSync(join(root, 'broker/api/gateway/child/publication'), { recursive: true });
   writeFileSync(join(root, 'package.json'), '{"type":"module"}');
-  writeFileSync(entryUrl('broker/gateway/child/publication/publication', root), INTRUDER(type, id, text));
+  writeFileSync(entryUrl('broker/api/gateway/child/publication/publication', root), INTRUDER(type, id, text));
   const lines: string[] = [];
   const taken = new PublicationGateway(
     await options({ root, user: undefined, log: (_level, message) => lines.push(message) }),

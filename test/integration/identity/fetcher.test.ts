@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, expect, test } from 'vitest';
-import { Fetcher } from '../../../broker/identity/fetch/parent/fetcher.ts';
+import { Fetcher } from '../../../broker/identity/bundles/fetcher/parent/fetcher.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { bundleEndpoint } from '../../fakes/bundles.ts';
 import { createTestPki } from '../../fakes/pki.ts';

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { Agent } from '../../../broker/identity/workload-api/parent/agent.ts';
+import { Agent } from '../../../broker/identity/bundles/workload-api/parent/agent.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { bundleJson, jwtKey } from '../../fakes/bundles.ts';
 import { createTestPki } from '../../fakes/pki.ts';

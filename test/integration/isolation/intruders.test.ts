@@ -28,12 +28,12 @@ import type { Targets } from './programs/targets.ts';
  */
 /** The program of each role. The control gateway serves the approvers' pages as well. */
 const PROGRAMS = {
-  gateway: 'broker/gateway/child/gateway.ts',
-  'publication-gateway': 'broker/gateway/child/publication/publication.ts',
-  verifier: 'broker/identity/attest/child/verifier.ts',
-  fetcher: 'broker/identity/fetch/child/fetcher.ts',
-  'workload-api': 'broker/identity/workload-api/child/client.ts',
-  courier: 'broker/courier/child/courier.ts',
+  gateway: 'broker/api/gateway/child/gateway.ts',
+  'publication-gateway': 'broker/api/gateway/child/publication/publication.ts',
+  verifier: 'broker/identity/verifier/child/verifier.ts',
+  fetcher: 'broker/identity/bundles/fetcher/child/fetcher.ts',
+  'workload-api': 'broker/identity/bundles/workload-api/child/client.ts',
+  courier: 'broker/api/egress/child/courier.ts',
   'token-worker': 'hsm-adapters/pkcs11/worker/worker.ts',
 };
 const isRoot = process.getuid?.() === 0;
@@ -48,7 +48,7 @@ afterAll(() => {
 function dropsOf(path: string): string[] {
   const source = readFileSync(join(treeRoot(), path), 'utf8');
   if (/\bawait beginListening\(.*\buser\b/.test(source))
-    return dropsOf('broker/gateway/child/begin-listening.ts');
+    return dropsOf('broker/api/gateway/child/begin-listening.ts');
   const calls = [...source.matchAll(/^ *dropPermissions\((\[[^\]]*\])\);$/gm)];
   expect(calls, path).toHaveLength(1);
   expect(source, path).toMatch(/^ *dropPrivileges\((child\.|readChildArguments\(\)\.)?user\);$/m);

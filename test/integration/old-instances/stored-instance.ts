@@ -5,7 +5,7 @@ import { readdirSync } from 'node:fs';
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { findSoftHsm2 } from '../../../broker/init/module-path.ts';
+import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 
 /** The commits with a full set of fixtures. bb7a259 predates the first release and has only an instance. */
 export const RELEASES = readdirSync(import.meta.dirname).flatMap(

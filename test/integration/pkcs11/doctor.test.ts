@@ -1,8 +1,8 @@
 import { chmodSync, chownSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { diagnose } from '../../../broker/cli/doctor/doctor.ts';
 import type { DoctorOptions } from '../../../broker/cli/shared/doctor-report.ts';
-import { diagnose } from '../../../broker/doctor/doctor.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { MODULE, makeDirectory, makeToken } from './soft-token.ts';
 

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { Failure } from '../../../broker/failure/failure.ts';
+import { Failure } from '../../../broker/common/errors/failure.ts';
+import { certificateRequest } from '../../../broker/keyuse/certificates/issuance/sign-certificate.ts';
 import type { SigningKey } from '../../../broker/keyuse/typed-request.ts';
-import { certificateRequest } from '../../../broker/typed/sign-certificate.ts';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { CertificateProfile, Circumstances, Facts, Operation } from '../../../policy/decision.ts';
 import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';

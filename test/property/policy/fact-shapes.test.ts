@@ -2,10 +2,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import {
   SUBJECT_ATTRIBUTES as BUILT_ATTRIBUTES,
   KEY_USAGES as BUILT_USAGES,
-} from '../../../broker/typed/certificate-profile.ts';
-import { certificateRequest } from '../../../broker/typed/sign-certificate.ts';
-import { dsseRequest } from '../../../broker/typed/sign-dsse.ts';
-import { jwtRequest } from '../../../broker/typed/sign-jwt.ts';
+} from '../../../broker/keyuse/certificates/issuance/certificate-profile.ts';
+import { certificateRequest } from '../../../broker/keyuse/certificates/issuance/sign-certificate.ts';
+import { dsseRequest } from '../../../broker/keyuse/typed/sign-dsse.ts';
+import { jwtRequest } from '../../../broker/keyuse/typed/sign-jwt.ts';
 import { type Shape, typedShapes } from '../../../policy/condition/fact-shapes.ts';
 import type { Facts, FactsType } from '../../../policy/decision.ts';
 import { KEY_USAGES, SUBJECT_ATTRIBUTES } from '../../../policy/schema/vocabulary.ts';

@@ -1,10 +1,10 @@
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { Approvals } from '../../../broker/approvals/act/petition.ts';
-import { MemoryLimits } from '../../../broker/consumption/limits/memory-limits.ts';
-import { RefusalLimiter } from '../../../broker/consumption/limits/refusal-limiter.ts';
-import { Failure } from '../../../broker/failure/failure.ts';
-import { SqliteWriter } from '../../../broker/state/writes.ts';
+import type { Approvals } from '../../../broker/approvals/request/petition.ts';
+import { Failure } from '../../../broker/common/errors/failure.ts';
+import { MemoryLimits } from '../../../broker/keyuse/enforcement/limits/memory-limits.ts';
+import { RefusalLimiter } from '../../../broker/keyuse/enforcement/limits/refusal-limiter.ts';
+import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
 import type { Circumstances, KeyUseQuestion } from '../../../policy/decision.ts';
 import { loadCases, runCases } from '../../../policy/replay/cases.ts';
 import { Simulation } from '../../../policy/replay/replay.ts';

@@ -1,9 +1,9 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { chargesFor } from '../../../broker/consumption/limits/charges.ts';
-import { MemoryLimits } from '../../../broker/consumption/limits/memory-limits.ts';
-import { StateStore } from '../../../broker/state/database.ts';
-import { SqliteWriter } from '../../../broker/state/writes.ts';
+import { chargesFor } from '../../../broker/keyuse/enforcement/limits/charges.ts';
+import { MemoryLimits } from '../../../broker/keyuse/enforcement/limits/memory-limits.ts';
+import { StateStore } from '../../../broker/state/sqlite/database.ts';
+import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
 import type { Limit } from '../../../policy/decision.ts';
 import { ReplayLimits } from '../../../policy/replay/replay-counters.ts';
 

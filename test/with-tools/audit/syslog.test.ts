@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { expect, it, onTestFailed, onTestFinished, vi } from 'vitest';
-import { openExporter } from '../../../broker/courier/child/sinks/exporter.ts';
-import { jsonLine, type SentEntry } from '../../../broker/courier/child/sinks/formats.ts';
-import type { SinkConfig } from '../../../broker/courier/sink-protocol.ts';
+import { openExporter } from '../../../broker/api/egress/child/sinks/exporter.ts';
+import { jsonLine, type SentEntry } from '../../../broker/api/egress/child/sinks/formats.ts';
+import type { SinkConfig } from '../../../broker/api/egress/sink-protocol.ts';
 import { freePorts } from '../../fakes/free-port.ts';
 import { joinParts, SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/sinks.ts';
 

@@ -3,7 +3,7 @@
 import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { memberKey } from '../../../broker/start/cluster/member-key.ts';
+import { memberKey } from '../../../broker/server/cluster/member-key.ts';
 import { serveInstance } from '../../fakes/instance.ts';
 import { BILLING, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';

@@ -1,7 +1,7 @@
 /** The suites that a broker's own file is held to, through a member and PostgreSQL. */
 
 import { afterAll, beforeAll } from 'vitest';
-import { PostgresJournal } from '../../../broker/state/postgres/postgres-journal.ts';
+import { PostgresJournal } from '../../../broker/state/cluster/postgres/postgres-journal.ts';
 import { describeSharedStores } from '../../conformance/state/suites.ts';
 import { throughJournal } from '../../conformance/state/through-journal.ts';
 import { Postgres } from '../../fakes/postgres.ts';

@@ -2,12 +2,15 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
-import { type Act, actDocument, type VoteSignature } from '../../../broker/approvals/act/act.ts';
-import type { Petition } from '../../../broker/approvals/act/petition.ts';
+import { type Act, actDocument, type VoteSignature } from '../../../broker/approvals/request/act.ts';
+import type { Petition } from '../../../broker/approvals/request/petition.ts';
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
-import { parseConfig } from '../../../broker/config/config.ts';
-import { Failure } from '../../../broker/failure/failure.ts';
-import { openPagesAndCourier, type PagesAndCourier } from '../../../broker/start/pages-and-courier.ts';
+import { Failure } from '../../../broker/common/errors/failure.ts';
+import { parseConfig } from '../../../broker/server/config/config.ts';
+import {
+  openPagesAndCourier,
+  type PagesAndCourier,
+} from '../../../broker/server/wiring/pages-and-courier.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { readApproverKey } from '../../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../../policy/quorum.ts';

@@ -1,6 +1,9 @@
 import { createHash } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { ApproverPages } from '../../../broker/api/console/server/webauthn-pages.ts';
+import { SignIns } from '../../../broker/api/console/server/webauthn-sign-in.ts';
+import { httpsOrigin } from '../../../broker/api/gateway/protocol.ts';
 import {
   ACT_DOMAIN,
   type Act,
@@ -9,11 +12,8 @@ import {
   approvalId,
   renderContent,
   type VoteSignature,
-} from '../../../broker/approvals/act/act.ts';
+} from '../../../broker/approvals/request/act.ts';
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
-import { ApproverPages } from '../../../broker/console/server/webauthn-pages.ts';
-import { SignIns } from '../../../broker/console/server/webauthn-sign-in.ts';
-import { httpsOrigin } from '../../../broker/gateway/protocol.ts';
 import type { ApprovalDetail } from '../../../broker/proto/page-calls.ts';
 import { readApproverKey } from '../../../policy/load/approver-key.ts';
 import type { ApprovalPolicy, Approver } from '../../../policy/quorum.ts';

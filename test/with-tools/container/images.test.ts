@@ -4,7 +4,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { HEAP_FLAGS } from '../../../broker/start/process/heap-flags.ts';
+import { HEAP_FLAGS } from '../../../broker/server/process/heap-flags.ts';
 import type { Guide } from '../../fakes/guide.ts';
 import { BROKER_ID, configure, readmeOn, WORKLOAD_ID } from './deployment.ts';
 import { BASE, Engine, REPOSITORY } from './engine.ts';

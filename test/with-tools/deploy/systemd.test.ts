@@ -3,7 +3,7 @@
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { HEAP_ENVIRONMENT, HEAP_FLAGS } from '../../../broker/start/process/heap-flags.ts';
+import { HEAP_ENVIRONMENT, HEAP_FLAGS } from '../../../broker/server/process/heap-flags.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { BootedSystemd } from './booted-systemd.ts';

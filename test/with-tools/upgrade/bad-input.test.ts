@@ -4,7 +4,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { STATE_SCHEMA } from '../../../broker/state/database.ts';
+import { STATE_SCHEMA } from '../../../broker/state/sqlite/database.ts';
 import { NEWER_STATE, upgrade } from '../../fakes/builds.ts';
 import { entries, refusal, status, tokenOf } from '../../fakes/instance-clients.ts';
 import { canMount } from '../../fakes/mounting.ts';

@@ -1,7 +1,7 @@
 /** SIGKILL for either broker at every step of an upgrade, and for the first process. */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { STEPS } from '../../../broker/start/upgrade/messages.ts';
+import { STEPS } from '../../../broker/server/upgrade/messages.ts';
 import { type Step, upgrade } from '../../fakes/builds.ts';
 import { freePort } from '../../fakes/free-port.ts';
 import { entries } from '../../fakes/instance-clients.ts';

@@ -1,13 +1,13 @@
 /** Audit.Export: this broker's section of an audit bundle, with the attachments that the caller's role may see. */
 
 import { compileScope } from '../../../../policy/rule/scope.ts';
-import type { LogReader } from '../../../audit/ask/log-reader.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
-import { KEPT, type KeptEvidence } from '../../../audit/evidence/kept-evidence.ts';
 import type { Disclosure } from '../../../audit/export/page-writer.ts';
+import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { PrunedError } from '../../../audit/tlog/published.ts';
-import { Failure } from '../../../failure/failure.ts';
+import { KEPT, type KeptEvidence } from '../../../audit/write/kept-evidence.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { ExportRequest__Output } from '../../../proto/gen/lastmile/v1/ExportRequest.ts';
 import { lookAt, type TrailSource, trailPage, trailQuestion } from '../../wire/trail-page.ts';
 import { requireExactNames } from '../filter-values.ts';

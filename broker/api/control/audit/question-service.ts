@@ -2,16 +2,16 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { compileScope } from '../../../../policy/rule/scope.ts';
-import type { LogReader } from '../../../audit/ask/log-reader.ts';
-import { conditionsOf, type Filter, TAIL_LOOKS } from '../../../audit/question/filter.ts';
+import { conditionsOf, type Filter, TAIL_LOOKS } from '../../../audit/query/filter.ts';
 import {
   DEFAULT_LIMIT,
   type LoggedEntry,
   MAX_LIMIT,
   type Questions,
-} from '../../../audit/question/questions.ts';
-import type { Call } from '../../../consumption/repeat/call.ts';
-import { Failure } from '../../../failure/failure.ts';
+} from '../../../audit/query/questions.ts';
+import type { LogReader } from '../../../audit/reader/log-reader.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Call } from '../../../keyuse/idempotency/call.ts';
 import type { CountRequest__Output } from '../../../proto/gen/lastmile/v1/CountRequest.ts';
 import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
 import type { RebuildAuditIndexRequest__Output } from '../../../proto/gen/lastmile/v1/RebuildAuditIndexRequest.ts';

@@ -1,9 +1,9 @@
 /** The methods of reconciliation: an auditor has it done now, an operator closes its findings. */
 
-import { Failure } from '../../../failure/failure.ts';
-import type { Reconciler } from '../../../noticing/reconciler.ts';
-import type { Finding } from '../../../noticing/records.ts';
-import { findingText, problemsOf } from '../../../noticing/warnings.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Reconciler } from '../../../incident/reconciliation/reconciler.ts';
+import type { Finding } from '../../../incident/reconciliation/records.ts';
+import { findingText, problemsOf } from '../../../incident/reconciliation/warnings.ts';
 import type { AcknowledgeFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/AcknowledgeFindingsRequest.ts';
 import { bounded, type OperatorMethods, type Permission, requireReason } from '../operator-methods.ts';
 

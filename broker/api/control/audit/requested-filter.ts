@@ -2,10 +2,10 @@
 
 import { hash } from 'node:crypto';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
-import { DIMENSIONS, type Dimension, isDimension } from '../../../audit/question/dimensions.ts';
-import type { Filter } from '../../../audit/question/filter.ts';
-import { valueObjection } from '../../../audit/question/values.ts';
-import { Failure } from '../../../failure/failure.ts';
+import { DIMENSIONS, type Dimension, isDimension } from '../../../audit/query/dimensions.ts';
+import type { Filter } from '../../../audit/query/filter.ts';
+import { valueObjection } from '../../../audit/query/values.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { EntryFilter__Output } from '../../../proto/gen/lastmile/v1/EntryFilter.ts';
 import { instant } from '../filter-values.ts';
 import { bounded } from '../operator-methods.ts';

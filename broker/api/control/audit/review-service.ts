@@ -4,7 +4,7 @@ import { OPERATIONS } from '../../../../policy/decision.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
 import { canonicalize } from '../../../audit/entry/canonical.ts';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
-import { Failure } from '../../../failure/failure.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import { isAbleTo } from '../../../keyuse/key-fitness.ts';
 import type { RecordRelintRequest__Output } from '../../../proto/gen/lastmile/v1/RecordRelintRequest.ts';

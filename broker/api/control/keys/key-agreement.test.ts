@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { People } from '../../../../test/fakes/agreeing-people.ts';
 import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
 import { ALICE, callAdmin, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
-import { Failure } from '../../../failure/failure.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { OperatorServices } from '../../operator-service.ts';
 import { agreementsNeeded } from './key-agreement.ts';
 

@@ -10,11 +10,11 @@ import {
   policyOf,
 } from '../../../../test/fakes/key-use-fixture.ts';
 import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
-import type { LogReader } from '../../../audit/ask/log-reader.ts';
+import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Destructions } from '../../../keys/destruction/destructions.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
-import { asPort } from '../../../state/port.ts';
-import { DestructionRows } from '../../../state/rotation/destruction-rows.ts';
+import { asPort } from '../../../state/sqlite/port.ts';
+import { DestructionRows } from '../../../state/tables/destruction-rows.ts';
 
 const WITH_PEOPLE = `
 approvers:

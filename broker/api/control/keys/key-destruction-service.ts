@@ -1,10 +1,10 @@
 /** Admin's methods on the end of a key: what would be lost with a version of it, and its destruction. */
 
-import { Failure } from '../../../failure/failure.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { SharedUses } from '../../../keys/cluster/shared-uses.ts';
 import { type LoggedUses, outstandingOf, unseenOf } from '../../../keys/consumers/outstanding.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
-import type { SharedUses } from '../../../keys/shared/shared-uses.ts';
 import type { DestroyKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { GetOutstandingRequest__Output } from '../../../proto/gen/lastmile/v1/GetOutstandingRequest.ts';
 import { whileWanted } from '../../wire/while-wanted.ts';

@@ -17,8 +17,8 @@ import {
 import { withoutUses } from '../../../../test/fakes/rotating-fixture.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
 import { Rotations } from '../../../keys/rotation/rotations.ts';
-import { asPort } from '../../../state/port.ts';
-import { RotationRows } from '../../../state/rotation/rotation-rows.ts';
+import { asPort } from '../../../state/sqlite/port.ts';
+import { RotationRows } from '../../../state/tables/rotation-rows.ts';
 
 let fixture: KeyUseFixture;
 

@@ -1,6 +1,6 @@
 /** Admin's methods that bring the next version of a key into use, and take versions out of it. */
 
-import { Failure } from '../../../failure/failure.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
 import {
   type KeyLifecycle,

@@ -1,6 +1,6 @@
 /** Admin's methods on rotations: keys whose version is replaced over time. */
 
-import { Failure } from '../../../failure/failure.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { Rotations } from '../../../keys/rotation/rotations.ts';

@@ -1,17 +1,17 @@
 /** Admin's methods on keys: which there are, making them, and their replicas. */
 
-import { Failure } from '../../../failure/failure.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
 import type { KeyVersion } from '../../../keys/key-catalog.ts';
 import type { ImportKeyOptions } from '../../../keys/new-key-request.ts';
+import { FirmwareHistory } from '../../../keys/tokens/firmware-history.ts';
 import type { CreateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
 import type { GetKeyRequest__Output } from '../../../proto/gen/lastmile/v1/GetKeyRequest.ts';
 import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { ListKeyConsumersRequest__Output } from '../../../proto/gen/lastmile/v1/ListKeyConsumersRequest.ts';
 import type { ListKeyVersionsRequest__Output } from '../../../proto/gen/lastmile/v1/ListKeyVersionsRequest.ts';
 import type { TakeOffReplicasRequest__Output } from '../../../proto/gen/lastmile/v1/TakeOffReplicasRequest.ts';
-import { FirmwareHistory } from '../../../tokens/firmware-history.ts';
 import { whileWanted } from '../../wire/while-wanted.ts';
 import type { AuditServices } from '../audit-service.ts';
 import { bounded, type OperatorMethods, requireReason } from '../operator-methods.ts';

@@ -11,9 +11,9 @@ import {
 import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
 import type { KeyState } from '../../../keys/key-state.ts';
 import { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
-import { asPort } from '../../../state/port.ts';
 import { RestrictionWrites } from '../../../state/restriction-writes.ts';
-import { MinDecryptRows } from '../../../state/rotation/min-decrypt-rows.ts';
+import { asPort } from '../../../state/sqlite/port.ts';
+import { MinDecryptRows } from '../../../state/tables/min-decrypt-rows.ts';
 
 const key = KEYS.encrypt;
 const BELOW = {

@@ -1,8 +1,8 @@
 /** Whether the next version of a key may have another algorithm: those who verify with the key have to know it before. */
 
 import type { PolicySet } from '../../../../policy/decision.ts';
-import { lastmile } from '../../../advice/command.ts';
-import { Failure } from '../../../failure/failure.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import { modelOf, nextKey } from '../../../keys/new-key-request.ts';

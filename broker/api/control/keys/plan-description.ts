@@ -1,13 +1,13 @@
 /** Forecasts and bulk plans as operators are shown them. */
 
-import { endOf, type MakingTime } from '../../../bulk/estimate.ts';
-import type { Foreseen } from '../../../bulk/forecast.ts';
-import { isLate, type Progress } from '../../../bulk/progress.ts';
 import { nextKey } from '../../../keys/new-key-request.ts';
+import { endOf, type MakingTime } from '../../../keys/rotation/bulk/estimate.ts';
+import type { Foreseen } from '../../../keys/rotation/bulk/forecast.ts';
+import { isLate, type Progress } from '../../../keys/rotation/bulk/progress.ts';
+import { type LossSources, lossesOf } from '../../../keys/tokens/loss-of-token.ts';
 import type { PlannedKeys } from '../../../proto/gen/lastmile/v1/PlannedKeys.ts';
 import type { RotationForecast } from '../../../proto/gen/lastmile/v1/RotationForecast.ts';
 import type { RotationPlan } from '../../../proto/gen/lastmile/v1/RotationPlan.ts';
-import { type LossSources, lossesOf } from '../../../tokens/loss-of-token.ts';
 
 export function describeForecast(
   { keys, makingTime }: { readonly keys: readonly Foreseen[]; readonly makingTime: MakingTime },

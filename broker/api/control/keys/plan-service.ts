@@ -3,11 +3,11 @@
 import { randomBytes } from 'node:crypto';
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { parseInstant } from '../../../../policy/names/instant.ts';
-import { commandName } from '../../../advice/command.ts';
-import type { Foreseen, Question } from '../../../bulk/forecast.ts';
-import type { RotationPlans } from '../../../bulk/rotation-plans.ts';
-import { Selection } from '../../../bulk/selectors.ts';
-import { Failure } from '../../../failure/failure.ts';
+import { commandName } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Foreseen, Question } from '../../../keys/rotation/bulk/forecast.ts';
+import type { RotationPlans } from '../../../keys/rotation/bulk/rotation-plans.ts';
+import { Selection } from '../../../keys/rotation/bulk/selectors.ts';
 import type { PauseRotationPlanRequest__Output } from '../../../proto/gen/lastmile/v1/PauseRotationPlanRequest.ts';
 import type { RotationPlanSettings__Output } from '../../../proto/gen/lastmile/v1/RotationPlanSettings.ts';
 import type { StartRotationPlanRequest__Output } from '../../../proto/gen/lastmile/v1/StartRotationPlanRequest.ts';

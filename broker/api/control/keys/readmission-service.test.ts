@@ -8,12 +8,12 @@ import {
   operatorServicesOf,
 } from '../../../../test/fakes/operator-services.ts';
 import { withoutUses } from '../../../../test/fakes/rotating-fixture.ts';
-import { Failure } from '../../../failure/failure.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import { catalogEntryOf } from '../../../keys/key-catalog.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
 import { Rotations } from '../../../keys/rotation/rotations.ts';
-import { asPort } from '../../../state/port.ts';
-import { RotationRows } from '../../../state/rotation/rotation-rows.ts';
+import { asPort } from '../../../state/sqlite/port.ts';
+import { RotationRows } from '../../../state/tables/rotation-rows.ts';
 import type { OperatorServices } from '../../operator-service.ts';
 
 const KEY = 'app/key';

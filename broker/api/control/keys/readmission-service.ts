@@ -1,17 +1,22 @@
 /** Admin's methods that bring a token back: each is one short step, for the token or for one key, and may be repeated. */
 
-import { lastmile } from '../../../advice/command.ts';
-import { Failure } from '../../../failure/failure.ts';
-import type { Note } from '../../../failure/recorded-change.ts';
+import type { Note } from '../../../audit/entry/recorded-change.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import { settingsOf } from '../../../keys/key-catalog.ts';
 import { isLost, lostOn } from '../../../keys/replicas.ts';
+import { acceptToken } from '../../../keys/tokens/accept-token.ts';
+import {
+  describeReadmission,
+  lookAgain,
+  preparedVersion,
+  remedyFor,
+} from '../../../keys/tokens/readmission.ts';
+import { bindCopy, findCopy } from '../../../keys/tokens/restored-replica.ts';
 import type { BindKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/BindKeyVersionRequest.ts';
 import type { GetReadmissionRequest__Output } from '../../../proto/gen/lastmile/v1/GetReadmissionRequest.ts';
 import type { ReadmitTokenRequest__Output } from '../../../proto/gen/lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReplenishKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ReplenishKeyRequest.ts';
-import { acceptToken } from '../../../tokens/accept-token.ts';
-import { describeReadmission, lookAgain, preparedVersion, remedyFor } from '../../../tokens/readmission.ts';
-import { bindCopy, findCopy } from '../../../tokens/restored-replica.ts';
 import {
   bounded,
   type OperatorMethods,

@@ -9,7 +9,7 @@ import { matchesPattern, parseSpiffeIdPattern, spiffeIdSegments } from '../../..
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import type { TENANT_METHODS } from '../../../../policy/schema/vocabulary.ts';
 import { isIdOf, isWithin, type Tenant } from '../../../../policy/tenant.ts';
-import { Failure } from '../../../failure/failure.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { FreezeRequest__Output } from '../../../proto/gen/lastmile/v1/FreezeRequest.ts';
 import type { RevokeCertificatesRequest__Output } from '../../../proto/gen/lastmile/v1/RevokeCertificatesRequest.ts';

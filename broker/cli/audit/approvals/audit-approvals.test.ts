@@ -3,10 +3,10 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ApprovalFixture, petition, SETTLE, START } from '../../../../test/fakes/approval-fixture.ts';
 import { ANNA, BEN, CLEO, person, policyOf } from '../../../../test/fakes/quorum-policy.ts';
 import { rejectionOf } from '../../../../test/fakes/rejection.ts';
-import type { LoggedValue, ProvenEntry } from '../../../approvals/logged/logged-use.ts';
+import type { LoggedValue, ProvenEntry } from '../../../approvals/audit/logged-use.ts';
 import { signatureDigest } from '../../../approvals/signatures/vote-signature.ts';
 import { canonicalize } from '../../../audit/entry/canonical.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { auditUse, requireCovered, type UseSources, useLines } from './audit-approvals.ts';
 
 /** The people of the fixture under names of a policy file, so that what verifies is also who is enrolled. */

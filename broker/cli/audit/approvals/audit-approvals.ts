@@ -5,18 +5,18 @@ import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { quorumOfRule } from '../../../../policy/decide/rule-quorum.ts';
 import { loadPolicy } from '../../../../policy/load/load.ts';
 import { PolicyError } from '../../../../policy/source/source-issue.ts';
-import { lastmile } from '../../../advice/command.ts';
 import {
   type CheckedUse,
   type CheckedVote,
   checkUse,
   type PolicyOfThen,
   type ProvenEntry,
-} from '../../../approvals/logged/logged-use.ts';
-import { citedApproval, countingPolicy } from '../../../approvals/logged/used-approval.ts';
+} from '../../../approvals/audit/logged-use.ts';
+import { citedApproval, countingPolicy } from '../../../approvals/audit/used-approval.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { printable } from '../../shared/output.ts';
 
 /** Where the entries and the policy come from by which a use is checked. */

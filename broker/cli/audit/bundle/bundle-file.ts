@@ -1,7 +1,7 @@
 /** Reads a bundle file, also one that an editor, a shell or git has re-encoded. */
 
-import { decodeText, InputFileError } from '../../../text/decode.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { decodeText, InputFileError } from '../../../common/text/decode.ts';
 
 const MAGIC = 'lastmile-audit-bundle';
 /** Enough for a byte-order mark and the first line in UTF-16. */

@@ -1,7 +1,7 @@
 /** `lastmile audit bundle`: one workload's trail of a period, in a file that proves itself. */
 
 import { type Command, Option } from 'commander';
-import { commandName } from '../../../advice/command.ts';
+import { commandName } from '../../../common/command-hint.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
 import { moment } from '../../input/moment.ts';

@@ -1,7 +1,6 @@
 /** Verifies a bundle with the approvals in it, and sums up what its entries tell. */
 
-import { lastmile } from '../../../advice/command.ts';
-import { type Gap, gapsIn } from '../../../audit/question/completeness.ts';
+import { type Gap, gapsIn } from '../../../audit/query/completeness.ts';
 import { BundleError, type Chunks } from '../../../audit/tlog/bundle/records.ts';
 import { membersOf } from '../../../audit/tlog/bundle/references.ts';
 import type { BundledEntry, EntryChecks } from '../../../audit/tlog/bundle/section.ts';
@@ -11,6 +10,7 @@ import {
   type ProvenBundle,
   verifyBundle,
 } from '../../../audit/tlog/bundle/verify-bundle.ts';
+import { lastmile } from '../../../common/command-hint.ts';
 import { auditUse } from '../approvals/audit-approvals.ts';
 import { outcomeOf } from '../query/entry-table.ts';
 

@@ -4,7 +4,7 @@ import { InvalidArgumentError } from 'commander';
 import { bundleFile } from '../../../audit/tlog/bundle/records.ts';
 import { CLOCK_SKEW_MS } from '../../../audit/tlog/heads/commitment.ts';
 import type { TrailPage, TrailQuestion } from '../../../client/trail.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 
 export type AskForPage = (question: TrailQuestion) => Promise<TrailPage>;
 

@@ -1,8 +1,8 @@
 /** What a verified bundle proves, what it lacks, and what it does not prove, in sentences. */
 
-import { commandName } from '../../../advice/command.ts';
-import type { Gap } from '../../../audit/question/completeness.ts';
+import type { Gap } from '../../../audit/query/completeness.ts';
 import type { BundledLog, ProvenBundle } from '../../../audit/tlog/bundle/verify-bundle.ts';
+import { commandName } from '../../../common/command-hint.ts';
 
 export interface Statements {
   readonly proves: readonly string[];

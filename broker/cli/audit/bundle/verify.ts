@@ -1,12 +1,13 @@
 /** `lastmile audit verify BUNDLE`: checks a bundle offline, and says what it proves and what it does not. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../../advice/command.ts';
 import type { BundleReport, BundleTrust, ProvenBundle } from '../../../audit/tlog/bundle/verify-bundle.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readChunks } from '../../input/files.ts';
 import { givenVerifierKeys } from '../../input/verifier-key.ts';
 import { givenTrust, type TrustFlags } from '../../input/witness-policy.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
 import { fields, json, table, write } from '../../shared/output.ts';
 import { requireComplete } from '../query/completeness.ts';

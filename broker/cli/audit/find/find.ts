@@ -1,12 +1,13 @@
 /** `lastmile audit find`: was this made here, by whom, when, under which rule, with which evidence and software. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../../advice/command.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import type { Gap } from '../../../audit/question/completeness.ts';
-import { type Coverage, firstEntries, type Questions } from '../../../audit/question/questions.ts';
+import type { Gap } from '../../../audit/query/completeness.ts';
+import { type Coverage, firstEntries, type Questions } from '../../../audit/query/questions.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { withListOptions } from '../../input/list.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
 import { gapsOfLog, requireComplete } from '../query/completeness.ts';

@@ -1,8 +1,8 @@
 /** What `audit find` has found, for people and for spreadsheets. */
 
-import { lastmile } from '../../../advice/command.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { evidenceOf, valuesOf } from '../../../audit/question/dimensions.ts';
+import { evidenceOf, valuesOf } from '../../../audit/query/dimensions.ts';
+import { lastmile } from '../../../common/command-hint.ts';
 import { csvRecord, fields, printable, table } from '../../shared/output.ts';
 import type { Finding, Verdict } from './lookup.ts';
 

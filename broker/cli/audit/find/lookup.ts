@@ -1,9 +1,9 @@
 /** Looks digests up in a log, and judges for each thing whether it was made there. */
 
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { valuesOf } from '../../../audit/question/dimensions.ts';
-import type { Filter } from '../../../audit/question/filter.ts';
-import { allPages, type Coverage, type Questions } from '../../../audit/question/questions.ts';
+import { valuesOf } from '../../../audit/query/dimensions.ts';
+import type { Filter } from '../../../audit/query/filter.ts';
+import { allPages, type Coverage, type Questions } from '../../../audit/query/questions.ts';
 import type { Sought } from './sought.ts';
 
 /** Of the verdicts that several entries give, the first in this list holds. */

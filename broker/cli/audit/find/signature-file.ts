@@ -1,8 +1,8 @@
 /** Reads the signatures in a file, and says by which digests the log would know each. */
 
 import { z } from 'zod';
+import { derElement } from '../../../common/text/pem.ts';
 import { ecdsaFromDer, FACTS, normaliseEcdsa, sha256Text } from '../../../keys/algorithms.ts';
-import { derElement } from '../../../text/pem.ts';
 import { derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
 import { jsonDocuments } from '../../input/list.ts';
 

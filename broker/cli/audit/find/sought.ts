@@ -1,10 +1,11 @@
 /** What `audit find` is asked about, as the digests by which the log would know it. */
 
 import { createHash, hash } from 'node:crypto';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { sha256Text } from '../../../keys/algorithms.ts';
 import { inputName, openInput, readInput, readTextInput } from '../../input/files.ts';
 import { type ListFlags, type ListKind, parseList } from '../../input/list.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { printable, write } from '../../shared/output.ts';
 import { digestBytes } from '../query/digests.ts';
 import { signaturesIn } from './signature-file.ts';

@@ -1,11 +1,12 @@
 /** `lastmile audit impact`: the scope of a compromise. */
 
 import type { Command } from 'commander';
-import type { Filter } from '../../../audit/question/filter.ts';
-import { allPages, type Questions } from '../../../audit/question/questions.ts';
-import type { NamedLog } from '../../../audit/question/several.ts';
+import type { Filter } from '../../../audit/query/filter.ts';
+import { allPages, type Questions } from '../../../audit/query/questions.ts';
+import type { NamedLog } from '../../../audit/query/several.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { writeOutput } from '../../input/files.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { askLog, withLogOptions } from '../query/asked-log.ts';
 import { alsoOption, askLogs, type SeveralFlags } from '../query/several-logs.ts';
@@ -38,7 +39,7 @@ Examples:
       if (flags.entries === '-')
         throw new CliError(EXIT.usage, '--entries takes a file: standard output has the report');
       const question = await questionOf(context, flags);
-      const { assessImpact } = await import('../../../impact/impact.ts');
+      const { assessImpact } = await import('../../../incident/impact/impact.ts');
       const assess = async (logs: readonly NamedLog[]): Promise<readonly string[]> => {
         const assessed = await assessImpact(logs, question, Date.now());
         const reports = assessed.map(({ report }) => report);

@@ -1,7 +1,7 @@
 /** Reads the list of claim values that somebody outside vouches for, such as the runs that a CI system knows. */
 
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { columnKey, type ListFlags, parseList } from '../../input/list.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
 
 /**
  * Accepts every form of `parseList`. A column or JSON member named like the claim is used without `--column`.

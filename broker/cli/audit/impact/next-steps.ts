@@ -1,7 +1,7 @@
 /** What is left to do after a compromise, the most urgent first. What the log shows as done is not advised again. */
 
-import { commandName, lastmile } from '../../../advice/command.ts';
-import type { Activity, AffectedKey, ImpactReport, SuspectReport } from '../../../impact/report.ts';
+import { commandName, lastmile } from '../../../common/command-hint.ts';
+import type { Activity, AffectedKey, ImpactReport, SuspectReport } from '../../../incident/impact/report.ts';
 import { ASK_THE_ARCHIVE } from '../query/asked-log.ts';
 
 /** Operators' methods that change something: each has an entry that says it is begun, but for a freeze. */

@@ -4,18 +4,19 @@ import { type Command, Option } from 'commander';
 import { isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import {
   type ImpactQuestion,
   SUSPECT_KINDS,
   type Suspect,
   type SuspectKind,
-} from '../../../impact/report.ts';
+} from '../../../incident/impact/report.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { textIn } from '../../input/der-items.ts';
 import { inputName, readTextInput, readWhole } from '../../input/files.ts';
 import { type ListFlags, withListOptions } from '../../input/list.ts';
 import { moment, requireRange } from '../../input/moment.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { parseKnownGood } from './known-good.ts';
 
 export type QuestionFlags = {
@@ -117,7 +118,7 @@ async function suspectsOf(context: CliContext, kind: SuspectKind, text: string):
   const pem = textIn(bytes, text);
   const file = pem?.includes('-----BEGIN ') ? Buffer.from(pem) : bytes;
   // The ASN.1 parser is loaded only where it is needed: every command loads this file.
-  const { suspectsIn } = await import('../../../impact/certificate-names.ts');
+  const { suspectsIn } = await import('../../../incident/impact/certificate-names.ts');
   try {
     return suspectsIn(kind, file);
   } catch (cause) {

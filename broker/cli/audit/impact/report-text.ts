@@ -1,6 +1,6 @@
 /** An impact report for people: what is lost for good first, what is left to do last. */
 
-import { commandName } from '../../../advice/command.ts';
+import { commandName } from '../../../common/command-hint.ts';
 import type {
   Activity,
   AffectedKey,
@@ -10,7 +10,7 @@ import type {
   Listed,
   Span,
   Use,
-} from '../../../impact/report.ts';
+} from '../../../incident/impact/report.ts';
 import { fields, printable, table } from '../../shared/output.ts';
 import { changesIn, nextSteps } from './next-steps.ts';
 

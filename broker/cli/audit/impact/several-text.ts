@@ -1,6 +1,6 @@
 /** Impact reports of several brokers' logs for people: the sums, each report, and one list of what is left to do. */
 
-import type { ImpactReport } from '../../../impact/report.ts';
+import type { ImpactReport } from '../../../incident/impact/report.ts';
 import { printable, table } from '../../shared/output.ts';
 import { nextSteps } from './next-steps.ts';
 import { findingsText, list } from './report-text.ts';

@@ -2,8 +2,8 @@
 
 import type { DatabaseSync } from 'node:sqlite';
 import type { MonitorState } from '../../../audit/tlog/monitor/log-monitor.ts';
-import { openPrivateDatabase } from '../../../files/private-database.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { openPrivateDatabase } from '../../../common/fs/private-database.ts';
 
 /** `LMmo`. */
 const OWN = { applicationId: 0x4c4d6d6f, tables: ['monitored_logs'] };

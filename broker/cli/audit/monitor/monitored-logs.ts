@@ -1,16 +1,17 @@
 /** Which logs a monitor is to follow, with which keys, and where it reads each. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../../advice/command.ts';
 import { logsServing } from '../../../audit/tlog/heads/origins.ts';
 import type { MonitorOptions } from '../../../audit/tlog/monitor/log-monitor.ts';
 import { parseVerifierKey } from '../../../audit/tlog/note.ts';
 import type { PublishedLog } from '../../../audit/tlog/published.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { publishedBy, publishedIn } from '../../input/log-entries.ts';
 import { givenOrigins, type OriginsFlags } from '../../input/origins.ts';
 import { givenTrust, type TrustFlags } from '../../input/witness-policy.ts';
 import { atControl, type ConnectionFlags } from '../../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
 
 export interface LogFlags extends ConnectionFlags, TrustFlags, OriginsFlags {

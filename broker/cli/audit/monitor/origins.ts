@@ -10,12 +10,13 @@ import {
   makeVerifierKey,
   parseVerifierKey,
 } from '../../../audit/tlog/note.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { seconds } from '../../input/arguments.ts';
 import { readTextFile, writeOutput } from '../../input/files.ts';
 import { moment } from '../../input/moment.ts';
 import { givenVerifierKeys } from '../../input/verifier-key.ts';
 import { jsonOption } from '../../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { json, table, write } from '../../shared/output.ts';
 
 const MAX_KEY_BYTES = 16_384;

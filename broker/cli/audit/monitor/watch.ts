@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Alarm, isLasting, isSameAlarm, kindsOf } from '../../../audit/tlog/monitor/alarms.ts';
 import type { LogMonitor, MonitorSummary } from '../../../audit/tlog/monitor/log-monitor.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { CliError } from '../../shared/context.ts';
+import { CliError } from '../../../common/errors/cli-error.ts';
 import { StoreError } from './monitor-store.ts';
 import type { Source } from './monitored-logs.ts';
 

@@ -2,17 +2,18 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { commandName } from '../../../advice/command.ts';
-import type { Coverage, Questions } from '../../../audit/question/questions.ts';
-import { type OpenCopy, openCopy } from '../../../audit/search/copy.ts';
-import { Search } from '../../../audit/search/search.ts';
+import { type OpenCopy, openCopy } from '../../../audit/query/index/copy.ts';
+import { Search } from '../../../audit/query/index/search.ts';
+import type { Coverage, Questions } from '../../../audit/query/questions.ts';
 import { TlogError } from '../../../audit/tlog/hash.ts';
 import type { PublishedLog } from '../../../audit/tlog/published.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from '../../../audit/write/segment.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
+import { commandName } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { publishedBy, publishedIn, readingFailure } from '../../input/log-entries.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
 import { printable } from '../../shared/output.ts';
 import { brokerQuestions } from './broker-questions.ts';

@@ -1,13 +1,13 @@
 /** Asks a running broker: `Questions` over `Audit.Query` and `Audit.Count`. */
 
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
-import { conditionsOf, type Filter } from '../../../audit/question/filter.ts';
-import type { LeafRange, LoggedEntry, Questions } from '../../../audit/question/questions.ts';
+import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
+import type { LeafRange, LoggedEntry, Questions } from '../../../audit/query/questions.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { EntryFilter } from '../../../proto/gen/lastmile/v1/EntryFilter.ts';
 import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import type { QueryResponse__Output } from '../../../proto/gen/lastmile/v1/QueryResponse.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
 
 export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions {
   return {

@@ -6,10 +6,10 @@ import {
   type Period,
   WITH_ALSO,
   WITH_DIRECTORY,
-} from '../../../audit/question/completeness.ts';
-import type { Coverage, Questions } from '../../../audit/question/questions.ts';
-import type { NamedLog } from '../../../audit/question/several.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
+} from '../../../audit/query/completeness.ts';
+import type { Coverage, Questions } from '../../../audit/query/questions.ts';
+import type { NamedLog } from '../../../audit/query/several.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { ASK_THE_ARCHIVE } from './asked-log.ts';
 
 /** The gaps of an answer from one log. */

@@ -1,7 +1,7 @@
 /** Splits the counts of `audit query` into allowed and denied entries, and formats them. */
 
-import type { Dimension } from '../../../audit/question/dimensions.ts';
-import type { Group } from '../../../audit/question/questions.ts';
+import type { Dimension } from '../../../audit/query/dimensions.ts';
+import type { Group } from '../../../audit/query/questions.ts';
 import { csvRecord, json, table } from '../../shared/output.ts';
 import type { Format } from './entry-records.ts';
 

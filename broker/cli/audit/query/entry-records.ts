@@ -1,8 +1,8 @@
 /** Entries for machines, a line each: JSON lines and CSV. */
 
 import { Option } from 'commander';
-import { FIELDS, type Field, valuesOf } from '../../../audit/question/dimensions.ts';
-import type { LoggedEntry } from '../../../audit/question/questions.ts';
+import { FIELDS, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
+import type { LoggedEntry } from '../../../audit/query/questions.ts';
 import { csvRecord, json } from '../../shared/output.ts';
 
 export type Format = 'table' | 'jsonl' | 'csv';

@@ -9,10 +9,10 @@ import {
   type Dimension,
   type Field,
   isDimension,
-} from '../../../audit/question/dimensions.ts';
-import { conditionsOf, type Filter } from '../../../audit/question/filter.ts';
-import { valueObjection } from '../../../audit/question/values.ts';
-import { CliError, EXIT } from '../../shared/context.ts';
+} from '../../../audit/query/dimensions.ts';
+import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
+import { valueObjection } from '../../../audit/query/values.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { digestBytes } from './digests.ts';
 
 type Row = readonly [flags: string, help: string, normalise?: (text: string) => string | undefined];

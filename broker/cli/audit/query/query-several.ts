@@ -1,7 +1,7 @@
 /** `lastmile audit query --also`: entries and counts of several brokers' logs as one answer. */
 
-import type { Dimension } from '../../../audit/question/dimensions.ts';
-import type { Filter } from '../../../audit/question/filter.ts';
+import type { Dimension } from '../../../audit/query/dimensions.ts';
+import type { Filter } from '../../../audit/query/filter.ts';
 import {
   allPages,
   type Coverage,
@@ -9,8 +9,8 @@ import {
   type LoggedEntry,
   MAX_LIMIT,
   type Page,
-} from '../../../audit/question/questions.ts';
-import { countEverywhere, inOrderOfTime, leftOut, type NamedLog } from '../../../audit/question/several.ts';
+} from '../../../audit/query/questions.ts';
+import { countEverywhere, inOrderOfTime, leftOut, type NamedLog } from '../../../audit/query/several.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { csvRecord, json, printable, write } from '../../shared/output.ts';
 import { coverageText, leftOutText } from './asked-log.ts';

@@ -1,8 +1,8 @@
 /** `lastmile audit query`: entries by any of their dimensions, page by page or all, and their counts. */
 
 import { type Command, Option } from 'commander';
-import { type Gap, WITH_ALSO } from '../../../audit/question/completeness.ts';
-import type { Filter } from '../../../audit/question/filter.ts';
+import { type Gap, WITH_ALSO } from '../../../audit/query/completeness.ts';
+import type { Filter } from '../../../audit/query/filter.ts';
 import {
   allPages,
   type Coverage,
@@ -11,11 +11,12 @@ import {
   firstEntries,
   type Page,
   type Questions,
-} from '../../../audit/question/questions.ts';
-import { USED } from '../../../impact/inquiry.ts';
+} from '../../../audit/query/questions.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { USED } from '../../../incident/impact/inquiry.ts';
 import { count, positiveInteger } from '../../input/arguments.ts';
 import { moment, requireRange } from '../../input/moment.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { refuseGiven } from '../../shared/dropped.ts';
 import { json, write } from '../../shared/output.ts';
 import { askLog, coverageText, withLogOptions } from './asked-log.ts';

@@ -2,7 +2,8 @@
 
 import type { Command } from 'commander';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { type LogFlags, withLog, withLogOptions } from './asked-log.ts';
 

@@ -1,11 +1,12 @@
 /** Opens the logs of several brokers for one question: `--also`. */
 
 import { type Command, Option } from 'commander';
-import type { NamedLog } from '../../../audit/question/several.ts';
+import type { NamedLog } from '../../../audit/query/several.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { publishedIn } from '../../input/log-entries.ts';
 import { alsoAt } from '../../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { askLog, type LogFlags } from './asked-log.ts';
 
 /** The file that marks the log directory of a backup. */

@@ -2,8 +2,8 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
-import { type Filter, TAIL_LOOKS } from '../../../audit/question/filter.ts';
-import { firstEntries, type LoggedEntry } from '../../../audit/question/questions.ts';
+import { type Filter, TAIL_LOOKS } from '../../../audit/query/filter.ts';
+import { firstEntries, type LoggedEntry } from '../../../audit/query/questions.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { count, positiveInteger } from '../../input/arguments.ts';

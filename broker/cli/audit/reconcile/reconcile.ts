@@ -1,11 +1,12 @@
 /** `lastmile audit reconcile` and `audit acknowledge`: uses of keys that the log does not have. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../../advice/command.ts';
 import { AROUND, BETWEEN, FINDINGS, type FindingKind } from '../../../audit/tlog/reconciled/record.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ReconcileResponse__Output } from '../../../proto/gen/lastmile/v1/ReconcileResponse.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { json, printable, table, write } from '../../shared/output.ts';
 
 const LEGEND = `Calls since the broker started. OWN: proofs, canaries, checkpoints. UNREPORTED: by a worker that died. EXCUSED: failed or earlier requests.

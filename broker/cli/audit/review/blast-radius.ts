@@ -7,9 +7,10 @@ import { type Period, reachOf } from '../../../../policy/review/blast-radius.ts'
 import { Permissions } from '../../../../policy/review/permissions.ts';
 import { matchesPattern, spiffeIdSegments } from '../../../../policy/rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { seconds } from '../../input/arguments.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
 import { type Access, reviewedPolicy, section } from './reviewed-policy.ts';
 

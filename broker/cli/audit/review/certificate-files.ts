@@ -3,10 +3,11 @@
 import { X509Certificate } from 'node:crypto';
 import { readdir, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { signedDigest } from '../../../typed/relint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { signedDigest } from '../../../keyuse/certificates/issuance/relint.ts';
 import { derItems } from '../../input/der-items.ts';
 import { readWhole } from '../../input/files.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 
 const MAX_FILE_BYTES = 256 * 1024 * 1024;

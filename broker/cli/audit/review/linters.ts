@@ -6,8 +6,9 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { delimiter, isAbsolute, join, resolve } from 'node:path';
 import { z } from 'zod';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 
 export interface LinterFlags {

@@ -1,7 +1,7 @@
 /** Finds out whether the audit log covers the period of a review. */
 
-import type { Gap, Period } from '../../../audit/question/completeness.ts';
-import { type Coverage, firstEntries, type Questions } from '../../../audit/question/questions.ts';
+import type { Gap, Period } from '../../../audit/query/completeness.ts';
+import { type Coverage, firstEntries, type Questions } from '../../../audit/query/questions.ts';
 import { gapsOfLog } from '../query/completeness.ts';
 
 interface Beginning extends Pick<Coverage, 'prunedBefore'> {

@@ -5,8 +5,8 @@ import { type PolicySet, TYPED_OPERATIONS } from '../../../../policy/decision.ts
 import { readRecordedEntry } from '../../../../policy/replay/recorded-entry.ts';
 import { whyDenied } from '../../../../policy/replay/replay-player.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { allPages, type Coverage, type Questions } from '../../../audit/question/questions.ts';
-import { profileGaps } from '../../../typed/relint.ts';
+import { allPages, type Coverage, type Questions } from '../../../audit/query/questions.ts';
+import { profileGaps } from '../../../keyuse/certificates/issuance/relint.ts';
 import type { Linter } from './linters.ts';
 
 /** Signatures of one workload, key and operation of which the same is said. */

@@ -1,10 +1,11 @@
 /** What the reviews share: the policy that they go by, and how they print a list. */
 
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetAccessResponse__Output } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
 import { readWhole } from '../../input/files.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { table } from '../../shared/output.ts';
 
 export type Access = GetAccessResponse__Output;

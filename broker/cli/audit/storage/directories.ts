@@ -8,7 +8,8 @@ import { MissingError } from '../../../audit/tlog/published.ts';
 import { lockDirectory } from '../../../audit/write/directory-lock.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 import { readIfPresent, type Storage, StorageError } from '../../../audit/write/storage.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { CliContext } from '../../shared/context.ts';
 
 export interface DirectoryFlags {
   readonly directory: string;

@@ -1,9 +1,10 @@
 /** `lastmile audit fsck`: checks, and where it can repairs, the files of a log. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../../advice/command.ts';
 import { type FsckReport, fsck, fsckAndRepair } from '../../../audit/fsck/fsck.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
 import { type DirectoryFlags, inDirectories } from './directories.ts';
 

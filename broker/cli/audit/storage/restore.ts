@@ -2,8 +2,9 @@
 
 import type { Command } from 'commander';
 import { restoreArchived } from '../../../audit/retention/restore.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { moment } from '../../input/moment.ts';
-import { type CliContext, CliError, EXIT } from '../../shared/context.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { type DirectoryFlags, inDirectories } from './directories.ts';
 

@@ -1,0 +1,83 @@
+/** The approvals as the pages show them to one person. What may be seen and done is the service's to say. */
+
+import { visible } from '../../../../policy/names/visible.ts';
+import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
+import type { ApprovalService } from '../../../approvals/approval-service.ts';
+import { renderAct, whoAsks } from '../../../approvals/request/act.ts';
+import { approverObjection, type IsFrozen } from '../../../approvals/signatures/tally.ts';
+import type { ApprovalView } from '../../../approvals/views/approval-view.ts';
+import type { Voter } from '../../../approvals/voting.ts';
+import type { ApprovalDetail, ApprovalSummary } from '../../../proto/page-calls.ts';
+import type { PageDesk, PagePerson } from './webauthn-pages.ts';
+
+interface ApprovalDeskOptions {
+  readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
+  /** The policy in force. */
+  readonly policy: () => ApprovalPolicy;
+  readonly isFrozen: IsFrozen;
+}
+
+export function approvalDesk({ service, policy, isFrozen }: ApprovalDeskOptions): PageDesk {
+  const summary = (view: ApprovalView, approver: string): ApprovalSummary => ({
+    id: view.id,
+    operation: view.act.operation,
+    key: view.act.key,
+    requester: whoAsks(view.act),
+    rule: view.act.rule,
+    notAfter: view.act.notAfter,
+    approvals: view.approvals,
+    approvalsNeeded: view.quorum.approvals,
+    vote: view.votes.some((vote) => vote.approver === approver && vote.counts)
+      ? 'approve'
+      : view.state === 'rejected' && view.closedBy === approver
+        ? 'reject'
+        : 'none',
+    isEmergency: view.quorum.emergency,
+  });
+  const mayApprove = ({ state, quorum, act }: ApprovalView, approver: string): boolean =>
+    state === 'open' &&
+    quorum.methods.includes('webauthn') &&
+    // Only a button that is not shown: the service says it again, of the vote.
+    approverObjection(approver, quorum, act, {
+      policy: policy(),
+      isFrozen,
+      isBrokersOwn: () => false,
+    }) === undefined;
+  return {
+    list: async ({ approver }) =>
+      (await service.list(approver))
+        .filter(({ state }) => state === 'open')
+        .map((view) => summary(view, approver)),
+    get: async ({ approver }, id): Promise<ApprovalDetail | undefined> => {
+      const view = await service.get(id, { approver });
+      return (
+        view && {
+          ...summary(view, approver),
+          state: view.state,
+          why: visible(view.why),
+          lostVotes: lostVotesOf(view),
+          text: renderAct(view.act),
+          document: view.document,
+          documentText: visible(view.document),
+          hasAttachment: view.act.content.kind === 'attached',
+          canApprove: mayApprove(view, approver),
+        }
+      );
+    },
+    attachment: ({ approver }, id) => service.attachment(id, approver),
+    approve: async (person, id, signature, contentProof) =>
+      (await service.approve(id, person.approver, signature, voter(person), contentProof)).state,
+    reject: async (person, id, reason) => (await service.reject(id, reason, voter(person))).state,
+  };
+}
+
+function lostVotesOf({ votes }: ApprovalView): readonly string[] {
+  return [...Map.groupBy(votes, ({ approver }) => approver)].flatMap(([approver, own]) =>
+    own.some(({ lost }) => lost === '') ? [] : `${approver} ${own.at(-1)!.lost}`,
+  );
+}
+
+function voter({ approver, spiffeId, peer }: PagePerson): Voter {
+  // Whoever signs in to the pages may have no SPIFFE ID at all: the passkey is who it is.
+  return { approver, spiffeId: spiffeId ?? '', peer };
+}

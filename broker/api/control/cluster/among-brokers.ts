@@ -1,0 +1,81 @@
+/** Around every method of the control listener in a cluster, so that none has to remember it: the grace, the cause, who confirmed. */
+
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Caller } from '../../../identity/caller.ts';
+import type { Standing } from '../../../identity/standing.ts';
+import type { Call } from '../../../keyuse/idempotency/call.ts';
+import { codec } from '../../../proto/codec.ts';
+import type { Confirmed } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
+import type { UnconfirmedBroker } from '../../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
+import type { Method } from '../../../proto/methods.ts';
+import type { Cluster, Peer } from '../../../state/cluster/cluster.ts';
+import { type Freshness, staleView } from '../../../state/cluster/freshness.ts';
+import type { Handler } from '../../wire/handler.ts';
+import { effectOf } from './method-effects.ts';
+
+interface AmongBrokersOptions {
+  readonly cluster: Pick<Cluster, 'origin' | 'obstacle' | 'unsentCount' | 'confirmed'>;
+  readonly freshness: Freshness;
+  /** Of another broker, in milliseconds. */
+  readonly graceOf: (peer: Peer) => number;
+  readonly standing: Pick<Standing, 'refuse' | 'objection'>;
+  /** Workloads reach this listener too, to withdraw what they asked for: where the database is, is not for them. */
+  readonly hasRole: (spiffeId: string, method: string) => boolean;
+}
+
+/** For a broker that runs and does not answer; one that does takes milliseconds. */
+const CONFIRM_MS = 3000;
+
+const confirmedCodec = codec<Confirmed, object>('lastmile.v1.Confirmed');
+
+export function amongBrokers(options: AmongBrokersOptions): (method: Method, handler: Handler) => Handler {
+  const { cluster, freshness, standing } = options;
+
+  async function confirmation(call: Call, takesAway: boolean, isOperator: boolean): Promise<Uint8Array> {
+    const withinMs = Math.max(0, Math.min(CONFIRM_MS, call.answerBy - performance.now()));
+    const { confirmed, unconfirmed } = await cluster.confirmed(withinMs);
+    const isUnsent = unconfirmed.length > 0 && cluster.unsentCount > 0 && cluster.obstacle !== undefined;
+    const why = isOperator ? cluster.obstacle : 'this broker is out of touch';
+    return confirmedCodec.encode({
+      confirmation: {
+        confirmed: [cluster.origin, ...confirmed.map(({ origin }) => origin)],
+        unconfirmed: unconfirmed.map((peer) =>
+          isUnsent ? { origin: peer.origin, state: 'not-told' } : lagOf(peer, options.graceOf(peer)),
+        ),
+        takesAway,
+        unsent: isUnsent ? (why ?? '') : '',
+      },
+    });
+  }
+
+  function withCause(failure: Failure): Failure {
+    const { reason, message, performed, metadata, cause } = failure;
+    const why = cause instanceof Error ? cause.message : cluster.obstacle;
+    if (why === undefined || message.includes(why)) return failure;
+    return new Failure(reason, `${message}: ${why}`, { performed, metadata, cause });
+  }
+
+  return (method, handler) => async (caller: Caller, call, payload) => {
+    const name = `${method.service}.${method.name}`;
+    const { isShared, takesAway, grants } = effectOf(method);
+    const isOperator = (): boolean =>
+      options.hasRole(caller.identity.spiffeId.id, name) && standing.objection(caller) === undefined;
+    try {
+      if (grants && freshness.isBeyondGrace()) throw await standing.refuse(caller, call, name, staleView());
+      const answer = await handler(caller, call, payload);
+      // In protobuf, two messages after each other are one with the fields of both.
+      return isShared ? Buffer.concat([answer, await confirmation(call, takesAway, isOperator())]) : answer;
+    } catch (error) {
+      const isOfCluster = error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
+      throw isOfCluster && isOperator() ? withCause(error) : error;
+    }
+  };
+}
+
+/** Its view is from about its last heartbeat; one that runs, or was never heard, may have looked just before the change. */
+function lagOf({ origin, isLive, hasStopped, silentMs }: Peer, graceMs: number): UnconfirmedBroker {
+  const isHeard = Number.isFinite(silentMs);
+  const state = isLive ? 'behind' : hasStopped ? 'stopped' : isHeard ? 'silent' : 'never-heard';
+  const usedMs = isLive || !isHeard ? 0 : silentMs;
+  return { origin, state, mayGoOnSeconds: Math.max(0, Math.ceil((graceMs - usedMs) / 1000)) };
+}

@@ -1,0 +1,149 @@
+/** The program of the courier: configured through its pipe, it takes notices and reports what became of them. */
+
+import {
+  connectToParent,
+  dropPrivileges,
+  readChildArguments,
+} from '../../../../hsm-adapters/processes/child-side.ts';
+import { InputFileError } from '../../../common/text/decode.ts';
+import { readTextSync } from '../../../common/text/read-file.ts';
+import { type Notice, readNotice } from '../notice.ts';
+import { type CourierConfiguration, CourierFrame, type Destination } from '../protocol.ts';
+import { Dispatcher } from './dispatcher.ts';
+import { runHook } from './hook.ts';
+import { otlpService } from './otlp-service.ts';
+import { checkRoots } from './outbound/roots.ts';
+import { peerCheck } from './peers.ts';
+import { Queue } from './queue.ts';
+import { answerCall, type CourierService } from './service.ts';
+import { sinkService } from './sink-service.ts';
+import { postWebhook, readSecrets, type Secret } from './webhook.ts';
+import { openWitnesses } from './witnesses.ts';
+
+/**
+ * The courier: the only process of Lastmile that sends notices. It knows its destinations and their secrets, notices, and
+ * the entries, traces and metrics that it carries; no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken,
+ * and what witnesses say.
+ *
+ * Its working directory is its queue: it becomes a user that owns that directory and may not pass through those above.
+ */
+const { user } = readChildArguments();
+let dispatcher: Dispatcher | undefined;
+let queue: Queue | undefined;
+let services: readonly CourierService[] = [];
+
+const SERVICES: readonly ((configuration: CourierConfiguration, isTrial: boolean) => CourierService)[] = [
+  sinkService,
+  openWitnesses,
+  otlpService,
+];
+
+const channel = connectToParent({
+  frame(type, id, payload) {
+    switch (type) {
+      case CourierFrame.Configure:
+      case CourierFrame.Try:
+        configure(JSON.parse(payload.toString('utf8')) as CourierConfiguration, type === CourierFrame.Try);
+        return;
+      case CourierFrame.Finish:
+        void Promise.all([dispatcher, ...services].map((part) => part?.finish?.())).then(() => channel.end());
+        return;
+      case CourierFrame.Call:
+        void answerCall(services, channel, id, payload);
+        return;
+      case CourierFrame.Tell:
+        tell(id, readNotice(payload.toString('utf8')));
+        return;
+      default:
+        throw new Error(`unexpected frame of type ${type}`);
+    }
+  },
+  closed() {
+    // connectToParent ends the process: what is queued is on disk.
+  },
+});
+
+interface Credentials {
+  readonly secrets: readonly Secret[];
+  readonly ca: string | undefined;
+}
+
+function configure(configuration: CourierConfiguration, isTrial: boolean): void {
+  const credentials = new Map<string, Credentials>();
+  try {
+    for (const destination of configuration.destinations) {
+      if (destination.kind === 'webhook') credentials.set(destination.name, readCredentials(destination));
+    }
+    services = SERVICES.map((open) => open(configuration, isTrial));
+    for (const [name, { ca }] of credentials)
+      if (isTrial && ca !== undefined) checkRoots(ca, `destination ${name}: its`);
+    const checkPeers = isTrial ? peerCheck(configuration) : undefined;
+    dropPrivileges(user);
+    if (checkPeers === undefined) start(configuration, credentials);
+    else
+      void checkPeers().then((lines) => channel.send(CourierFrame.Ready, 0, Buffer.from(lines.join('\n'))));
+  } catch (error) {
+    channel.send(CourierFrame.Failed, 0, Buffer.from(error instanceof Error ? error.message : String(error)));
+    channel.end();
+  }
+}
+
+function readCredentials({
+  name,
+  secretFile,
+  caFile,
+}: Extract<Destination, { kind: 'webhook' }>): Credentials {
+  try {
+    return {
+      secrets: readSecrets(readTextSync(secretFile)),
+      ca: caFile === undefined ? undefined : readTextSync(caFile),
+    };
+  } catch (cause) {
+    const { code, message, path = secretFile } = cause as NodeJS.ErrnoException;
+    const why = cause instanceof InputFileError ? message : `${path} ${code ?? message}`;
+    throw new Error(`destination ${name}: ${why}`, { cause });
+  }
+}
+
+function start(configuration: CourierConfiguration, credentials: ReadonlyMap<string, Credentials>): void {
+  const opened = new Queue(configuration.maxQueued, Date.now);
+  const { deliveries, unreadable } = opened.open();
+  queue = opened;
+  dispatcher = new Dispatcher({
+    configuration,
+    queue: opened,
+    deliver: (destination, notice) => {
+      if (destination.kind === 'hook') return runHook(destination, notice);
+      const { secrets = [], ca } = credentials.get(destination.name) ?? {};
+      return postWebhook(destination, secrets, ca, notice, Date.now(), configuration.egress);
+    },
+    outcome: (outcome) =>
+      channel.send(CourierFrame.Outcome, opened.size, Buffer.from(JSON.stringify(outcome))),
+    now: Date.now,
+    after: (ms, run) => setTimeout(run, ms),
+    random: Math.random,
+  });
+  for (const service of services) service.start?.();
+  channel.send(CourierFrame.Ready, 0, Buffer.from(JSON.stringify({ queued: deliveries.length })));
+  for (const file of unreadable) {
+    const outcome = { destination: file, notice: '', what: 'unreadable', attempts: 0 };
+    channel.send(CourierFrame.Outcome, opened.size, Buffer.from(JSON.stringify(outcome)));
+  }
+  dispatcher.resume(deliveries);
+}
+
+function tell(id: number, notice: Notice): void {
+  if (dispatcher === undefined || queue === undefined) throw new Error('told before it was configured');
+  let full: readonly string[];
+  try {
+    full = dispatcher.tell(notice);
+  } catch (error) {
+    // ENOSPC, EDQUOT, EROFS: the broker keeps it, and tells it again.
+    const { code } = error as NodeJS.ErrnoException;
+    if (typeof code !== 'string') throw error;
+    channel.send(CourierFrame.NotWritten, id, Buffer.from(code));
+    return;
+  }
+  if (full.length === 0) channel.send(CourierFrame.Taken, id);
+  else channel.send(CourierFrame.Full, id, Buffer.from(full.join(', ')));
+}

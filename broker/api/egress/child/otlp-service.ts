@@ -1,0 +1,56 @@
+/** The courier's service for an OpenTelemetry collector: posts what the broker has encoded (OTLP/HTTP), and keeps nothing. */
+
+import type { Egress } from '../../../common/http/proxy.ts';
+import type { CollectorConfig, OtlpOutcome, OtlpPost } from '../otlp-protocol.ts';
+import type { CourierConfiguration } from '../protocol.ts';
+import { DeliveryError, quoteReceiver, reasonOf } from './outbound/delivery-error.ts';
+import type { CourierService } from './service.ts';
+import { readIfNamed, secureContextOf } from './sinks/exporter.ts';
+import { post, readHeaders, StatusError } from './sinks/http.ts';
+import { readPartialSuccess, signalUrl } from './sinks/otlp.ts';
+
+type Poster = (request: OtlpPost, body: Buffer) => Promise<OtlpOutcome>;
+
+/** @throws Error in a trial, when the collector's files are of no use; otherwise each attempt says so */
+export function otlpService({ collector, egress }: CourierConfiguration, isTrial: boolean): CourierService {
+  if (collector === undefined) return { methods: {} };
+  try {
+    const poster = posterOf(collector, egress);
+    const underWay = new Set<Promise<OtlpOutcome>>();
+    const counted: Poster = (request, body) => {
+      const attempt = poster(request, body).finally(() => underWay.delete(attempt));
+      underWay.add(attempt);
+      return attempt;
+    };
+    // What is cut off is sent again through the next courier, and may then arrive twice.
+    return { methods: { 'otlp.post': counted }, finish: async () => void (await Promise.all(underWay)) };
+  } catch (cause) {
+    const { message } = cause as Error;
+    if (isTrial) throw new Error(`telemetry.otlp: ${message}`, { cause });
+    return { methods: { 'otlp.post': (): OtlpOutcome => ({ failure: message }) } };
+  }
+}
+
+function posterOf(collector: CollectorConfig, egress: Egress | undefined): Poster {
+  const options = {
+    egress,
+    tls: { secureContext: secureContextOf(collector) },
+    headers: { 'content-type': 'application/x-protobuf' },
+    secretHeaders: readHeaders(readIfNamed(collector.headersFile) ?? ''),
+    timeoutMs: collector.timeoutMs,
+  };
+  // A headers file shared with a sink cannot change the encoding of these signals.
+  delete options.secretHeaders['content-type'];
+  return async ({ signal }, body) => {
+    try {
+      const { rejected, reason } = readPartialSuccess(
+        await post(signalUrl(collector.url, signal), body, options),
+      );
+      return { rejected, quotedReason: quoteReceiver(reason, options.secretHeaders) };
+    } catch (error) {
+      if (!(error instanceof DeliveryError)) return { failure: reasonOf(error as Error) };
+      const status = error instanceof StatusError ? error.status : undefined;
+      return { failure: error.message, status, retryAfterMs: error.retryAfterMs };
+    }
+  };
+}

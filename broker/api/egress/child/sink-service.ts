@@ -1,0 +1,62 @@
+/** The courier's service for log sinks: a queue and a sender for each, so that none waits for another. */
+
+import { readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Egress } from '../../../common/http/proxy.ts';
+import type { CourierConfiguration } from '../protocol.ts';
+import type { SinkConfig, SinkPut, SinkSource } from '../sink-protocol.ts';
+import { DeliveryError } from './outbound/delivery-error.ts';
+import type { CourierService } from './service.ts';
+import { BatchQueue } from './sinks/batch-queue.ts';
+import { type Exporter, openExporter } from './sinks/exporter.ts';
+import { Sender } from './sinks/sender.ts';
+
+/** In the courier's working directory. */
+const QUEUES = 'sinks';
+
+/** @throws Error in a trial, when the files of a sink are of no use; otherwise that sink alone fails */
+export function sinkService({ sinks, egress }: CourierConfiguration, isTrial: boolean): CourierService {
+  const senders = new Map(
+    sinks?.all.map((sink) => {
+      const queue = new BatchQueue(join(QUEUES, sink.name), sink.queueBytes);
+      return [sink.name, new Sender(sink, queue, exporterOf(sink, sinks.source, egress, isTrial))];
+    }),
+  );
+  return {
+    methods: {
+      'sink.put': ({ sink, after }: SinkPut, body) => {
+        const sender = senders.get(sink);
+        if (sender === undefined) throw new Error('the courier does not know this sink');
+        return sender.put(after, body);
+      },
+    },
+    start: () => void clearRemoved(senders),
+    finish: async () => void (await Promise.all([...senders.values()].map((sender) => sender.finish()))),
+  };
+}
+
+function exporterOf(
+  sink: SinkConfig,
+  source: SinkSource,
+  egress: Egress | undefined,
+  isTrial: boolean,
+): Exporter {
+  try {
+    return openExporter(sink, source, egress);
+  } catch (cause) {
+    const { message } = cause as Error;
+    if (isTrial) throw new Error(`sink ${sink.name}: ${message}`, { cause });
+    return () => Promise.reject(new DeliveryError(message));
+  }
+}
+
+/** A sink that was taken out of the configuration keeps only its position, in case it comes back. */
+async function clearRemoved(configured: ReadonlyMap<string, Sender>): Promise<void> {
+  try {
+    for (const name of await readdir(QUEUES))
+      if (!configured.has(name)) await new BatchQueue(join(QUEUES, name), 0).clear();
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code !== 'ENOENT') process.stderr.write(`the queue of a removed sink stays: ${code}\n`);
+  }
+}

@@ -1,0 +1,110 @@
+/** Joins a sink's format to its transport and its credentials. */
+
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { createSecureContext, type SecureContext } from 'node:tls';
+import { gzipSync } from 'node:zlib';
+import type { Egress } from '../../../../common/http/proxy.ts';
+import { readTextSync } from '../../../../common/text/read-file.ts';
+import type { SinkConfig, SinkSource } from '../../sink-protocol.ts';
+import { DeliveryError, quoteReceiver } from '../outbound/delivery-error.ts';
+import { checkRoots } from '../outbound/roots.ts';
+import { jsonLine, otlpRequest, type SentEntry, syslogFrames } from './formats.ts';
+import { post, readHeaders, StatusError } from './http.ts';
+import { appendLines } from './lines-file.ts';
+import { isHtml, readPartialSuccess, signalUrl } from './otlp.ts';
+import { sendStream } from './stream.ts';
+
+/** One attempt. Resolves when the entries must not be sent again; `warn` reports those that the receiver rejected. */
+export type Exporter = (
+  entries: readonly SentEntry[],
+  warn?: (rejected: number, quotedReason: string) => void,
+) => Promise<void>;
+
+/** Reads the sink's files now. @throws Error that says which of them is of no use */
+export function openExporter(sink: SinkConfig, source: SinkSource, egress?: Egress): Exporter {
+  const { format, file, timeoutMs } = sink;
+  const textOf = (entries: readonly SentEntry[]): string =>
+    entries
+      .map((entry) =>
+        format === 'syslog' ? syslogFrames(entry, source, sink) : `${jsonLine(entry, source)}\n`,
+      )
+      .join('');
+  if (file !== undefined) return (entries) => appendLines(file, textOf(entries));
+  const url = new URL(sink.url ?? '');
+  const connection = { egress, tls: { secureContext: secureContextOf(sink) } };
+  if (!url.protocol.startsWith('http'))
+    return (entries) => sendStream(url, textOf(entries), connection, timeoutMs);
+  const secretHeaders = readHeaders(readIfNamed(sink.headersFile) ?? '');
+  const send = (to: URL, body: string | Buffer, headers: Record<string, string>) =>
+    post(to, body, { ...connection, headers, secretHeaders, timeoutMs });
+  if (format === 'jsonl')
+    return halving(
+      async (entries) => void (await send(url, textOf(entries), { 'content-type': 'application/x-ndjson' })),
+    );
+  const sendLogs = toLogsUrl(url, (to, body) =>
+    send(to, body, { 'content-type': 'application/json', 'content-encoding': 'gzip' }),
+  );
+  return halving(async (entries, warn) => {
+    const answer = await sendLogs(gzipSync(otlpRequest(entries, source, Date.now()), { level: 1 }));
+    const { rejected, reason } = readPartialSuccess(answer);
+    const why = isHtml(answer)
+      ? ': the answer is an HTML page, check `url`'
+      : quoteReceiver(reason, secretHeaders);
+    // A mandatory sink that stores nothing must stop key use. Sending these again creates no duplicates.
+    if (sink.isMandatory && (rejected >= entries.length || isHtml(answer)))
+      throw new DeliveryError(`the collector accepted no record${why}`);
+    if (rejected > 0 || why !== '') warn?.(Math.min(rejected, entries.length), why);
+  });
+}
+
+/** Posts to `signalUrl`. A configured path may also be a receiver's complete endpoint, so it is tried as written first. */
+function toLogsUrl(written: URL, send: (url: URL, body: Buffer) => Promise<Buffer>) {
+  const standard = signalUrl(written.href, 'logs');
+  let url = written.pathname === '/' ? standard : written;
+  return async (body: Buffer): Promise<Buffer> => {
+    try {
+      return await send(url, body);
+    } catch (error) {
+      const isMissing = error instanceof StatusError && (error.status === 404 || error.status === 405);
+      if (!isMissing || url.href === standard.href) throw error;
+      const answer = await send(standard, body);
+      url = standard;
+      return answer;
+    }
+  };
+}
+
+/** What a receiver finds too large is sent in halves. */
+function halving(send: Exporter): Exporter {
+  return async function attempt(entries, warn): Promise<void> {
+    try {
+      await send(entries, warn);
+    } catch (error) {
+      if (!(error instanceof StatusError && error.status === 413) || entries.length === 1) throw error;
+      await attempt(entries.slice(0, entries.length >> 1), warn);
+      await attempt(entries.slice(entries.length >> 1), warn);
+    }
+  };
+}
+
+/** Reads the files now. @throws Error that says which of them is of no use */
+export function secureContextOf({
+  caFile,
+  certificateFile,
+  keyFile,
+}: Pick<SinkConfig, 'caFile' | 'certificateFile' | 'keyFile'>): SecureContext {
+  const [ca, cert, key] = [caFile, certificateFile, keyFile].map(readIfNamed);
+  if (ca !== undefined) checkRoots(ca);
+  try {
+    // TLS itself takes an empty file, or a key of another type, and then shows no certificate.
+    if (cert === undefined || new X509Certificate(cert).checkPrivateKey(createPrivateKey(key ?? '')))
+      return createSecureContext({ ca, cert, key });
+  } catch (cause) {
+    throw new Error('its `certificate` or its `key` is not PEM', { cause });
+  }
+  throw new Error('its `certificate` and its `key` do not belong together');
+}
+
+export function readIfNamed(file: string | undefined): string | undefined {
+  return file === undefined ? undefined : readTextSync(file);
+}

@@ -1,0 +1,72 @@
+/** Delivers a notice by HTTPS, signed as Standard Webhooks says. */
+
+import { createHmac } from 'node:crypto';
+import { request } from '../../../common/http/http-client.ts';
+import type { Egress } from '../../../common/http/proxy.ts';
+import { bodyOf, type Notice } from '../notice.ts';
+import type { WebhookDestination } from '../protocol.ts';
+import { DeliveryError, reasonOf, retryAfter } from './outbound/delivery-error.ts';
+
+export type Secret = Uint8Array;
+
+const MIN_SECRET_BYTES = 24;
+
+/**
+ * One secret a line: `whsec_` and base64, as Standard Webhooks writes them, or any text of at least 24 bytes.
+ *
+ * @throws Error that names no part of a secret
+ */
+export function readSecrets(text: string): readonly Secret[] {
+  const secrets = text
+    .split('\n')
+    .map((line) => line.trim())
+    .filter((line) => line !== '')
+    .map((line) => (line.startsWith('whsec_') ? Buffer.from(line.slice(6), 'base64') : Buffer.from(line)));
+  if (secrets.length === 0 || secrets.length > 4) throw new Error('holds no secret, or more than four');
+  if (secrets.some((secret) => secret.length < MIN_SECRET_BYTES))
+    throw new Error(`holds a secret of less than ${MIN_SECRET_BYTES} bytes`);
+  return secrets;
+}
+
+/** `webhook-signature` of Standard Webhooks, symmetric: a receiver accepts when one of them is right. */
+function signatures(secrets: readonly Secret[], id: string, timestampSeconds: number, body: string): string {
+  return secrets
+    .map((secret) =>
+      createHmac('sha256', secret).update(`${id}.${timestampSeconds}.${body}`).digest('base64'),
+    )
+    .map((mac) => `v1,${mac}`)
+    .join(' ');
+}
+
+/**
+ * One attempt. Redirects are not followed: a destination is what the configuration says, and nothing that a receiver
+ * answers leads elsewhere.
+ *
+ * @param now milliseconds of the Unix epoch, for the signature: receivers refuse what is old
+ * @throws DeliveryError
+ */
+export async function postWebhook(
+  destination: WebhookDestination,
+  secrets: readonly Secret[],
+  ca: string | undefined,
+  notice: Notice,
+  now: number,
+  egress?: Egress,
+): Promise<void> {
+  const body = bodyOf(notice);
+  const timestamp = Math.floor(now / 1000);
+  const headers = {
+    'content-type': 'application/json',
+    'user-agent': 'lastmile-courier',
+    'webhook-id': notice.id,
+    'webhook-timestamp': String(timestamp),
+    'webhook-signature': signatures(secrets, notice.id, timestamp, body),
+  };
+  const options = { egress, tls: { ca }, headers, body, timeoutMs: destination.timeoutMs };
+  // The body of the response is not read.
+  const response = await request(new URL(destination.url), options, (head) => head).catch((error: Error) => {
+    throw new DeliveryError(reasonOf(error));
+  });
+  if (response.status < 200 || response.status > 299)
+    throw new DeliveryError(`status ${response.status}`, retryAfter(response.headers['retry-after']));
+}

@@ -1,0 +1,35 @@
+/** Carries `add-checkpoint` requests (c2sp.org/tlog-witness) to witnesses, and their answers back unread. */
+
+import { request } from '../../../common/http/http-client.ts';
+import { readTextSync } from '../../../common/text/read-file.ts';
+import type { CourierConfiguration } from '../protocol.ts';
+import { reasonOf } from './outbound/delivery-error.ts';
+import { checkRoots } from './outbound/roots.ts';
+import type { CourierService } from './service.ts';
+
+/** Room for a few ML-DSA cosignatures beside the one that is used. */
+const MAX_ANSWER_BYTES = 32 << 10;
+
+/** Nothing is queued: the next checkpoint says all that a lost one did. */
+export function openWitnesses(
+  { witnesses, egress }: Pick<CourierConfiguration, 'witnesses' | 'egress'>,
+  isTrial = false,
+): CourierService {
+  if (witnesses === undefined) return { methods: {} };
+  const { urls, caFile, timeoutMs } = witnesses;
+  const ca = caFile === undefined ? undefined : readTextSync(caFile);
+  if (isTrial && ca !== undefined) checkRoots(ca, "the witnesses'");
+  const addCheckpoint = async ({ url }: { readonly url: string }, body: Buffer) => {
+    if (!urls.includes(url)) throw new Error('the courier knows no such witness');
+    const answer = await request(
+      new URL(`${url.replace(/\/$/, '')}/add-checkpoint`),
+      { egress, tls: { ca }, headers: { 'user-agent': 'lastmile-courier' }, body, timeoutMs },
+      async ({ status, read }) => ({ status, body: await read(MAX_ANSWER_BYTES) }),
+    ).catch((cause: Error) => {
+      throw new Error(reasonOf(cause), { cause });
+    });
+    if (answer.body.length > MAX_ANSWER_BYTES) throw new Error('its answer is too long');
+    return { status: answer.status, body: answer.body.toString('utf8') };
+  };
+  return { methods: { 'witness.add-checkpoint': addCheckpoint } };
+}

@@ -1,0 +1,371 @@
+/** Runs the courier's process, and keeps each notice until the courier has it on disk. */
+
+import { lchownSync, mkdirSync } from 'node:fs';
+import {
+  type ChildExit,
+  type ChildSpec,
+  type ChildUser,
+  type RestartPolicy,
+  SupervisedChild,
+} from '../../../../hsm-adapters/processes/child-process.ts';
+import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
+import { courierFlags, entryUrl } from '../../../../hsm-adapters/processes/isolation.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import { bodyOf, isUrgent, type Notice, readNotice } from '../notice.ts';
+import { type CourierConfiguration, CourierFrame, type Outcome } from '../protocol.ts';
+import { type CallOptions, Calls } from './calls.ts';
+
+export interface CourierOptions {
+  readonly configuration: CourierConfiguration;
+  /** Directory of the queue; made, and given to the courier's user. */
+  readonly queueDirectory: string;
+  /** What it becomes; undefined: user ids are shared. */
+  readonly user: ChildUser | undefined;
+  /** The directory that holds `broker/` and `hsm-adapters/`. */
+  readonly root: string;
+  readonly log: Log;
+  readonly onOutcome?: ((outcome: Outcome) => void) | undefined;
+  readonly restartPolicy?: RestartPolicy | undefined;
+}
+
+export interface CourierStatus {
+  readonly pid: number | undefined;
+  readonly uid: number;
+  readonly isReady: boolean;
+  readonly restarts: number;
+  /** Deliveries on disk, as last told. */
+  readonly queued: number;
+  /** Notices that the courier has not put on disk yet. */
+  readonly untaken: number;
+  /** Notices that could not be queued, and deliveries given up, since the broker started. */
+  readonly lost: number;
+  /** Destinations that have taken nothing since a delivery failed. */
+  readonly failing: readonly FailingDestination[];
+}
+
+interface FailingDestination {
+  readonly destination: string;
+  /** Of the first failure after the last that it took, RFC 3339. */
+  readonly since: string;
+  /** Of the last failure. */
+  readonly why: string;
+}
+
+/** A notice that is not told yet, and can be told again. */
+class CourierError extends Error {
+  override readonly name = 'CourierError';
+}
+
+interface Untaken {
+  readonly notice: Notice;
+  readonly resolve: () => void;
+  readonly reject: (error: CourierError) => void;
+}
+
+export interface Courier {
+  /**
+   * Resolves once the courier has the notice on disk for everybody who wants it, however long that takes. What has no
+   * room in the queue, or is no notice, is given up, and in the operator's log: it resolves as well, so that whoever tells
+   * one after the other gets on to the urgent ones.
+   *
+   * @throws CourierError when it could not be written, too many wait already, or the courier is stopped: tell it again
+   */
+  tell(notice: Notice): Promise<void>;
+  /**
+   * Calls a method of one of the courier's services. The answer is any JSON: the courier is not believed.
+   *
+   * @throws Error with a printable message: the method failed, the process ended, or the time ran out
+   */
+  call(method: string, request: object, options: CallOptions): Promise<unknown>;
+  /**
+   * Has the process finish the deliveries that are under way, for two seconds at most, and starts another, which reads the files
+   * again and takes up the queue. Resolves when the old one is gone. `tryCourier` comes first.
+   */
+  replace(configuration: CourierConfiguration): Promise<void>;
+  status(): CourierStatus;
+  stop(): Promise<void>;
+}
+
+/** Untaken notices that are kept in memory while the courier is away. */
+const MAX_UNTAKEN = 4_096;
+const RESERVED_FOR_URGENT = 256;
+const MAX_PENDING_BYTES = 64 << 20;
+const TRIAL_LIMIT_MS = 20_000;
+const MAX_UNREACHABLE = 128;
+
+/**
+ * The broker's side of the courier. A notice is kept until the courier has it on disk, and told again to the next
+ * process when one dies: at least once, never exactly once.
+ *
+ * The courier is not believed: what it sends can end it, and changes nothing here but numbers for the operator.
+ */
+export function startCourier(options: CourierOptions): Courier {
+  return new SupervisedCourier(options);
+}
+
+/**
+ * Has a separate process read the files of a configuration and connect to its peers. It delivers nothing.
+ *
+ * @returns one line for each unreachable peer
+ * @throws Error with why no courier could work
+ */
+export async function tryCourier(options: CourierOptions): Promise<readonly string[]> {
+  const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
+  const child = new SupervisedChild(specOf(options), {
+    started: (channel) =>
+      channel.send(CourierFrame.Try, 0, Buffer.from(JSON.stringify(options.configuration))),
+    frame: (type, _id, payload) =>
+      type === CourierFrame.Ready ? resolve(Buffer.from(payload)) : reject(new Error(printable(payload))),
+    exited: ({ error }) => reject(new Error(`a new courier did not start: ${error?.message ?? 'it exited'}`)),
+    log: (line) => options.log('warn', line, { process: 'courier' }),
+  });
+  const limit = setTimeout(() => child.kill(new Error('no answer in time')), TRIAL_LIMIT_MS);
+  child.start();
+  try {
+    return (await promise).toString().split('\n', MAX_UNREACHABLE).filter(Boolean).map(printable);
+  } finally {
+    clearTimeout(limit);
+    await child.stop();
+  }
+}
+
+/** Makes the queue's directory too. For each new set of files: the grants name what their symbolic links lead to now. */
+function specOf({ root, user, queueDirectory, configuration }: CourierOptions): ChildSpec {
+  mkdirSync(queueDirectory, { recursive: true, mode: 0o700 });
+  // Not through a link: what that leads to would become the courier's.
+  if (user !== undefined) lchownSync(queueDirectory, user.uid, user.gid);
+  return {
+    role: 'courier',
+    name: 'courier',
+    entry: entryUrl('broker/api/egress/child/courier', root),
+    flags: courierFlags(root, {
+      queueDirectory,
+      files: configuration.destinations
+        .flatMap((destination) =>
+          destination.kind === 'webhook'
+            ? [destination.secretFile, ...(destination.caFile === undefined ? [] : [destination.caFile])]
+            : [],
+        )
+        .concat(configuration.serviceFiles ?? []),
+      sinkFiles: configuration.sinks?.all.flatMap(({ file }) => file ?? []) ?? [],
+      hasHooks: configuration.destinations.some(({ kind }) => kind === 'hook'),
+    }),
+    env: { MALLOC_ARENA_MAX: '1' },
+    cwd: queueDirectory,
+    user,
+  };
+}
+
+class SupervisedCourier implements Courier {
+  #options: CourierOptions;
+  #child: SupervisedChild;
+  readonly #untaken = new Map<number, Untaken>();
+  readonly #calls = new Calls();
+  /** Starts when the process has ended. */
+  #successor: SupervisedChild | undefined;
+  #lastId = 0;
+  #queued = 0;
+  #lost = 0;
+  readonly #failing = new Map<string, FailingDestination>();
+  #isReady = false;
+  #isStopping = false;
+
+  constructor(options: CourierOptions) {
+    this.#options = options;
+    this.#child = this.#supervised();
+    this.#child.start();
+  }
+
+  #supervised(): SupervisedChild {
+    const { log, restartPolicy } = this.#options;
+    return new SupervisedChild(
+      specOf(this.#options),
+      {
+        started: (channel) => this.#started(channel),
+        frame: (type, id, payload) => this.#frame(type, id, payload),
+        exited: (exit) => this.#exited(exit),
+        log: (line) => log('warn', line, { process: 'courier' }),
+      },
+      restartPolicy === undefined ? {} : { restartPolicy },
+    );
+  }
+
+  async tell(notice: Notice): Promise<void> {
+    const room = isUrgent(notice) ? MAX_UNTAKEN : MAX_UNTAKEN - RESERVED_FOR_URGENT;
+    if (this.#isStopping || this.#untaken.size >= room)
+      throw new CourierError('the courier takes nothing now');
+    try {
+      readNotice(bodyOf(notice));
+    } catch (error) {
+      // The courier would die of it, and of each repetition.
+      this.#lose('a notice cannot be told', notice.id, {
+        why: error instanceof Error ? error.message : String(error),
+      });
+      return;
+    }
+    await new Promise<void>((resolve, reject) => {
+      this.#lastId = (this.#lastId + 1) >>> 0;
+      this.#untaken.set(this.#lastId, { notice, resolve, reject });
+      if (this.#isReady) this.#send(this.#lastId, notice);
+    });
+  }
+
+  async call(method: string, request: object, options: CallOptions): Promise<unknown> {
+    if (this.#isStopping) throw new CourierError('the courier is stopped');
+    return await this.#calls.call(this.#isReady ? this.#channel() : undefined, method, request, options);
+  }
+
+  async replace(configuration: CourierConfiguration): Promise<void> {
+    this.#options = { ...this.#options, configuration };
+    const [old, next] = [this.#child, this.#supervised()];
+    this.#successor = next;
+    this.#isReady = false;
+    await old.stop({ farewell: (channel) => channel.send(CourierFrame.Finish, 0) });
+    // Of two calls that have waited for one process, the later one starts the next.
+    if (this.#isStopping || this.#successor !== next) return;
+    for (const name of this.#failing.keys())
+      if (!configuration.destinations.some((destination) => destination.name === name))
+        this.#failing.delete(name);
+    [this.#child, this.#successor] = [next, undefined];
+    next.start();
+  }
+
+  status(): CourierStatus {
+    return {
+      pid: this.#child.pid,
+      uid: this.#child.uid,
+      isReady: this.#isReady,
+      restarts: this.#child.restarts,
+      queued: this.#queued,
+      untaken: this.#untaken.size,
+      lost: this.#lost,
+      failing: [...this.#failing.values()],
+    };
+  }
+
+  stop(): Promise<void> {
+    this.#isStopping = true;
+    for (const { reject } of this.#untaken.values()) reject(new CourierError('the courier is stopped'));
+    this.#untaken.clear();
+    this.#calls.failAll('the courier is stopped');
+    return this.#child.stop();
+  }
+
+  #started(channel: FrameChannel): void {
+    const { configuration } = this.#options;
+    channel.send(CourierFrame.Configure, 0, Buffer.from(JSON.stringify(configuration)));
+  }
+
+  #frame(type: number, id: number, payload: Buffer): void {
+    switch (type) {
+      case CourierFrame.Ready: {
+        const { queued } = JSON.parse(payload.toString('utf8')) as { queued: number };
+        if (!Number.isSafeInteger(queued)) throw new Error('does not say what is queued');
+        if (this.#successor !== undefined) return;
+        this.#isReady = true;
+        this.#queued = queued;
+        this.#options.log('info', 'courier ready', { queued });
+        for (const [number, { notice }] of this.#untaken) this.#send(number, notice);
+        if (this.#child.channel !== undefined) this.#calls.sendWaiting(this.#child.channel);
+        return;
+      }
+      case CourierFrame.Answer:
+        this.#calls.answer(id, payload);
+        return;
+      case CourierFrame.CallFailed:
+        this.#calls.fail(id, printable(payload));
+        return;
+      case CourierFrame.Failed:
+        this.#options.log('error', 'the courier cannot work', { why: printable(payload) });
+        return;
+      case CourierFrame.Taken:
+        this.#settle(id)?.resolve();
+        return;
+      case CourierFrame.Full: {
+        const untaken = this.#settle(id);
+        if (untaken === undefined) return;
+        const destinations = printable(payload);
+        this.#lose('a notice has no room in the queue', untaken.notice.id, { destinations });
+        untaken.resolve();
+        return;
+      }
+      case CourierFrame.NotWritten:
+        this.#settle(id)?.reject(new CourierError(`the notice cannot be written: ${printable(payload)}`));
+        return;
+      case CourierFrame.Outcome:
+        this.#queued = id;
+        this.#outcome(readOutcome(payload));
+        return;
+      default:
+        throw new Error(`unexpected frame of type ${type}`);
+    }
+  }
+
+  #settle(id: number): Untaken | undefined {
+    const untaken = this.#untaken.get(id);
+    this.#untaken.delete(id);
+    return untaken;
+  }
+
+  #outcome(outcome: Outcome): void {
+    const { destination, notice, what, attempts, why = '' } = outcome;
+    // Of one that is configured no more nothing is expected.
+    const isWanted = this.#options.configuration.destinations.some(({ name }) => name === destination);
+    if (what === 'delivered') this.#failing.delete(destination);
+    else if (isWanted && what !== 'unreadable') {
+      const since = this.#failing.get(destination)?.since ?? new Date().toISOString();
+      this.#failing.set(destination, { destination, since, why });
+    }
+    const fields = { destination, notice, attempts, why };
+    if (what === 'given-up') this.#lose('a notice is given up', notice, fields);
+    else if (what === 'unreadable') this.#options.log('warn', 'a file of the queue holds no notice', fields);
+    // Each time would flood the log while a destination is down for a day.
+    else if (what === 'failed' && (attempts & (attempts - 1)) === 0)
+      this.#options.log('warn', 'a notice is not delivered yet', fields);
+    this.#options.onOutcome?.(outcome);
+  }
+
+  #send(id: number, notice: Notice): void {
+    this.#channel()?.send(CourierFrame.Tell, id, Buffer.from(bodyOf(notice)));
+  }
+
+  /** Undefined without a process. One that does not read its pipe is ended. */
+  #channel(): FrameChannel | undefined {
+    const channel = this.#child.channel;
+    if (channel === undefined || channel.pendingBytes <= MAX_PENDING_BYTES) return channel;
+    this.#child.kill(new Error('does not take what it is told'));
+    return undefined;
+  }
+
+  #lose(message: string, notice: string, fields: Record<string, string | number> = {}): void {
+    this.#lost += 1;
+    this.#options.log('error', message, { ...fields, notice });
+  }
+
+  #exited({ code, signal, error }: ChildExit): void {
+    this.#isReady = false;
+    this.#calls.failSent('the courier ended');
+    if (this.#isStopping || this.#successor !== undefined) return;
+    this.#options.log('error', 'courier ended', {
+      how: error?.message ?? (signal === null ? `exit code ${code}` : signal),
+    });
+  }
+}
+
+function readOutcome(payload: Buffer): Outcome {
+  const { destination, notice, what, attempts, why } = JSON.parse(payload.toString('utf8')) as Outcome;
+  const isKnown = what === 'delivered' || what === 'failed' || what === 'given-up' || what === 'unreadable';
+  if (!isKnown || !Number.isSafeInteger(attempts)) throw new Error('told of an outcome that there is not');
+  return {
+    destination: printable(destination),
+    notice: printable(notice),
+    what,
+    attempts,
+    why: why === undefined ? undefined : printable(why),
+  };
+}
+
+/** Bounded, and nothing that a terminal or a log viewer would act upon. */
+export function printable(text: string | Buffer): string {
+  return String(text).slice(0, 500).replace(/\p{C}/gu, '?');
+}

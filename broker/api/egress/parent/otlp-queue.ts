@@ -1,0 +1,190 @@
+/** What waits for the collector, of one signal: in memory, bounded, and sent through the courier one request at a time. */
+
+import { lastmile } from '../../../common/command-hint.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import type { OtlpOutcome, Signal } from '../otlp-protocol.ts';
+import { printable } from './courier-supervisor.ts';
+
+interface OtlpQueueOptions {
+  readonly signal: Signal;
+  /** Beyond, the oldest batch is dropped. The newest one always has room, and so has the one that is under way. */
+  readonly maxBytes: number;
+  /** One attempt. The answer is the courier's, and not believed. */
+  readonly post: (body: Uint8Array) => Promise<unknown>;
+  readonly log: Log;
+}
+
+interface Batch {
+  readonly body: Uint8Array;
+  /** Spans, or data points. */
+  readonly items: number;
+}
+
+/** OTLP, "Retryable Response Codes". Any other status would come again. */
+const RETRYABLE: ReadonlySet<number> = new Set([429, 502, 503, 504]);
+const PAUSE_MS = { first: 250, longest: 10_000, longestAsked: 60_000 } as const;
+/** For so long after it, a loss is a warning. */
+const RECENT_MS = 300_000;
+const ITEMS: Readonly<Record<Signal, string>> = { traces: 'spans', metrics: 'data points' };
+
+/** Nothing waits for it, and nothing in it throws. Every item is exported, dropped, or still here. */
+export class OtlpQueue {
+  /** Items since the start of the broker. `rejected`: by the collector, with a status or as a partial success. */
+  readonly counts = { exported: 0, dropped: { 'queue-full': 0, rejected: 0 } };
+  readonly #options: OtlpQueueOptions;
+  #waiting: Batch[] = [];
+  #bytes = 0;
+  #sending: Promise<void> | undefined;
+  #pause: NodeJS.Timeout | undefined;
+  #failures = 0;
+  /** Of the last attempt, unless all of it was taken. */
+  #trouble: { readonly why: string; readonly advice: string } | undefined;
+  /** `performance.now()`. */
+  #troubledAt = Number.NEGATIVE_INFINITY;
+  #fullAt = Number.NEGATIVE_INFINITY;
+  #isClosed = false;
+
+  constructor(options: OtlpQueueOptions) {
+    this.#options = options;
+  }
+
+  add(body: Uint8Array, items: number): void {
+    if (this.#isClosed || items === 0) return;
+    this.#waiting.push({ body, items });
+    this.#bytes += body.length;
+    this.#trim();
+    this.#wake();
+  }
+
+  /** Tries now, whatever pause it was in. Resolves when nothing is left, or an attempt has failed. */
+  async flush(): Promise<void> {
+    clearTimeout(this.#pause);
+    this.#pause = undefined;
+    this.#wake();
+    await this.#sending;
+  }
+
+  /** Forgets what waits, and what was wrong: the operator wants it no more. Counts go on. */
+  clear(): void {
+    clearTimeout(this.#pause);
+    [this.#waiting, this.#bytes, this.#pause, this.#trouble, this.#failures] = [
+      [],
+      0,
+      undefined,
+      undefined,
+      0,
+    ];
+    this.#fullAt = Number.NEGATIVE_INFINITY;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.clear();
+  }
+
+  warnings(): readonly string[] {
+    const { signal } = this.#options;
+    const { dropped } = this.counts;
+    const lost = `${dropped['queue-full'] + dropped.rejected} ${ITEMS[signal]} were dropped since the start`;
+    const recently = performance.now() - RECENT_MS;
+    if (this.#trouble !== undefined && this.#troubledAt > recently) {
+      const { why, advice } = this.#trouble;
+      return [`telemetry: the collector does not take ${signal}: ${why}; ${lost}; ${advice}`];
+    }
+    if (this.#fullAt <= recently) return [];
+    const less = signal === 'traces' ? 'lower telemetry.traces.ratio' : 'raise telemetry.interval';
+    return [`telemetry: the collector was behind with ${signal}: ${lost}; if that goes on, ${less}, ${THEN}`];
+  }
+
+  #trim(): void {
+    while (this.#bytes > this.#options.maxBytes && this.#waiting.length > 1) {
+      const { body, items } = this.#waiting.shift()!;
+      this.#bytes -= body.length;
+      this.counts.dropped['queue-full'] += items;
+      this.#fullAt = performance.now();
+    }
+  }
+
+  #wake(): void {
+    if (this.#pause === undefined && this.#waiting.length > 0) this.#sending ??= this.#drain();
+  }
+
+  async #drain(): Promise<void> {
+    for (let batch = this.#waiting.shift(); batch !== undefined; batch = this.#waiting.shift()) {
+      const waiting = this.#waiting;
+      this.#bytes -= batch.body.length;
+      const outcome = await this.#options
+        .post(batch.body)
+        .then(readOutcome, (error: Error): OtlpOutcome => ({ failure: error.message }));
+      // Cleared meanwhile.
+      if (waiting !== this.#waiting) continue;
+      if (outcome.failure !== undefined && (outcome.status === undefined || RETRYABLE.has(outcome.status))) {
+        this.#retry(batch, outcome.failure, outcome);
+        break;
+      }
+      this.#settle(batch, outcome);
+    }
+    this.#sending = undefined;
+  }
+
+  #settle({ items }: Batch, { failure, status, rejected: some = 0, quotedReason = '' }: OtlpOutcome): void {
+    const rejected = failure === undefined ? Math.min(some, items) : items;
+    this.counts.exported += items - rejected;
+    this.counts.dropped.rejected += rejected;
+    this.#failures = 0;
+    if (rejected > 0) this.#troubled(failure ?? `it rejects some${quotedReason}`, adviceOn(status ?? 200));
+    else if (this.#trouble !== undefined) {
+      this.#options.log('info', 'the collector takes telemetry again', { signal: this.#options.signal });
+      this.#trouble = undefined;
+    }
+  }
+
+  #retry(batch: Batch, failure: string, { status, retryAfterMs = 0 }: OtlpOutcome): void {
+    this.#troubled(failure, adviceOn(status));
+    this.#waiting.unshift(batch);
+    this.#bytes += batch.body.length;
+    this.#trim();
+    // With jitter: all brokers lose a collector at the same moment.
+    const ownMs =
+      Math.min(PAUSE_MS.first * 2 ** this.#failures++, PAUSE_MS.longest) * (1 - Math.random() / 2);
+    const pauseMs = Math.max(ownMs, Math.min(retryAfterMs, PAUSE_MS.longestAsked));
+    this.#pause = setTimeout(() => void this.flush(), pauseMs).unref();
+  }
+
+  #troubled(why: string, advice: string): void {
+    const { signal, log } = this.#options;
+    if (this.#trouble === undefined) log('warn', 'the collector does not take telemetry', { signal, why });
+    this.#trouble = { why, advice };
+    this.#troubledAt = performance.now();
+  }
+}
+
+const THEN = `then ${lastmile`config reload`}`;
+
+/** @param status undefined: there was no answer */
+function adviceOn(status: number | undefined): string {
+  if (status === undefined)
+    return `start it, or correct url (OTLP/HTTP, usually port 4318), ca or certificate in telemetry.otlp, ${THEN}`;
+  if (status === 401 || status === 403)
+    return `correct headers_file or certificate in telemetry.otlp, ${THEN}`;
+  if (status === 404 || (status >= 300 && status < 400))
+    return `give it a pipeline for them, or correct telemetry.otlp.url, ${THEN}`;
+  return status === 413 ? 'let it take requests of 2 MiB' : 'its own log says why';
+}
+
+function readOutcome(answer: unknown): OtlpOutcome {
+  const {
+    rejected,
+    quotedReason = '',
+    status,
+    failure,
+    retryAfterMs,
+  } = Object(answer) as Record<string, unknown>;
+  const count = (value: unknown) => (Number.isSafeInteger(value) ? Math.max(0, Number(value)) : undefined);
+  if (typeof failure === 'string')
+    return { failure: printable(failure), status: count(status), retryAfterMs: count(retryAfterMs) };
+  const some = count(rejected);
+  if (some === undefined || typeof quotedReason !== 'string')
+    return { failure: 'the courier’s answer is malformed' };
+  return { rejected: some, quotedReason: printable(quotedReason) };
+}

@@ -1,0 +1,217 @@
+/** Follows the log for one sink: fills its queue in the courier, and knows how far behind it is. */
+
+import type { Log } from '../../../../common/telemetry/log.ts';
+import type { QueueState, SinkConfig, SinkPut } from '../../sink-protocol.ts';
+import { printable } from '../courier-supervisor.ts';
+import { markOf, resumeAfter, type SinkLog } from './sink-log.ts';
+
+export interface FeedSources {
+  readonly reader: SinkLog;
+  /** Calls `sink.put` of the courier. */
+  readonly put: (request: SinkPut, body?: Uint8Array) => Promise<unknown>;
+  /** Milliseconds of the Unix epoch, by the clock that entries have. */
+  readonly now: () => number;
+  readonly log: Log;
+}
+
+/** SinkStatus of admin.proto. */
+export interface SinkStatus {
+  readonly name: string;
+  readonly format: string;
+  readonly isMandatory: boolean;
+  readonly state: 'starting' | 'ok' | 'behind' | 'failing';
+  readonly nextLeaf: number;
+  readonly waiting: number;
+  readonly lagSeconds: number;
+  readonly queueBytes: number;
+  readonly failure: string;
+  readonly missed: number;
+}
+
+const BATCH_BYTES = 256 * 1024;
+const LINE_FEED = Buffer.from('\n');
+
+/** A key use never calls this: entries are read back after they are durable, and only while the queue has room. */
+export class SinkFeed {
+  config: SinkConfig;
+  /** The last `warning` of the queue. It outlasts the courier's process. */
+  warning = '';
+  readonly #sources: FeedSources;
+  /** Undefined until the courier has answered. */
+  #queue: QueueState | undefined;
+  /** Leaf index that follows the queue's `last`. */
+  #resume = 0;
+  /** The log's size when entries were last collected, and when that was on the monotonic clock. */
+  #collected = { size: 0, at: Number.NEGATIVE_INFINITY };
+  /** The oldest entry that waits: its time, and when it was first seen waiting on the monotonic clock. */
+  #oldest: { readonly leaf: number; readonly time: number; readonly seenAt: number } | undefined;
+  #failure = '';
+  #missed = 0;
+  #feeding: Promise<void> | undefined;
+  #isClosed = false;
+
+  constructor(config: SinkConfig, sources: FeedSources) {
+    this.config = config;
+    this.#sources = sources;
+  }
+
+  /** Leaf index of the first entry that the sink still has to get. */
+  get nextLeaf(): number {
+    return this.#sendable(Math.min(this.#queue?.firstLeaf ?? this.#resume, this.#resume));
+  }
+
+  /** Also while nobody knows how far it has come. */
+  get isOverdue(): boolean {
+    return this.#queue === undefined || this.#lagMs() > this.config.maxLagMs;
+  }
+
+  status(): SinkStatus {
+    const { name, format, isMandatory } = this.config;
+    const progress = this.#queue === undefined ? 'starting' : this.isOverdue ? 'behind' : 'ok';
+    return {
+      name,
+      format,
+      isMandatory,
+      state: this.#failure === '' ? progress : 'failing',
+      nextLeaf: this.nextLeaf,
+      waiting: this.#queue === undefined ? 0 : Math.max(0, this.#sources.reader.size - this.nextLeaf),
+      lagSeconds: Math.floor(this.#lagMs() / 1000),
+      queueBytes: this.#queue?.bytes ?? 0,
+      failure: this.#failure,
+      missed: this.#missed,
+    };
+  }
+
+  /** To be called several times a second; never rejects. `isUrgent`: entries do not wait for the sink's interval. */
+  async step(isUrgent = false): Promise<void> {
+    const { reader, now } = this.#sources;
+    const at = performance.now();
+    // Before anything is waited for: the lag has to grow while the courier hangs, too.
+    if (this.#queue !== undefined && this.nextLeaf < reader.size)
+      this.#oldest ??= { leaf: this.nextLeaf, time: now(), seenAt: at };
+    const isDue = isUrgent || at - this.#collected.at >= this.config.intervalMs;
+    if (isDue) this.#collected = { size: reader.size, at };
+    if (!isDue && (this.#failure !== '' || this.nextLeaf >= this.#collected.size)) return;
+    this.#feeding ??= this.#feed()
+      // A new courier that has not tried yet is no sign that the receiver is back.
+      .then(({ failure, firstLeaf }) => failure ?? (firstLeaf === undefined ? '' : this.#failure))
+      .catch((error: Error) => error.message)
+      .then((failure) => {
+        this.#feeding = undefined;
+        this.#report(failure);
+      });
+    await this.#feeding;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  #sendable(leafIndex: number): number {
+    return Math.max(leafIndex, this.config.firstLeaf, this.#sources.reader.prunedBefore);
+  }
+
+  /** By the entry's time, which a restart does not reset, and by the monotonic clock, which nobody sets back. */
+  #lagMs(): number {
+    if (this.#oldest === undefined) return 0;
+    return Math.max(this.#sources.now() - this.#oldest.time, performance.now() - this.#oldest.seenAt);
+  }
+
+  async #feed(): Promise<QueueState> {
+    const { reader, put } = this.#sources;
+    const { name: sink } = this.config;
+    const { size } = this.#collected;
+    let queue = await this.#take(await put({ sink }));
+    while (!queue.isFull && !this.#isClosed && this.#sendable(this.#resume) < size) {
+      for (const entries of batchesOf(await reader.entryBytesFrom(this.#sendable(this.#resume)))) {
+        const { leaf, salt } = markOf(entries.at(-1)!);
+        const body = Buffer.concat(entries.flatMap((entry) => [entry, LINE_FEED]));
+        queue = await this.#take(await put({ sink, after: queue.last?.salt }, body), { leaf, salt });
+        if (queue.last?.salt !== salt || queue.isFull) return queue;
+      }
+    }
+    return queue;
+  }
+
+  /** Goes by an answer of the courier. `sent`: the last entry of the batch that it answers. */
+  async #take(answer: unknown, sent?: { readonly leaf: number; readonly salt: string }): Promise<QueueState> {
+    const { reader } = this.#sources;
+    const queue = readQueueState(answer);
+    if (queue.warning !== undefined && queue.warning !== this.warning) {
+      this.warning = queue.warning;
+      this.#sources.log('warn', 'a sink may lack entries', { sink: this.config.name, why: this.warning });
+    }
+    let resume = this.#resume;
+    if (sent !== undefined && queue.last?.salt === sent.salt) resume = sent.leaf + 1;
+    else if (queue.last?.salt !== this.#queue?.last?.salt) resume = await this.#resumeAfter(queue);
+    const leaf = this.#sendable(Math.min(queue.firstLeaf ?? resume, resume));
+    if (leaf !== this.#oldest?.leaf) {
+      const entry = await reader.getEntry(leaf);
+      this.#oldest = entry && { leaf, time: Date.parse(markOf(entry).time), seenAt: performance.now() };
+    }
+    [this.#queue, this.#resume] = [queue, resume];
+    return queue;
+  }
+
+  async #resumeAfter({ last }: QueueState): Promise<number> {
+    if (last === undefined) return 0;
+    const { reader, log } = this.#sources;
+    const { name: sink, firstLeaf } = this.config;
+    const { next, isForked } = await resumeAfter(reader, last);
+    if (isForked)
+      log('error', 'a sink was given entries that the log no longer has', {
+        sink,
+        upTo: last.leaf,
+        goesOnAt: next,
+      });
+    const missed = reader.prunedBefore - Math.max(next, firstLeaf);
+    if (missed > 0 && !isForked) {
+      this.#missed = missed;
+      log('error', 'entries were pruned before a sink had them', {
+        sink,
+        missed,
+        before: reader.prunedBefore,
+      });
+    }
+    return next;
+  }
+
+  #report(failure: string): void {
+    const { log } = this.#sources;
+    const { name: sink } = this.config;
+    if (this.#isClosed) return;
+    if (failure !== '' && this.#failure === '')
+      log('warn', 'a sink takes no entries', { sink, why: failure });
+    if (failure === '' && this.#failure !== '') log('info', 'a sink no longer fails', { sink });
+    this.#failure = failure;
+  }
+}
+
+function* batchesOf(entries: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
+  let [start, bytes] = [0, 0];
+  for (const [i, entry] of entries.entries()) {
+    if (bytes >= BATCH_BYTES) {
+      yield entries.slice(start, i);
+      [start, bytes] = [i, 0];
+    }
+    bytes += entry.length;
+  }
+  yield entries.slice(start);
+}
+
+function readQueueState(answer: unknown): QueueState {
+  const { last, firstLeaf, bytes, isFull, failure, warning } = (answer ?? {}) as QueueState;
+  const { leaf, salt, time } = last === undefined ? { leaf: 0, salt: '', time: '' } : last;
+  const isWellFormed =
+    [leaf, firstLeaf ?? 0, bytes].every((count) => Number.isSafeInteger(count) && count >= 0) &&
+    [salt, time, failure ?? '', warning ?? ''].every((text) => typeof text === 'string');
+  if (!isWellFormed) throw new Error('the courier does not say what is queued');
+  return {
+    last,
+    firstLeaf,
+    bytes,
+    isFull: isFull === true,
+    failure: failure && printable(failure),
+    warning: warning && printable(warning),
+  };
+}

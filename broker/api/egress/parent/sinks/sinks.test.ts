@@ -1,0 +1,244 @@
+// A real log and a real queue, with the pipe and the receiver taken out.
+
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit-log-fixture.ts';
+import { sinkOf } from '../../../../../test/fakes/sinks.ts';
+import type { Sequencer } from '../../../../audit/sequencer.ts';
+import { DeliveryError } from '../../child/outbound/delivery-error.ts';
+import { BatchQueue } from '../../child/sinks/batch-queue.ts';
+import { Sender } from '../../child/sinks/sender.ts';
+import type { SinkConfig } from '../../sink-protocol.ts';
+import type { FeedSources } from './sink-feed.ts';
+import { Sinks } from './sinks.ts';
+
+let fixture: AuditLogFixture;
+let log: Sequencer;
+let directory: string;
+let received: number[];
+let isDown: boolean;
+let rejected: number;
+let retryAfterMs: number | undefined;
+let sender: Sender | undefined;
+let sinks: Sinks | undefined;
+let put: FeedSources['put'];
+
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  log = await fixture.open();
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-sink-'));
+  [received, isDown, rejected, retryAfterMs] = [[], false, 0, undefined];
+  put = ({ after }, body) => sender!.put(after, Buffer.from(body ?? []));
+});
+afterEach(async () => {
+  await stop();
+  await fixture.close();
+  rmSync(directory, { recursive: true, maxRetries: 5 });
+});
+
+async function stop(): Promise<void> {
+  sinks?.close();
+  await sender?.finish();
+}
+
+/** A new broker and a new courier. */
+async function start(changes: Partial<SinkConfig> = {}): Promise<Sinks> {
+  await stop();
+  const config = sinkOf({ intervalMs: 5, ...changes });
+  sender = new Sender(config, new BatchQueue(directory, config.queueBytes), async (entries, warn) => {
+    if (rejected > 0) warn(rejected, ': "too old"');
+    rejected = 0;
+    if (isDown) throw new DeliveryError('ECONNREFUSED', retryAfterMs);
+    received.push(...entries.map(({ fields }) => fields.leaf));
+  });
+  sinks = new Sinks([config], {
+    reader: log.reader,
+    put: (...call) => put(...call),
+    now: () => fixture.clock.now(),
+    log: () => undefined,
+  });
+  return sinks;
+}
+
+const range = (from: number, to = log.size) => Array.from({ length: to - from }, (_, i) => from + i);
+const grow = (count: number) => Promise.all(range(0, count).map(() => log.append(draftOf('a'))));
+const until = (status: object) => vi.waitFor(() => expect(sinks!.status()).toMatchObject([status]), 20_000);
+const caughtUp = () => until({ state: 'ok', nextLeaf: log.size });
+const batchFiles = () =>
+  readdirSync(directory)
+    .filter((file) => file.endsWith('.jsonl'))
+    .sort()
+    .map((file) => join(directory, file));
+
+it('reports rejected entries, does not send them again, and goes on', async () => {
+  await grow(5);
+  rejected = 2;
+  await start();
+  await caughtUp();
+  await grow(5);
+  await caughtUp();
+  expect(received).toEqual(range(0));
+  expect(sinks.warnings()).toEqual([
+    expect.stringMatching(/^sink siem: the collector rejected 2 of the entries 0 to \d+, .*: "too old"$/),
+  ]);
+});
+
+it('sends published and unpublished entries once and in order, across a restart', async () => {
+  await grow(600);
+  await log.publish();
+  await grow(2_000);
+  await (await start({ firstLeaf: 100 })).flush(20_000);
+  expect(received).toEqual(range(100));
+  await start();
+  await grow(5);
+  await caughtUp();
+  expect([received, batchFiles()]).toEqual([range(100), []]);
+});
+
+it('a dead sink fills no more than its queue, holds back retention and not key use, and gets everything later', async () => {
+  await grow(1_000);
+  await log.publish();
+  isDown = true;
+  const running = await start({ queueBytes: 1 });
+  await until({ state: 'failing' });
+  fixture.clock.jump(61_000);
+  expect([batchFiles().length, running.neededFrom(), running.isStoppingKeyUse]).toEqual([1, 0, false]);
+  expect(running.warnings()).toEqual([
+    'sink siem is failing: ECONNREFUSED; 1001 entries wait, the oldest for 61 s',
+  ]);
+  isDown = false;
+  await caughtUp();
+  expect([received, running.neededFrom(), running.warnings()]).toEqual([range(0), log.size, []]);
+});
+
+const DAMAGE: Record<string, (files: readonly string[]) => void> = {
+  'its first batch is gone': (files) => rmSync(files[0]!),
+  'a batch in the middle is changed': (files) => writeFileSync(files[1]!, '{}\n'),
+  'its last batch is gone': (files) => rmSync(files[2]!),
+  'its position is garbled': () => writeFileSync(join(directory, 'position.json'), '{"num'),
+  'its directory is gone': () => rmSync(directory, { recursive: true }),
+};
+it.each(Object.keys(DAMAGE).flatMap((what) => [[what, 'runs'] as const, [what, 'restarts'] as const]))(
+  'a queue loses nothing when %s and the courier %s',
+  async (what, courier) => {
+    await grow(700);
+    await log.publish();
+    isDown = true;
+    await start();
+    await until({ state: 'failing' });
+    DAMAGE[what]!(batchFiles());
+    if (courier === 'restarts') await start();
+    isDown = false;
+    await caughtUp();
+    expect(received).toEqual(range(0));
+  },
+);
+
+it('a sink stays failing until a new courier has delivered to it', async () => {
+  isDown = true;
+  const running = await start();
+  await until({ state: 'failing' });
+  await sender!.finish();
+  const untried = new Sender(
+    sinkOf(),
+    new BatchQueue(directory, 1 << 20),
+    () => new Promise(() => undefined),
+  );
+  let calls = 0;
+  put = () => {
+    calls += 1;
+    return untried.put(undefined, Buffer.alloc(0));
+  };
+  await vi.waitUntil(() => calls > 1, 20_000);
+  expect(running.status()).toMatchObject([{ state: 'failing' }]);
+});
+
+it('a batch whose answer was lost is not queued twice', async () => {
+  const plain = put;
+  put = async (request, body) => {
+    const answer = await plain(request, body);
+    if (body !== undefined) throw new Error('the courier ended');
+    return answer;
+  };
+  await start();
+  await caughtUp();
+  expect(received).toEqual([0]);
+});
+
+it('a queue leaves out a batch that does not follow its last entry', async () => {
+  const body = Buffer.from('{"leaf":9,"salt":"b","time":""}\n');
+  expect(await new BatchQueue(directory, 1_000).put('a', body)).toMatchObject({ bytes: 0, last: undefined });
+});
+
+it.each([2, 30])(
+  'a log that was put back and has grown by %i is sent from where it forked',
+  async (count) => {
+    await grow(9);
+    const older = fixture.storage.copy();
+    fixture.clock.jump(1);
+    await grow(10);
+    await start();
+    await caughtUp();
+    fixture.clock.jump(1);
+    log = await fixture.open({ storage: older });
+    await grow(count);
+    await start();
+    await caughtUp();
+    expect(received).toEqual([...range(0, 20), ...range(10)]);
+  },
+);
+
+it('says how many entries were pruned while a sink was not configured', async () => {
+  await (await start()).flush(20_000);
+  await stop();
+  await grow(300);
+  Object.defineProperty(log.reader, 'prunedBefore', { value: 256 });
+  const running = await start();
+  await caughtUp();
+  expect([received, running.warnings()]).toEqual([
+    [0, ...range(256)],
+    [expect.stringContaining('lacks 255 entries')],
+  ]);
+});
+
+it('a mandatory sink stops key use until it is heard from and beyond its lag, which no restart resets', async () => {
+  isDown = true;
+  let running = await start({ isMandatory: true });
+  expect(running.isStoppingKeyUse).toBe(true);
+  await until({ state: 'failing' });
+  expect(running.isStoppingKeyUse).toBe(false);
+  fixture.clock.jump(60_001);
+  expect(running.isStoppingKeyUse).toBe(true);
+  running = await start({ isMandatory: true });
+  await running.settled(20_000);
+  expect(running.obstacles()).toEqual([expect.stringContaining('the mandatory sink siem is failing')]);
+  isDown = false;
+  await caughtUp();
+  fixture.clock.jump(60_001);
+  expect(running.isStoppingKeyUse, 'an idle log').toBe(false);
+});
+
+it('one `Retry-After` of a mandatory sink does not stop key use for an hour', async () => {
+  [isDown, retryAfterMs] = [true, 3_600_000];
+  await start({ isMandatory: true, maxLagMs: 400 });
+  await until({ state: 'failing' });
+  isDown = false;
+  await caughtUp();
+});
+
+it.each([
+  ['hangs', () => new Promise(() => undefined)],
+  ['talks nonsense', async () => ({ last: { leaf: -1 } })],
+])(
+  'a mandatory sink stops key use when the courier %s, though the wall clock stands still',
+  async (_how, broken) => {
+    const running = await start({ isMandatory: true, maxLagMs: 50 });
+    await caughtUp();
+    put = broken;
+    await grow(1);
+    await vi.waitUntil(() => running.isStoppingKeyUse, 20_000);
+    expect(running.neededFrom()).toBe(1);
+  },
+);

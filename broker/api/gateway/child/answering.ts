@@ -1,0 +1,76 @@
+/** The way of a call's answer to its client, on which the gateway counts its own refusals and gives health checks their reasons. */
+
+import { Metadata, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
+import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
+import type { Method } from '../../../proto/methods.ts';
+import { EdgeFrame, type ShedReason } from '../protocol.ts';
+
+export type Transport = Pick<
+  ServerInterceptingCallInterface,
+  'startRead' | 'sendMetadata' | 'sendMessage' | 'sendStatus'
+>;
+type Status = Parameters<Transport['sendStatus']>[0] & { readonly shedAs?: ShedReason | undefined };
+
+/** Of a HealthCheckResponse: the tag of its one field, and the status. */
+const HEALTH_RESPONSE_BYTES = 2;
+
+/** Calls that were refused here, which the broker has never seen: under overload they are most of them. */
+export class ShedCalls {
+  readonly #channel: Pick<FrameChannel, 'send'>;
+  /** By the payload of their Shed frame, in Latin-1. */
+  readonly #counts = new Map<string, number>();
+
+  constructor(channel: Pick<FrameChannel, 'send'>) {
+    this.#channel = channel;
+  }
+
+  count({ number }: Method, reason: ShedReason): void {
+    const key = String.fromCharCode(number) + reason;
+    this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
+  }
+
+  /** Tells the broker: one frame for each method and reason, however many there were. */
+  flush(): void {
+    for (const [key, count] of this.#counts)
+      this.#channel.send(EdgeFrame.Shed, count, Buffer.from(key, 'latin1'));
+    this.#counts.clear();
+  }
+}
+
+export class Answering implements Transport {
+  readonly #call: Transport;
+  readonly #method: Method;
+  readonly #shed: ShedCalls;
+  #trailers: Metadata | undefined;
+  #hasEnded = false;
+
+  constructor(call: Transport, method: Method, shed: ShedCalls) {
+    this.#call = call;
+    this.#method = method;
+    this.#shed = shed;
+  }
+
+  startRead(): void {
+    this.#call.startRead();
+  }
+
+  sendMetadata(metadata: Metadata): void {
+    this.#call.sendMetadata(metadata);
+  }
+
+  sendMessage(payload: Buffer, written: () => void): void {
+    const hasReasons = this.#method.service === 'Health' && payload.length > HEALTH_RESPONSE_BYTES;
+    if (hasReasons) {
+      this.#trailers = new Metadata();
+      this.#trailers.set('lastmile-not-serving', payload.toString('latin1', HEALTH_RESPONSE_BYTES));
+    }
+    this.#call.sendMessage(hasReasons ? payload.subarray(0, HEALTH_RESPONSE_BYTES) : payload, written);
+  }
+
+  sendStatus(status: Status): void {
+    if (status.shedAs !== undefined && !this.#hasEnded && this.#method.service !== 'Health')
+      this.#shed.count(this.#method, status.shedAs);
+    this.#hasEnded = true;
+    this.#call.sendStatus(this.#trailers === undefined ? status : { ...status, metadata: this.#trailers });
+  }
+}

@@ -1,0 +1,423 @@
+// Longer than most: whatever a call may hold is tried on the one fake of grpc-js that is here.
+
+import { EventEmitter } from 'node:events';
+import type { ServerHttp2Stream } from 'node:http2';
+import type { Metadata, ServerInterceptingCallInterface } from '@grpc/grpc-js';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { METHODS } from '../../../proto/methods.ts';
+import { EdgeFrame, type GatewayConfiguration, REQUEST_HEADER_BYTES } from '../protocol.ts';
+import { Calls } from './calls.ts';
+import type { Connection } from './listener.ts';
+import { HeldBytes, Workload } from './workload.ts';
+
+type Started = Parameters<ServerInterceptingCallInterface['start']>[0];
+type Status = Parameters<ServerInterceptingCallInterface['sendStatus']>[0];
+
+class FakeStream extends EventEmitter {
+  readableLength = 0;
+}
+
+/** One call as grpc-js shows it, in the hands of the test, and the HTTP/2 stream below it. */
+class FakeCall {
+  readonly stream = new FakeStream();
+  listener: Started | undefined;
+  readonly messages: { bytes: Buffer; taken: () => void }[] = [];
+  readonly statuses: Status[] = [];
+  reads = 0;
+  start = (listener: Started) => {
+    this.listener = listener;
+    listener.onReceiveMetadata(undefined as unknown as Metadata);
+  };
+  startRead = () => {
+    this.reads += 1;
+  };
+  sendMetadata = () => undefined;
+  sendMessage = (bytes: Buffer, taken: () => void) => this.messages.push({ bytes, taken });
+  sendStatus = (status: Status) => this.statuses.push(status);
+  getConnectionInfo = () => ({});
+  getDeadline = () => Number.POSITIVE_INFINITY;
+
+  /** The beginning of a message, or all of it. */
+  arrive(bytes: number, of = bytes): void {
+    const head = Buffer.alloc(5);
+    head.writeUInt32BE(of, 1);
+    this.stream.emit('data', Buffer.concat([head, Buffer.alloc(bytes)]));
+  }
+
+  receive(text: string): void {
+    if (this.reads === 0) throw new Error('was not asked for a message');
+    this.arrive(text.length);
+    this.reads -= 1;
+    this.listener!.onReceiveMessage(Buffer.from(text));
+  }
+}
+
+const IN_FLIGHT = 4;
+const MOST = 100;
+let sent: { type: number; id: number; payload: Buffer }[];
+let pendingBytes: number;
+let destroyed: boolean;
+let calls: Calls;
+let held: HeldBytes;
+let workload: Workload;
+let connection: Omit<Connection, 'workload'> & { workload: Workload };
+let arriving: FakeCall;
+let left: unknown[];
+
+afterEach(() => vi.useRealTimers());
+beforeEach(() => {
+  // Time stands still where a test does not move it.
+  vi.useFakeTimers({ toFake: ['performance', 'Date', 'setTimeout', 'clearTimeout'] });
+  const ofWorkload = HeldBytes.ofAll().ofWorkload();
+  held = ofWorkload.ofConnection();
+  workload = new Workload('spiffe://example.org/a', ofWorkload, {
+    maxRequestsPerWorkload: MOST,
+    maxStreamsPerConnection: 256,
+  });
+  sent = [];
+  left = [];
+  pendingBytes = 0;
+  destroyed = false;
+  connection = {
+    number: 7,
+    hasSpoken: false,
+    held,
+    workload,
+    socket: { destroy: () => (destroyed = true) },
+  } as unknown as typeof connection;
+  calls = new Calls(
+    { maxStreamInFlight: IN_FLIGHT, maxDeadlineMs: 1_000 } as GatewayConfiguration,
+    {
+      send: (type, id, ...parts) => {
+        sent.push({ type, id, payload: Buffer.concat(parts) });
+      },
+      get pendingBytes() {
+        return pendingBytes;
+      },
+    },
+    { find: () => connection },
+    {
+      take: () => ({ stream: arriving.stream as unknown as ServerHttp2Stream, headerBytes: 100 }),
+      leave: (stream) => void left.push(stream),
+    },
+  );
+});
+
+const methods = new Map(METHODS.map((method) => [method.path, method]));
+
+function begin(name: 'Sign' | 'SignStream' | 'WatchKeys'): FakeCall {
+  const call = new FakeCall();
+  arriving = call;
+  const path = `/lastmile.v1.KeyUse/${name}`;
+  const intercepted = calls.interceptor(methods)(
+    { path } as Parameters<ReturnType<Calls['interceptor']>>[0],
+    call as unknown as ServerInterceptingCallInterface,
+  );
+  intercepted.start(undefined as unknown as Started);
+  return call;
+}
+
+function unary(name: 'Sign' | 'WatchKeys' = 'Sign'): FakeCall {
+  const call = begin(name);
+  call.receive('request');
+  call.listener!.onReceiveHalfClose();
+  return call;
+}
+
+const requests = () => sent.filter(({ type }) => type === EdgeFrame.Request);
+const cancels = () => sent.filter(({ type }) => type === EdgeFrame.Cancel).map(({ id }) => id);
+
+it('calls that are refused here are told to the broker as one count', () => {
+  for (let i = 0; i < MOST + 3; i++) begin('Sign');
+  calls.sweep(performance.now());
+  calls.sweep(performance.now());
+  const { number } = methods.get('/lastmile.v1.KeyUse/Sign')!;
+  expect(sent.filter(({ type }) => type === EdgeFrame.Shed)).toEqual([
+    { type: EdgeFrame.Shed, id: 3, payload: Buffer.concat([Buffer.of(number), Buffer.from('BUSY')]) },
+  ]);
+});
+
+describe('a request', () => {
+  it('is the connection, the method, the time left and the bytes', () => {
+    unary();
+    const { payload } = requests()[0]!;
+    expect(payload.readUInt32BE(0)).toBe(7);
+    expect(payload.readUInt8(4)).toBe(methods.get('/lastmile.v1.KeyUse/Sign')!.number);
+    expect(payload.readUInt32BE(5)).toBe(1_000);
+    expect(payload.subarray(REQUEST_HEADER_BYTES).toString()).toBe('request');
+  });
+
+  it('that the broker leaves unanswered is given up shortly after its deadline, not before', () => {
+    const call = unary();
+    calls.sweep(performance.now() + 1_900);
+    expect(call.statuses).toEqual([]);
+    calls.sweep(performance.now() + 2_100);
+    expect(call.statuses).toMatchObject([{ code: 4 }]);
+    expect(cancels()).toEqual([requests()[0]!.id]);
+    calls.reply(requests()[0]!.id, Buffer.from('late'));
+    expect(call.messages).toEqual([]);
+  });
+
+  it('is refused at once while the broker takes nothing', () => {
+    pendingBytes = 1 << 30;
+    expect(unary().statuses).toMatchObject([{ code: 8 }]);
+    expect(requests()).toEqual([]);
+  });
+
+  it('that was answered is not cancelled by the end of its call', () => {
+    const call = unary();
+    calls.reply(requests()[0]!.id, Buffer.from('answer'));
+    call.listener!.onCancel();
+    expect(cancels()).toEqual([]);
+    expect(call.statuses).toMatchObject([{ code: 0 }]);
+  });
+});
+
+describe('a stream', () => {
+  it('reads no further while its limit is in flight or not yet taken by the client', () => {
+    const call = begin('SignStream');
+    for (let i = 0; i < IN_FLIGHT; i++) call.receive(`${i}`);
+    expect(call.reads).toBe(0);
+    for (const { id } of requests()) calls.reply(id, Buffer.from('answer'));
+    expect(call.reads, 'answered, not taken').toBe(0);
+    call.messages[0]!.taken();
+    expect(call.reads).toBe(1);
+  });
+
+  it('reads no further while the broker takes nothing, and goes on by itself', () => {
+    const call = begin('SignStream');
+    pendingBytes = 1 << 30;
+    call.receive('x');
+    expect(call.reads).toBe(0);
+    calls.sweep(performance.now());
+    expect(call.reads).toBe(0);
+    pendingBytes = 0;
+    calls.sweep(performance.now());
+    expect(call.reads).toBe(1);
+  });
+
+  it('whose client takes nothing for long loses its connection', () => {
+    const call = begin('SignStream');
+    call.receive('x');
+    calls.reply(requests()[0]!.id, Buffer.from('answer'));
+    calls.sweep(performance.now() + 29_000);
+    expect(destroyed).toBe(false);
+    calls.sweep(performance.now() + 31_000);
+    expect(destroyed).toBe(true);
+  });
+
+  it('that waits for the broker, not for its client, keeps its connection', () => {
+    const call = begin('SignStream');
+    call.receive('x');
+    calls.reply(requests()[0]!.id, Buffer.from('answer'));
+    call.messages[0]!.taken();
+    calls.sweep(performance.now() + 3_600_000);
+    expect(destroyed).toBe(false);
+  });
+
+  it('cancels the rest when one message is refused as a whole', () => {
+    const call = begin('SignStream');
+    for (const text of ['a', 'b', 'c']) call.receive(text);
+    const [a, b, c] = requests().map(({ id }) => id);
+    calls.fail(b!, Buffer.from([3, 255, 255, 255, 255, 0, 3, ...Buffer.from('bad'), 8, 3]));
+    expect(call.statuses).toMatchObject([{ code: 3, details: 'bad' }]);
+    expect(cancels()).toEqual([a, c]);
+    calls.reply(a!, Buffer.from('late'));
+    expect(call.messages).toEqual([]);
+  });
+
+  it('that begins while the gateway drains is ended', () => {
+    calls.drain();
+    const call = begin('SignStream');
+    expect(call.statuses).toMatchObject([{ code: 8 }]);
+    expect(call.reads).toBe(0);
+  });
+});
+
+describe('A3: what callers have the gateway hold', () => {
+  const MIB = 1 << 20;
+  const REQUEST_INVALID = 3;
+  const DEADLINE_EXCEEDED = 4;
+  const RESOURCE_EXHAUSTED = 8;
+
+  it('is refused where a message is announced, before the message is held', () => {
+    const first = Array.from({ length: 7 }, () => begin('Sign'));
+    for (const call of first) call.arrive(1, 2 * MIB);
+    const late = begin('Sign');
+    late.arrive(1, 2 * MIB);
+    expect(first.flatMap(({ statuses }) => statuses)).toEqual([]);
+    expect(late.statuses).toMatchObject([{ code: RESOURCE_EXHAUSTED }]);
+    expect(held.bytes).toBeLessThan(15 * MIB);
+    for (const call of [...first, late]) call.listener!.onCancel();
+    expect(held.bytes).toBe(0);
+  });
+
+  it('is counted for a stream too, with what waits unread', () => {
+    const stream = begin('SignStream');
+    stream.stream.readableLength = 60_000;
+    calls.sweep(performance.now());
+    expect(held.bytes).toBeGreaterThan(60_000);
+    stream.arrive(1, 2 * MIB);
+    expect(held.bytes).toBeGreaterThan(2 * MIB);
+    stream.listener!.onCancel();
+    expect(held.bytes).toBe(0);
+  });
+
+  it('counts a compressed message as what it may become', () => {
+    const call = begin('Sign');
+    call.stream.emit('data', Buffer.from([1, 0, 0, 16, 0]));
+    expect(held.bytes).toBeGreaterThan(3 * MIB);
+  });
+
+  it('takes a message of a length that no request has for what it is, at once', () => {
+    const call = begin('Sign');
+    call.arrive(1, 0xffffffff);
+    expect(call.statuses).toMatchObject([{ code: REQUEST_INVALID }]);
+    expect(held.bytes).toBeLessThan(MIB);
+  });
+
+  it('is not passed on once it was refused, whatever still comes of it', () => {
+    const call = begin('Sign');
+    call.receive('one');
+    call.arrive(3);
+    call.listener!.onReceiveMessage(Buffer.from('two'));
+    call.listener!.onReceiveHalfClose();
+    expect(call.statuses).toMatchObject([{ code: REQUEST_INVALID }]);
+    expect(requests()).toEqual([]);
+  });
+
+  it.each(['Sign', 'SignStream'] as const)('has nothing of what arrives after the end of %s', (name) => {
+    const call = begin(name);
+    call.listener!.onCancel();
+    for (let late = 0; late < 3; late++) call.arrive(10, MIB / 2);
+    expect(held.bytes).toBe(0);
+  });
+
+  it('is not passed on once its call has ended, though grpc-js tells of the end of a request after that', () => {
+    const call = begin('Sign');
+    call.receive('request');
+    call.listener!.onCancel();
+    call.listener!.onReceiveHalfClose();
+    expect(requests()).toEqual([]);
+  });
+
+  it('includes answers until they are taken; who takes none loses the connection', () => {
+    const call = unary();
+    calls.reply(requests()[0]!.id, Buffer.alloc(MIB));
+    expect(held.bytes).toBeGreaterThan(MIB);
+    calls.sweep(performance.now() + 31_000);
+    expect(destroyed).toBe(true);
+    call.listener!.onCancel();
+    expect(held.bytes).toBe(0);
+  });
+
+  it.each(['Sign', 'SignStream'] as const)('ends with its time, from the headers on: %s', (name) => {
+    const call = begin(name);
+    call.arrive(1, 10);
+    calls.sweep(performance.now() + 900);
+    expect(call.statuses).toEqual([]);
+    calls.sweep(performance.now() + 1_100);
+    expect(call.statuses).toMatchObject([{ code: DEADLINE_EXCEEDED }]);
+    call.listener!.onCancel();
+    expect(left, 'the rest is not waited for').toEqual([call.stream]);
+  });
+
+  it('has no clock for a stream that says nothing between its messages', () => {
+    const call = begin('SignStream');
+    call.receive('x');
+    calls.reply(requests()[0]!.id, Buffer.from('answer'));
+    call.messages[0]!.taken();
+    calls.sweep(performance.now() + 3_600_000);
+    expect(call.statuses).toEqual([]);
+  });
+});
+
+describe('a call that waits for news', () => {
+  const statuses = (watches: readonly FakeCall[]) => watches.map((call) => call.statuses[0]?.code);
+
+  it('takes no place of a request, and has few of its own', () => {
+    workload.connections = 1;
+    const watches = Array.from({ length: 5 }, () => begin('WatchKeys'));
+    expect(statuses(watches)).toEqual([undefined, undefined, undefined, undefined, 8]);
+    expect(workload.requests).toBe(0);
+    for (const call of watches) call.listener!.onCancel();
+    expect(unary('WatchKeys').statuses).toEqual([]);
+  });
+
+  it('leaves half of all places to workloads that have few', () => {
+    workload.connections = 4_096;
+    for (let i = 0; i < 2_100; i++) unary('WatchKeys');
+    expect(requests()).toHaveLength(2_048);
+    workload = new Workload('spiffe://example.org/b', HeldBytes.ofAll().ofWorkload(), {
+      maxRequestsPerWorkload: MOST,
+      maxStreamsPerConnection: 256,
+    });
+    workload.connections = 1;
+    connection.workload = workload;
+    unary('WatchKeys');
+    expect(requests()).toHaveLength(2_049);
+  });
+
+  it('ends at once when its gateway is replaced, so that nobody waits for it', () => {
+    workload.connections = 1;
+    const [watch, request] = [unary('WatchKeys'), unary()];
+    calls.drain();
+    expect(statuses([watch, request])).toEqual([8, undefined]);
+  });
+});
+
+describe('A4: one workload that floods', () => {
+  const RESOURCE_EXHAUSTED = 8;
+
+  it('is told so alone, and has its places back when its calls end', () => {
+    const first = Array.from({ length: MOST }, unary);
+    expect(first.flatMap(({ statuses }) => statuses)).toEqual([]);
+    const late = begin('Sign');
+    expect(late.statuses).toMatchObject([{ code: RESOURCE_EXHAUSTED }]);
+    late.listener!.onCancel();
+    first[0]!.listener!.onCancel();
+    expect(unary().statuses).toEqual([]);
+  });
+
+  it('has its streams wait instead, and go on one for one', () => {
+    const stream = begin('SignStream');
+    for (let i = 0; i < MOST; i++) unary();
+    stream.receive('x');
+    expect(stream.reads, 'full').toBe(0);
+    calls.reply(requests()[0]!.id, Buffer.from('answer'));
+    workload.end();
+    workload.end();
+    expect(stream.reads).toBe(1);
+  });
+
+  it('stands behind others where the broker is slow to take requests', () => {
+    pendingBytes = 1 << 20;
+    for (let i = 0; i < 50; i++) unary();
+    workload = new Workload('spiffe://example.org/b', HeldBytes.ofAll().ofWorkload(), {
+      maxRequestsPerWorkload: MOST,
+      maxStreamsPerConnection: 256,
+    });
+    connection.workload = workload;
+    unary();
+    expect(requests()).toEqual([]);
+    pendingBytes = 0;
+    vi.runOnlyPendingTimers();
+    expect(requests()).toHaveLength(51);
+    expect(requests().findIndex(({ id }) => id === 51)).toBeLessThanOrEqual(1);
+  });
+
+  it('A3: leaves nothing behind of what was given up before the broker took it', () => {
+    pendingBytes = 1 << 20;
+    const given = Array.from({ length: 50 }, () => unary());
+    const kept = unary();
+    for (const call of given) call.listener!.onCancel();
+    expect(cancels(), 'the broker has never heard of them').toEqual([]);
+    calls.sweep(performance.now());
+    expect(calls.unsent).toBe(1);
+    pendingBytes = 0;
+    vi.runOnlyPendingTimers();
+    expect(requests().map(({ id }) => id)).toEqual([51]);
+    kept.listener!.onCancel();
+    expect(cancels()).toEqual([51]);
+  });
+});

@@ -1,0 +1,258 @@
+/** The program of a gateway: ends TLS, HTTP/2 and gRPC, gives up its permissions, and serves what the broker says. */
+
+import { Server, ServerCredentials } from '@grpc/grpc-js';
+import {
+  connectToParent,
+  dropPermissions,
+  dropPrivileges,
+  readChildArguments,
+} from '../../../../hsm-adapters/processes/child-side.ts';
+import { HEALTH_CHECK, METHODS, type ServiceName } from '../../../proto/methods.ts';
+import {
+  EdgeFrame,
+  type GatewayConfiguration,
+  type GatewayLimits,
+  type Inherited,
+  type Refusal,
+  type RefusedPeer,
+  type TlsMaterial,
+} from '../protocol.ts';
+import { Arrivals } from './arrivals.ts';
+import { serveLogFile } from './auditor-tiles.ts';
+import { Calls } from './calls.ts';
+import { Listener } from './listener.ts';
+import { answerMisnamed, isMisnamed } from './misnamed.ts';
+import { MAX_RECEIVE_BYTES } from './open-calls.ts';
+import { Pages } from './pages.ts';
+
+/**
+ * A gateway: the process that strangers talk to. It ends TLS, HTTP/2 and gRPC framing, and passes request bytes to
+ * the broker undecoded. It holds no PIN, no state and no permission but to serve the sockets that it accepts.
+ *
+ * The same program plays both roles: `workload` admits KeyUse and Attestation, `control` the others. The broker
+ * enforces that again on the frames.
+ */
+const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly ServiceName[]>> = {
+  workload: ['KeyUse', 'Attestation'],
+  control: ['Admin', 'Audit', 'Approvals'],
+};
+/** MiB of answers that wait in one connection, and of what HTTP/2 itself keeps for it: beyond, it opens no streams. */
+const MAX_SESSION_MIB = 64;
+const IDLE_MS = 10 * 60_000;
+const SWEEP_MS = 500;
+/** Of the clients that were refused since the last sweep, so many are told of one by one. */
+const MAX_REFUSED_PEERS = 20;
+
+const { user } = readChildArguments();
+const mayAccept = Promise.withResolvers<void>();
+let running: Running | undefined;
+
+const channel = connectToParent({
+  frame(type, id, payload) {
+    switch (type) {
+      case EdgeFrame.Configure:
+        void start(JSON.parse(payload.toString('utf8')) as GatewayConfiguration & Inherited);
+        return;
+      case EdgeFrame.Reply:
+        running?.calls.reply(id, payload);
+        return;
+      case EdgeFrame.Failure:
+        running?.calls.fail(id, payload);
+        return;
+      case EdgeFrame.PageAnswer:
+        running?.pages?.answered(id, payload);
+        return;
+      case EdgeFrame.Reject:
+        running?.listener.close(id);
+        return;
+      case EdgeFrame.Attested:
+        running?.listener.attested(id, payload.toString('latin1'));
+        return;
+      case EdgeFrame.Limits:
+        running?.setLimits(JSON.parse(payload.toString('utf8')) as GatewayLimits);
+        channel.send(EdgeFrame.Renewed, id);
+        return;
+      case EdgeFrame.Certificates:
+        renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
+        channel.send(EdgeFrame.Renewed, id);
+        return;
+      case EdgeFrame.Accept:
+        mayAccept.resolve();
+        return;
+      case EdgeFrame.Drain:
+        if (running === undefined) channel.end();
+        else running.drain(id);
+        return;
+      default:
+        throw new Error(`unexpected frame of type ${type}`);
+    }
+  },
+  closed() {
+    // connectToParent ends the process: nothing here outlives the broker.
+  },
+});
+
+interface Running {
+  readonly listener: Listener;
+  readonly pages: Pages | undefined;
+  readonly calls: Calls;
+  setLimits(limits: GatewayLimits): void;
+  drain(lingerMs: number): void;
+}
+
+function renew(tls: TlsMaterial): void {
+  running?.listener.renew(tls);
+  if (tls.pages !== undefined) running?.pages?.renew(tls.pages);
+}
+
+async function start(configuration: GatewayConfiguration & Inherited): Promise<void> {
+  let drainStarted = false;
+  let lingersUntil = 0;
+  const refused = new Map<Refusal, number>();
+  const refusedPeers: RefusedPeer[] = [];
+  const refuse = (reason: Refusal, peer?: () => RefusedPeer): void => {
+    refused.set(reason, (refused.get(reason) ?? 0) + 1);
+    if (peer !== undefined && refusedPeers.length < MAX_REFUSED_PEERS) refusedPeers.push(peer());
+  };
+  const endIfDrained = (): void => {
+    if (listener.handshakes > 0 && performance.now() < lingersUntil) return;
+    if (drainStarted && listener.size === 0 && (pages === undefined || pages.isIdle)) channel.end();
+  };
+  // Before the listener: what it serves is read while files can be read.
+  const pages =
+    configuration.pages === undefined || configuration.tls.pages === undefined
+      ? undefined
+      : new Pages(configuration.pages, configuration.tls.pages, {
+          // Approvers are few, and share the process with operators.
+          maxConnections: Math.min(configuration.maxConnections, configuration.maxConnectionsPerAddress),
+          call: (id, payload) => channel.send(EdgeFrame.PageCall, id, payload),
+          idle: endIfDrained,
+          refused: refuse,
+        });
+  const listener: Listener = new Listener(configuration, {
+    opened: ({ number, peer, chain, socket }) => {
+      channel.send(EdgeFrame.Open, number, openPayload(peer, chain));
+      if (isMisnamed(socket)) answerMisnamed(socket);
+      else connections.injectConnection(socket);
+      // Hanging up would look like a refused certificate: it gets its GOAWAY as the others did.
+      if (drainStarted) connections.drain(configuration.maxDeadlineMs);
+    },
+    closed: ({ number }) => {
+      channel.send(EdgeFrame.Closed, number);
+      endIfDrained();
+    },
+    refused: refuse,
+  });
+  const arrivals = new Arrivals(configuration.maxDeadlineMs);
+  const calls = new Calls(configuration, channel, listener, arrivals);
+  arrivals.follow(
+    configuration.role === 'control'
+      ? (arrival, path) => serveLogFile(calls, listener, arrival, path)
+      : undefined,
+  );
+  const methods = [
+    ...METHODS.filter((method) => SERVICES[configuration.role].includes(method.service)),
+    HEALTH_CHECK,
+  ];
+  const server = new Server({
+    'grpc.max_receive_message_length': MAX_RECEIVE_BYTES,
+    'grpc-node.max_session_memory': MAX_SESSION_MIB,
+    'grpc.max_concurrent_streams': configuration.maxStreamsPerConnection,
+    'grpc.max_connection_idle_ms': IDLE_MS,
+    'grpc.keepalive_time_ms': 60_000,
+    'grpc.keepalive_timeout_ms': 20_000,
+    'grpc.enable_channelz': 0,
+    interceptors: [calls.interceptor(new Map(methods.map((method) => [method.path, method])))],
+  });
+  for (const { path, streaming } of methods) {
+    server.register(path, unreachable, asIs, asIs, streaming ? 'bidi' : 'unary');
+  }
+  const connections = server.createConnectionInjector(ServerCredentials.createInsecure());
+
+  running = {
+    listener,
+    pages,
+    calls,
+    setLimits(limits) {
+      // In place: listener, workloads and calls read this object for each connection and call.
+      Object.assign(configuration, limits);
+      arrivals.maxDeadlineMs = limits.maxDeadlineMs;
+      listener.resize();
+      pages?.resize(Math.min(limits.maxConnections, limits.maxConnectionsPerAddress));
+    },
+    drain(lingerMs) {
+      drainStarted = true;
+      lingersUntil = performance.now() + lingerMs;
+      listener.stopAccepting();
+      // GOAWAY; the supervisor's patience bounds what still runs.
+      connections.drain(configuration.maxDeadlineMs);
+      calls.drain();
+      pages?.drain();
+      channel.send(EdgeFrame.Draining, 0);
+      endIfDrained();
+    },
+  };
+  const { host: address, port, descriptors, isWaiting } = configuration;
+  const sayReady = (): void =>
+    channel.send(
+      EdgeFrame.Listening,
+      0,
+      json({ address, port, pagesPort: pages && configuration.pages?.port }),
+    );
+  if (isWaiting) {
+    sayReady();
+    await mayAccept.promise;
+    if (drainStarted) return;
+  }
+  let isPages = true;
+  try {
+    await pages?.listen(descriptors[1]!);
+    isPages = false;
+    // Last: until privileges are dropped below, nobody else can have been read.
+    await listener.listen({ fd: descriptors[0]! });
+  } catch (error) {
+    const { code = 'UNKNOWN', message } = error as NodeJS.ErrnoException;
+    channel.send(EdgeFrame.ListenFailed, 0, json({ code, message, isPages }));
+    channel.end();
+    return;
+  }
+  // In the same turn of the event loop as `listen`: nothing of a stranger has been read yet.
+  dropPrivileges(user);
+  dropPermissions(['net', 'fs.read']);
+  pages?.open();
+  setInterval(() => {
+    for (const [reason, count] of refused) channel.send(EdgeFrame.Refused, count, Buffer.from(reason));
+    refused.clear();
+    for (const peer of refusedPeers.splice(0)) channel.send(EdgeFrame.RefusedPeer, 0, json(peer));
+    const now = performance.now();
+    calls.sweep(now);
+    arrivals.sweep(now);
+    listener.closeSilent(now);
+    endIfDrained();
+  }, SWEEP_MS).unref();
+  if (!isWaiting) sayReady();
+}
+
+function openPayload(peer: string, chain: readonly Buffer[]): Buffer {
+  const name = Buffer.from(peer);
+  const parts: Buffer[] = [Buffer.alloc(2), name];
+  parts[0]!.writeUInt16BE(name.length);
+  for (const der of chain) {
+    const length = Buffer.alloc(4);
+    length.writeUInt32BE(der.length);
+    parts.push(length, der);
+  }
+  return Buffer.concat(parts);
+}
+
+function json(value: unknown): Buffer {
+  return Buffer.from(JSON.stringify(value));
+}
+
+function asIs(bytes: Buffer): Buffer {
+  return bytes;
+}
+
+function unreachable(): never {
+  throw new Error('the interceptor passes no call on');
+}

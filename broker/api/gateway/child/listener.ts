@@ -1,0 +1,392 @@
+/** The TLS listener: judges client certificates, and bounds connections by handshake, address and SPIFFE ID. */
+
+import { constants } from 'node:crypto';
+import { once } from 'node:events';
+import { type BoundSocket, createServer, type Socket, type Server as TcpServer } from 'node:net';
+import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } from 'node:tls';
+import { joinHostPort } from '../../../../policy/names/peer-address.ts';
+import { IdentityError, type WorkloadIdentity } from '../../../identity/identity.ts';
+import { ClientTrust } from '../../../identity/x509/client-trust.ts';
+import { chainOf } from '../../../identity/x509/peer-chain.ts';
+import { verifyX509Svid } from '../../../identity/x509/x509-svid.ts';
+import type { GatewayConfiguration, Refusal, RefusedPeer, TlsMaterial } from '../protocol.ts';
+import {
+  NOT_ATTESTED,
+  refusedPeer,
+  type Verdict,
+  verdictOfIdentity,
+  verdictOfOpenSsl,
+  verdictOfTls,
+} from '../refusal.ts';
+import { type Greeting, greeting, secureContext, senderOf } from './opening/greeting.ts';
+import { balancersOf, type Peer, readOpening } from './opening/opening.ts';
+import { keyOf, type SocketAddresses, Strangers, UNKNOWN } from './strangers.ts';
+import { HeldBytes, Workload } from './workload.ts';
+
+/** A client must have begun its handshake after so long, and have finished it after so long again … */
+const HANDSHAKE_TIMEOUT_MS = 5_000;
+/** … and have sent its first request, or attested if its certificate is self-signed, so long after that. */
+const FIRST_REQUEST_MS = 15_000;
+
+/** Connections whose handshake is not finished, beside those that have been let in. */
+const MAX_STRANGERS = 1_024;
+
+/** Connections that wait in the kernel: after a GOAWAY all clients come at once. */
+const BACKLOG = 4_096;
+
+/** A sixteenth of the places is for SPIFFE IDs that have fewer than that: one alone, or a few, do not take all. */
+const LEFT_TO_OTHERS = 16;
+
+/** One connection whose handshake is over. */
+export interface Connection {
+  /** Unique in this process, never used again. */
+  readonly number: number;
+  /** `address:port`, for people. */
+  readonly peer: string;
+  /** DER, leaf first. */
+  readonly chain: readonly Buffer[];
+  readonly socket: TLSSocket;
+  readonly openedAt: number;
+  readonly isSelfSigned: boolean;
+  /** Replaced once, when a connection with a self-signed certificate has attested. */
+  workload: Workload;
+  /** What its calls have this process hold. */
+  readonly held: HeldBytes;
+  hasSpoken: boolean;
+}
+
+interface ListenerHandlers {
+  /** After the handshake, before anything is read. */
+  opened(connection: Connection): void;
+  closed(connection: Connection): void;
+  /** `peer`: what the operator's log can say of it. */
+  refused(reason: Refusal, peer?: () => RefusedPeer): void;
+}
+
+/**
+ * The TLS 1.3 listener: who may connect, how many, and which connection is whose.
+ *
+ * Invariants:
+ *   - no connection is handed on without a chain that `verifyX509Svid` accepted, or a self-signed certificate where
+ *     that is allowed: such a one stays one of the `Strangers` until the broker says that it has attested
+ *   - a request is attributed by all four of its connection's addresses and ports; two connections that look alike
+ *     (the old one not yet reported closed) do not coexist: the newer is refused
+ *   - a connection counts against the limits from the end of its handshake until it is closed; before, it is one of the
+ *     `Strangers`, who have places of their own
+ */
+export class Listener {
+  readonly #configuration: GatewayConfiguration;
+  readonly #handlers: ListenerHandlers;
+  readonly #tcp: TcpServer;
+  readonly #tls: TlsServer;
+  readonly #byAddresses = new Map<string, Connection>();
+  readonly #byNumber = new Map<number, Connection>();
+  readonly #perAddress = new Map<string, number>();
+  readonly #strangers: Strangers;
+  /** Strangers that made way, and whose handshake has not been told to have failed. */
+  #crowdedOut = 0;
+  readonly #workloads = new Map<string, Workload>();
+  readonly #held = HeldBytes.ofAll();
+  readonly #heldByStrangers = HeldBytes.ofStrangers();
+  readonly #unattested = new Set<Connection>();
+  readonly #greetings = new WeakMap<TLSSocket, Greeting>();
+  /** By `keyOf`, from when TLS has a connection: its client, which is not its sender where that is a balancer. */
+  readonly #peers = new Map<string, Peer>();
+  #isBalancer: (address: string) => boolean;
+  #lastNumber = 0;
+  #trust: ClientTrust;
+
+  constructor(configuration: GatewayConfiguration, handlers: ListenerHandlers) {
+    this.#configuration = configuration;
+    this.#handlers = handlers;
+    this.#strangers = new Strangers(placesOfStrangers(configuration));
+    this.#isBalancer = balancersIn(configuration);
+    const greet = (socket: TLSSocket) => this.#greetings.set(socket, greeting(socket, this.#peerOf(socket)));
+    this.#trust = new ClientTrust(configuration.trustDomain, configuration.tls);
+    this.#tls = createTlsServer({
+      ...secureContext(configuration.tls, this.#trust),
+      requestCert: true,
+      rejectUnauthorized: this.#mayOpenSslRefuse,
+      // Node calls it on the socket, which nobody else is shown before its handshake is over.
+      ALPNCallback(this: unknown, { protocols }) {
+        if (this instanceof TLSSocket) greet(this);
+        return protocols.find((protocol) => protocol === 'h2');
+      },
+      minVersion: 'TLSv1.3',
+      maxVersion: 'TLSv1.3',
+      // No tickets and no resumption: every connection proves its certificate anew, under the bundle of the day.
+      secureOptions: constants.SSL_OP_NO_TICKET,
+      handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
+    });
+    this.#tls.on('secureConnection', (socket) => this.#secured(socket));
+    this.#tls.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
+      if (this.#crowdedOut > 0 && error.code === 'ECONNRESET') {
+        this.#crowdedOut -= 1;
+        this.#refuse({ reason: 'too-many-connections' }, socket);
+        return;
+      }
+      const leaf = this.#greetings.get(socket)?.leaf;
+      const shown = leaf && this.#judge(chainOf(leaf));
+      const ours = shown && ('fault' in shown ? shown.fault : 'accepted');
+      this.#refuse(verdictOfTls(error, socket, ours), socket);
+    });
+    this.#tcp = createServer({ noDelay: true }, (socket) => this.#accepted(socket));
+  }
+
+  /** Accepts from a socket that is bound already. Rejects with the system's error code, EADDRINUSE above all. */
+  async listen(socket: { readonly fd: number } | BoundSocket): Promise<void> {
+    await once(this.#tcp.listen(socket, BACKLOG), 'listening');
+  }
+
+  find(addresses: SocketAddresses): Connection | undefined {
+    return this.#byAddresses.get(keyOf(addresses));
+  }
+
+  get connections(): Iterable<Connection> {
+    return this.#byNumber.values();
+  }
+
+  get size(): number {
+    return this.#byNumber.size;
+  }
+
+  /** Connections that were accepted and have not finished their handshake. */
+  get handshakes(): number {
+    return this.#strangers.size;
+  }
+
+  /** Ends one connection at once. Does nothing when it is gone. */
+  close(number: number): void {
+    this.#byNumber.get(number)?.socket.destroy();
+  }
+
+  /** Certificates for new connections. Open ones whose chain the new bundle does not accept are ended. */
+  renew(tls: TlsMaterial): void {
+    const trust = new ClientTrust(this.#configuration.trustDomain, tls);
+    this.#tls.setSecureContext({
+      ...secureContext(tls, trust),
+      minVersion: 'TLSv1.3',
+      secureOptions: constants.SSL_OP_NO_TICKET,
+    });
+    const shrunk = trust.shrunkSince(this.#trust).map((trustDomain) => `spiffe://${trustDomain}/`);
+    this.#trust = trust;
+    this.resize();
+    for (const { isSelfSigned, workload, chain, socket } of this.#byNumber.values()) {
+      if (isSelfSigned || !shrunk.some((prefix) => workload.spiffeId.startsWith(prefix))) continue;
+      if ('fault' in this.#judge(chain)) socket.destroy();
+    }
+  }
+
+  /** The limits in its configuration have changed. */
+  resize(): void {
+    this.#strangers.most = placesOfStrangers(this.#configuration);
+    this.#isBalancer = balancersIn(this.#configuration);
+    // Node reads it for each connection; `#secured` decides either way.
+    Object.assign(this.#tls, { rejectUnauthorized: this.#mayOpenSslRefuse });
+    if (this.#allowsSelfSigned) return;
+    for (const { isSelfSigned, socket } of this.#byNumber.values()) if (isSelfSigned) socket.destroy();
+  }
+
+  get #mayOpenSslRefuse(): boolean {
+    return !this.#allowsSelfSigned && this.#trust.isAllInOpenSsl;
+  }
+
+  get #allowsSelfSigned(): boolean {
+    return this.#configuration.role === 'workload' && this.#configuration.allowsSelfSigned === true;
+  }
+
+  /** On the broker's word: the connection, with the calls that it has open, counts under this SPIFFE ID from now on. */
+  attested(number: number, spiffeId: string): void {
+    const connection = this.#byNumber.get(number);
+    if (connection === undefined || connection.socket.destroyed || !this.#unattested.has(connection)) return;
+    const workload = this.#letIn(connection.socket, spiffeId);
+    if (workload === undefined) return;
+    this.#unattested.delete(connection);
+    const stranger = connection.workload;
+    connection.workload = workload;
+    connection.held.moveTo(workload.held);
+    workload.takeOver(stranger);
+  }
+
+  /** Ends connections that have been open for long without a single request, or without having attested. */
+  closeSilent(now: number): void {
+    for (const { openedAt, socket } of this.#unattested) {
+      if (now - openedAt > FIRST_REQUEST_MS && !socket.destroyed) this.#refuse(NOT_ATTESTED, socket);
+    }
+    for (const { hasSpoken, openedAt, socket } of this.#byNumber.values()) {
+      if (!hasSpoken && now - openedAt > FIRST_REQUEST_MS) socket.destroy();
+    }
+  }
+
+  stopAccepting(): void {
+    this.#tcp.close();
+  }
+
+  #accepted(socket: Socket): void {
+    // Nobody is listening to this socket's errors until TLS takes it over.
+    socket.on('error', () => socket.destroy());
+    const key = keyOf(socket);
+    const sender = senderOf(socket);
+    if (key === UNKNOWN) socket.destroy();
+    if (key === UNKNOWN || !this.#place(socket, sender)) return;
+    socket.once('close', () => this.#strangers.leave(key, socket));
+    const isBalancer = this.#isBalancer(sender.address);
+    readOpening(socket, isBalancer, HANDSHAKE_TIMEOUT_MS, (opening) => {
+      if (opening === 'gone') {
+        // Balancers look whether anybody listens.
+        if (!isBalancer && this.#strangers.has(key, socket)) this.#handlers.refused('other');
+      } else if (opening === 'late') this.#turnAway(socket, 'handshake-timeout');
+      else if ('reason' in opening)
+        this.#turnAway(socket, opening.reason, {
+          ...opening,
+          peer: joinHostPort(sender.address, sender.port),
+        });
+      else if (opening.peer === undefined || this.#place(socket, opening.peer)) {
+        const peer = opening.peer ?? sender;
+        this.#peers.set(key, peer);
+        socket.once('close', () => this.#peers.get(key) === peer && this.#peers.delete(key));
+        this.#tls.emit('connection', socket);
+      }
+    });
+  }
+
+  /** Among the strangers. False: there was no room, and it has been refused. */
+  #place(socket: Socket, { address }: Peer): boolean {
+    const leaving = this.#hasRoomFor(address)
+      ? this.#strangers.come(keyOf(socket), socket, address, performance.now())
+      : socket;
+    if (leaving === undefined) return true;
+    const key = keyOf(leaving);
+    // A handshake that is under way fails with that, and is counted there.
+    if (leaving !== socket && this.#peers.has(key) && !this.#byAddresses.has(key)) this.#crowdedOut += 1;
+    else this.#handlers.refused('too-many-connections');
+    leaving.destroy();
+    return leaving !== socket;
+  }
+
+  #turnAway(socket: Socket, reason: Refusal, peer?: RefusedPeer): void {
+    this.#handlers.refused(reason, peer && (() => peer));
+    socket.destroy();
+  }
+
+  #peerOf(socket: Socket): Peer {
+    return this.#peers.get(keyOf(socket)) ?? senderOf(socket);
+  }
+
+  /** For one more that has been let in. `own`: how many its SPIFFE ID has; before that is known, none. */
+  #hasRoomFor(address: string, own = 0): boolean {
+    const { maxConnections, maxConnectionsPerAddress } = this.#configuration;
+    const isBelow = (taken: number, most: number): boolean => {
+      const rest = Math.floor(most / LEFT_TO_OTHERS);
+      return taken < (own < rest ? most : most - rest);
+    };
+    return (
+      isBelow(this.#byNumber.size - this.#unattested.size, maxConnections) &&
+      isBelow(this.#perAddress.get(address) ?? 0, maxConnectionsPerAddress)
+    );
+  }
+
+  #secured(socket: TLSSocket): void {
+    // A reset after the handshake is the client's business; what hangs on the connection learns of it by 'close'.
+    socket.on('error', () => socket.destroy());
+    const chain = chainOf(this.#greetings.get(socket)?.leaf ?? socket.getPeerX509Certificate());
+    const verdict = this.#judge(chain);
+    const key = keyOf(socket);
+    const isTrusted = !('fault' in verdict) && (socket.authorized || !this.#trust.needsOpenSsl(verdict));
+    // OpenSSL's last word on the chain: a self-signed certificate outside its validity has another.
+    const isSelfSigned =
+      'fault' in verdict &&
+      this.#allowsSelfSigned &&
+      chain.length === 1 &&
+      String(socket.authorizationError) === 'DEPTH_ZERO_SELF_SIGNED_CERT';
+    if (
+      !(isTrusted || isSelfSigned) ||
+      socket.alpnProtocol !== 'h2' ||
+      key === UNKNOWN ||
+      this.#byAddresses.has(key)
+    ) {
+      this.#refuse(
+        'fault' in verdict ? verdictOfIdentity(verdict.fault) : verdictOfOpenSsl(socket, 'accepted'),
+        socket,
+      );
+      return;
+    }
+    const { address, port } = this.#peerOf(socket);
+    const workload = isTrusted
+      ? this.#letIn(socket, verdict.spiffeId.id)
+      : Workload.ofStranger(this.#heldByStrangers, this.#configuration);
+    if (workload === undefined) return;
+    const connection: Connection = {
+      number: ++this.#lastNumber,
+      peer: joinHostPort(address, port),
+      chain,
+      isSelfSigned,
+      socket,
+      openedAt: performance.now(),
+      workload,
+      held: workload.held.ofConnection(),
+      hasSpoken: false,
+    };
+    this.#byAddresses.set(key, connection);
+    this.#byNumber.set(connection.number, connection);
+    if (isSelfSigned) this.#unattested.add(connection);
+    socket.once('close', () => {
+      this.#byAddresses.delete(key);
+      this.#byNumber.delete(connection.number);
+      this.#unattested.delete(connection);
+      this.#handlers.closed(connection);
+    });
+    this.#handlers.opened(connection);
+  }
+
+  /** Counts it under its address and SPIFFE ID until it closes. Undefined: there was no room, and it has been refused. */
+  #letIn(socket: TLSSocket, spiffeId: string): Workload | undefined {
+    this.#strangers.leave(keyOf(socket));
+    const { address } = this.#peerOf(socket);
+    // Others may have been let in since it came.
+    if (!this.#hasRoomFor(address, this.#workloads.get(spiffeId)?.connections)) {
+      this.#refuse({ reason: 'too-many-connections' }, socket);
+      return undefined;
+    }
+    this.#perAddress.set(address, (this.#perAddress.get(address) ?? 0) + 1);
+    const workload =
+      this.#workloads.get(spiffeId) ?? new Workload(spiffeId, this.#held.ofWorkload(), this.#configuration);
+    workload.connections += 1;
+    this.#workloads.set(spiffeId, workload);
+    socket.once('close', () => {
+      const left = (this.#perAddress.get(address) ?? 1) - 1;
+      if (left === 0) this.#perAddress.delete(address);
+      else this.#perAddress.set(address, left);
+      workload.connections -= 1;
+      if (workload.connections === 0) this.#workloads.delete(spiffeId);
+    });
+    return workload;
+  }
+
+  #judge(chain: readonly Buffer[]): WorkloadIdentity | { readonly fault: IdentityError } {
+    try {
+      return verifyX509Svid(chain, this.#trust.bundles, Date.now());
+    } catch (error) {
+      if (error instanceof IdentityError) return { fault: error };
+      return { fault: new IdentityError('SVID_INVALID', 'the chain cannot be verified', { cause: error }) };
+    }
+  }
+
+  #refuse(verdict: Verdict, socket: TLSSocket): void {
+    const { peer = '', leaf } = this.#greetings.get(socket) ?? {};
+    this.#handlers.refused(
+      verdict.reason,
+      verdict.why === undefined ? undefined : () => refusedPeer(verdict, peer, leaf),
+    );
+    socket.destroy();
+  }
+}
+
+/** Operators connect to one broker, and through no balancer. */
+function balancersIn({ role, balancers = [] }: GatewayConfiguration): (address: string) => boolean {
+  return balancersOf(role === 'workload' ? balancers : []);
+}
+
+function placesOfStrangers({ maxConnections }: GatewayConfiguration): number {
+  return Math.min(MAX_STRANGERS, Math.ceil(maxConnections / 2));
+}

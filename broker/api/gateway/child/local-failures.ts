@@ -1,0 +1,115 @@
+/** The gRPC failures that a gateway answers with by itself. */
+
+import { Metadata, status } from '@grpc/grpc-js';
+import protobuf from 'protobufjs/minimal.js';
+import { retryAfterMs } from '../../../proto/retry-advice.ts';
+import type { ShedReason } from '../protocol.ts';
+
+/**
+ * The few refusals that a gateway makes by itself, because the request cannot or may not travel to the broker.
+ * All others, and the mapping of reasons to codes, are the broker's (`api/wire/status.ts`).
+ */
+export interface CallFailure {
+  readonly code: status;
+  readonly details: string;
+  readonly metadata: Metadata;
+  /** What the call is counted as. Undefined where the broker may have had it, and counts it itself. */
+  readonly shedAs?: ShedReason | undefined;
+}
+
+/** Nothing of a request that is refused here was performed, unless the broker had it. */
+function local(
+  code: status,
+  reason: ShedReason,
+  message: string,
+  performed: 'no' | 'unknown' = 'no',
+): CallFailure {
+  const afterMs = retryAfterMs({ reason, performed, metadata: {} });
+  const made = failure(code, message, encodeStatus(code, message, reason, performed, afterMs));
+  if (afterMs !== undefined) pushBack(made, afterMs);
+  return { ...made, shedAs: performed === 'no' ? reason : undefined };
+}
+
+/**
+ * Tells a stock client with a retry policy when to try again, in place of its own back-off (gRFC A6).
+ *
+ * @param afterMs undefined: not within this call
+ */
+export function pushBack({ metadata }: CallFailure, afterMs: number | undefined): void {
+  metadata.set('grpc-retry-pushback-ms', String(afterMs ?? -1));
+}
+
+/** @param statusBytes google.rpc.Status, protobuf */
+export function failure(code: number, message: string, statusBytes: Uint8Array): CallFailure {
+  const metadata = new Metadata();
+  metadata.set('grpc-status-details-bin', Buffer.from(statusBytes));
+  return { code, details: message, metadata };
+}
+
+export const TOO_LARGE: CallFailure = local(
+  status.INVALID_ARGUMENT,
+  'REQUEST_INVALID',
+  'request is larger than 1 MiB: send the digest instead of the message, or encrypt locally with GenerateDataKey',
+);
+export const MALFORMED: CallFailure = local(
+  status.INVALID_ARGUMENT,
+  'REQUEST_INVALID',
+  'this method takes exactly one request message',
+);
+/** In ASCII, without the percent sign: it is sent as it is. */
+export const MISNAMED: CallFailure = local(
+  status.INVALID_ARGUMENT,
+  'REQUEST_INVALID',
+  'the client calls the server by a name that is no host, such as its SPIFFE ID, and gRPC sends that as :authority: name its ' +
+    'DNS name for the connection, and compare the SPIFFE ID of its certificate in the verification callback',
+);
+export const SCATTERED: CallFailure = local(
+  status.INVALID_ARGUMENT,
+  'REQUEST_INVALID',
+  'the request arrives a few bytes at a time: have the client write its message whole',
+);
+export const BUSY: CallFailure = local(status.RESOURCE_EXHAUSTED, 'BUSY', 'too many requests in flight');
+export const DRAINING: CallFailure = local(
+  status.RESOURCE_EXHAUSTED,
+  'BUSY',
+  'this gateway is being replaced: what was not answered was not performed, send it again',
+);
+export const DEADLINE: CallFailure = local(
+  status.DEADLINE_EXCEEDED,
+  'DEADLINE_EXCEEDED',
+  'deadline exceeded',
+  'unknown',
+);
+export const INCOMPLETE: CallFailure = local(
+  status.DEADLINE_EXCEEDED,
+  'DEADLINE_EXCEEDED',
+  'the request has not arrived whole before its deadline',
+);
+
+/** google.rpc.Status: code 1, message 2, details 3 (Any: type_url 1, value 2), as `api/wire/status.ts` makes them. */
+function encodeStatus(
+  code: number,
+  message: string,
+  reason: string,
+  performed: string,
+  afterMs: number | undefined,
+): Uint8Array {
+  const { Writer } = protobuf;
+  const info = Writer.create().uint32(10).string(reason).uint32(18).string('lastmile');
+  info.uint32(26).fork().uint32(10).string('performed').uint32(18);
+  info.string(performed).ldelim();
+  const made = Writer.create().uint32(8).int32(code).uint32(18).string(message);
+  const detail = (type: string, value: Uint8Array): void => {
+    made.uint32(26).fork().uint32(10).string(`type.googleapis.com/google.rpc.${type}`);
+    made.uint32(18).bytes(value).ldelim();
+  };
+  detail('ErrorInfo', info.finish());
+  if (afterMs !== undefined) {
+    // RetryInfo: retry_delay 1 (Duration: seconds 1, nanos 2)
+    const retry = Writer.create().uint32(10).fork();
+    retry.uint32(8).int64(Math.floor(afterMs / 1000));
+    retry.uint32(16).int32((afterMs % 1000) * 1_000_000);
+    detail('RetryInfo', retry.ldelim().finish());
+  }
+  return made.finish();
+}

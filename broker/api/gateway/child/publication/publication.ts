@@ -1,0 +1,118 @@
+/**
+ * The publication gateway: serves to anybody, over HTTPS, the documents that the broker brings, and carries nothing back
+ * but counts and the names of the log's tiles. It is a program of its own beside `../gateway.ts`, so that it neither loads
+ * nor may read gRPC, protobuf and the reading of certificates.
+ */
+
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { connectToParent, readChildArguments } from '../../../../../hsm-adapters/processes/child-side.ts';
+import type { CertificateUpdate } from '../../../../proto/certificate-update.ts';
+import {
+  type Answer,
+  EdgeFrame,
+  type GatewayLimits,
+  type Inherited,
+  LOG_PREFIX,
+  PUBLIC_LOG_PATH,
+  type PublicationConfiguration,
+  type Refusal,
+  type TlsMaterial,
+} from '../../protocol.ts';
+import { beginListening } from '../begin-listening.ts';
+import { HttpsListener } from '../https-listener.ts';
+import { PublicTiles } from './public-tiles.ts';
+import { refuseUnfit, StaticDocuments } from './static-documents.ts';
+
+const SWEEP_MS = 500;
+
+const { user } = readChildArguments();
+const documents = new StaticDocuments();
+const tiles: PublicTiles = new PublicTiles((path) =>
+  channel.send(EdgeFrame.WantLogFile, 0, Buffer.from(path)),
+);
+const answered = new Map<Answer, number>();
+const refused = new Map<Refusal, number>();
+const mayAccept = Promise.withResolvers<void>();
+let listener: HttpsListener | undefined;
+
+const channel = connectToParent({
+  frame(type, id, payload) {
+    switch (type) {
+      case EdgeFrame.Configure:
+        void start(JSON.parse(payload.toString('utf8')) as PublicationConfiguration & Inherited);
+        return;
+      case EdgeFrame.Documents:
+        if (documents.take(id, payload)) channel.send(EdgeFrame.Published, 0);
+        return;
+      case EdgeFrame.Update:
+        channel.send(
+          EdgeFrame.Updated,
+          documents.update(JSON.parse(payload.toString('utf8')) as CertificateUpdate),
+        );
+        return;
+      case EdgeFrame.LogFile:
+        tiles.take(id, payload);
+        return;
+      case EdgeFrame.Vouched:
+        documents.vouched();
+        return;
+      case EdgeFrame.Limits:
+        listener?.resize((JSON.parse(payload.toString('utf8')) as GatewayLimits).maxConnections);
+        channel.send(EdgeFrame.Renewed, id);
+        return;
+      case EdgeFrame.Certificates:
+        listener?.renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
+        channel.send(EdgeFrame.Renewed, id);
+        return;
+      case EdgeFrame.Accept:
+        mayAccept.resolve();
+        return;
+      case EdgeFrame.Drain:
+        void drain(id);
+        return;
+      default:
+        throw new Error(`unexpected frame of type ${type}`);
+    }
+  },
+  closed() {
+    // connectToParent ends the process: nothing here outlives the broker.
+  },
+});
+
+/** The broker's patience bounds how long answers may take that are under way. */
+async function drain(lingerMs: number): Promise<void> {
+  await listener?.drain(lingerMs);
+  tellCounts();
+  channel.end();
+}
+
+async function start(configuration: PublicationConfiguration & Inherited): Promise<void> {
+  const { tls, maxConnections } = configuration;
+  const opened = new HttpsListener(configuration, tls, {
+    maxConnections,
+    refused: (reason) => count(refused, reason),
+    request: (request, response) => void answer(request, response, opened.authority),
+  });
+  listener = opened;
+  if (await beginListening(opened, configuration, { channel, user, mayAccept: mayAccept.promise }))
+    setInterval(tellCounts, SWEEP_MS).unref();
+}
+
+async function answer(request: IncomingMessage, response: ServerResponse, authority: string): Promise<void> {
+  const path = request.url?.startsWith(LOG_PREFIX) ? request.url.slice(LOG_PREFIX.length) : '';
+  const status = PUBLIC_LOG_PATH.test(path)
+    ? (refuseUnfit(request, response, authority) ?? (await tiles.answer(path, response)))
+    : documents.answer(request, response, authority);
+  count(answered, status);
+}
+
+function count<Name>(counts: Map<Name, number>, name: Name): void {
+  counts.set(name, (counts.get(name) ?? 0) + 1);
+}
+
+function tellCounts(): void {
+  for (const [status, times] of answered) channel.send(EdgeFrame.Answered, times, Buffer.from(status));
+  for (const [reason, times] of refused) channel.send(EdgeFrame.Refused, times, Buffer.from(reason));
+  answered.clear();
+  refused.clear();
+}

@@ -1,0 +1,221 @@
+/**
+ * What is published, ready to be sent: every answer is made once, when the documents come, and not for each request.
+ * The exception is renewalInfo, of which there are too many: each is made when it is asked for.
+ *
+ * A document is served for as long as its `maxAgeSeconds` since the broker last said that it holds, and says by `Age` how much
+ * of that is gone: whatever keeps the broker from withdrawing it, nobody who heeds that has it for longer.
+ */
+
+import { hash } from 'node:crypto';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { CertificateUpdate } from '../../../../proto/certificate-update.ts';
+import type { StaticDocument } from '../../../../proto/static-document.ts';
+import { type Answer, MAX_DOCUMENTS_BYTES } from '../../protocol.ts';
+import { plain } from '../https-listener.ts';
+import { RenewalInfo } from './renewal-info.ts';
+
+const PIECE_BYTES = 64 << 10;
+const RENEWAL_INFO = '/renewalInfo/';
+/** Of CRLs and renewalInfo: so long a cache may hide a revocation. */
+const CERTIFICATES_MAX_AGE_SECONDS = 60;
+
+interface Prepared {
+  readonly etag: string;
+  readonly body: Buffer;
+  /** Names and values in turns, as `writeHead` takes them fastest. */
+  readonly headers: readonly string[];
+  readonly unchanged: readonly string[];
+  readonly maxAgeSeconds: number;
+}
+
+interface Found {
+  readonly document: Prepared | undefined;
+  readonly vouchedAt: number;
+  /** Whether a document that is not here is known not to exist. */
+  readonly isComplete: boolean;
+}
+
+export class StaticDocuments {
+  /** Milliseconds, of a clock that nobody sets. */
+  readonly #now: () => number;
+  /** When the broker last said that they hold. */
+  #vouchedAt = 0;
+  #parts: Buffer[] = [];
+  #partsLength = 0;
+  /** Undefined: none have come yet, and what there will be is not known. */
+  #documents: ReadonlyMap<string, Prepared> | undefined;
+  readonly #crls = new Map<string, Prepared>();
+  readonly #crlParts: Buffer[] = [];
+  readonly #renewals: RenewalInfo;
+  /** When the broker last said which CRLs hold, and that all certificates are here. */
+  #crlsAt = Number.NEGATIVE_INFINITY;
+  #renewalsAt = Number.NEGATIVE_INFINITY;
+
+  constructor(now: () => number = () => performance.now(), renewals: RenewalInfo = new RenewalInfo()) {
+    this.#renewals = renewals;
+    this.#now = now;
+  }
+
+  vouched(): void {
+    this.#vouchedAt = this.#now();
+  }
+
+  /**
+   * The next part of another set of documents.
+   *
+   * @param following how many parts come after it
+   * @returns whether it was the last one: from now on the new set is served, and nothing of the old one
+   * @throws Error when they are too many
+   */
+  take(following: number, part: Buffer): boolean {
+    this.#partsLength += part.length;
+    if (this.#partsLength > MAX_DOCUMENTS_BYTES) throw new Error('documents are too long');
+    this.#parts.push(part);
+    if (following > 0) return false;
+    const documents = JSON.parse(Buffer.concat(this.#parts).toString('utf8')) as readonly StaticDocument[];
+    this.#parts = [];
+    this.#partsLength = 0;
+    this.#documents = new Map(
+      documents.map((document) => [document.path, prepare(document, Buffer.from(document.body))]),
+    );
+    this.vouched();
+    return true;
+  }
+
+  /** @returns how many certificates there has been no room for */
+  update(update: CertificateUpdate): number {
+    if (update.kind === 'crl') {
+      this.#crlParts.push(Buffer.from(update.base64, 'base64'));
+      if (update.isLast)
+        this.#crls.set(
+          update.path,
+          ofCertificates('application/pkix-crl', Buffer.concat(this.#crlParts.splice(0))),
+        );
+    } else {
+      const holding = new Set(update.crls);
+      for (const path of this.#crls.keys()) if (!holding.has(path)) this.#crls.delete(path);
+      this.#renewals.take(update);
+      this.#crlsAt = this.#now();
+      if (update.isComplete) this.#renewalsAt = this.#crlsAt;
+    }
+    return this.#renewals.dropped;
+  }
+
+  #find(url: string, response: ServerResponse): Found {
+    if (url.startsWith(RENEWAL_INFO)) {
+      const info = this.#renewals.find(url.slice(RENEWAL_INFO.length));
+      response.setHeader('retry-after', info?.retryAfterSeconds ?? CERTIFICATES_MAX_AGE_SECONDS);
+      const document = info && ofCertificates('application/json', Buffer.from(info.body));
+      const vouchedAt = this.#renewalsAt;
+      return { document, vouchedAt, isComplete: Number.isFinite(vouchedAt) && this.#renewals.dropped === 0 };
+    }
+    if (url.endsWith('.crl'))
+      return {
+        document: this.#crls.get(url),
+        vouchedAt: this.#crlsAt,
+        isComplete: Number.isFinite(this.#crlsAt),
+      };
+    return {
+      document: this.#documents?.get(url),
+      vouchedAt: this.#vouchedAt,
+      isComplete: this.#documents !== undefined,
+    };
+  }
+
+  /** @param authority the name and port that are ours */
+  answer(request: IncomingMessage, response: ServerResponse, authority: string): Answer {
+    const { method, url = '', headers } = request;
+    const refused = refuseUnfit(request, response, authority);
+    if (refused !== undefined) return refused;
+    const { document, vouchedAt, isComplete } = this.#find(url, response);
+    if (isComplete && document === undefined) return refuse(response, '404', 'there is no such document');
+    const age = Math.floor((this.#now() - vouchedAt) / 1000);
+    if (document === undefined || age >= document.maxAgeSeconds) {
+      if (!url.startsWith(RENEWAL_INFO)) response.setHeader('retry-after', '1');
+      return refuse(response, '503', 'what holds now is not known yet');
+    }
+    const aged = (headers: readonly string[]): string[] => [...headers, 'age', String(age)];
+    const known = headers['if-none-match'];
+    if (known !== undefined && isAmong(document.etag, known)) {
+      response.writeHead(304, aged(document.unchanged)).end();
+      return '304';
+    }
+    response.writeHead(200, aged(document.headers));
+    if (method === 'HEAD') response.end();
+    else send(response, document.body);
+    return '200';
+  }
+}
+
+/** Answers what is no request for a document of ours; undefined when it is one. */
+export function refuseUnfit(
+  { method, headers }: IncomingMessage,
+  response: ServerResponse,
+  authority: string,
+): Answer | undefined {
+  if (!isNamed(headers.host, authority))
+    return refuse(response, '421', 'this server is not known by that name');
+  if (method !== 'GET' && method !== 'HEAD') {
+    response.setHeader('allow', 'GET, HEAD');
+    return refuse(response, '405', 'GET or HEAD');
+  }
+  if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
+    return refuse(response, '400', 'a request for a document has no content');
+  return undefined;
+}
+
+/** Piece by piece: TLS holds a copy of its own of whatever it has been given and the reader has not taken. */
+function send(response: ServerResponse, body: Buffer): void {
+  if (body.length <= PIECE_BYTES) response.end(body);
+  else
+    response.write(body.subarray(0, PIECE_BYTES), (error) => {
+      if (error == null) send(response, body.subarray(PIECE_BYTES));
+    });
+}
+
+function ofCertificates(type: string, bytes: Buffer): Prepared {
+  return prepare({ type, maxAgeSeconds: CERTIFICATES_MAX_AGE_SECONDS }, bytes);
+}
+
+function prepare(
+  { type, maxAgeSeconds }: Pick<StaticDocument, 'type' | 'maxAgeSeconds'>,
+  bytes: Buffer,
+): Prepared {
+  const etag = `"${hash('sha256', bytes, 'base64url')}"`;
+  // Whatever site a script comes from may read it: it is the same for everybody.
+  const unchanged = [
+    'etag',
+    etag,
+    'cache-control',
+    `public, max-age=${maxAgeSeconds}`,
+    'access-control-allow-origin',
+    '*',
+  ];
+  const content = [
+    'content-type',
+    type,
+    'content-length',
+    String(bytes.length),
+    'x-content-type-options',
+    'nosniff',
+  ];
+  return { etag, body: bytes, headers: [...content, ...unchanged], unchanged, maxAgeSeconds };
+}
+
+/** No cache keeps it: what is not there now may be published in a moment. */
+export function refuse(response: ServerResponse, status: Answer, text: string): Answer {
+  response.setHeader('cache-control', 'no-store');
+  plain(response, Number(status), text);
+  return status;
+}
+
+/** Some clients say the port that `https` has anyway, or write the name as a person typed it. */
+function isNamed(host: string | undefined, authority: string): boolean {
+  return host === authority || host?.toLowerCase().replace(/:443$/, '') === authority;
+}
+
+/** `If-None-Match` (RFC 9110, section 13.1.2): a list of tags, compared weakly. */
+function isAmong(etag: string, known: string): boolean {
+  if (known === etag || known === '*') return true;
+  return known.split(',').some((tag) => tag.trim().replace(/^W\//, '') === etag);
+}

@@ -1,0 +1,43 @@
+/** What a gateway adds to traces: when each request arrived, with the caller's `traceparent`, and when its answer left. */
+
+import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
+import { MOMENT_BYTES, writeMoment } from '../../../../hsm-adapters/processes/shared-clock.ts';
+import { ARRIVAL_BYTES, DEPARTURE_BYTES, EdgeFrame, MAX_TRACEPARENT_BYTES } from '../protocol.ts';
+
+/** Of one Departed frame: a frame for each answer would wake the broker for each. */
+const DEPARTURES = 64;
+
+/** The broker decides which requests are traced, and makes their spans. */
+export class Timing {
+  readonly #channel: Pick<FrameChannel, 'send'>;
+  readonly #arrival = Buffer.alloc(ARRIVAL_BYTES);
+  readonly #departures = Buffer.alloc(DEPARTURES * DEPARTURE_BYTES);
+  #length = 0;
+
+  constructor(channel: Pick<FrameChannel, 'send'>) {
+    this.#channel = channel;
+  }
+
+  /** What precedes a request that is `TIMED`; valid until the next call. @param at `performance.now()` */
+  arrival(at: number, traceparent = ''): Buffer {
+    writeMoment(this.#arrival, at, 0);
+    this.#arrival[MOMENT_BYTES] =
+      traceparent === ''
+        ? 0
+        : this.#arrival.write(traceparent, MOMENT_BYTES + 1, MAX_TRACEPARENT_BYTES, 'latin1');
+    return this.#arrival;
+  }
+
+  /** The answer to request `id` has just been handed to HTTP/2. */
+  departed(id: number): void {
+    const at = this.#departures.writeUInt32BE(id, this.#length);
+    this.#length = writeMoment(this.#departures, performance.now(), at);
+    if (this.#length === this.#departures.length) this.flush();
+  }
+
+  flush(): void {
+    if (this.#length > 0)
+      this.#channel.send(EdgeFrame.Departed, 0, this.#departures.subarray(0, this.#length));
+    this.#length = 0;
+  }
+}

@@ -1,0 +1,340 @@
+/**
+ * One process after another of a gateway for workloads or for operators, and what the broker holds for the one that
+ * runs: its open connections, the requests that wait, its pages.
+ */
+
+import { TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
+import { gatewayFlags } from '../../../../hsm-adapters/processes/isolation.ts';
+import { TransientMap } from '../../../../hsm-adapters/processes/transient-map.ts';
+import type { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
+import { type Method, methodByNumber } from '../../../proto/methods.ts';
+import {
+  ARRIVAL_BYTES,
+  clientOf,
+  EdgeFrame,
+  FAILURE_HEADER_BYTES,
+  type GatewayConfiguration,
+  type GatewayLimits,
+  REQUEST_HEADER_BYTES,
+  SHED_REASONS,
+  type TlsMaterial,
+} from '../protocol.ts';
+import { Departures } from './departures.ts';
+import type { GatewayOptions, Responder } from './gateway-supervisor.ts';
+import {
+  type Bound,
+  type DrainOptions,
+  ListenerProcess,
+  type ListenerProcessStatus,
+  ProtocolError,
+} from './listener-process.ts';
+import type { ListeningSocket } from './listening-sockets.ts';
+import { PageInlet } from './page-inlet.ts';
+import { readPeer, readRefusedPeer, traceOf, withMetadata } from './payloads.ts';
+
+const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly string[]>> = {
+  workload: ['KeyUse', 'Attestation', 'Health'],
+  control: ['Admin', 'Audit', 'Approvals', 'Health'],
+};
+/** Twice what an honest gateway keeps in flight. */
+const MAX_WAITING = 32_768;
+
+/** Over all gateways of this broker, living and dead. */
+let instances = 0;
+const CONNECTIONS_PER_INSTANCE = 2 ** 32;
+
+/** What the processes of one listener have in common. */
+export interface Shared {
+  readonly options: GatewayOptions;
+  tls: TlsMaterial;
+  readonly socket: ListeningSocket;
+  readonly pagesSocket: ListeningSocket | undefined;
+}
+
+export class GatewayProcess {
+  readonly #shared: Shared;
+  readonly #options: GatewayOptions;
+  readonly #process: ListenerProcess;
+  readonly #open = new Set<number>();
+  /** Of those, the ones that an Attested frame was sent for. */
+  readonly #attested = new Set<number>();
+  readonly #waiting = new TransientMap<number, Reply>();
+  readonly #departures = new Departures();
+  readonly #pages: PageInlet | undefined;
+  #instance = 0;
+  #maxDeadlineMs: number;
+  /** The highest `maxConnections` so far: connections outlast a lower one. */
+  #mostConnections: number;
+  #onDraining: (() => void) | undefined;
+
+  constructor(shared: Shared, index: number) {
+    this.#shared = shared;
+    this.#options = shared.options;
+    const { root, user, restartPolicy, onPage, onRefused, log, configuration } = this.#options;
+    const { role, pages, maxDeadlineMs } = configuration;
+    this.#maxDeadlineMs = maxDeadlineMs;
+    this.#mostConnections = configuration.maxConnections;
+    this.#pages =
+      onPage === undefined || pages === undefined
+        ? undefined
+        : new PageInlet(onPage, (id, answer) => this.#process.send(EdgeFrame.PageAnswer, id, answer));
+    this.#process = new ListenerProcess({
+      role: role === 'workload' ? 'gateway' : 'control-gateway',
+      name: role === 'workload' ? `gateway-${index + 1}` : 'control-gateway',
+      program: 'broker/api/gateway/child/gateway',
+      flags: gatewayFlags(root),
+      user,
+      root,
+      restartPolicy,
+      log,
+      maxDeadlineMs,
+      tls: () => shared.tls,
+      configure: () => this.#configuration(shared.tls),
+      sockets: [shared.socket, ...(shared.pagesSocket === undefined ? [] : [shared.pagesSocket])],
+      isWaiting: this.#options.isWaiting,
+      onRefused,
+      onFrame: (type, id, payload) => this.#frame(type, id, payload),
+      onListening: ({ pagesPort }) => {
+        if (Number.isInteger(pagesPort) !== (this.#pages !== undefined))
+          throw new ProtocolError('does not say where the pages are');
+      },
+      onExit: () => this.#exited(),
+    });
+  }
+
+  start(): Promise<Bound> {
+    return this.#process.start();
+  }
+
+  reject(connection: number, reason: string): void {
+    const local = connection - this.#instance * CONNECTIONS_PER_INSTANCE;
+    if (this.#open.has(local)) this.#process.send(EdgeFrame.Reject, local, Buffer.from(reason));
+  }
+
+  attested(connection: number, spiffeId: string): void {
+    const local = connection - this.#instance * CONNECTIONS_PER_INSTANCE;
+    if (!this.#open.has(local) || this.#attested.has(local)) return;
+    this.#attested.add(local);
+    this.#process.send(EdgeFrame.Attested, local, Buffer.from(spiffeId));
+  }
+
+  renewCertificates(tls: TlsMaterial): Promise<void> {
+    return this.#process.renewCertificates(tls);
+  }
+
+  setLimits(limits: GatewayLimits): Promise<void> {
+    this.#maxDeadlineMs = limits.maxDeadlineMs;
+    this.#mostConnections = Math.max(this.#mostConnections, limits.maxConnections);
+    return this.#process.setLimits(limits);
+  }
+
+  status(): ListenerProcessStatus {
+    return this.#process.status();
+  }
+
+  accept(): void {
+    this.#process.accept();
+  }
+
+  /** Begins to drain. Resolves when the process has sent GOAWAY, or is gone. */
+  goAway(options: DrainOptions): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onDraining = resolve;
+      void this.#process.drain(options).then(resolve);
+    });
+  }
+
+  stop(): Promise<void> {
+    return this.#process.stop();
+  }
+
+  #configuration(tls: TlsMaterial): GatewayConfiguration {
+    this.#instance = ++instances;
+    const { options, socket, pagesSocket } = this.#shared;
+    const { pages } = options.configuration;
+    return {
+      ...options.configuration,
+      port: socket.port,
+      ...(pages === undefined ? {} : { pages: { ...pages, port: pagesSocket?.port ?? pages.port } }),
+      tls,
+    };
+  }
+
+  #frame(type: number, id: number, payload: Buffer): void {
+    switch (type) {
+      case EdgeFrame.Request:
+      case EdgeFrame.RequestWithMetadata:
+        this.#request(id, payload, type === EdgeFrame.RequestWithMetadata);
+        return;
+      case EdgeFrame.Request | TIMED:
+      case EdgeFrame.RequestWithMetadata | TIMED:
+        this.#request(
+          id,
+          payload.subarray(ARRIVAL_BYTES),
+          type !== (EdgeFrame.Request | TIMED),
+          traceOf(payload),
+        );
+        return;
+      case EdgeFrame.Departed:
+        this.#departures.told(payload);
+        return;
+      case EdgeFrame.Cancel:
+        this.#cancelled(id);
+        return;
+      case EdgeFrame.Open:
+        this.#opened(id, payload);
+        return;
+      case EdgeFrame.Client:
+        if (!this.#open.has(id)) throw new ProtocolError('client of a connection that is not open');
+        this.#options.onClient?.(this.#global(id), clientOf(payload.toString('latin1', 0, 64)));
+        return;
+      case EdgeFrame.Closed:
+        if (!this.#open.delete(id)) throw new ProtocolError('closed a connection that is not open');
+        this.#attested.delete(id);
+        this.#options.onClosed(this.#global(id));
+        return;
+      case EdgeFrame.RefusedPeer:
+        this.#options.onRefusedPeer(readRefusedPeer(payload));
+        return;
+      case EdgeFrame.Shed:
+        this.#shed(id, payload);
+        return;
+      case EdgeFrame.Draining:
+        if (this.#onDraining === undefined) throw new ProtocolError('drains without having been told to');
+        this.#onDraining();
+        return;
+      case EdgeFrame.PageCall:
+        if (this.#pages === undefined) throw new ProtocolError('page call where there are no pages');
+        this.#pages.call(id, payload);
+        return;
+      default:
+        throw new ProtocolError(`frame of unknown type ${type}`);
+    }
+  }
+
+  #shed(count: number, payload: Buffer): void {
+    const method = methodByNumber(payload.readUInt8(0));
+    const reason = SHED_REASONS.find((known) => known === payload.toString('latin1', 1));
+    if (method === undefined || !this.#admits(method) || reason === undefined)
+      throw new ProtocolError('counts refusals of a method or for a reason that there is not');
+    this.#options.onShed?.(method, reason, count);
+  }
+
+  #cancelled(id: number): void {
+    const reply = this.#waiting.take(id);
+    // The answer may be on its way already.
+    if (reply === undefined) {
+      this.#departures.end(id);
+      return;
+    }
+    this.#giveUp(reply);
+  }
+
+  #giveUp(reply: Reply): void {
+    const { trace } = reply;
+    if (trace !== undefined) trace.reason ??= 'CANCELLED';
+    if (trace?.answered()) trace.departed();
+    this.#options.onCancel(reply);
+  }
+
+  #opened(id: number, payload: Buffer): void {
+    if (this.#open.has(id)) throw new ProtocolError('opened a connection twice');
+    // Twice: a closed connection's frame may come after the next one's.
+    if (this.#open.size >= 2 * this.#mostConnections)
+      throw new ProtocolError('opened more connections than it may');
+    const peer = readPeer(payload);
+    this.#open.add(id);
+    this.#options.onOpen(this.#global(id), peer);
+  }
+
+  #request(id: number, payload: Buffer, hasMetadata: boolean, trace?: RequestTrace): void {
+    if (payload.length < REQUEST_HEADER_BYTES) throw new ProtocolError('request without its header');
+    const connection = payload.readUInt32BE(0);
+    const method = methodByNumber(payload.readUInt8(4));
+    if (method === undefined || !this.#admits(method))
+      throw new ProtocolError('request for a method it may not pass on');
+    if (!this.#open.has(connection)) throw new ProtocolError('request of a connection that is not open');
+    if (this.#waiting.has(id)) throw new ProtocolError('request under a number that is in use');
+    if (this.#waiting.size >= MAX_WAITING)
+      throw new ProtocolError('more requests than it may have in flight');
+    const left = Math.min(payload.readUInt32BE(5), this.#maxDeadlineMs);
+    if (hasMetadata && this.#options.configuration.role === 'control')
+      throw new ProtocolError('credential or proof on the control listener');
+    const plain = {
+      connection: this.#global(connection),
+      method: method.number,
+      deadline: performance.now() + left,
+      payload: payload.subarray(REQUEST_HEADER_BYTES),
+    };
+    const request = hasMetadata ? withMetadata(plain) : plain;
+    const reply = new Reply(this.#waiting, id, this.#process, this.#departures, trace);
+    this.#waiting.set(id, reply);
+    this.#options.onRequest(request, reply);
+  }
+
+  #admits(method: Method): boolean {
+    return SERVICES[this.#options.configuration.role].includes(method.service);
+  }
+
+  #exited(): void {
+    const waiting = this.#waiting.takeAll();
+    const open = [...this.#open];
+    this.#open.clear();
+    this.#attested.clear();
+    if (this.#pages !== undefined) {
+      this.#pages.ended();
+      this.#options.onPagesGone?.();
+    }
+    this.#departures.endAll();
+    for (const reply of waiting) this.#giveUp(reply);
+    for (const id of open) this.#options.onClosed(this.#global(id));
+  }
+
+  #global(local: number): number {
+    return this.#instance * CONNECTIONS_PER_INSTANCE + local;
+  }
+}
+
+class Reply implements Responder {
+  readonly trace: RequestTrace | undefined;
+  readonly #waiting: TransientMap<number, Reply>;
+  readonly #id: number;
+  readonly #process: ListenerProcess;
+  readonly #departures: Departures;
+
+  constructor(
+    waiting: TransientMap<number, Reply>,
+    id: number,
+    process: ListenerProcess,
+    departures: Departures,
+    trace: RequestTrace | undefined,
+  ) {
+    this.trace = trace;
+    this.#departures = departures;
+    this.#waiting = waiting;
+    this.#id = id;
+    this.#process = process;
+  }
+
+  ok(bytes: Uint8Array): void {
+    if (this.#isFirst()) this.#process.send(EdgeFrame.Reply, this.#id, bytes);
+  }
+
+  fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs = -1): void {
+    if (!this.#isFirst()) return;
+    const text = Buffer.from(message);
+    const header = Buffer.alloc(FAILURE_HEADER_BYTES);
+    header.writeUInt8(code, 0);
+    header.writeInt32BE(Math.min(retryAfterMs, 0x7fffffff), 1);
+    header.writeUInt16BE(text.length, 5);
+    this.#process.send(EdgeFrame.Failure, this.#id, header, text, statusBytes);
+  }
+
+  /** Answered, cancelled, or of a process that is no more: the number may be another request's by now. */
+  #isFirst(): boolean {
+    if (this.#waiting.get(this.#id) !== this) return false;
+    if (this.trace !== undefined) this.#departures.await(this.#id, this.trace);
+    this.#waiting.take(this.#id);
+    return true;
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * The sockets that gateways listen on. The broker binds or inherits them and passes them on; it never accepts from one. A socket
+ * outlives its gateways, so while one is being replaced new connections wait in the kernel and are not refused.
+ */
+
+import { type AddressInfo, BoundSocket, Socket, SocketAddress } from 'node:net';
+import { formatAddress, type ListenAddress } from '../../../common/config/values.ts';
+
+/** The port cannot be had, or a process died before it listened. */
+export class GatewayError extends Error {
+  override readonly name = 'GatewayError';
+  /** What the system said, such as EADDRINUSE. */
+  readonly code: string | undefined;
+
+  constructor(message: string, code?: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+/** `port` is never 0. */
+export interface ListeningSocket extends ListenAddress {
+  readonly descriptor: number;
+  /** Closes this process's descriptor. Safe to call again. */
+  close(): void;
+}
+
+export function cannotListen(
+  address: ListenAddress,
+  cause: { code?: string | undefined; message: string },
+): GatewayError {
+  const where = formatAddress(address);
+  return new GatewayError(
+    cause.code === 'EADDRINUSE'
+      ? `${where} is in use: another broker, or another program, listens there`
+      : `cannot listen on ${where}: ${cause.message}`,
+    cause.code,
+  );
+}
+
+/** Connections are refused until the first gateway listens on it. @throws GatewayError */
+export function bindSocket({ host, port }: ListenAddress): ListeningSocket {
+  try {
+    const bound = new BoundSocket({ host, port });
+    const open = new DisposableStack();
+    open.defer(() => bound.close());
+    const at = bound.address() as AddressInfo;
+    return { host: at.address, port: at.port, descriptor: bound.fd(), close: () => open.dispose() };
+  } catch (error) {
+    throw cannotListen({ host, port }, error as NodeJS.ErrnoException);
+  }
+}
+
+/** A socket that this process was started with. @throws GatewayError when the descriptor is no TCP socket */
+export function inheritSocket(descriptor: number): ListeningSocket {
+  try {
+    // Never read: this only asks the kernel for its address.
+    const socket = new Socket({ fd: descriptor, readable: false, writable: false });
+    const at = socket.address();
+    if (!('port' in at)) throw new Error('it has no port');
+    return { host: at.address, port: at.port, descriptor, close: () => void socket.destroy() };
+  } catch (error) {
+    throw new GatewayError(`descriptor ${descriptor} is not a TCP socket: ${(error as Error).message}`);
+  }
+}
+
+/** Port 0 stands for any. */
+export function isAt(socket: ListenAddress, { host, port }: ListenAddress): boolean {
+  const normal = (address: string): string =>
+    new SocketAddress({ address, family: address.includes(':') ? 'ipv6' : 'ipv4' }).address;
+  return normal(socket.host) === normal(host) && (port === 0 || port === socket.port);
+}

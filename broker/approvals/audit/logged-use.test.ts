@@ -1,0 +1,439 @@
+// Longer than most: an entry is held against what was approved in one piece, and each part of it is altered by itself.
+
+import { createHash } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { ApprovalPolicy, Quorum } from '../../../policy/quorum.ts';
+import { ApprovalFixture, petition, QUORUM, SETTLE, START } from '../../../test/fakes/approval-fixture.ts';
+import { canonicalize } from '../../audit/entry/canonical.ts';
+import type { Petition } from '../request/petition.ts';
+import { checkUse, type LoggedValue, type ProvenEntry, type UseEvidence } from './logged-use.ts';
+import { citedApproval } from './used-approval.ts';
+
+const sha256 = (bytes: string | Uint8Array): string => createHash('sha256').update(bytes).digest('base64url');
+
+let fixture: ApprovalFixture;
+let quorum: Quorum = QUORUM;
+beforeEach(async () => {
+  quorum = QUORUM;
+  fixture = await ApprovalFixture.start();
+});
+afterEach(() => fixture.close());
+
+type Change = (parts: {
+  use: Record<string, unknown>;
+  votes: Record<string, unknown>[];
+  opened: Record<string, unknown>;
+}) => void;
+interface Altered {
+  readonly change?: Change;
+  readonly evidence?: Partial<UseEvidence>;
+}
+
+/** As the log has it, with the time at which the fixture's clock stands. */
+const proven = (leafIndex: number): ProvenEntry => ({
+  leafIndex,
+  entry: {
+    ...(JSON.parse(canonicalize(fixture.log.entries[leafIndex])) as LoggedValue),
+    time: new Date(fixture.now).toISOString(),
+  },
+});
+
+/** Asked for, agreed to, used, and entered as key use does it. */
+async function used(asked: Petition, entry: object = {}): Promise<number> {
+  const id = await fixture.ask(asked);
+  await fixture.approve(id, 0, 1);
+  const { record } = await fixture.service.take(asked);
+  const { leafIndex } = await fixture.log.append({
+    kind: 'key-use',
+    subject: SETTLE,
+    operation: asked.operation,
+    key: asked.key,
+    version: 1,
+    algorithm: asked.algorithm,
+    decision: 'allow',
+    rule: asked.allowance.rule,
+    policy: fixture.policy.hash,
+    performed: 'yes',
+    inputs: {
+      at: START,
+      bytes: 1,
+      content: 'message',
+      evidence: ['x509-svid'],
+      peer: '127.0.0.1',
+      ...(asked.version === 0 ? {} : { pinned: asked.version }),
+      approval: record,
+    },
+    ...entry,
+  });
+  return leafIndex;
+}
+
+const inputOf = (text: string) => ({ kind: 'message', bytes: Buffer.byteLength(text), sha256: sha256(text) });
+
+async function check(leafIndex: number, { change, evidence }: Altered = {}): Promise<readonly string[]> {
+  const cited = citedApproval(proven(leafIndex).entry)!;
+  const use = structuredClone(proven(leafIndex)) as { leafIndex: number; entry: Record<string, unknown> };
+  const votes = cited.votes.map((leaf) => structuredClone(proven(leaf)) as typeof use);
+  const opened = structuredClone(proven(cited.opened!)) as typeof use;
+  change?.({ use: use.entry, votes: votes.map(({ entry }) => entry), opened: opened.entry });
+  const policy: ApprovalPolicy = fixture.policy;
+  const found = await checkUse({
+    use,
+    origin: fixture.log.origin,
+    votes,
+    opened,
+    policy: { policy, quorumOf: (rule) => (rule === 'treasury-moves-funds' ? quorum : undefined) },
+    ...evidence,
+  });
+  return [
+    ...found.votes.flatMap(({ problem }) => problem ?? []),
+    ...found.problems,
+    ...found.untold.map((what) => `untold: ${what}`),
+  ];
+}
+
+const approvalIn = (use: Record<string, unknown>): Record<string, unknown> =>
+  (use['inputs'] as Record<string, Record<string, unknown>>)['approval']!;
+
+describe('A8: an entry that used an approval', () => {
+  const pay = (): Promise<number> => used(petition('pay 100'), { input: inputOf('pay 100') });
+
+  it('is one of what was approved', async () => {
+    expect(await check(await pay())).toEqual([]);
+  });
+
+  const ALTERED: readonly (readonly [string, Change, string])[] = [
+    ['requester', ({ use }) => (use['subject'] = `${SETTLE}2`), 'otherwise: requester'],
+    ['key', ({ use }) => (use['key'] = 'treasury/other'), 'otherwise: key'],
+    ['operation', ({ use }) => (use['operation'] = 'sign-jwt'), 'otherwise: operation'],
+    ['algorithm', ({ use }) => (use['algorithm'] = 'ES384'), 'otherwise: algorithm'],
+    ['rule', ({ use }) => (use['rule'] = 'other'), 'otherwise: rule'],
+    ['content', ({ use }) => (use['input'] = inputOf('pay 101')), 'otherwise: content'],
+    ['shown content', ({ use }) => (approvalIn(use)['content'] = sha256('pay 101')), 'otherwise: content'],
+    [
+      'pinned version',
+      ({ use }) => ((use['inputs'] as Record<string, unknown>)['pinned'] = 2),
+      'otherwise: version',
+    ],
+    ['authority', ({ use }) => (approvalIn(use)['authority'] = sha256('x')), 'otherwise: authority'],
+    ['number', ({ use }) => (approvalIn(use)['use'] = 7), 'otherwise: uses'],
+    [
+      'time, eleven months late',
+      ({ use }) => (use['time'] = '2027-02-01T12:00:00.000Z'),
+      'not from the time of the act',
+    ],
+    [
+      'time in both places',
+      ({ use }) => {
+        use['time'] = '2027-02-01T12:00:00.000Z';
+        approvalIn(use)['at'] = Date.parse('2027-02-01T12:00:00Z');
+      },
+      'otherwise: notAfter',
+    ],
+    [
+      'time, before the act',
+      ({ use }) => {
+        use['time'] = '2026-02-01T12:00:00.000Z';
+        approvalIn(use)['at'] = Date.parse('2026-02-01T12:00:00Z');
+      },
+      'otherwise: notBefore',
+    ],
+    ['policy', ({ use }) => (use['policy'] = 'sha256:other'), 'another policy than it was decided by'],
+    [
+      'emergency',
+      ({ use }) => (approvalIn(use)['emergency'] = true),
+      'otherwise whether it is for emergencies',
+    ],
+    ['signatures', ({ use }) => (approvalIn(use)['signatures'] = sha256('x')), 'other signatures'],
+    ['vote that was refused', ({ votes }) => (votes[0]!['decision'] = 'deny'), 'is no approval'],
+    ['vote of another kind', ({ votes }) => (votes[0]!['kind'] = 'key-use'), 'is no approval'],
+    [
+      'vote of another act',
+      ({ votes }) => ((votes[0]!['detail'] as { act: { uses: number } }).act.uses = 2),
+      'is of another act',
+    ],
+    ['vote without an act', ({ votes }) => ((votes[0]!['detail'] as { act: object }).act = {}), 'has no act'],
+    [
+      'vote by another key',
+      ({ votes }) => ((votes[0]!['detail'] as { key: object }).key = fixture.people[2].key),
+      'does not verify',
+    ],
+    [
+      'vote from afterwards',
+      ({ votes }) => (votes[0]!['time'] = '2026-03-01T13:00:00.000Z'),
+      'before or after the time of the act',
+    ],
+    [
+      'vote by nobody',
+      ({ votes }) => ((votes[0]!['detail'] as { approver: string }).approver = 'mallory'),
+      '`mallory` is no approver',
+    ],
+    [
+      'request',
+      ({ opened }) => (opened['operation'] = 'Approvals.Approve'),
+      'what it says was its request is none',
+    ],
+    [
+      'request of another act',
+      ({ opened }) => ((opened['detail'] as { act: { uses: number } }).act.uses = 2),
+      'asked for another act',
+    ],
+  ];
+  it.each(ALTERED)('is found out by its %s', async (_what, change, why) => {
+    expect((await check(await pay(), { change })).join('\n')).toContain(why);
+  });
+
+  it.each(['content', 'authority', 'rule', 'use'])(
+    'is not relied on when it does not tell its %s',
+    async (part) => {
+      const leaf = await pay();
+      const found = await check(leaf, {
+        change: ({ use }) => {
+          delete approvalIn(use)[part];
+          if (part === 'rule') delete use['rule'];
+        },
+      });
+      expect(found.join('\n')).toContain('untold');
+    },
+  );
+
+  it('cites each vote once, each person once, and as many as the rule asks for', async () => {
+    const leaf = await pay();
+    const { votes, opened } = citedApproval(proven(leaf).entry)!;
+    const [first, second] = votes.map(proven) as [ProvenEntry, ProvenEntry];
+    const cite =
+      (leaves: readonly number[]): Change =>
+      ({ use }) =>
+        (approvalIn(use)['votes'] = leaves);
+    const twice = { votes: [first, first] };
+    expect((await check(leaf, { evidence: twice, change: cite([votes[0]!, votes[0]!]) })).join()).toContain(
+      'twice',
+    );
+    const again = { ...second, entry: { ...first.entry, leaf: second.leafIndex } };
+    expect((await check(leaf, { evidence: { votes: [first, again] } })).join()).toContain(
+      'counts `alice` twice',
+    );
+    expect((await check(leaf, { evidence: { votes: [first] }, change: cite([votes[0]!]) })).join()).toContain(
+      '1 of 2',
+    );
+    expect((await check(leaf, { evidence: { votes: [] }, change: cite([]) })).join()).toContain(
+      'cites no approvals',
+    );
+    expect((await check(leaf, { evidence: { votes: [first] } })).join()).toContain('cites other approvals');
+    const late = { ...second, leafIndex: leaf + 1 };
+    expect((await check(leaf, { evidence: { votes: [first, late] } })).join()).toContain('after the use');
+    expect((await check(leaf, { evidence: { opened: proven(votes[0]!) } })).join()).toContain('is none');
+    expect(opened).toBe(0);
+    quorum = { ...QUORUM, approvals: 3 };
+    expect((await check(leaf)).join()).toContain('2 of 3');
+  });
+
+  it('counts who was enrolled by the policy of then, with the key of then', async () => {
+    const leaf = await pay();
+    const { policy } = fixture;
+    const [alice, bob, carol] = fixture.people;
+    const of = (more: Partial<ApprovalPolicy>): Altered => ({
+      evidence: { policy: { policy: { ...policy, ...more }, quorumOf: () => quorum } },
+    });
+    const without = new Map(fixture.approvers);
+    without.delete('bob');
+    expect((await check(leaf, of({ approvers: without }))).join()).toContain('`bob` is no approver');
+    const rekeyed = new Map(fixture.approvers).set('alice', { ...alice.approver, keys: [carol.key] });
+    expect((await check(leaf, of({ approvers: rekeyed }))).join()).toContain('key that is not enrolled');
+    expect((await check(leaf, of({ groupMembers: () => new Set(['alice']) }))).join()).toContain(
+      'none of the groups',
+    );
+    expect((await check(leaf, of({ isOwnRequest: (id) => id === bob.id }))).join()).toContain('is who asks');
+    expect((await check(leaf, of({ hash: 'sha256:other' }))).join()).toContain('another policy');
+    expect(
+      (await check(leaf, { evidence: { policy: { policy, quorumOf: () => undefined } } })).join(),
+    ).toContain('asks nobody');
+    quorum = { ...QUORUM, methods: ['sshsig'] };
+    expect((await check(leaf)).join()).toContain('which the rule does not take');
+  });
+
+  it('says that it cannot be checked whole without that policy, and still counts', async () => {
+    const leaf = await pay();
+    expect(await check(leaf, { evidence: { policy: undefined } })).toEqual(['untold: who was enrolled then']);
+    const { votes } = citedApproval(proven(leaf).entry)!;
+    const one: Altered = {
+      evidence: { policy: undefined, votes: [proven(votes[0]!)] },
+      change: ({ use }) => (approvalIn(use)['votes'] = [votes[0]!]),
+    };
+    expect((await check(leaf, one)).join()).toContain('1 of 2');
+  });
+
+  it('of an earlier version is compared as far as it says something', async () => {
+    const leaf = await pay();
+    const old: Change = ({ use, votes }) => {
+      const { id, votes: leaves, use: number } = approvalIn(use);
+      (use['inputs'] as Record<string, unknown>)['approval'] = {
+        id,
+        use: number,
+        votes: leaves,
+        signatures: [],
+        emergency: false,
+      };
+      void votes;
+    };
+    const found = await check(leaf, { change: old, evidence: { opened: undefined, policy: undefined } });
+    expect(found.every((one) => one.startsWith('untold'))).toBe(true);
+    expect(found.length).toBeGreaterThan(0);
+    const moved = await check(leaf, {
+      change: (parts) => {
+        old(parts);
+        parts.use['algorithm'] = 'ES384';
+      },
+      evidence: { opened: undefined, policy: undefined },
+    });
+    expect(moved.join()).toContain('otherwise: algorithm');
+  });
+
+  it('is of another log when the log is another', async () => {
+    expect((await check(await pay(), { evidence: { origin: 'log.example.org/copy' } })).join()).toContain(
+      'origin',
+    );
+  });
+});
+
+describe('A8: every kind of content', () => {
+  const typed = (text: string): Petition['content'] => ({
+    kind: 'shown',
+    type: 'dsse',
+    text,
+    sha256: sha256(text),
+  });
+
+  it('above 16 KiB verifies, by the digest of what was shown', async () => {
+    // As approvers of a DSSE envelope get it: what the key signs is another digest.
+    const attachment = Buffer.from(canonicalize({ payload: 'x'.repeat(20_000), payloadType: 'text/plain' }));
+    const asked = petition(undefined, {
+      operation: 'sign-dsse',
+      content: { kind: 'attached', sha256: sha256(attachment), bytes: attachment.length },
+      attachment,
+    });
+    const leaf = await used(asked, { input: inputOf('DSSEv1 …') });
+    expect(await check(leaf)).toEqual([]);
+    const found = await check(leaf, { change: ({ use }) => (approvalIn(use)['content'] = sha256('other')) });
+    expect(found.join()).toContain('otherwise: content');
+  });
+
+  it('a message above 16 KiB is by what was signed as well', async () => {
+    const text = 'x'.repeat(20_000);
+    const asked = petition(undefined, {
+      content: { kind: 'attached', sha256: sha256(text), bytes: text.length },
+      attachment: Buffer.from(text),
+    });
+    const leaf = await used(asked, { input: inputOf(text) });
+    expect(await check(leaf)).toEqual([]);
+    expect(
+      (await check(leaf, { change: ({ use }) => (use['input'] = inputOf(`${text}x`)) })).join(),
+    ).toContain('content');
+  });
+
+  it('of typed signing is its facts as well, where the entry has them', async () => {
+    const text = canonicalize({ payloadType: 'text/plain', bytes: 3, sha256: 'aa', payload: 'abc' });
+    const asked = petition(undefined, { operation: 'sign-dsse', content: typed(text) });
+    const facts = (sha: string) => ({
+      type: 'dsse',
+      facts: { payloadType: 'text/plain', bytes: '~i3', sha256: sha },
+    });
+    const leaf = await used(asked, { input: inputOf('DSSEv1 …') });
+    const told =
+      (sha: string): Change =>
+      ({ use }) => {
+        Object.assign(use['inputs'] as object, { typed: facts(sha), content: 'typed' });
+      };
+    expect(await check(leaf, { change: told('aa') })).toEqual([]);
+    expect((await check(leaf, { change: told('bb') })).join()).toContain('otherwise: content');
+  });
+
+  it('of a pinned version is that version', async () => {
+    const leaf = await used(petition('pay 7', { version: 3 }), { input: inputOf('pay 7'), version: 3 });
+    expect(await check(leaf)).toEqual([]);
+    const unpinned: Change = ({ use }) => delete (use['inputs'] as Record<string, unknown>)['pinned'];
+    expect((await check(leaf, { change: unpinned })).join()).toContain('otherwise: version');
+  });
+
+  it('of a bare digest is that digest, where the rule takes one', async () => {
+    const digest = createHash('sha256').update('pay 9').digest();
+    quorum = { ...QUORUM, blind: true };
+    const asked = petition(
+      undefined,
+      { content: { kind: 'not-shown', sha256: sha256(digest), bytes: 32 } },
+      { blind: true },
+    );
+    const input = { kind: 'digest', bytes: 32, sha256: digest.toString('base64url') };
+    const leaf = await used(asked, { input });
+    expect(await check(leaf)).toEqual([]);
+    quorum = QUORUM;
+    expect((await check(leaf)).join()).toContain('takes no content that is not shown');
+  });
+
+  it('of a standing grant is whatever the rule allowed, by its number', async () => {
+    quorum = { ...QUORUM, covers: 'rule', uses: 3 };
+    const grant = petition('batch 1', {}, { covers: 'rule', uses: 3 });
+    const leaf = await used(grant, { input: inputOf('batch 1') });
+    expect(await check(leaf)).toEqual([]);
+    expect((await check(leaf, { change: ({ use }) => (approvalIn(use)['use'] = 4) })).join()).toContain(
+      'uses',
+    );
+  });
+
+  it('of a policy is the change of it, by who proposed it', async () => {
+    const text = 'in force: sha256:aa\nproposed: sha256:bb\n+ rule x\n';
+    const asked = petition(undefined, {
+      operation: 'policy.activate',
+      key: '',
+      algorithm: '',
+      content: { kind: 'shown', type: 'policy', text, sha256: sha256(text) },
+    });
+    const id = await fixture.ask(asked);
+    await fixture.approve(id, 0, 1);
+    const { record } = await fixture.service.take(asked);
+    const detail = { before: 'sha256:aa', after: 'sha256:bb', by: SETTLE, approval: record };
+    const { leafIndex } = await fixture.log.append({
+      kind: 'policy',
+      subject: 'lastmile',
+      operation: 'activate',
+      decision: 'allow',
+      detail,
+    });
+    expect(await check(leafIndex)).toEqual([]);
+    for (const more of [{ after: 'sha256:cc' }, { by: `${SETTLE}2` }]) {
+      const change: Change = ({ use }) => (use['detail'] = { ...detail, ...more });
+      expect((await check(leafIndex, { change })).join()).toContain('otherwise');
+    }
+  });
+
+  it('of a new key is that key', async () => {
+    const wanted = { key: 'treasury/new', purpose: 'sign', algorithms: ['ES256'], tokens: [], verify: '' };
+    const text = canonicalize(wanted);
+    const asked = petition(undefined, {
+      operation: 'Admin.CreateKey',
+      key: wanted.key,
+      algorithm: '',
+      content: { kind: 'shown', type: 'key', text, sha256: sha256(text) },
+    });
+    const id = await fixture.ask(asked);
+    await fixture.approve(id, 0, 1);
+    const { record } = await fixture.service.take(asked);
+    const detail = { algorithms: ['ES256'], tokens: [], verify: '', approval: record };
+    const { leafIndex } = await fixture.log.append({
+      kind: 'method',
+      subject: SETTLE,
+      operation: 'Admin.CreateKey',
+      key: wanted.key,
+      decision: 'allow',
+      rule: 'administrators',
+      policy: fixture.policy.hash,
+      detail,
+    });
+    expect(await check(leafIndex)).toEqual([]);
+    const change: Change = ({ use }) => (use['detail'] = { ...detail, algorithms: ['ES384'] });
+    expect((await check(leafIndex, { change })).join()).toContain('otherwise: content');
+    expect(
+      (await check(leafIndex, { change: ({ use }) => (use['key'] = 'treasury/other') })).join(),
+    ).toContain('key');
+  });
+});

@@ -1,0 +1,423 @@
+/**
+ * An entry that used an approval, against that approval: offline, from the log, the policy of then and nothing else. What
+ * the broker compared before the use is compared again by the same functions (`coverage.ts`, `tally.ts`). Pure.
+ *
+ * Not to be seen in an entry, and said nowhere here: whether an approver was frozen, whether a key was in a token of the
+ * broker's, and what a standing grant's rule allowed. Of what is copied from another broker's log: when it was written there.
+ */
+
+import type { ApprovalPolicy, ApproverKey, Quorum } from '../../../policy/quorum.ts';
+import { decodeInputs } from '../../../policy/replay/replay-inputs.ts';
+import { canonicalize } from '../../audit/entry/canonical.ts';
+import type { DigestedContent } from '../../audit/entry/entry.ts';
+import { type Act, ActError, actDocument, actOf, approvalId, type VoteSignature } from '../request/act.ts';
+import { isWithin, type UseReport, uncovered } from '../request/coverage.ts';
+import { timelessFacts } from '../request/facts-for-approvers.ts';
+import {
+  approverObjection,
+  type CastVote,
+  isQuorate,
+  keyObjection,
+  presenceObjection,
+  type TallyContext,
+} from '../signatures/tally.ts';
+import {
+  signatureDigest,
+  type VerifiedVote,
+  VoteFormatError,
+  verifyVote,
+} from '../signatures/vote-signature.ts';
+import { type CopiedFrom, copiedFrom, OPERATIONS } from './approval-entries.ts';
+import {
+  type CitedApproval,
+  citedApproval,
+  countingPolicy,
+  isLegacyRecord,
+  signaturesDigest,
+} from './used-approval.ts';
+
+export type LoggedValue = Readonly<Record<string, unknown>>;
+
+/** An entry whose inclusion in the log has been checked. */
+export interface ProvenEntry {
+  readonly leafIndex: number;
+  readonly entry: LoggedValue;
+}
+
+export interface UseEvidence {
+  readonly use: ProvenEntry;
+  /** First line of the log's checkpoints. */
+  readonly origin: string;
+  /** Of those that the entry cites, in its order. */
+  readonly votes: readonly ProvenEntry[];
+  /** The entry that opened the approval. Undefined: the use does not say which. */
+  readonly opened: ProvenEntry | undefined;
+  /** That by which the votes counted. Undefined: it could not be had. */
+  readonly policy: PolicyOfThen | undefined;
+}
+
+export interface PolicyOfThen {
+  readonly policy: ApprovalPolicy;
+  quorumOf(rule: string): Quorum | undefined;
+}
+
+export interface CheckedVote {
+  readonly leafIndex: number;
+  readonly approver: string;
+  readonly method: string;
+  /** Of a passkey: the page it was used on, by its own words. */
+  readonly page?: string | undefined;
+  /** Of a copy: where the vote was taken, by its own words. */
+  readonly copiedFrom?: CopiedFrom | undefined;
+  /** What is wrong, in words that follow `the approval`; undefined: it is one of what was done. */
+  readonly problem: string | undefined;
+}
+
+export interface CheckedUse {
+  readonly votes: readonly CheckedVote[];
+  /** What is wrong with all of it: nothing of it may be relied on. */
+  readonly problems: readonly string[];
+  /** What could not be compared, as nobody says it: what is not compared does not hold. */
+  readonly untold: readonly string[];
+  /** Of a legacy record: what its release did not record, and so was not compared. Everything that it did record was. */
+  readonly unrecorded?: readonly string[];
+  /** The broker that the act names, where that is another one: nothing here shows that it is of the same cluster. */
+  readonly askedAt?: string | undefined;
+}
+
+/** Longest time from taking a use to its entry: the longest deadline there is (10 minutes), and a token that hangs. */
+const MAX_USE_MS = 15 * 60_000;
+/** Entries name the first 8 algorithms and 16 tokens of a new key: a list of so many may be cut. */
+const MAX_LISTED = 8;
+
+/** @param evidence of an entry that `citedApproval` finds an approval in */
+export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
+  const { use, votes: entries } = evidence;
+  const recorded = citedApproval(use.entry) ?? { id: '', votes: [] };
+  const isLegacy = isLegacyRecord(recorded);
+  const cited = { ...recorded, policy: countingPolicy(recorded, use.entry) };
+  const unrecorded: string[] = [];
+  const problems: string[] = [];
+  const untold: string[] = [];
+  const votes: CheckedVote[] = [];
+  const cast: { readonly vote: CastVote; readonly verification: VerifiedVote }[] = [];
+  let act: Act | undefined;
+  for (const [i, entry] of entries.entries()) {
+    const checked = await checkVote(entry, cited, i, use);
+    votes.push(checked.checked);
+    if (checked.cast !== undefined) cast.push(checked.cast);
+    act ??= checked.act;
+  }
+  if (entries.length === 0) problems.push('it cites no approvals');
+  if (cited.votes.join() !== entries.map(({ leafIndex }) => leafIndex).join())
+    problems.push('it cites other approvals than these');
+  problems.push(...repeated(votes));
+  if (cited.signatures === undefined && cited.signatureDigests === undefined)
+    untold.push('which signatures were counted');
+  else if (
+    cited.signatures !== undefined &&
+    cast.length === entries.length &&
+    cited.signatures !== signaturesDigest(cast.map(({ vote }) => vote.signature))
+  )
+    problems.push('its approvals have other signatures than those that were counted');
+  if (act !== undefined) {
+    const report = reportOf(evidence, cited, act);
+    const difference = uncovered(act, isLegacy ? withoutUnrecorded(report, act, unrecorded) : report);
+    if (difference?.finding === 'other') problems.push(`the act says otherwise: ${difference.part}`);
+    if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
+    problems.push(...timeProblems(act, cited, use.entry));
+    problems.push(...openProblems(act, evidence));
+    // Every release names the policy of a key use, so one without it gets no allowance.
+    const isAsLogged = cited.policy !== undefined || use.entry['kind'] !== 'key-use';
+    if (isLegacy && isAsLogged && evidence.policy === undefined)
+      unrecorded.push(
+        cited.policy === undefined
+          ? 'the policy that enrolled the approvers and set the quorum'
+          : 'the enrolled approvers and the quorum, which need the text of the policy that the entry names',
+      );
+    else tally(act, cast, evidence, cited, problems, untold);
+  }
+  const askedAt = copiedFrom(evidence.opened?.entry, OPERATIONS.copyRequest)?.origin;
+  return { votes, problems, untold, askedAt, ...(isLegacy && { unrecorded }) };
+}
+
+/** Takes the parts that a legacy record lacks from the act, so that the rest is compared, and names them in `unrecorded`. */
+function withoutUnrecorded(report: UseReport, act: Act, unrecorded: string[]): UseReport {
+  const { content } = act;
+  unrecorded.push("the request's own entry", "the digest of the rule's authority");
+  if (report.rule === undefined) unrecorded.push('the rule');
+  const filled = { ...report, rule: report.rule ?? act.rule, authority: act.authority };
+  // The entry of a raw signature has the digest of its input, which `uncovered` compares with the act.
+  if (content.kind === 'any' || (act.operation === 'sign' && report.content.input === undefined))
+    return filled;
+  if (act.operation !== 'sign') unrecorded.push('the digest of the content shown to the approvers');
+  return { ...filled, content: { ...report.content, shownSha256: content.sha256 } };
+}
+
+/** Whether an entry is an approval of the act of that id: by its signature, before the use. */
+async function checkVote(
+  { leafIndex, entry }: ProvenEntry,
+  cited: CitedApproval,
+  at: number,
+  use: ProvenEntry,
+): Promise<{
+  readonly checked: CheckedVote;
+  readonly cast?: { readonly vote: CastVote; readonly verification: VerifiedVote };
+  readonly act?: Act;
+}> {
+  const detail = partsOf(entry['detail']);
+  const signature = detail['signature'] as VoteSignature;
+  const key = detail['key'] as ApproverKey;
+  const page = pageOf(signature);
+  const about = {
+    leafIndex,
+    copiedFrom: copiedFrom(entry, OPERATIONS.copyVote),
+    approver: String(detail['approver'] ?? ''),
+    method: String(partsOf(detail['signature'])['method'] ?? ''),
+    ...(page === undefined ? {} : { page: page.origin }),
+  };
+  const bad = (problem: string) => ({ checked: { ...about, problem } });
+  if (!isDone(entry, OPERATIONS.approve, about.copiedFrom)) return bad('is no approval');
+  let act: Act;
+  try {
+    act = actOf(detail['act']);
+  } catch (error) {
+    if (error instanceof ActError) return bad(`has no act: it ${error.message}`);
+    throw error;
+  }
+  const document = actDocument(act);
+  if (approvalId(document) !== cited.id) return bad('is of another act');
+  const given = Date.parse(String(entry['time']));
+  if (leafIndex >= use.leafIndex) return bad('was given after the use');
+  if (about.copiedFrom === undefined && (Number.isNaN(given) || !isWithin(act, given, 0)))
+    return bad('was given before or after the time of the act');
+  const digest = cited.signatureDigests?.[at];
+  if (digest !== undefined && digest !== signatureDigest(signature))
+    return bad('has another signature than the one that was counted');
+  try {
+    const party = page === undefined ? undefined : { id: page.hostname, origins: [page.origin] };
+    const verification = await verifyVote(signature, key, document, party);
+    if (verification === undefined) return bad('does not verify');
+    const vote = { approver: about.approver, key, signature, leafIndex };
+    return { checked: { ...about, problem: undefined }, cast: { vote, verification }, act };
+  } catch (error) {
+    if (error instanceof VoteFormatError) return bad(`has a signature that ${error.message}`);
+    throw error;
+  }
+}
+
+/** One vote counts once, and so does one person. */
+function repeated(votes: readonly CheckedVote[]): string[] {
+  const seen = new Set<string | number>();
+  const problems: string[] = [];
+  for (const { leafIndex, approver } of votes) {
+    if (seen.has(leafIndex)) problems.push(`it cites entry ${leafIndex} twice`);
+    else if (seen.has(approver)) problems.push(`it counts \`${approver}\` twice`);
+    seen.add(leafIndex).add(approver);
+  }
+  return problems;
+}
+
+/** The entry of the use, as what it tells of the use. */
+function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, act: Act): UseReport {
+  const { entry } = use;
+  const detail = partsOf(entry['detail']);
+  const common = {
+    approval: cited.id,
+    origin: copiedFrom(opened?.entry, OPERATIONS.copyRequest)?.origin ?? origin,
+    requester: textOf(entry['subject']),
+    onBehalfOf: partsOf(partsOf(entry['attested'])['onBehalfOf']),
+    operation: textOf(entry['operation']),
+    key: textOf(entry['key']) ?? '',
+    version: 0,
+    algorithm: '',
+    rule: cited.rule,
+    authority: cited.authority,
+    number: cited.use,
+    // Of an entry that does not say it: its own time, which is later.
+    at: cited.at ?? timeOf(entry),
+    doubtMs: cited.doubt ?? 0,
+  };
+  const shownSha256 = cited.content;
+  switch (entry['kind']) {
+    case 'key-use': {
+      const circumstances = decodeInputs(entry['inputs'])?.circumstances;
+      const { version, typed } = circumstances ?? {};
+      return {
+        ...common,
+        version,
+        algorithm: textOf(entry['algorithm']) ?? '',
+        rule: agreed(textOf(entry['rule']), cited.rule),
+        content: {
+          shownSha256,
+          // What was built is no longer what approvers were shown.
+          ...(act.operation === 'sign' ? { input: entry['input'] as DigestedContent | undefined } : {}),
+          ...(typed === undefined
+            ? {}
+            : { typed: { type: typed.type, facts: timelessFacts(typed.type, typed.facts) } }),
+        },
+      };
+    }
+    case 'policy': {
+      const { before, after, by } = detail;
+      return {
+        ...common,
+        requester: textOf(by),
+        operation: `policy.${common.operation}`,
+        content: { shownSha256, typed: { type: 'policy', members: { before, after } } },
+      };
+    }
+    default:
+      return {
+        ...common,
+        content: { shownSha256, typed: { type: 'key', members: keyMembers(common.key, detail) } },
+      };
+  }
+}
+
+/** What the entry of a new key says of it whole: longer lists and names are cut there. */
+function keyMembers(key: string, detail: LoggedValue): LoggedValue {
+  const names = ['algorithms', 'tokens', 'token', 'source', 'verify'] as const;
+  const whole = names.filter((name) => isWhole(detail[name]));
+  return { key, ...Object.fromEntries(whole.map((name) => [name, detail[name]])) };
+}
+
+function isWhole(value: unknown): boolean {
+  if (Array.isArray(value)) return value.length < MAX_LISTED && value.every(isWhole);
+  return typeof value === 'string' && !value.endsWith('…');
+}
+
+/** Two that tell of the same: what they agree on. Told differently, it is nothing that an act can say. */
+function agreed(one: string | undefined, other: string | undefined): string | undefined {
+  return one === undefined || other === undefined || one === other ? (one ?? other) : '';
+}
+
+/** Of the entry itself: a use of long ago that is entered now, or the other way round. */
+function timeProblems(
+  { notBefore, notAfter }: Act,
+  { at, doubt = 0 }: CitedApproval,
+  entry: LoggedValue,
+): string[] {
+  const entered = timeOf(entry);
+  if (entered === undefined) return ['its entry has no time'];
+  const problems: string[] = [];
+  if (entered + doubt < Date.parse(notBefore) || entered - doubt >= Date.parse(notAfter) + MAX_USE_MS)
+    problems.push('its entry is not from the time of the act');
+  if (at !== undefined && Math.abs(entered - at) > MAX_USE_MS + doubt)
+    problems.push('its entry is from another time than it says that it was used');
+  return problems;
+}
+
+function openProblems(act: Act, { opened, votes, use }: UseEvidence): string[] {
+  if (opened === undefined) return [];
+  const { leafIndex, entry } = opened;
+  const detail = partsOf(entry['detail']);
+  if (!isDone(entry, OPERATIONS.open, copiedFrom(entry, OPERATIONS.copyRequest)))
+    return ['what it says was its request is none'];
+  const isOfAct = isSameAct(detail['act'], act) && entry['subject'] === act.requester;
+  if (!isOfAct) return ['what it says was its request asked for another act'];
+  return [...votes, use].every((later) => later.leafIndex > leafIndex) ? [] : ['it was asked for afterwards'];
+}
+
+function isDone({ kind, operation, decision }: LoggedValue, what: string, copy?: CopiedFrom): boolean {
+  return kind === 'approval' && decision === 'allow' && (operation === what || copy !== undefined);
+}
+
+function isSameAct(value: unknown, act: Act): boolean {
+  try {
+    return canonicalize(value) === actDocument(act);
+  } catch (error) {
+    if (error instanceof TypeError) return false;
+    throw error;
+  }
+}
+
+/** Who counted, and whether they were enough: by the policy of then, as before the use. */
+function tally(
+  act: Act,
+  cast: readonly { readonly vote: CastVote; readonly verification: VerifiedVote }[],
+  { use, opened, policy }: UseEvidence,
+  cited: CitedApproval,
+  problems: string[],
+  untold: string[],
+): void {
+  if (policy === undefined) {
+    untold.push('who was enrolled then');
+    const needed = partsOf(opened?.entry['detail'])['approvals'];
+    if (typeof needed !== 'number') untold.push('how many had to agree');
+    else if (!(needed >= 1) || cast.length < needed)
+      problems.push(`${cast.length} of ${needed} approvals are there`);
+    return;
+  }
+  if (cited.policy !== policy.policy.hash) problems.push('its votes were counted by another policy');
+  if (use.entry['kind'] === 'key-use' && use.entry['policy'] !== cited.policy)
+    problems.push('its votes were counted by another policy than it was decided by');
+  const quorum = policy.quorumOf(act.rule);
+  if (quorum === undefined) {
+    problems.push(`the policy of then asks nobody under \`${act.rule}\``);
+    return;
+  }
+  problems.push(...quorumProblems(act, quorum, cited));
+  const context: TallyContext = { policy: policy.policy, isFrozen: () => false, isBrokersOwn: () => false };
+  for (const { vote, verification } of cast) {
+    const objection =
+      approverObjection(vote.approver, quorum, act, context) ??
+      keyObjection(vote.approver, vote.key, quorum, context) ??
+      presenceObjection(vote, verification, quorum);
+    if (objection !== undefined) problems.push(`by the policy of then, \`${vote.approver}\` ${objection}`);
+  }
+  if (
+    !isQuorate(
+      cast.map(({ vote }) => vote),
+      quorum,
+    )
+  )
+    problems.push(`${cast.length} of ${quorum.approvals} approvals are there`);
+}
+
+/** What the rule of then says otherwise than the act that was made under it. */
+function quorumProblems(
+  { uses, notBefore, notAfter, content }: Act,
+  quorum: Quorum,
+  cited: CitedApproval,
+): string[] {
+  const problems: string[] = [];
+  if (quorum.uses !== uses) problems.push('the rule of then gives another number of uses');
+  // Both moments of an act are cut to seconds.
+  if (Date.parse(notAfter) - Date.parse(notBefore) > quorum.withinMs + 1000)
+    problems.push('the rule of then gives less time');
+  if ((quorum.covers === 'rule') !== (content.kind === 'any'))
+    problems.push('the rule of then takes no such act');
+  if (content.kind === 'not-shown' && !quorum.blind)
+    problems.push('the rule of then takes no content that is not shown');
+  if (quorum.emergency !== cited.emergency)
+    problems.push('the rule of then says otherwise whether it is for emergencies');
+  return problems;
+}
+
+function partsOf(value: unknown): LoggedValue {
+  return typeof value === 'object' && value !== null ? (value as LoggedValue) : {};
+}
+
+function textOf(value: unknown): string | undefined {
+  return typeof value === 'string' ? value : undefined;
+}
+
+function timeOf(entry: LoggedValue): number | undefined {
+  const at = Date.parse(String(entry['time']));
+  return Number.isNaN(at) ? undefined : at;
+}
+
+/** Where a passkey says that it was used. Who runs that page is for the reader to know. */
+export function pageOf(signature: VoteSignature | undefined): URL | undefined {
+  if (signature?.method !== 'webauthn') return undefined;
+  try {
+    const { origin } = JSON.parse(Buffer.from(signature.clientDataJson, 'base64url').toString('utf8')) as {
+      origin: string;
+    };
+    return new URL(origin);
+  } catch (error) {
+    if (error instanceof SyntaxError || error instanceof TypeError) return undefined;
+    throw error;
+  }
+}

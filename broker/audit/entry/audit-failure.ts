@@ -1,0 +1,23 @@
+/** What a caller is told when the audit log cannot be written: its entry comes first, so nothing is released. */
+
+import { Failure } from '../../common/errors/failure.ts';
+import type { Performed } from '../../proto/reasons.ts';
+import { AuditError } from './entry.ts';
+
+/** @param performed whether the key was used */
+export function auditFailure(error: unknown, performed: Performed): Failure {
+  if (error instanceof Failure) return error;
+  if (error instanceof AuditError) {
+    return error.reason === 'AUDIT_INCONSISTENT'
+      ? new Failure(
+          'AUDIT_INCONSISTENT',
+          'the audit log is inconsistent: nothing is signed until an operator decides',
+          { performed, cause: error },
+        )
+      : new Failure('AUDIT_UNAVAILABLE', 'the audit log cannot be written, so nothing is released', {
+          performed,
+          cause: error,
+        });
+  }
+  return new Failure('INTERNAL', 'internal error', { performed, cause: error });
+}

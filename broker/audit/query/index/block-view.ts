@@ -1,0 +1,94 @@
+/** A block as one question sees it: its stored columns, the columns that are derived from them, and its entries. */
+
+import { TILE_WIDTH } from '../../tlog/tile.ts';
+import type { DigestDimension, Dimension } from '../dimensions.ts';
+import type { LoggedEntry } from '../questions.ts';
+import { BLOCK_ROWS, type Block, type Column, ColumnBuilder, valuesAt } from './block.ts';
+import { type EntrySource, entryAt } from './search-index.ts';
+
+/** 1 for each row that is selected. */
+export type Mask = Uint8Array;
+
+const PERIODS = { day: { ms: 86_400_000, length: 10 }, hour: { ms: 3_600_000, length: 13 } } as const;
+
+export function rowsOf(mask: Mask): Uint16Array {
+  const rows = new Uint16Array(BLOCK_ROWS);
+  let count = 0;
+  for (let row = 0; row < BLOCK_ROWS; row++) {
+    rows[count] = row;
+    count += mask[row]!;
+  }
+  return rows.subarray(0, count);
+}
+
+export function isDigest(dimension: Dimension): dimension is DigestDimension {
+  return dimension === 'input' || dimension === 'output';
+}
+
+export function isPeriod(dimension: Dimension): dimension is keyof typeof PERIODS {
+  return dimension === 'day' || dimension === 'hour';
+}
+
+export class BlockView {
+  readonly block: Block;
+  readonly #source: EntrySource;
+  readonly #approverOf: (vote: number) => Promise<string | undefined>;
+  readonly #columns = new Map<string, Column>();
+  #bundle: { readonly index: number; readonly entries: readonly (Uint8Array | undefined)[] } | undefined;
+
+  /** @param approverOf by the leaf index of a vote */
+  constructor(block: Block, source: EntrySource, approverOf: (vote: number) => Promise<string | undefined>) {
+    this.block = block;
+    this.#source = source;
+    this.#approverOf = approverOf;
+  }
+
+  /** Undefined: it was pruned meanwhile. @throws TlogError */
+  async entry(row: number): Promise<LoggedEntry | undefined> {
+    const leafIndex = this.block.firstLeaf + row;
+    const index = Math.floor(leafIndex / TILE_WIDTH);
+    if (this.#bundle?.index !== index)
+      this.#bundle = { index, entries: await this.#source.readBundle(index) };
+    const bytes = this.#bundle.entries[leafIndex % TILE_WIDTH];
+    // A copy: a page of 1,000 entries must not hold on to 1,000 bundles.
+    return bytes && { leafIndex, bytes: Buffer.from(bytes), entry: entryAt(leafIndex, bytes) };
+  }
+
+  stored(name: Dimension): Column {
+    return this.#columns.getOrInsertComputed(name, () => this.block.column(name));
+  }
+
+  /** Right for the rows of the mask; others may have no value. */
+  async column(dimension: Dimension, mask: Mask): Promise<Column> {
+    if (isPeriod(dimension)) return this.#periods(PERIODS[dimension], mask);
+    if (isDigest(dimension)) return await this.#digests(dimension, mask);
+    return dimension === 'approver' ? await this.#approvers(mask) : this.stored(dimension);
+  }
+
+  #periods({ ms, length }: { readonly ms: number; readonly length: number }, mask: Mask): Column {
+    const column = new ColumnBuilder();
+    const times = this.block.times();
+    for (const row of rowsOf(mask)) column.add(row, Math.floor(times[row]! / ms));
+    const values = column.values.map((n) => n && new Date(Number(n) * ms).toISOString().slice(0, length));
+    return { codes: column.codes, parents: column.parents, values };
+  }
+
+  async #digests(dimension: DigestDimension, mask: Mask): Promise<Column> {
+    const column = new ColumnBuilder();
+    for (const row of rowsOf(mask)) column.add(row, (await this.entry(row))?.entry[dimension]?.sha256);
+    return column;
+  }
+
+  /** Who cast this vote, or the votes that this use cites. */
+  async #approvers(mask: Mask): Promise<Column> {
+    const [own, votes] = [this.stored('approver'), this.stored('vote')];
+    if (votes.values.length === 1) return own;
+    const column = new ColumnBuilder();
+    for (const row of rowsOf(mask)) {
+      column.add(row, own.values[own.codes[row]!]);
+      if (votes.codes[row] === 0) continue;
+      for (const vote of valuesAt(votes, row)) column.add(row, await this.#approverOf(Number(vote)));
+    }
+    return column;
+  }
+}

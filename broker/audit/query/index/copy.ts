@@ -1,0 +1,66 @@
+/** Opens a copy of a log for questions, with a temporary index or one in a file that later questions use again. */
+
+import type { DatabaseSync } from 'node:sqlite';
+import type { OwnDatabase } from '../../../common/fs/own-database.ts';
+import { openNamelessDatabase, openPrivateDatabase } from '../../../common/fs/private-database.ts';
+import { treeRoot } from '../../tlog/proof.ts';
+import { keptOf, readPruned } from '../../tlog/pruned.ts';
+import { type PublishedLog, requireTile } from '../../tlog/published.ts';
+import { nodesFromTiles, splitBundle, tileWidth } from '../../tlog/tile.ts';
+import { BlockStore, INDEX_FORMAT } from './block-store.ts';
+import { type EntrySource, SearchIndex } from './search-index.ts';
+
+/** `LMcx`: not the index of a broker, which is refused here. */
+const OWN: OwnDatabase = { applicationId: 0x4c4d6378, tables: ['indexed_tree'] };
+
+export interface OpenCopy extends Disposable {
+  readonly index: SearchIndex;
+  readonly source: EntrySource;
+}
+
+/**
+ * An index that was made of another log, or of a longer one, is emptied first.
+ *
+ * @param path of the index; undefined: SQLite's own temporary file, which has no name and goes with the process
+ * @throws ForeignDatabaseError; TlogError; what SQLite throws
+ */
+export async function openCopy(
+  log: PublishedLog,
+  treeSize: number,
+  path: string | undefined,
+  onWarning: (message: string, error: unknown) => void,
+): Promise<OpenCopy> {
+  const pruned = await readPruned(log);
+  const source: EntrySource = {
+    size: () => treeSize,
+    prunedBefore: () => pruned?.size ?? 0,
+    readBundle: async (index) =>
+      keptOf(pruned, index) ??
+      splitBundle(await requireTile(log, { level: 'entries', index, width: tileWidth(treeSize, 0, index) })),
+  };
+  const db = path === undefined ? openNamelessDatabase() : openPrivateDatabase(path, OWN);
+  try {
+    const store = path === undefined ? new BlockStore(db, 0) : await keptStore(db, log, treeSize);
+    return { index: new SearchIndex(store, onWarning), source, [Symbol.dispose]: () => db.close() };
+  } catch (error) {
+    db.close();
+    throw error;
+  }
+}
+
+async function keptStore(db: DatabaseSync, log: PublishedLog, treeSize: number): Promise<BlockStore> {
+  const nodes = nodesFromTiles((level, index) =>
+    requireTile(log, { level, index, width: tileWidth(treeSize, level, index) }),
+  );
+  const markAt = async (size: number) =>
+    `${INDEX_FORMAT} ${Buffer.from(await treeRoot(size, nodes)).toString('base64')}`;
+  db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
+    CREATE TABLE IF NOT EXISTS indexed_tree (id INTEGER PRIMARY KEY CHECK (id = 1), size INTEGER NOT NULL, mark TEXT NOT NULL)`);
+  const known = db.prepare('SELECT size, mark FROM indexed_tree').get() as
+    | { size: number; mark: string }
+    | undefined;
+  const isPrefix = known !== undefined && known.size <= treeSize && known.mark === (await markAt(known.size));
+  const store = new BlockStore(db, isPrefix ? known.size : 0);
+  db.prepare('INSERT OR REPLACE INTO indexed_tree VALUES (1, ?, ?)').run(treeSize, await markAt(treeSize));
+  return store;
+}

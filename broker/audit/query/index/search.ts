@@ -1,0 +1,255 @@
+/** Answers questions from the blocks of a log: within the asker's scope, in steps that leave the event loop its turns. */
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Entry } from '../../entry/entry-format.ts';
+import { TILE_WIDTH } from '../../tlog/tile.ts';
+import type { Dimension } from '../dimensions.ts';
+import type { Filter } from '../filter.ts';
+import {
+  type Coverage,
+  DEFAULT_LIMIT,
+  type LeafRange,
+  type LoggedEntry,
+  MAX_LIMIT,
+  type Page,
+  type PageRequest,
+  type PartialCounts,
+  type Questions,
+} from '../questions.ts';
+import { BLOCK_ROWS, type Column, valuesAt } from './block.ts';
+import { PARTITION_BLOCKS } from './block-store.ts';
+import { BlockView, type Mask, rowsOf } from './block-view.ts';
+import { combinationsOf, GroupCounter } from './group-counter.ts';
+import type { EntrySource, SearchIndex } from './search-index.ts';
+import { selectorOf, windowOf } from './selector.ts';
+
+export interface SearchOptions {
+  /** The scope of the asker's role; undefined: the whole log. Other entries are neither returned nor counted. */
+  readonly inScope?: ((entry: Pick<Entry, 'subject' | 'key'>) => boolean) | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** `performance.now()` after which an answer ends and names the rest. */
+  readonly stopAt?: number | undefined;
+}
+
+interface Reading extends PageRequest {
+  /** A test that needs the whole entry. Not for use with `withTotal`. */
+  readonly isVisible?: ((entry: Entry) => boolean) | undefined;
+  /** Entry bundles after which the page ends. */
+  readonly maxBundles?: number | undefined;
+  /** Bytes of entries after which it ends. */
+  readonly maxBytes?: number | undefined;
+}
+
+/** The matching rows of one block, ascending, and the part of the range that comes after that block. */
+interface Selection {
+  readonly view: BlockView;
+  readonly mask: Mask;
+  readonly rows: Uint16Array;
+  readonly rest: LeafRange | undefined;
+}
+
+/** Half of a frame between broker and gateway: the last entry or group comes on top. */
+const MAX_ANSWER_BYTES = 1024 * 1024;
+/** Blocks that are counted after a page is full. Bounded, so that a first page takes no longer in a longer log. */
+const COUNTED_BLOCKS = 64;
+const TURN_MS = 2;
+const MAX_REMEMBERED = 16_384;
+
+/** Methods reject with TlogError when entries cannot be read, and with the signal's reason. */
+export class Search implements Questions {
+  readonly #index: SearchIndex;
+  readonly #source: EntrySource;
+  readonly #options: SearchOptions;
+  readonly #approvers = new Map<number, string | undefined>();
+  /** By subject and key, which recur in every block. */
+  readonly #scopeVerdicts = new Map<string, Map<string | undefined, boolean>>();
+  #scopeTests = 0;
+  #turnEnds = performance.now() + TURN_MS;
+
+  constructor(index: SearchIndex, source: EntrySource, options: SearchOptions = {}) {
+    this.#index = index;
+    this.#source = source;
+    this.#options = options;
+  }
+
+  async page(filter: Filter, request: Reading = {}): Promise<Page> {
+    const {
+      oldestFirst = false,
+      withTotal = false,
+      maxBytes = MAX_ANSWER_BYTES,
+      maxBundles = Number.POSITIVE_INFINITY,
+    } = request;
+    const limit = Math.min(MAX_LIMIT, Math.max(1, request.limit ?? DEFAULT_LIMIT));
+    const logSize = this.#source.size();
+    const { from, before } = within(request, logSize);
+    const entries: LoggedEntry[] = [];
+    const bundles = new Set<number>();
+    let [bytes, further, countedBlocks] = [0, 0, 0];
+    /** From the first match that has no room in the page on. */
+    let overflow: LeafRange | undefined;
+    let unseen: LeafRange | undefined;
+    for await (const { view, rows, rest } of this.#select(filter, { from, before }, oldestFirst)) {
+      if (!oldestFirst) rows.reverse();
+      let taken = 0;
+      while (overflow === undefined && taken < rows.length) {
+        const leaf = view.block.firstLeaf + rows[taken]!;
+        bundles.add(Math.floor(leaf / TILE_WIDTH));
+        if (entries.length === limit || bytes >= maxBytes || bundles.size > maxBundles) {
+          overflow = oldestFirst ? { from: leaf, before } : { from, before: leaf + 1 };
+          break;
+        }
+        const found = await view.entry(rows[taken++]!);
+        // The index is no record: the entry itself decides who may see it.
+        if (found === undefined || this.#options.inScope?.(found.entry) === false) continue;
+        if (request.isVisible?.(found.entry) === false) continue;
+        entries.push(found);
+        bytes += found.bytes.length;
+      }
+      further += rows.length - taken;
+      const isFull = overflow !== undefined || entries.length === limit;
+      if (this.#isLate || (isFull && (!withTotal || countedBlocks++ === COUNTED_BLOCKS))) {
+        unseen = rest;
+        break;
+      }
+    }
+    const total = entries.length + further;
+    return {
+      entries,
+      total,
+      isTotalExact: unseen === undefined,
+      rest: overflow ?? unseen,
+      ...this.#coverage(logSize),
+    };
+  }
+
+  async count(filter: Filter, by: readonly Dimension[], range: LeafRange = {}): Promise<PartialCounts> {
+    const logSize = this.#source.size();
+    const counter = new GroupCounter(MAX_ANSWER_BYTES);
+    let total = 0;
+    let uncounted: LeafRange | undefined;
+    for await (const { view, mask, rows, rest } of this.#select(filter, within(range, logSize), false)) {
+      if (rows.length > 0) {
+        const columns: Column[] = [];
+        for (const dimension of by) columns.push(await view.column(dimension, mask));
+        const counted = counter.add(view.block, columns, rows.reverse());
+        total += counted;
+        if (counted < rows.length) {
+          uncounted = { from: range.from, before: view.block.firstLeaf + rows[counted]! + 1 };
+          break;
+        }
+      }
+      if (this.#isLate) {
+        uncounted = rest;
+        break;
+      }
+    }
+    return { groups: counter.groups(), total, rest: uncounted, ...this.#coverage(logSize) };
+  }
+
+  get #isLate(): boolean {
+    return performance.now() >= (this.#options.stopAt ?? Number.POSITIVE_INFINITY);
+  }
+
+  #coverage(logSize: number): Coverage {
+    return {
+      logSize,
+      prunedBefore: this.#source.prunedBefore(),
+      scoped: this.#options.inScope !== undefined,
+    };
+  }
+
+  /** Each block that had to be looked into, also without a match: the caller may want to stop there. */
+  async *#select(
+    filter: Filter,
+    { from, before }: { readonly from: number; readonly before: number },
+    oldestFirst: boolean,
+  ): AsyncGenerator<Selection> {
+    const selector = selectorOf(filter);
+    if (from >= before) return;
+    const { since, until } = windowOf(filter);
+    const { store } = this.#index;
+    const [first, last] = [Math.floor(from / BLOCK_ROWS), Math.floor((before - 1) / BLOCK_ROWS)];
+    let known: { readonly partition: number; readonly mayMatch: boolean } | undefined;
+    for (let step = 0; step <= last - first; step++) {
+      const number = oldestFirst ? first + step : last - step;
+      if (this.#index.isStored(this.#source, number)) {
+        const { minTime, maxTime } = store.summary(number)!;
+        if (maxTime < since || minTime >= until) continue;
+        const partition = Math.floor(number / PARTITION_BLOCKS);
+        if (known?.partition !== partition) {
+          await this.#breathe();
+          known = { partition, mayMatch: selector.mayMatch(store, partition) };
+        }
+        if (!known.mayMatch) continue;
+      } else {
+        // While this block is made, others of its partition may be stored, with values that were not listed before.
+        known = undefined;
+      }
+      await this.#breathe();
+      const view = await this.#view(number);
+      const { firstLeaf } = view.block;
+      const mask = new Uint8Array(BLOCK_ROWS).fill(1, Math.max(0, from - firstLeaf), before - firstLeaf);
+      if (firstLeaf < this.#source.prunedBefore()) clearPruned(view, mask);
+      await selector.narrow(view, mask);
+      this.#keepInScope(view, mask);
+      const rest = oldestFirst ? { from: firstLeaf + BLOCK_ROWS, before } : { from, before: firstLeaf };
+      yield { view, mask, rows: rowsOf(mask), rest: rest.from < rest.before ? rest : undefined };
+    }
+  }
+
+  async #breathe(): Promise<void> {
+    if (performance.now() >= this.#turnEnds) {
+      await nextTurn();
+      this.#turnEnds = performance.now() + TURN_MS;
+    }
+    this.#options.signal?.throwIfAborted();
+  }
+
+  async #view(number: number): Promise<BlockView> {
+    const block = await this.#index.block(this.#source, number);
+    return new BlockView(block, this.#source, (vote) => this.#approverOf(vote));
+  }
+
+  #keepInScope(view: BlockView, mask: Mask): void {
+    if (this.#options.inScope === undefined || !mask.includes(1)) return;
+    const rows = rowsOf(mask);
+    const ids = combinationsOf([view.stored('workload'), view.stored('key')], rows);
+    const verdicts: number[] = [];
+    for (let i = 0; i < rows.length; i++) {
+      if (ids[i] === verdicts.length) verdicts.push(this.#isInScope(view, rows[i]!) ? 1 : 0);
+      mask[rows[i]!] = verdicts[ids[i]!]!;
+    }
+  }
+
+  #isInScope(view: BlockView, row: number): boolean {
+    const subject = valuesAt(view.stored('workload'), row)[0]!;
+    const key = valuesAt(view.stored('key'), row)[0] || undefined;
+    const known = this.#scopeVerdicts.get(subject)?.get(key);
+    if (known !== undefined) return known;
+    if (++this.#scopeTests % MAX_REMEMBERED === 0) this.#scopeVerdicts.clear();
+    const verdict = this.#options.inScope?.({ subject, key }) !== false;
+    return this.#scopeVerdicts.getOrInsert(subject, new Map()).getOrInsert(key, verdict);
+  }
+
+  /** Undefined also for a vote outside of the asker's scope. */
+  async #approverOf(vote: number): Promise<string | undefined> {
+    if (this.#approvers.has(vote)) return this.#approvers.get(vote);
+    if (!Number.isInteger(vote) || vote < 0 || vote >= this.#source.size()) return undefined;
+    await this.#breathe();
+    const view = await this.#view(Math.floor(vote / BLOCK_ROWS));
+    const row = vote % BLOCK_ROWS;
+    const approver = this.#isInScope(view, row) ? valuesAt(view.stored('approver'), row)[0] : undefined;
+    if (this.#approvers.size === MAX_REMEMBERED) this.#approvers.clear();
+    this.#approvers.set(vote, approver);
+    return approver;
+  }
+}
+
+function within({ from = 0, before }: LeafRange, logSize: number): { from: number; before: number } {
+  return { from, before: Math.min(logSize, before ?? logSize) };
+}
+
+function clearPruned({ block }: BlockView, mask: Mask): void {
+  const times = block.times();
+  for (let row = 0; row < BLOCK_ROWS; row++) if (Number.isNaN(times[row])) mask[row] = 0;
+}

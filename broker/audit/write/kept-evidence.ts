@@ -1,0 +1,119 @@
+/**
+ * The bytes of accepted evidence, in `evidence/` of the log's directory: a line `DIGEST BASE64URL` for each. They are not in
+ * entries, because a token may say more about a person than `record` lists. An entry `evidence` names the file.
+ */
+
+import { hash, randomBytes } from 'node:crypto';
+import { groupCommit } from '../../common/fs/group-commit.ts';
+import { AuditError, type AuditLog } from '../entry/entry.ts';
+import type { Entry } from '../entry/entry-format.ts';
+import { type AppendFile, readIfPresent, type Storage } from './storage.ts';
+
+export const EVIDENCE = 'evidence';
+export const EVIDENCE_FILE: RegExp = /^evidence\/[0-9a-f-]+$/;
+/** A file is read whole to find one line. */
+const FILE_BYTES = 4 << 20;
+/** Digests that are known to be kept. One that is shown again after so many others, or after a restart, is written again. */
+const REMEMBERED = 65_536;
+
+/** With `credential`, the digest, this finds the entry of a piece of evidence. */
+export const KEPT = { kind: 'attestation', operation: 'evidence' } as const;
+
+export class KeptEvidence {
+  readonly #storage: Storage;
+  readonly #audit: Pick<AuditLog, 'append'>;
+  readonly #kept = new Map<string, Promise<void>>();
+  readonly #append = groupCommit((lines: readonly string[]) => this.#write(lines));
+  #open: { readonly path: string; readonly file: AppendFile; bytes: number } | undefined;
+  /** UTC. Retention goes by days: each has files and entries of its own, also for evidence that was shown before. */
+  #day = today();
+
+  constructor(storage: Storage, audit: Pick<AuditLog, 'append'>) {
+    this.#storage = storage;
+    this.#audit = audit;
+  }
+
+  /** Resolves when the bytes and their entry are durable. @throws AuditError */
+  keep(workload: string, kind: string, bytes: Uint8Array): Promise<void> {
+    const digest = hash('sha256', bytes);
+    if (this.#day !== today()) {
+      this.#day = today();
+      this.#kept.clear();
+    }
+    let kept = this.#kept.get(digest);
+    if (kept === undefined) {
+      if (this.#kept.size >= REMEMBERED)
+        for (const old of [...this.#kept.keys()].slice(0, REMEMBERED / 16)) this.#kept.delete(old);
+      kept = this.#keepNew(workload, kind, bytes, digest);
+      this.#kept.set(digest, kept);
+    }
+    return kept;
+  }
+
+  /** The bytes that an entry `evidence` tells of. @throws AuditError when they are gone or changed */
+  async read({ credential: digest, detail }: Entry): Promise<Buffer> {
+    const path = String(detail?.['file']);
+    const file = EVIDENCE_FILE.test(path) ? await readIfPresent(this.#storage, path) : undefined;
+    const line = Buffer.from(file ?? [])
+      .toString('latin1')
+      .split('\n')
+      .find((one) => one.startsWith(`${digest} `));
+    const bytes = Buffer.from(line?.split(' ')[1] ?? '', 'base64url');
+    if (hash('sha256', bytes) === digest) return bytes;
+    throw new AuditError(
+      'AUDIT_INCONSISTENT',
+      `this evidence ${line === undefined ? 'is missing from' : 'was changed in'} ${path} of the log's directory: bring that file back from a copy`,
+    );
+  }
+
+  /** Ends the file that is being written. */
+  async close(): Promise<void> {
+    const open = this.#open;
+    this.#open = undefined;
+    await open?.file.close();
+  }
+
+  async #keepNew(subject: string, kind: string, bytes: Uint8Array, digest: string): Promise<void> {
+    try {
+      const file = await this.#append(`${digest} ${Buffer.from(bytes).toString('base64url')}\n`);
+      await this.#audit.append({
+        ...KEPT,
+        subject,
+        credential: digest,
+        decision: 'allow',
+        detail: { kind, file },
+      });
+    } catch (error) {
+      this.#kept.delete(digest);
+      throw error;
+    }
+  }
+
+  async #write(lines: readonly string[]): Promise<readonly string[]> {
+    try {
+      if (this.#open?.path.includes(`/${this.#day}`) === false) await this.close();
+      if (this.#open === undefined) {
+        const path = `${EVIDENCE}/${this.#day}-${randomBytes(8).toString('hex')}`;
+        await this.#storage.makeDirectory(EVIDENCE);
+        this.#open = { path, file: await this.#storage.create(path), bytes: 0 };
+        for (const directory of ['.', EVIDENCE]) await this.#storage.syncDirectory(directory);
+      }
+      const open = this.#open;
+      const bytes = Buffer.from(lines.join(''));
+      await open.file.append(bytes);
+      await open.file.sync();
+      open.bytes += bytes.length;
+      if (open.bytes >= FILE_BYTES) await this.close();
+      return lines.map(() => open.path);
+    } catch (cause) {
+      // A file whose write or sync failed is never written again. One of which no entry tells is not left behind either.
+      const failed = this.#open;
+      await Promise.allSettled([this.close(), failed?.bytes === 0 && this.#storage.remove(failed.path)]);
+      throw new AuditError('AUDIT_UNAVAILABLE', `evidence cannot be kept: ${String(cause)}`, cause);
+    }
+  }
+}
+
+function today(): string {
+  return new Date().toISOString().slice(0, 10);
+}

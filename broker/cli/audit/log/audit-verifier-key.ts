@@ -1,0 +1,70 @@
+/** `lastmile audit verifier-key`: the keys that a log is verified with. */
+
+import type { Command } from 'commander';
+import { verifyCheckpoint } from '../../../audit/tlog/checkpoint.ts';
+import { TlogError } from '../../../audit/tlog/hash.ts';
+import { TrustedKeys } from '../../../audit/tlog/key-list.ts';
+import { formatVerifierKey, parseVerifierKey } from '../../../audit/tlog/note.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { writeOutput } from '../../input/files.ts';
+import { givenVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { json, write } from '../../shared/output.ts';
+
+interface Flags extends ConnectionFlags {
+  readonly out?: string;
+  readonly verifierKey: readonly string[];
+}
+
+export function addAuditVerifierKey(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('verifier-key')
+    .description(
+      "The log's verifier key (a C2SP signed-note vkey). During a rotation it is the old one, which leads to the next once that has taken over. Keep it where the broker cannot change it, and give it to whoever is to verify the log: what it signed is the log's.",
+    )
+    .option('--out <file>', 'where it goes; default standard output')
+    .addOption(
+      verifierKeyOption(
+        'a key that you have pinned, or @FILE: the keys that the signed key lists lead to from there, or exit code 4',
+      ),
+    )
+    .addHelpText(
+      'after',
+      '\nExample:\n  lastmile audit verifier-key --out log.vkey\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey\n',
+    )
+    .action(async (flags: Flags) => {
+      const pinned = await givenVerifierKeys(context, flags.verifierKey);
+      const named = await atControl(context, flags, (client) => client.audit('GetCheckpoint', {}));
+      // Not the next key of an overlap: a pin on that would outlast a roll-back.
+      const verifierKeys =
+        pinned === undefined ? [named.verifierKey] : followed(pinned, named.keyLists, named.checkpoint);
+      if (flags.json === true) await write(context.stdout, json({ verifierKeys }));
+      if (flags.json === true && flags.out === undefined) return;
+      await writeOutput(context, flags.out, [Buffer.from(verifierKeys.map((key) => `${key}\n`).join(''))]);
+    });
+  withConnection(command, context);
+}
+
+/** @throws CliError with exit code 4 unless the lists lead to a key that signed the checkpoint */
+function followed(
+  pinned: readonly string[],
+  lists: readonly string[],
+  checkpoint: string,
+): readonly string[] {
+  try {
+    const { current } = new TrustedKeys(pinned.map(parseVerifierKey), lists);
+    verifyCheckpoint(checkpoint, current);
+    return current.map(formatVerifierKey);
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(
+      EXIT.unverified,
+      `no key list leads from the given key to the log's: ${cause.message}`,
+      {
+        advice: "keep your key; if the log's key was lost, take the new one from a person whom you trust",
+        cause,
+      },
+    );
+  }
+}

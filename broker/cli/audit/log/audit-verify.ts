@@ -1,0 +1,222 @@
+/** `lastmile audit verify`: checks a whole log, of a broker or a copy. */
+
+import { type Command, Option } from 'commander';
+import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
+import { TlogError } from '../../../audit/tlog/hash.ts';
+import { parseNote } from '../../../audit/tlog/note.ts';
+import type { PublishedLog } from '../../../audit/tlog/published.ts';
+import {
+  type LogReport,
+  type Verdict,
+  type VerifyLogOptions,
+  verifyLog,
+} from '../../../audit/tlog/verify/verify-log.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { collect } from '../../input/arguments.ts';
+import { readTextFile } from '../../input/files.ts';
+import { publishedBy, publishedIn } from '../../input/log-entries.ts';
+import { originsKeyOption } from '../../input/origins.ts';
+import {
+  earlierKeyOption,
+  givenVerifierKeys,
+  namedVerifierKeys,
+  newestCheckpoint,
+  verifierKeyOption,
+} from '../../input/verifier-key.ts';
+import { givenTrust, witnessPolicyOption } from '../../input/witness-policy.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
+import { fields, json, printable, write } from '../../shared/output.ts';
+import { type BundleFlags, verifyBundleCommand } from '../bundle/verify.ts';
+
+const MAX_CHECKPOINT_BYTES = 1024 * 1024;
+
+interface Flags extends ConnectionFlags, BundleFlags {
+  readonly directory?: string;
+  readonly earlierKey: readonly string[];
+  readonly checkpoint: readonly string[];
+}
+
+interface Verification {
+  readonly report: LogReport;
+  readonly isKeyFromBroker: boolean;
+  /** What to do when it is incomplete. */
+  readonly ifMissing: string;
+}
+
+export function addAuditVerify(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('verify')
+    .description(
+      'Recomputes the whole log from its entries: tiles, signed checkpoint, and that no entry of any subject is missing. With --directory it needs no broker, and the log may grow meanwhile. Exit code 4 when something is not as it should be, 5 when nothing is wrong and something is missing, as from a copy that was not made to its end.',
+    )
+    .argument('[bundle]', 'verify this bundle instead, offline, and say what it proves and what it does not')
+    .option('--directory <dir>', 'a copy of the log, or the directory of the broker')
+    .addOption(
+      verifierKeyOption(
+        'a key of the log, or @FILE, from which its key lists are followed; without a broker it must be given',
+      ),
+    )
+    .addOption(witnessPolicyOption())
+    .addOption(originsKeyOption())
+    .addOption(earlierKeyOption())
+    .addOption(
+      new Option(
+        '--checkpoint <file>',
+        'a checkpoint that was kept elsewhere, and that the log must have gone on from; may be given several times',
+      )
+        .argParser(collect)
+        .default([], 'none'),
+    )
+    .addHelpText(
+      'after',
+      '\nExamples:\n  lastmile audit verify\n  lastmile audit verify payments.bundle --verifier-key @log.vkey\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey --checkpoint kept/checkpoint.2026-11-01\n',
+    )
+    .action(async (bundle: string | undefined, flags: Flags, asGiven: Command) => {
+      if (bundle !== undefined) return await verifyBundleCommand(context, bundle, flags, asGiven);
+      refuseGiven(asGiven, ['originsKey'], 'that is for a bundle');
+      if (flags.directory !== undefined) refuseConnection(asGiven, 'with --directory no broker is asked');
+      const verification =
+        flags.directory === undefined
+          ? await verifyOnline(context, flags)
+          : await verifyDirectory(context, flags, flags.directory);
+      const { report, isKeyFromBroker } = verification;
+      await write(
+        context.stdout,
+        flags.json === true ? json({ ...report, isKeyFromBroker }) : reportText(verification),
+      );
+      if (report.verdict === 'changed')
+        throw new CliError(EXIT.unverified, 'the log is not what it should be', {
+          advice: 'keep everything as it is, and call the security team',
+        });
+      if (report.verdict === 'incomplete')
+        throw new CliError(EXIT.incomplete, 'something is missing; what is there is as it should be', {
+          advice: verification.ifMissing,
+        });
+    });
+  withConnection(command, context);
+}
+
+async function verifyOnline(context: CliContext, flags: Flags): Promise<Verification> {
+  const { verifierKeys: given, witnessPolicy } = await givenTrust(context, flags);
+  const before = await keptBefore(context, flags);
+  return await atControl(context, flags, async (client) => {
+    const named = namedVerifierKeys(await newestCheckpoint(client));
+    const log = publishedBy(client);
+    const report = await verifyLog({ ...log, verifierKeys: given ?? named, witnessPolicy, ...before });
+    return { report, isKeyFromBroker: given === undefined, ifMissing: log.ifMissing };
+  });
+}
+
+async function verifyDirectory(context: CliContext, flags: Flags, directory: string): Promise<Verification> {
+  const { verifierKeys, witnessPolicy } = await givenTrust(context, flags);
+  if (verifierKeys === undefined) {
+    throw new CliError(EXIT.usage, 'without the verifier key of the log, its signature proves nothing', {
+      advice: `give the key that you kept, as in --verifier-key @log.vkey; ${lastmile`audit verifier-key`} gets it from a running broker`,
+    });
+  }
+  const before = await keptBefore(context, flags);
+  const log = publishedIn(context, directory);
+  await requireLogDirectory(log, directory);
+  const report = await verifyLog({ ...log, verifierKeys, witnessPolicy, ...before });
+  return { report, isKeyFromBroker: false, ifMissing: log.ifMissing };
+}
+
+/** @throws CliError with exit code 2 for a file that cannot be read, or a key that is none */
+async function keptBefore(
+  context: CliContext,
+  { checkpoint, earlierKey }: Flags,
+): Promise<Pick<VerifyLogOptions, 'keptCheckpoints' | 'earlierKeys'>> {
+  const earlierKeys = await givenVerifierKeys(context, earlierKey);
+  const keptCheckpoints = await Promise.all(
+    checkpoint.map(async (file) => ({
+      name: file,
+      note: keptCheckpoint(await readTextFile(context, file, MAX_CHECKPOINT_BYTES), file),
+    })),
+  );
+  return { keptCheckpoints, earlierKeys };
+}
+
+/**
+ * Restores the final newline, which shells and editors drop or repeat. The signed text ends before the signature lines.
+ *
+ * @throws CliError with exit code 2: a file that is not a checkpoint is no evidence against the log
+ */
+function keptCheckpoint(text: string, file: string): string {
+  const note = `${text.trim()}\n`;
+  try {
+    parseTreeHead(parseNote(note).text);
+    return note;
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(
+      EXIT.usage,
+      `\`${file}\` is not a checkpoint (${cause.message}); the log was not checked`,
+      {
+        advice: `give a file that ${lastmile`audit checkpoint --out FILE`} wrote`,
+        cause,
+      },
+    );
+  }
+}
+
+/** @throws CliError with exit code 2 for a wrong path, and for a copy made in text mode */
+async function requireLogDirectory(log: PublishedLog, directory: string): Promise<void> {
+  const head = (await log.read('checkpoint')) ?? (await log.read('treehead'));
+  if (head === undefined && (await log.list?.('tile'))?.length === 0)
+    throw new CliError(EXIT.usage, `${directory} does not exist or contains no audit log`, {
+      advice: 'give the directory that has checkpoint and tile/, such as audit.directory or BACKUP/log',
+    });
+  if (head !== undefined && /^([^\r\n]*\r\n)+$/.test(Buffer.from(head).toString()))
+    throw new CliError(
+      EXIT.usage,
+      `the line ends in ${directory} were converted to CRLF; the log was not checked`,
+      {
+        advice: 'copy the directory again in binary mode; with git, turn core.autocrlf off',
+      },
+    );
+}
+
+const RESULTS: Readonly<Record<Verdict, string>> = {
+  sound: 'sound',
+  incomplete: 'INCOMPLETE',
+  changed: 'NOT SOUND',
+};
+
+function commitmentsText({ count, newest }: LogReport['commitments']): string {
+  if (newest === undefined) return 'no log.heads confirmed';
+  return `${count} log.heads confirmed, the last at entry ${newest.leaf}`;
+}
+
+function reportText({ report, isKeyFromBroker }: Verification): string {
+  const signature = report.isSignatureVerified
+    ? `verified${isKeyFromBroker ? ', by the key that the broker itself names' : ''}`
+    : 'not verified';
+  const summary = fields([
+    ['log', report.origin],
+    ['entries', report.entries],
+    ['subjects', report.subjects],
+    ['heads', commitmentsText(report.commitments)],
+    ['checkpoint', `over ${report.checkpointSize} entries, signature ${signature}`],
+    ['root hash', report.rootHash],
+    ...report.cosigners.map(
+      ({ name, time }) => ['witness', `${name}, over ${report.witnessedSize} entries, at ${time}`] as const,
+    ),
+    ...report.currentKeys.map((key) => ['current key', key] as const),
+    ...report.kept.map(
+      ({ name, treeSize }) => ['goes on from', `${name}, over ${treeSize} entries`] as const,
+    ),
+    ['result', RESULTS[report.verdict]],
+  ]);
+  const findings = report.findings.map(({ severity, message, leafIndex }) => {
+    const where = leafIndex === undefined ? '' : ` (entry ${leafIndex})`;
+    return `${severity}: ${printable(message)}${where}\n`;
+  });
+  const leftOut = Object.entries(report.leftOut).map(
+    ([kind, count]) => `${count} more findings of the kind ${kind} are not shown\n`,
+  );
+  const reconciled = report.reconciliation.lines.map((line) => `${printable(line)}\n`);
+  return summary + reconciled.join('') + findings.join('') + leftOut.join('');
+}

@@ -1,0 +1,205 @@
+/** `lastmile audit`: its verbs, of which `show` and `checkpoint` stand here. */
+
+import { hash as digest } from 'node:crypto';
+import { type Command, Option } from 'commander';
+import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
+import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
+import { leafHash } from '../../../audit/tlog/hash.ts';
+import { parseNote } from '../../../audit/tlog/note.ts';
+import { parseTlogProof } from '../../../audit/tlog/tlog-proof.ts';
+import { describeWitnessing, type Witnessing } from '../../../audit/tlog/witness/quorum.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
+import { count } from '../../input/arguments.ts';
+import { readWhole, writeOutput } from '../../input/files.ts';
+import { namedVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
+import { givenTrust, type TrustFlags, witnessPolicyOption } from '../../input/witness-policy.ts';
+import { addAuditRotateKey } from '../../keys/audit-rotate-key.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { json, printable, write } from '../../shared/output.ts';
+import { checkReceipt, checkReceiptWitnesses } from '../../workload/receipt.ts';
+import { auditUse, keptPolicy, requireCovered, useLines } from '../approvals/audit-approvals.ts';
+import { addAuditBundle } from '../bundle/bundle.ts';
+import { addAuditMine } from '../bundle/mine.ts';
+import { addAuditEvidence } from '../evidence.ts';
+import { addAuditFind } from '../find/find.ts';
+import { addAuditImpact } from '../impact/impact.ts';
+import { addAuditMonitor } from '../monitor/monitor.ts';
+import { addAuditOrigins } from '../monitor/origins.ts';
+import type { Entry } from '../query/entry-table.ts';
+import { addAuditQuery } from '../query/query.ts';
+import { addAuditReindex } from '../query/reindex.ts';
+import { addAuditTail } from '../query/tail.ts';
+import { addAuditReconcile } from '../reconcile/reconcile.ts';
+import { addAccessReview } from '../review/access-review.ts';
+import { addRelint } from '../review/relint.ts';
+import { addAuditFsck } from '../storage/fsck.ts';
+import { withReceipt } from '../storage/held-entry.ts';
+import { addAuditRestore } from '../storage/restore.ts';
+import { addAuditAccept } from './audit-accept.ts';
+import { addAuditVerifierKey } from './audit-verifier-key.ts';
+import { addAuditVerify } from './audit-verify.ts';
+
+interface ShowFlags extends ConnectionFlags, TrustFlags {
+  readonly entry?: string;
+  readonly receipt?: string;
+  readonly policy?: string;
+}
+
+interface CheckpointFlags extends ConnectionFlags {
+  readonly heads?: boolean;
+  readonly newest?: boolean;
+  readonly out?: string;
+}
+
+export function addAudit(program: Command, context: CliContext): void {
+  const audit = program
+    .command('audit')
+    .description('The log. For auditors; a workload reads its own trail with `mine`.');
+  addAuditQuery(audit, context);
+  addAuditFind(audit, context);
+  addAuditTail(audit, context);
+  addShow(audit, context);
+  addAuditImpact(audit, context);
+  addAuditEvidence(audit, context);
+  addAuditBundle(audit, context);
+  addAuditMine(audit, context);
+  addAuditVerify(audit, context);
+  addCheckpoint(audit, context);
+  addAuditMonitor(audit, context);
+  addAuditOrigins(audit, context);
+  addAuditReindex(audit, context);
+  addAccessReview(audit, context);
+  addRelint(audit, context);
+  addAuditVerifierKey(audit, context);
+  addAuditReconcile(audit, context);
+  addAuditRotateKey(audit, context);
+  addAuditFsck(audit, context);
+  addAuditRestore(audit, context);
+  addAuditAccept(audit, context);
+}
+
+interface ProvenEntry {
+  readonly entry: Entry;
+  readonly receipt: string;
+  readonly treeSize: number;
+  readonly witnessing: Witnessing | undefined;
+}
+
+function parseEntry(logged: LoggedEntry__Output): Entry {
+  try {
+    return JSON.parse(Buffer.from(logged.entry).toString('utf8')) as Entry;
+  } catch (cause) {
+    throw new CliError(EXIT.unverified, `entry ${logged.leafIndex} is not JSON`, { cause });
+  }
+}
+
+function addShow(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('show')
+    .description(
+      'One entry, after checking its inclusion in the signed checkpoint, and the approvals that it used: their signatures, by people who were enrolled, over an act that is what was done. Exit code 4 when a check fails, 5 when one cannot be made.',
+    )
+    .argument('<leaf>', 'index of the entry', count)
+    .option('--entry <file>', 'its exact bytes, kept elsewhere: proves an entry that the broker has pruned')
+    .option('--receipt <file>', 'write the receipt (c2sp.org/tlog-proof@v1) here')
+    .addOption(
+      verifierKeyOption("the log's key, or @FILE, from somebody you trust; default: as the broker names it"),
+    )
+    .addOption(witnessPolicyOption())
+    .option(
+      '--policy <file>',
+      'the policy that the entry names, where you may not read it from the broker: by it approvals are counted again',
+    )
+    .addHelpText('after', '\nExample:\n  lastmile audit show 17 --receipt 17.tlog-proof\n')
+    .action(async (leafIndex: number, flags: ShowFlags) => {
+      const { verifierKeys: given, witnessPolicy } = await givenTrust(context, flags);
+      const policy =
+        flags.policy === undefined ? undefined : await readWhole(context, flags.policy, MAX_POLICY_BYTES);
+      const shown = await atControl(context, flags, async (client) => {
+        const verifierKeys = given ?? namedVerifierKeys(await client.audit('GetCheckpoint', {}));
+        const read = async (leaf: number): Promise<ProvenEntry> => {
+          const { entry: logged, receipt } =
+            flags.entry !== undefined && leaf === leafIndex
+              ? await withReceipt(context, client, flags.entry, leaf)
+              : await client.audit('GetEntry', { leafIndex: leaf });
+          if (!logged) throw new CliError(EXIT.failed, `the log has no entry ${leaf}`);
+          const treeSize = checkReceipt(receipt, leafHash(logged.entry), leaf, verifierKeys);
+          return {
+            entry: parseEntry(logged),
+            receipt,
+            treeSize,
+            witnessing: checkReceiptWitnesses(receipt, witnessPolicy),
+          };
+        };
+        const proven = await read(leafIndex);
+        const approval = await auditUse(
+          { leafIndex, entry: proven.entry },
+          {
+            origin: originOf(proven.receipt),
+            entry: async (leaf) => ({ leafIndex: leaf, entry: (await read(leaf)).entry }),
+            policy: async (hash) =>
+              policy === undefined ? await keptPolicy(client, hash) : givenPolicy(policy, hash),
+          },
+        );
+        return { ...proven, approval };
+      });
+      const { entry, receipt, treeSize, approval, witnessing } = shown;
+      if (flags.receipt !== undefined) await writeOutput(context, flags.receipt, [Buffer.from(receipt)]);
+      const trusted = given === undefined ? ', by the key that the broker names' : '';
+      const cosigned = witnessing === undefined ? '' : `${printable(describeWitnessing(witnessing))}\n`;
+      const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${approval === undefined ? '' : useLines(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
+      await write(
+        context.stdout,
+        flags.json === true ? json({ leafIndex, ...shown, approvals: approval?.votes ?? [] }) : text,
+      );
+      if (approval !== undefined) requireCovered(approval);
+    });
+  withConnection(command, context);
+}
+
+/** @throws CliError with exit code 2: a wrong or re-encoded file is no evidence against the entry */
+function givenPolicy(bytes: Uint8Array, wanted: string): Uint8Array {
+  const found = `sha256:${digest('sha256', bytes)}`;
+  if (found === wanted) return bytes;
+  throw new CliError(EXIT.usage, `--policy has the hash ${found}, but the entry names ${wanted}`, {
+    advice: `give the exact bytes, which ${lastmile`policy show --hash ${wanted} --out FILE`} writes`,
+  });
+}
+
+/** Of the log, by a receipt that holds. */
+function originOf(receipt: string): string {
+  return parseTreeHead(parseNote(parseTlogProof(receipt).checkpoint).text).origin;
+}
+
+function addCheckpoint(audit: Command, context: CliContext): void {
+  const command = audit
+    .command('checkpoint')
+    .description(
+      'The newest signed checkpoint: keep it elsewhere, and nobody can shorten or rewrite the log before it unseen.',
+    )
+    .option('--newest', 'as it was last signed, instead of signing one over all entries first')
+    .addOption(
+      new Option('--heads', 'first commit to the end of every chain, in an entry log.heads').conflicts(
+        'newest',
+      ),
+    )
+    .option('--out <file>', 'where it goes; default standard output')
+    .addHelpText('after', '\nExample:\n  lastmile audit checkpoint --out checkpoint.$(date +%F)\n')
+    .action(async (flags: CheckpointFlags) => {
+      const answer = await atControl(context, flags, (client) =>
+        client.audit('GetCheckpoint', { fresh: flags.newest !== true, commitHeads: flags.heads === true }),
+      );
+      const { checkpoint, verifierKey } = answer;
+      if (flags.json === true)
+        await write(
+          context.stdout,
+          json({ checkpoint, verifierKey, verifierKeys: namedVerifierKeys(answer) }),
+        );
+      if (flags.out !== undefined) await writeOutput(context, flags.out, [Buffer.from(checkpoint)]);
+      else if (flags.json !== true) await write(context.stdout, printable(checkpoint, '\n'));
+    });
+  withConnection(command, context);
+}

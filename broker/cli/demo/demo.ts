@@ -1,0 +1,129 @@
+/** `npm start`: makes and serves a development instance, and shows what it does with a client of its own. */
+
+import { once } from 'node:events';
+import { join, relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
+import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
+import { visible } from '../../../policy/names/visible.ts';
+import { GatewayError } from '../../api/gateway/parent/listening-sockets.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { createLog, type Log } from '../../common/telemetry/log.ts';
+import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT, hasInstance } from '../../server/dev/instance.ts';
+import { signalled } from '../../server/process/signalled.ts';
+import { type Service, startService } from '../../server/serve.ts';
+import type { DemoOptions } from '../shared/context.ts';
+import { makeDevelopmentInstance } from './development.ts';
+import { settlePorts } from './own-ports.ts';
+
+/** What the demonstration says of itself is enough; what goes wrong is told in full. */
+function warningsOnly(): Log {
+  const log = createLog();
+  return (level, message, fields) => level === 'info' || log(level, message, fields);
+}
+
+/**
+ * `npm start`: makes a development instance if there is none, serves it, and has a client of its own show what it
+ * is for. With `once` it stops after that.
+ *
+ * @throws CliError when a step of the demonstration did not hold
+ */
+export async function demonstrate(options: DemoOptions, stdout: NodeJS.WritableStream): Promise<void> {
+  const log = warningsOnly();
+  const { directory } = options;
+  const shown = visible(relative(process.cwd(), directory)) || '.';
+  // From here on, so that whoever ends the start is told the same as whoever ends the service.
+  const stopped = signalled(['SIGTERM', 'SIGINT', 'SIGHUP']);
+  let isStopped = false;
+  void stopped.then(() => {
+    isStopped = true;
+  });
+  if (!(await hasInstance(directory))) {
+    stdout.write(
+      `Making a development instance in ${shown}: certificates, two SoftHSM2 tokens, keys on both\n`,
+    );
+    await makeDevelopmentInstance(
+      { directory, workloadsPort: DEFAULT_WORKLOADS_PORT, controlPort: DEFAULT_CONTROL_PORT },
+      log,
+    );
+  }
+  let isRight = false;
+  if (!isStopped) {
+    const serving = await startOnOwnPorts(join(directory, 'lastmile.yaml'), log, stdout);
+    try {
+      stdout.write(
+        `Lastmile serves workloads on ${serving.addresses.workloads}, operators on ${serving.addresses.control}\n`,
+      );
+      for (const warning of serving.warnings) stdout.write(`  note  ${warning}\n`);
+      isRight = await showClient(directory, stdout, stopped);
+      if (!isStopped) {
+        stdout.write(isRight ? '\nEvery step held.\n' : '\nA step did not hold: see FAIL above.\n');
+        if (!options.once && isRight) {
+          stdout.write(nextSteps(shown));
+          await Promise.race([stopped, serving.ended]);
+        }
+      }
+    } finally {
+      await serving.stop();
+    }
+  }
+  if (isStopped) stdout.write(`\nEnded, as told by ${await stopped}. The instance stays in ${shown}.\n`);
+  if (!isRight && (options.once || !isStopped))
+    throw new CliError(EXIT.failed, isStopped ? 'the demonstration was cut off' : 'the demonstration failed');
+}
+
+/** @returns whether every step held */
+async function showClient(
+  directory: string,
+  stdout: NodeJS.WritableStream,
+  stopped: Promise<unknown>,
+): Promise<boolean> {
+  const client = startProcess(
+    process.execPath,
+    [fileURLToPath(entryUrl('broker/cli/demo/demo-client')), directory],
+    {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    },
+  );
+  void stopped.then(() => client.kill());
+  client.stdout.pipe(stdout, { end: false });
+  const [code] = (await once(client, 'close')) as [number | null];
+  return code === 0;
+}
+
+/** Two instances that are started at once can find the same port free: the slower one looks again. */
+async function startOnOwnPorts(
+  configPath: string,
+  log: Log,
+  stdout: NodeJS.WritableStream,
+): Promise<Service> {
+  for (let attempt = 1; ; attempt++) {
+    for (const { from, to } of await settlePorts(configPath))
+      stdout.write(`Another program has ${from}: from now on it is ${to}, in lastmile.yaml\n`);
+    try {
+      return await startService(configPath, log);
+    } catch (error) {
+      const isTaken = error instanceof GatewayError && error.code === 'EADDRINUSE';
+      if (!isTaken || attempt === MOST_STARTS) throw error;
+    }
+  }
+}
+
+const MOST_STARTS = 5;
+
+function nextSteps(directory: string): string {
+  const instance = directory === '.lastmile' ? '' : ` --instance ${directory}`;
+  const run = (command: string, rest = ''): string => `  npx lastmile ${command}${instance}${rest}\n`;
+  return [
+    '\nServing until Ctrl-C. In a second terminal, in this directory:\n\n',
+    run('sign payments/jwt README.md --algorithm ES256 --as payments --encoding base64'),
+    run('encrypt payments/data README.md --out README.sealed --as payments'),
+    run('decrypt payments/data README.sealed --as payments', ' | head -3'),
+    run('status'),
+    run('audit query --as auditor'),
+    run('audit verify --as auditor'),
+    run('freeze workload spiffe://example.org/ns/payments/sa/api --reason "trying it"'),
+    run('unfreeze workload spiffe://example.org/ns/payments/sa/api --reason "enough"'),
+    '\n',
+  ].join('');
+}

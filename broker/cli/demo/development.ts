@@ -1,0 +1,69 @@
+/** `lastmile init`: makes a development instance with two SoftHSM2 tokens and keys on both. */
+
+import { join } from 'node:path';
+import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import { initialiseToken } from '../../../hsm-adapters/supervisor/token-init.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { loadConfig } from '../../server/config/config.ts';
+import { DEMO_KEYS } from '../../server/dev/demo-identities.ts';
+import { createInstance, DEFAULT_UID_BASE } from '../../server/dev/instance.ts';
+import { openCore } from '../../server/wiring/broker.ts';
+
+const TOKENS = ['a', 'b'];
+
+interface DevelopmentOptions {
+  readonly directory: string;
+  readonly workloadsPort: number;
+  readonly controlPort: number;
+}
+
+/** `lastmile init`: files and certificates, two SoftHSM2 tokens, and the keys of the demonstration on both. */
+export async function makeDevelopmentInstance(options: DevelopmentOptions, log: Log): Promise<void> {
+  const users = roleUsers({ uidBase: DEFAULT_UID_BASE });
+  await createInstance({
+    ...options,
+    tokens: TOKENS.map((name, number) => ({ name, owner: users.worker(number) })),
+    // The files belong to the worker's user.
+    initialiseToken: ({ owner, ...token }) =>
+      initialiseToken({ ...token, user: owner === undefined ? undefined : { ...owner, groups: [] } }),
+    createKeys: ({ directory }) => createKeys(directory, log),
+  });
+}
+
+/** The log's own key first, so that the creation of all others is under a signed checkpoint. */
+async function createKeys(directory: string, log: Log): Promise<void> {
+  const core = await openCore(loadConfig(join(directory, 'lastmile.yaml')), log);
+  try {
+    await core.announce();
+    await core.administration.create({
+      key: core.config.audit.key,
+      purpose: 'sign',
+      algorithms: ['Ed25519'],
+      tokens: [TOKENS[0]!],
+      modulusBits: 0,
+      verify: 'always',
+    });
+    for (const { key, purpose, algorithms } of DEMO_KEYS) {
+      await core.administration.create({
+        key,
+        purpose,
+        algorithms,
+        tokens: [],
+        modulusBits: 0,
+        verify: 'always',
+      });
+      await core.audit.append({
+        kind: 'method',
+        subject: 'lastmile',
+        operation: 'init',
+        key,
+        version: 1,
+        decision: 'allow',
+        performed: 'yes',
+        detail: { algorithms: [...algorithms], tokens: TOKENS },
+      });
+    }
+  } finally {
+    await core.close();
+  }
+}

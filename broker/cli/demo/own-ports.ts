@@ -1,0 +1,89 @@
+/** The ports of a development instance: those of lastmile.yaml, or the next free ones where another program has them. */
+
+import { createServer } from 'node:net';
+import { parseYamlSource } from '../../../policy/source/source.ts';
+import { formatAddress } from '../../common/config/values.ts';
+import { replaceFile } from '../../common/fs/replace-file.ts';
+import { readBytes } from '../../common/text/read-file.ts';
+import { type LastmileConfig, loadConfig } from '../../server/config/config.ts';
+import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT } from '../../server/dev/instance.ts';
+import { openState } from '../../state/open-state.ts';
+
+const LAST_PORT = 65_535;
+
+/** A listener that has moved because somebody else has its port. */
+interface Move {
+  readonly from: string;
+  readonly to: string;
+}
+
+/**
+ * Has lastmile.yaml name ports that are free now, so that they are the same at the next start: clients keep addresses.
+ * Port 0, another one at every start, is what `npm start` once wrote.
+ *
+ * @throws StateError when it is a broker of this very instance that has them
+ */
+export async function settlePorts(configPath: string): Promise<readonly Move[]> {
+  const { listen, state } = loadConfig(configPath);
+  const wanted = {
+    workloads: listen.workloads.port || DEFAULT_WORKLOADS_PORT,
+    control: listen.control.port || DEFAULT_CONTROL_PORT,
+  };
+  const others = [listen.pages?.address.port, listen.publication?.address.port, listen.metrics?.port];
+  const workloads = await nextFreePort(listen.workloads.host, wanted.workloads, [wanted.control, ...others]);
+  const control = await nextFreePort(listen.control.host, wanted.control, [workloads, ...others]);
+  const moved = [
+    { listener: 'workloads', port: workloads } as const,
+    { listener: 'control', port: control } as const,
+  ].filter(({ listener, port }) => listen[listener].port !== port);
+  if (moved.length === 0) return [];
+  (await openState(state)).close();
+  const bytes = await readBytes(configPath);
+  // The file keeps its encoding, byte-order mark and line ends.
+  const encoding = bytes[0] === 0xff || bytes[0] === 0xfe ? 'utf16le' : 'utf8';
+  const ordered = (content: Buffer) => (bytes[0] === 0xfe ? Buffer.from(content).swap16() : content);
+  const text = moved.reduce(
+    (before, { listener, port }) => withPort(before, listener, listen[listener].port, port),
+    ordered(bytes).toString(encoding),
+  );
+  // Edited in this very moment: that edit counts, and the start says what does not fit.
+  if (!(await replaceFile(configPath, ordered(Buffer.from(text, encoding)), { expected: bytes }))) return [];
+  return moved.flatMap(({ listener, port }) => {
+    const { host, port: before } = listen[listener];
+    return before === 0
+      ? []
+      : [{ from: formatAddress({ host, port: before }), to: formatAddress({ host, port }) }];
+  });
+}
+
+type Listener = keyof Pick<LastmileConfig['listen'], 'workloads' | 'control'>;
+
+/** Changes the number and nothing else of the file, which belongs to whoever edits it. */
+function withPort(text: string, listener: Listener, from: number, to: number): string {
+  const parsed = parseYamlSource(text);
+  if (!parsed.ok) throw new Error('lastmile.yaml was accepted a moment ago');
+  const { line, column } = parsed.source.issue(['listen', listener], '');
+  const lines = text.split(/(?<=\n|\r(?!\n))/);
+  const found = lines[line - 1] ?? '';
+  lines[line - 1] = found.slice(0, column - 1) + found.slice(column - 1).replace(`:${from}`, `:${to}`);
+  return lines.join('');
+}
+
+async function nextFreePort(
+  host: string,
+  first: number,
+  others: readonly (number | undefined)[],
+): Promise<number> {
+  for (let port = first; port <= LAST_PORT; port++)
+    if (!others.includes(port) && (await isFree(host, port))) return port;
+  return first;
+}
+
+/** Whatever else keeps us from a port is for the broker to say: it says so when it listens. */
+function isFree(host: string, port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = createServer();
+    server.once('error', (error: NodeJS.ErrnoException) => resolve(error.code !== 'EADDRINUSE'));
+    server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(true)));
+  });
+}

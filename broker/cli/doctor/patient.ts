@@ -1,0 +1,145 @@
+/** What `lastmile doctor` looks at, and as whom: from the command line, or a token of lastmile.yaml as `serve` has it. */
+
+import { readdirSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
+import { DEFAULT_UID_BASE, type RoleUsers, roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
+import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { readPinNotice } from '../../keys/tokens/workers/pin-notice.ts';
+import { loadConfig } from '../../server/config/config.ts';
+import { ownerAmongWorkers, workerUsers } from '../../server/config/process-users.ts';
+import { findSoftHsm2 } from '../../server/dev/module-path.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { KnownTokenRows } from '../../state/tables/token-rows.ts';
+import type { DoctorOptions } from '../shared/doctor-report.ts';
+import type { TokenSettings } from './doctor-advice.ts';
+import type { ModulePlace } from './doctor-part.ts';
+
+export interface Patient extends ModulePlace, TokenSettings {
+  /** Undefined: to be recognised. */
+  readonly profile: string | undefined;
+  readonly label: string | undefined;
+  readonly serial: string | undefined;
+  readonly require: TokenConfig['require'];
+}
+
+export async function patientOf(options: DoctorOptions): Promise<Patient> {
+  return options.config === undefined ? patientGiven(options) : patientConfigured(options, options.config);
+}
+
+async function patientGiven(options: DoctorOptions): Promise<Patient> {
+  const { profile, label, serial, pinFile, directory, environment } = options;
+  const module = options.module ?? findSoftHsm2();
+  const place = { module, profile: likelyProfile({ module, profile }), directory, environment };
+  const roles = roleUsers();
+  const owner = await ownerAmongWorkers(place, DEFAULT_UID_BASE);
+  return {
+    module,
+    profile,
+    label: options.initialise?.label ?? label,
+    serial,
+    require: undefined,
+    pin: pinFile === undefined ? undefined : { kind: 'file', path: pinFile },
+    directory,
+    environment,
+    groups: [],
+    user: owner === undefined ? nextWorker(roles) : roles.worker(owner),
+  };
+}
+
+/** Before the module has said anything about itself. */
+export function likelyProfile({ module, profile }: Pick<Patient, 'module' | 'profile'>): string {
+  return profile ?? suggestProfile({ manufacturer: '', library: '', path: module });
+}
+
+async function patientConfigured(
+  options: DoctorOptions,
+  { path, token: name }: NonNullable<DoctorOptions['config']>,
+): Promise<Patient> {
+  const config = loadConfig(path);
+  const at = config.tokens.findIndex((token) => token.name === name);
+  const token = config.tokens[at];
+  if (token === undefined) {
+    const names = config.tokens.map((other) => other.name).join(', ');
+    throw new CliError(EXIT.usage, `${path} has no token \`${name}\`; there are: ${names}`);
+  }
+  if (token.nextPin !== undefined)
+    throw new CliError(
+      EXIT.usage,
+      `token ${name} has a \`next_pin\`, so \`pin\` may be wrong by now, and is not tried`,
+      {
+        advice: `${lastmile`status`} says which is right: leave only that one in ${path}`,
+      },
+    );
+  const { module, label, require, pin, directory, environment, groups } = token;
+  const user = (await workerUsers(config))[at];
+  const profile = options.profile ?? token.profile;
+  // One that is made now has a serial that nobody knows.
+  const isNew = options.initialise !== undefined;
+  const serial = token.serial ?? options.serial ?? (isNew ? undefined : knownSerial(config.state, token));
+  if (!isNew && serial !== undefined) await requirePinInForce(config.state, token, serial);
+  return { module, profile, label, serial, require, pin, directory, environment, groups, user };
+}
+
+/** @throws CliError where the broker would not send `pin` to this device either */
+async function requirePinInForce(state: string, { name, pin }: TokenConfig, serial: string): Promise<void> {
+  const refusal = (why: string) =>
+    new CliError(EXIT.failed, `the PIN of token ${name} is not tried: ${why}`, {
+      advice: `see ${lastmile`status`}; with --module and --pin-file in place of --config, doctor tries the PIN that you name`,
+    });
+  const row = await readPinNotice(state, serial).catch((error: unknown) => {
+    throw refusal(`whether its logins are held cannot be looked up (${String(error)})`);
+  });
+  if (row === undefined) return;
+  if (row.isHeld || row.step === 'changing') throw refusal('its logins are held');
+  if ((row.step === 'changed' || row.step === 'done') && row.old === pinName(pin))
+    throw refusal(`it was replaced by that of ${row.next}, and is not sent any more`);
+}
+
+/** Of the token that the label has stood for: whoever can put another one there is not to be told the PIN. */
+function knownSerial(
+  state: string,
+  { name, label }: Pick<TokenConfig, 'name' | 'label'>,
+): string | undefined {
+  const file = join(state, 'state.db');
+  if (label === undefined || statSync(file, { throwIfNoEntry: false }) === undefined) return undefined;
+  let store: StateStore | undefined;
+  try {
+    store = new StateStore(file, 'as it is');
+    return new KnownTokenRows(store).knownSerial(name, label);
+  } catch (cause) {
+    const why = cause instanceof Error ? cause.message : String(cause);
+    throw new CliError(EXIT.failed, `which token ${name} is cannot be looked up: ${why}`, {
+      advice: `say it with --serial: the one that you mean, which ${lastmile`tokens status ${name}`} has under 'meant is serial' where another one has its label now`,
+      cause,
+    });
+  } finally {
+    store?.close();
+  }
+}
+
+/**
+ * The user that `serve` gives to one more token: the first that no process has, so that a module that nobody trusts yet does
+ * not run as the worker of a token that serves.
+ */
+function nextWorker(roles: RoleUsers): ChildUser | undefined {
+  const first = roles.worker(0);
+  if (first === undefined || process.platform !== 'linux') return first;
+  const taken = new Set(
+    readdirSync('/proc')
+      .filter((name) => /^\d+$/.test(name))
+      .map((pid) => statSync(`/proc/${pid}`, { throwIfNoEntry: false })?.uid),
+  );
+  const users = Array.from({ length: 1000 }, (_, number) => roles.worker(number));
+  return users.find((user) => user !== undefined && !taken.has(user.uid)) ?? first;
+}
+
+/** Who the module runs as, for whoever wonders what it may read. */
+export function asWhom(user: ChildUser | undefined): string {
+  if (user !== undefined) return `user id ${user.uid}, as a broker that is started as root runs the worker`;
+  return `user id ${process.getuid?.() ?? 0}, as this command: a broker that is started as root gives the worker a user of its own`;
+}

@@ -1,0 +1,57 @@
+/** A broker in a container: a script that runs the image with what it needs of the machine, and no more. */
+
+import { dirname, join } from 'node:path';
+import { InitError } from '../../server/dev/init-error.ts';
+import { installPin, type Platform, refuseOddPaths } from './platform.ts';
+import type { ProductionTexts } from './production-files.ts';
+
+interface Run {
+  readonly image: string;
+  readonly pinFile: string;
+  /** Each as `--publish` takes it. */
+  readonly published: readonly string[];
+}
+
+/** @throws InitError (`PLACE_UNUSABLE`) */
+export function containerPlatform(directory: string, texts: ProductionTexts, run: Run): Platform {
+  const { data, certificate, key, trustBundle } = texts;
+  // Directories, not files: a file that is mounted stays the old one when an agent renames a new one over it.
+  const elsewhere = [certificate, key, trustBundle, run.pinFile]
+    .filter((file) => !file.startsWith(`${directory}/`))
+    .map(dirname);
+  const mounted = [...new Set([directory, ...elsewhere])];
+  refuseOddPaths([...mounted, data, run.pinFile]);
+  const shared = mounted.find((path) => dirname(path) === '/');
+  if (shared !== undefined)
+    throw new InitError(
+      'PLACE_UNUSABLE',
+      `the container would get all of ${shared}, in the place of its own: keep the broker's files in a directory below it`,
+    );
+  const options = [
+    // The broker ends itself 30 s after its longest hang_limit, which is 10 min at most.
+    '--detach --name lastmile --restart unless-stopped --stop-timeout 660',
+    '--read-only --tmpfs /tmp --ulimit core=0 --security-opt no-new-privileges',
+    '--cap-drop ALL --cap-add CHOWN --cap-add DAC_OVERRIDE --cap-add KILL --cap-add SETGID --cap-add SETUID',
+    ...mounted.map((path) => `--volume ${path}:${path}:ro`),
+    `--volume ${data}:${data}`,
+    ...run.published.map((ports) => `--publish '${ports}'`),
+    `--env LASTMILE_INSTANCE=${directory}`,
+    `"$@" ${run.image} serve`,
+  ];
+  const script = `#!/bin/sh
+# Starts Lastmile's container. Arguments are further options for the engine, such as --device or --volume for the HSM.
+# ENGINE=podman chooses another engine. Files have the same paths inside as outside.
+exec "\${ENGINE:-docker}" run \\
+  ${options.join(' \\\n  ')}
+`;
+  return {
+    files: { 'run-container.sh': script },
+    placePin: installPin(run.pinFile),
+    start: [
+      `Start the container, from an image that has ${texts.token.module}:`,
+      `install -d -m 0711 ${data}`,
+      `sh ${join(directory, 'run-container.sh')}`,
+    ],
+    guide: 'deploy/container/README.md',
+  };
+}

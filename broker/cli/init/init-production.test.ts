@@ -1,0 +1,187 @@
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { parse } from 'yaml';
+import { loadPolicy } from '../../../policy/load/load.ts';
+import { parseConfig } from '../../server/config/config.ts';
+import type { ProductionOptions } from '../shared/context.ts';
+import { makeProductionConfiguration } from './init-production.ts';
+
+let directory: string;
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-production-'));
+});
+afterEach(() => rmSync(directory, { recursive: true }));
+
+const make = (options: Partial<ProductionOptions> = {}): Promise<string> =>
+  makeProductionConfiguration({
+    platform: undefined,
+    directory,
+    administrator: 'spiffe://example.org/human/alice',
+    brokerId: undefined,
+    certificate: undefined,
+    key: undefined,
+    trustBundle: undefined,
+    host: '0.0.0.0',
+    workloadsPort: 7443,
+    controlPort: 7444,
+    data: '/var/lib/lastmile',
+    module: '/opt/hsm/lib.so',
+    profile: 'generic',
+    label: 'payments',
+    serial: undefined,
+    pinFile: undefined,
+    environment: {},
+    ...options,
+  });
+const read = (name: string): Buffer => readFileSync(join(directory, name));
+const config = () => parseConfig(read('lastmile.yaml'), { file: join(directory, 'lastmile.yaml') });
+
+describe('N3: a first production configuration', () => {
+  test('N3: is whole, with the PIN as the unit has it', async () => {
+    const steps = await make();
+    expect(config()).toMatchObject({
+      profile: 'production',
+      trustDomain: 'example.org',
+      administrators: ['spiffe://example.org/human/alice'],
+      state: '/var/lib/lastmile/state',
+      broker: { certificate: join(directory, 'svid/svid.pem') },
+      tokens: [{ label: 'payments', pin: { kind: 'credential', name: 'token-a' } }],
+    });
+    expect(
+      readFileSync(new URL('../../../deploy/systemd/lastmile.service', import.meta.url), 'utf8'),
+    ).toContain('LoadCredentialEncrypted=token-a:');
+    expect(steps).toContain(`systemd-creds encrypt PIN-FILE ${join(directory, 'credentials/token-a')}`);
+    expect(JSON.parse(read('client/operator.json').toString())).toMatchObject({ target: '127.0.0.1:7443' });
+  });
+
+  test.each(['policy.yaml', 'its example without the #'])('N3: %s is a policy', async (which) => {
+    await make();
+    const text = read('policy.yaml').toString();
+    const [head = '', example = ''] = text.split(/(?=^# rules:$)/m);
+    const taken = which === 'policy.yaml' ? text : `${head}${example.replaceAll(/^# /gm, '')}`;
+    const loaded = loadPolicy(Buffer.from(taken), { file: 'policy.yaml', trustDomain: 'example.org' });
+    expect(loaded.issues).toEqual([]);
+  });
+
+  test('N3: takes what is said as it is said', async () => {
+    const label = `it's "a: b" # {c}`;
+    await make({ label, host: '::', environment: { CONF: 'a: b' }, pinFile: '/run/pin' });
+    expect(config()).toMatchObject({
+      listen: { workloads: { host: '::', port: 7443 } },
+      tokens: [{ label, environment: { CONF: 'a: b' }, pin: { kind: 'file', path: '/run/pin' } }],
+    });
+  });
+
+  test.each<[string, Partial<ProductionOptions>, RegExp]>([
+    ['a module that must not hold production keys', { profile: 'nss' }, /refused in production/],
+    ['an administrator that is none', { administrator: 'alice' }, /is a SPIFFE ID/],
+    ['a trust domain as administrator', { administrator: 'spiffe://example.org' }, /is a SPIFFE ID/],
+    ['a broker that is the administrator', { brokerId: 'spiffe://example.org/human/alice' }, /nobody else/],
+    [
+      'an administrator that is the broker',
+      { administrator: 'spiffe://example.org/lastmile/broker' },
+      /nobody else/,
+    ],
+    ['a broker of another trust domain', { brokerId: 'spiffe://example.com/broker' }, /of example\.org/],
+    ['a broker that is more than one line', { brokerId: 'spiffe://example.org/b\n#' }, /of example\.org/],
+    ['a listener that is none', { host: 'everywhere' }, /IP address/],
+    ['a variable that loads code', { environment: { LD_PRELOAD: '/x' } }, /can load code/],
+  ])('N3: of %s nothing is written', async (_what, options, why) => {
+    await expect(make(options)).rejects.toThrow(why);
+    expect(readdirSync(directory)).toEqual([]);
+  });
+
+  test.each(['lastmile.yaml', 'policy.yaml'])(
+    'N3: nothing is written beside a %s that is there',
+    async (name) => {
+      writeFileSync(join(directory, name), 'mine');
+      await expect(make()).rejects.toMatchObject({ reason: 'NAME_TAKEN' });
+      expect(read(name).toString()).toBe('mine');
+      expect(readdirSync(directory)).toEqual([name]);
+    },
+  );
+});
+
+describe('a first configuration for a platform', () => {
+  const container = { name: 'container', image: 'lastmile-hsm:1', metricsPort: 9500 } as const;
+  const kubernetes = { name: 'kubernetes', image: 'lastmile-hsm:1', hsms: [] } as const;
+
+  test('a container has the image’s ports inside, and of the machine only the directories of its files', async () => {
+    await make({
+      platform: container,
+      host: '::',
+      controlPort: 8444,
+      key: '/run/svid/key.pem',
+      data: '/srv/data',
+    });
+    expect(config()).toMatchObject({
+      listen: { control: { host: '0.0.0.0', port: 7444 } },
+      tokens: [{ pin: { kind: 'file', path: join(directory, 'secrets/token-a.pin') } }],
+    });
+    expect(JSON.parse(read('client/operator.json').toString())).toMatchObject({ control: '127.0.0.1:8444' });
+    const line = execFileSync('sh', [join(directory, 'run-container.sh'), '--device', '/dev/hsm'], {
+      env: { PATH: process.env['PATH'], ENGINE: 'echo' },
+      encoding: 'utf8',
+    });
+    const valuesOf = (option: string) =>
+      [...line.matchAll(new RegExp(`${option} (\\S+)`, 'g'))].map(([, value]) => value);
+    expect(valuesOf('--volume')).toEqual([
+      `${directory}:${directory}:ro`,
+      '/run/svid:/run/svid:ro',
+      '/srv/data:/srv/data',
+    ]);
+    expect(valuesOf('--publish')).toEqual(['[::]:7443:7443', '127.0.0.1:8444:7444', '127.0.0.1:9500:9464']);
+    expect(line).toMatch(/^run .* --device \/dev\/hsm lastmile-hsm:1 serve\n$/);
+  });
+
+  const digest = `sha256:${'ab'.repeat(32)}`;
+  test.each([
+    ['hsm', { newName: 'hsm', newTag: 'latest' }],
+    ['registry:5000/hsm', { newName: 'registry:5000/hsm', newTag: 'latest' }],
+    ['registry:5000/hsm:1.10', { newName: 'registry:5000/hsm', newTag: '1.10' }],
+    [`hsm:1@${digest}`, { newName: 'hsm', digest }],
+  ])('an overlay names the image %s', async (image, named) => {
+    await make({ platform: { ...kubernetes, image } });
+    expect(parse(read('kustomization.yaml').toString()).images).toEqual([{ name: 'lastmile', ...named }]);
+  });
+
+  test.each([
+    [[], []],
+    [
+      ['192.0.2.10:1792', '[2001:db8::1]:9004'],
+      [
+        ['192.0.2.10/32', 1792],
+        ['2001:db8::1/128', 9004],
+      ],
+    ],
+  ] as const)('an overlay lets the pod reach %j and nothing else', async (hsms, allowed) => {
+    await make({ platform: { ...kubernetes, hsms } });
+    expect(parse(read('hsm-egress.yaml').toString()).spec.egress).toEqual(
+      allowed.map(([cidr, port]) => ({ to: [{ ipBlock: { cidr } }], ports: [{ protocol: 'TCP', port }] })),
+    );
+  });
+
+  test.each<[string, Partial<ProductionOptions>, string]>([
+    ['an HSM by its name', { platform: { ...kubernetes, hsms: ['hsm.internal:1792'] } }, 'ADDRESS_INVALID'],
+    ['a port that nobody would know', { platform: container, workloadsPort: 0 }, 'ADDRESS_INVALID'],
+    ['a path that is more than a word', { platform: container, data: '/srv/$(reboot)' }, 'PLACE_UNUSABLE'],
+    [
+      'a PIN file whose name is more than a word',
+      { platform: container, pinFile: '/srv/pins/a;reboot' },
+      'PLACE_UNUSABLE',
+    ],
+    ['a container with all of the machine', { platform: container, pinFile: '/pin' }, 'PLACE_UNUSABLE'],
+    ['a container with the machine’s /etc', { platform: container, key: '/etc/key.pem' }, 'PLACE_UNUSABLE'],
+    [
+      'a place that the unit hides',
+      { platform: { name: 'systemd', metricsPort: 9464 }, data: '/home/data' },
+      'PLACE_UNUSABLE',
+    ],
+  ])('of %s nothing is written', async (_what, options, reason) => {
+    await expect(make(options)).rejects.toMatchObject({ reason });
+    expect(readdirSync(directory)).toEqual([]);
+  });
+});

@@ -1,0 +1,46 @@
+/** A broker under systemd: a drop-in that fits deploy/systemd/lastmile.service to the places that were chosen. */
+
+import { join } from 'node:path';
+import { InitError } from '../../server/dev/init-error.ts';
+import { encryptPin, installPin, type Platform, refuseOddPaths } from './platform.ts';
+import type { ProductionTexts } from './production-files.ts';
+
+/** What `ProtectHome=` and `PrivateTmp=` take away. */
+const HIDDEN = /^\/(home|root|run\/user|tmp|var\/tmp)(\/|$)/;
+
+/**
+ * @param unit the file lastmile.service of this build
+ * @throws InitError (`PLACE_UNUSABLE`)
+ */
+export function systemdPlatform(directory: string, texts: ProductionTexts, unit: string): Platform {
+  const { data, certificate, key, trustBundle, token } = texts;
+  const { pin } = token;
+  const source = 'file' in pin ? pin.file : join(directory, 'credentials', pin.credential);
+  refuseOddPaths([directory, data, source]);
+  const read = [certificate, key, trustBundle, token.module, ...Object.values(token.environment)];
+  const hidden = [directory, data, source, ...read].find((path) => HIDDEN.test(path));
+  if (hidden !== undefined)
+    throw new InitError(
+      'PLACE_UNUSABLE',
+      `the unit hides home directories and those for temporary files from the broker, and so ${hidden}: choose a place under /etc, /opt, /run, /srv or /var/lib`,
+    );
+  const dropIn = `# Fits lastmile.service to this machine. deploy/systemd/README.md says what else may belong here.
+[Service]
+Environment=LASTMILE_INSTANCE=${directory}
+ReadWritePaths=${data}
+# The empty line forgets the unit's own.
+LoadCredentialEncrypted=
+${'file' in pin ? '' : `LoadCredentialEncrypted=${pin.credential}:${source}\n`}`;
+  return {
+    files: { 'systemd/instance.conf': dropIn },
+    placePin: 'file' in pin ? installPin(source) : encryptPin(source),
+    start: [
+      'Install the unit and its drop-in, and start the broker:',
+      `install -d -m 0711 ${data}`,
+      `install -m 0644 ${unit} /etc/systemd/system/`,
+      `install -D -m 0644 ${join(directory, 'systemd/instance.conf')} /etc/systemd/system/lastmile.service.d/instance.conf`,
+      'systemctl enable --now lastmile',
+    ],
+    guide: 'deploy/systemd/README.md',
+  };
+}

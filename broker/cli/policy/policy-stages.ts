@@ -1,0 +1,171 @@
+/** `lastmile policy stage` and `policy abort`, and the options with which `policy activate` begins a stage. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { formatDuration } from '../../../policy/names/duration.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { ActivatePolicyRequest } from '../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
+import type { PolicyStage__Output } from '../../proto/gen/lastmile/v1/PolicyStage.ts';
+import { count, seconds } from '../input/arguments.ts';
+import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { fields, json, printable, table, write } from '../shared/output.ts';
+
+export interface RolloutFlags {
+  readonly stage?: readonly number[];
+  readonly hold?: number;
+  readonly minRequests?: number;
+  readonly expectDenials?: boolean;
+  readonly detach?: boolean;
+  readonly atOnce?: boolean;
+}
+
+const HOLD_SECONDS = 600;
+const MIN_REQUESTS = 100;
+const MAX_UINT32 = 2 ** 32 - 1;
+const LOOK_MS = 500;
+
+export function withRollout(command: Command): Command {
+  return command
+    .option(
+      '--stage <steps>',
+      'in a cluster: how many brokers go by it, step by step: `1,all` or `1,3,all`',
+      steps,
+    )
+    .option('--hold <time>', 'how long each step is watched; default 10m', seconds)
+    .option('--min-requests <n>', `it goes back when a step sees fewer; default ${MIN_REQUESTS}`, count)
+    .option('--expect-denials', 'what a simulation of recent requests finds refused is meant to be')
+    .option('--detach', 'ends once the stage has begun, which goes on without this command anyway')
+    .addOption(new Option('--at-once', 'in a cluster: at all brokers, without stages').conflicts('stage'));
+}
+
+/** @throws CliError */
+export function rolloutOf(flags: RolloutFlags): Pick<ActivatePolicyRequest, 'stages' | 'atOnce'> {
+  const { stage, hold, minRequests, expectDenials, detach, atOnce } = flags;
+  if (stage === undefined) {
+    if ([hold, minRequests, expectDenials, detach].some((flag) => flag !== undefined))
+      throw new CliError(EXIT.usage, '--hold, --min-requests, --expect-denials and --detach go with --stage');
+    return atOnce === true ? { atOnce } : {};
+  }
+  return {
+    stages: {
+      steps: [...stage],
+      holdSeconds: Math.min(hold ?? HOLD_SECONDS, MAX_UINT32),
+      minRequests: Math.min(minRequests ?? MIN_REQUESTS, MAX_UINT32),
+      expectsDenials: expectDenials === true,
+    },
+  };
+}
+
+function steps(text: string): readonly number[] {
+  if (!/^([1-9]\d{0,2},)+all$/.test(text))
+    throw new InvalidArgumentError('Write numbers of brokers and then `all`: 1,all or 1,3,all.');
+  return text.split(',').slice(0, -1).map(Number);
+}
+
+export function addPolicyStages(policy: Command, context: CliContext): void {
+  const show = policy
+    .command('stage')
+    .description('In a cluster: how the last activation in stages stands, or has ended. For operators.')
+    .option('--watch', 'until it ends; exit code 1 unless the policy is then in force at all brokers')
+    .addHelpText('after', '\nExample:\n  lastmile policy stage --watch\n')
+    .action(async (flags: ConnectionFlags & { readonly watch?: boolean }) => {
+      const { stage } = await atControl(context, flags, (client) => client.admin('GetPolicyStage', {}));
+      if (stage) await followStage(context, flags, stage, flags.watch === true);
+      else await write(context.stdout, flags.json === true ? json({ stage }) : 'no policy was staged yet\n');
+    });
+  withConnection(show, context);
+  const abort = policy
+    .command('abort')
+    .description('In a cluster: takes the policy that is being staged back, at all brokers. For operators.')
+    .requiredOption('--reason <text>', 'why; it goes into the log')
+    .addHelpText('after', '\nExample:\n  lastmile policy abort --reason "CHG-7 is called off"\n')
+    .action(async (flags: ConnectionFlags & { readonly reason: string }) => {
+      const { stage, log } = await atControl(context, flags, (client) =>
+        client.admin('AbortPolicyStage', { reason: flags.reason }),
+      );
+      await write(context.stdout, flags.json === true ? json({ stage, log }) : stageText(stage!));
+    });
+  withConnection(abort, context);
+}
+
+/**
+ * Prints a stage, as it is or as it ends; its steps until then go to standard error.
+ *
+ * @throws CliError when it was watched and has not completed
+ */
+export async function followStage(
+  context: CliContext,
+  flags: ConnectionFlags,
+  first: PolicyStage__Output,
+  isWatching: boolean,
+): Promise<void> {
+  const stage = isWatching ? await untilItEnds(context, flags, first) : first;
+  await write(context.stdout, flags.json === true ? json({ stage }) : stageText(stage));
+  if (isWatching && stage.state !== 'completed')
+    throw new CliError(EXIT.failed, `the policy is not in force: ${stage.state}, ${stage.finding}`);
+}
+
+function isUnderWay({ state }: PolicyStage__Output): boolean {
+  return state === 'preparing' || state === 'holding';
+}
+
+async function untilItEnds(
+  context: CliContext,
+  flags: ConnectionFlags,
+  first: PolicyStage__Output,
+): Promise<PolicyStage__Output> {
+  if (!isUnderWay(first)) return first;
+  await write(
+    context.stderr,
+    `the stage goes on without this command: any broker answers ${lastmile`policy stage --watch`}\n`,
+  );
+  return atControl(context, flags, async (client) => {
+    let told: number | undefined;
+    let stage = first;
+    while (isUnderWay(stage)) {
+      if (stage.step !== told) await write(context.stderr, `${printable(stepText(stage))}\n`);
+      told = stage.step;
+      await sleep(LOOK_MS);
+      const next = (await client.admin('GetPolicyStage', {})).stage;
+      if (next?.id !== first.id)
+        throw new CliError(EXIT.failed, 'the stage has ended, and another has begun', {
+          advice: `${lastmile`policy history`} says what is in force`,
+        });
+      stage = next;
+    }
+    return stage;
+  });
+}
+
+function stepText({ step, steps: all, holdSeconds, brokers, finding }: PolicyStage__Output): string {
+  if (step === 0) return 'every broker reads the policy and simulates its recent requests';
+  const at = brokers.flatMap(({ origin, isStaged }) => (isStaged ? [origin] : [])).join(', ');
+  return `${finding}; step ${step} of ${all.length}: in force at ${at} for ${formatDuration(holdSeconds * 1000)}`;
+}
+
+function stageText(stage: PolicyStage__Output): string {
+  const text = fields([
+    ['policy', stage.policyHash],
+    ['in place of', stage.before],
+    ['by', stage.by],
+    ['reason', stage.reason],
+    ['stages', `${stage.steps.join(',')},all, ${formatDuration(stage.holdSeconds * 1000)} each`],
+    ['state', stage.state === 'holding' ? `holding step ${stage.step}` : stage.state],
+    ['since', stage.since],
+    ['found', stage.finding],
+    ['now', stage.waitsFor],
+  ]);
+  if (stage.brokers.length === 0) return text;
+  const rows = stage.brokers.map((one) => [
+    one.origin,
+    one.isGone ? 'gone' : one.isStaged ? 'staged' : 'before',
+    one.requests,
+    one.denied,
+    one.failed,
+    one.typicalMs.toFixed(1),
+    `${one.nowDenied} of ${one.simulated}`,
+  ]);
+  return `${text}\n${table(['BROKER', 'POLICY', 'REQUESTS', 'DENIED', 'FAILED', 'MS', 'SIMULATION REFUSES'], rows)}`;
+}

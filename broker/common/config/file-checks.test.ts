@@ -1,0 +1,218 @@
+import { execFileSync } from 'node:child_process';
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { ConfigError, type LastmileConfig, loadConfig, parseConfig } from '../../server/config/config.ts';
+import { objectionTo } from './file-checks.ts';
+import type { Place } from './paths.ts';
+
+/** A production configuration with everything that it can refer to, each in a directory of its own. */
+const WHOLE = `version: 1
+profile: production
+trust_domain: example.org
+trust_bundle: bundle/ca.pem
+broker: { certificate: certificate/broker.pem, key: key/broker.key }
+listen:
+  pages: { name: approvals.example.org, certificate: pages/pages.pem, key: pages-key/pages.key }
+administrators: ["spiffe://example.org/operator/alice"]
+policy: policy/policy.yaml
+state: state/state
+audit: { directory: log/log, origin: example.org/lastmile }
+courier:
+  destinations:
+    - { name: a, webhook: { url: "https://a.example", secret: { file: secret/a }, ca: roots/ca.pem } }
+    - { name: b, webhook: { url: "https://b.example", secret: { credential: webhook } } }
+    - { name: c, hook: [HERE/hook/page, --now] }
+tokens:
+  - { name: a, module: HERE/module/a.so, label: a, pin: { file: pin/a }, directory: token/a, environment: { CONF: ../../variable/a.conf } }
+  - { name: b, module: HERE/module/b.so, label: b, pin: { credential: pin-b } }
+  - { name: c, module: HERE/module/c.so, label: c, pin: { command: [HERE/command/pin, c] } }
+reconciliation: { tokens: [{ name: a, log: hsm/a.log }] }
+telemetry: { metrics_file: metrics/lastmile.prom }
+`;
+
+let directory: string;
+let config: LastmileConfig;
+const at = (...names: string[]): string => join(directory, ...names);
+const load = (): string[] => {
+  try {
+    loadConfig(at('lastmile.yaml'));
+    return [];
+  } catch (error) {
+    if (error instanceof ConfigError)
+      return error.issues.map(({ message }) => message.replaceAll(directory, ''));
+    throw error;
+  }
+};
+const isDirectory = ({ kind }: Place): boolean => kind.endsWith('-directory');
+const isSecret = ({ kind }: Place): boolean => /key|pin$|secret|credential/.test(kind);
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-places-'));
+  vi.stubEnv('CREDENTIALS_DIRECTORY', at('credentials'));
+  const text = WHOLE.replaceAll('HERE', directory);
+  writeFileSync(at('lastmile.yaml'), text);
+  config = parseConfig(new TextEncoder().encode(text), { file: at('lastmile.yaml') });
+  for (const place of config.places) {
+    if (place.path === directory) continue;
+    mkdirSync(dirname(place.path), { recursive: true, mode: 0o755 });
+    if (isDirectory(place)) mkdirSync(place.path, { mode: 0o700 });
+    else writeFileSync(place.path, text, { mode: isSecret(place) ? 0o600 : 0o644 });
+    if (place.kind === 'metrics') rmSync(place.path);
+  }
+  const root = [
+    '-x509',
+    '-newkey',
+    'ec',
+    '-pkeyopt',
+    'ec_paramgen_curve:P-256',
+    '-nodes',
+    '-subj',
+    '/CN=Example',
+  ];
+  execFileSync('openssl', ['req', ...root, '-keyout', '/dev/null', '-out', at('bundle/ca.pem')], {
+    stdio: 'ignore',
+  });
+});
+afterEach(() => {
+  vi.unstubAllEnvs();
+  vi.restoreAllMocks();
+  rmSync(directory, { recursive: true });
+});
+
+/** Places whose directories above are their own, so that a test can spoil them one by one. */
+const own = (): readonly Place[] =>
+  config.places.filter(({ path }) => dirname(path) !== directory && path !== directory);
+
+describe('A12: production', () => {
+  test('takes a configuration all of whose places are the broker’s own', () => {
+    expect(load()).toEqual([]);
+    expect(own().map(({ key }) => key)).toHaveLength(22);
+  });
+
+  test.each([0o777, 0o775, 0o757])('refuses a directory of mode %o above each place', (mode) => {
+    for (const place of own()) {
+      const above = dirname(place.path);
+      chmodSync(above, mode);
+      const found = load();
+      // The metrics' directory may be a group's: of those who read them.
+      if (place.kind === 'metrics' && mode === 0o775) expect(found, place.key).toEqual([]);
+      else {
+        expect(found, place.key).toHaveLength(1);
+        expect(found[0], place.key).toContain(
+          `${above.slice(directory.length)} can be changed by others (mode 0${mode.toString(8)})`,
+        );
+        expect(found[0], place.key).toContain(`run \`chmod go-w ${above.slice(directory.length)}\``);
+      }
+      chmodSync(above, 0o1777);
+      expect(load(), `${place.key}, sticky`).toEqual([]);
+      chmodSync(above, 0o755);
+    }
+  });
+
+  test('refuses each place itself when others can change it', () => {
+    for (const place of own()) {
+      if (place.kind === 'metrics') continue;
+      for (const mode of [0o666, 0o664, 0o622]) {
+        chmodSync(place.path, isDirectory(place) ? mode | 0o111 : mode);
+        expect(load().join('\n'), place.key).toMatch(/can be (read or )?changed by others/);
+      }
+      chmodSync(place.path, isDirectory(place) ? 0o700 : 0o600);
+      expect(load(), place.key).toEqual([]);
+    }
+  });
+
+  test('refuses a directory far above them, once, and at the first that it concerns', () => {
+    chmodSync(directory, 0o777);
+    const found = load();
+    expect(found).toHaveLength(1);
+    expect(found[0]).toContain('and with it what /lastmile.yaml is');
+  });
+
+  test('refuses an unsafe directory behind a link, and a link in one', () => {
+    for (const name of ['hidden', 'open']) mkdirSync(at(name));
+    renameSync(at('policy/policy.yaml'), at('hidden/policy.yaml'));
+    symlinkSync('../hidden/policy.yaml', at('policy/policy.yaml'));
+    expect(load()).toEqual([]);
+    chmodSync(at('hidden'), 0o777);
+    expect(load()).toMatchObject([expect.stringContaining('/hidden can be changed by others')]);
+    chmodSync(at('hidden'), 0o755);
+    renameSync(at('pin/a'), at('hidden/pin'));
+    symlinkSync('../open/link', at('pin/a'));
+    symlinkSync('../hidden/pin', at('open/link'));
+    expect(load()).toEqual([]);
+    chmodSync(at('open'), 0o777);
+    expect(load()).toMatchObject([expect.stringContaining('/open can be changed by others')]);
+  });
+
+  test('refuses what belongs to somebody else, the directory above as well as the place', () => {
+    for (const place of own()) {
+      for (const path of [dirname(place.path), place.path]) {
+        if (place.kind === 'metrics' && path === place.path) continue;
+        const restore = giveAway(path);
+        const found = load().join('\n');
+        restore();
+        if (place.kind === 'metrics') expect(found, place.key).not.toContain('/metrics');
+        else
+          expect(found, place.key).toMatch(
+            /belongs to user \d+, who can (put something else|change it|read it)/,
+          );
+      }
+    }
+  });
+
+  test('lets a token’s worker own its token’s directory, and nobody own a module but root and the broker', () => {
+    const worker = config.isolation.uidBase + 12;
+    const [directoryOf, module] = ['token-directory', 'module'].map((kind) =>
+      own().find((place) => place.kind === kind),
+    ) as [Place, Place];
+    for (const [place, isFine] of [
+      [directoryOf, true],
+      [module, false],
+    ] as const) {
+      const restore = giveAway(place.path, worker);
+      // Where this test does not run as root, it is the only thing that belongs to that user.
+      if (process.getuid?.() === 0) expect(objectionTo(place, config) === undefined, place.key).toBe(isFine);
+      restore();
+    }
+  });
+
+  test('is what production asks, and not development', () => {
+    for (const place of own()) chmodSync(dirname(place.path), 0o777);
+    writeFileSync(
+      at('lastmile.yaml'),
+      WHOLE.replace('profile: production', 'profile: development').replaceAll('HERE', directory),
+    );
+    expect(load()).toEqual([]);
+  });
+
+  test('judges a place anew when it is read again', () => {
+    const key = own().find(({ kind }) => kind === 'private-key') as Place;
+    expect(objectionTo(key, config)).toBeUndefined();
+    chmodSync(key.path, 0o640);
+    expect(objectionTo(key, config)).toContain('can be read or changed by others');
+    rmSync(key.path);
+    expect(objectionTo(key, config)).toBe(`there is no file ${key.path}`);
+  });
+});
+
+/** Makes a path another user's; where only root could, makes this process another user. @returns what undoes it */
+function giveAway(path: string, uid = 4711): () => void {
+  const own_ = process.getuid?.() ?? 0;
+  if (own_ === 0) {
+    chownSync(path, uid, 0);
+    return () => chownSync(path, 0, 0);
+  }
+  const spy = vi.spyOn(process, 'getuid').mockReturnValue(uid === 4711 ? 4712 : 4711);
+  return () => spy.mockRestore();
+}

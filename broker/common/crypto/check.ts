@@ -1,0 +1,145 @@
+/** Checks signatures by each algorithm, with public keys that are made ready once. */
+
+import { constants, createPublicKey, type KeyObject, publicDecrypt, verify } from 'node:crypto';
+import {
+  COORDINATE_BYTES,
+  type Curve,
+  HASH_BYTES,
+  type HashName,
+  SCHEMES,
+  type SignatureAlgorithm,
+} from '../../../hsm-adapters/algorithms.ts';
+import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
+import { ecdsaDigestCheck } from './ecdsa-digest.ts';
+import { isPkcs1Encoding, isPssEncoding } from './rsa-encoding.ts';
+import { VerifierError } from './verifier-error.ts';
+import type { VerifyInput } from './verify-input.ts';
+
+/** By OpenSSL's names. */
+const OPENSSL_CURVES = {
+  'P-256': 'prime256v1',
+  'P-384': 'secp384r1',
+  'P-521': 'secp521r1',
+} as const satisfies Record<Curve, string>;
+
+/** Whether `signature` is one over `data`. Bytes and lengths, however wrong, make it false and never throw. */
+type Check = (data: Uint8Array, signature: Uint8Array) => boolean;
+
+/** A public key made ready for one algorithm. */
+type Checks = Readonly<Record<VerifyInput['content'], Check>>;
+
+/**
+ * Makes an SPKI (DER, RFC 5280 section 4.1.2.7) ready for `algorithm`. Throws `VerifierError`: `key-rejected` for a key
+ * that is malformed, followed by other bytes, of another kind or curve, or RSA below the floor. The `digest` check of
+ * Ed25519 and ML-DSA throws `unsupported`: they have no such mode but different algorithms (Ed25519ph, HashML-DSA).
+ */
+export function prepare(publicKey: Uint8Array, algorithm: SignatureAlgorithm): Checks {
+  const key = parse(publicKey);
+  const row = SCHEMES[algorithm];
+  switch (row.scheme) {
+    case 'ecdsa':
+      return ecdsa(key, algorithm, row.curve, row.hash);
+    case 'eddsa':
+      return wholeMessage(key, algorithm, 'ed25519');
+    case 'ml-dsa':
+      return wholeMessage(key, algorithm, `ml-dsa-${row.set}`);
+    case 'pkcs1':
+    case 'pss':
+      return rsa(key, algorithm, row.scheme, row.hash);
+    default:
+      return row satisfies never;
+  }
+}
+
+/** Keys made ready, by the identity of their bytes' object, for as long as that object is in use elsewhere. */
+export class CheckCache {
+  readonly #keys = new WeakMap<Uint8Array, Map<SignatureAlgorithm, Checks>>();
+
+  /** @throws VerifierError as `prepare` does */
+  of(publicKey: Uint8Array, algorithm: SignatureAlgorithm): Checks {
+    let ready = this.#keys.get(publicKey);
+    if (ready === undefined) {
+      ready = new Map();
+      this.#keys.set(publicKey, ready);
+    }
+    let checks = ready.get(algorithm);
+    if (checks === undefined) {
+      checks = prepare(publicKey, algorithm);
+      ready.set(algorithm, checks);
+    }
+    return checks;
+  }
+}
+
+function parse(publicKey: Uint8Array): KeyObject {
+  let key: KeyObject;
+  let canonical: Buffer;
+  try {
+    // A view, so that the key's bytes are not copied.
+    const der = Buffer.from(publicKey.buffer, publicKey.byteOffset, publicKey.byteLength);
+    key = createPublicKey({ key: der, format: 'der', type: 'spki' });
+    canonical = key.export({ format: 'der', type: 'spki' });
+  } catch (error) {
+    throw new VerifierError('key-rejected', 'public key is not a well-formed SPKI', error);
+  }
+  // OpenSSL ignores what follows the structure.
+  if (!canonical.equals(publicKey))
+    throw new VerifierError('key-rejected', 'public key is not canonical DER');
+  return key;
+}
+
+function ecdsa(key: KeyObject, algorithm: string, curve: Curve, hash: HashName): Checks {
+  const name = OPENSSL_CURVES[curve];
+  if (key.asymmetricKeyType !== 'ec' || key.asymmetricKeyDetails?.namedCurve !== name) {
+    throw new VerifierError('key-rejected', `${algorithm} needs a key on ${name}`);
+  }
+  const signatureBytes = 2 * COORDINATE_BYTES[curve];
+  const options = { key, dsaEncoding: 'ieee-p1363' } as const;
+  const checkDigest = ecdsaDigestCheck(key, curve, hash);
+  return {
+    message: (data, signature) =>
+      signature.length === signatureBytes && verify(hash, data, options, signature),
+    digest: (data, signature) =>
+      signature.length === signatureBytes && data.length === HASH_BYTES[hash] && checkDigest(data, signature),
+  };
+}
+
+/** `kind`: by OpenSSL's name. */
+function wholeMessage(key: KeyObject, algorithm: string, kind: string): Checks {
+  if (key.asymmetricKeyType !== kind)
+    throw new VerifierError('key-rejected', `${algorithm} needs a key of the kind ${kind}`);
+  return {
+    message: (data, signature) => verify(null, data, key, signature),
+    digest: () => {
+      throw new VerifierError('unsupported', `${algorithm} signs messages, not digests`);
+    },
+  };
+}
+
+function rsa(key: KeyObject, algorithm: string, scheme: 'pkcs1' | 'pss', hash: HashName): Checks {
+  const bits = key.asymmetricKeyDetails?.modulusLength ?? 0;
+  const exponent = key.asymmetricKeyDetails?.publicExponent ?? 0n;
+  // 'rsa-pss' keys carry parameters of their own, which the token's key does not.
+  if (key.asymmetricKeyType !== 'rsa') {
+    throw new VerifierError('key-rejected', `${algorithm} needs an RSA key`);
+  }
+  const problem = rsaProblem(bits, exponent);
+  if (problem !== undefined) throw new VerifierError('key-rejected', `the RSA key ${problem}`);
+  const isPss = scheme === 'pss';
+  const modulus = Buffer.from(key.export({ format: 'jwk' }).n as string, 'base64url');
+  const options = isPss
+    ? { key, padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: HASH_BYTES[hash] }
+    : { key, padding: constants.RSA_PKCS1_PADDING };
+  const rawOptions = { key, padding: constants.RSA_NO_PADDING };
+  // RSAVP1 is defined below the modulus only (RFC 8017, section 5.2.2); OpenSSL would throw above it.
+  const isInRange = (signature: Uint8Array) =>
+    signature.length === modulus.length && Buffer.compare(signature, modulus) < 0;
+  return {
+    message: (data, signature) => isInRange(signature) && verify(hash, data, options, signature),
+    digest: (data, signature) => {
+      if (!isInRange(signature) || data.length !== HASH_BYTES[hash]) return false;
+      const encoded = publicDecrypt(rawOptions, signature);
+      return isPss ? isPssEncoding(encoded, bits - 1, data, hash) : isPkcs1Encoding(encoded, data, hash);
+    },
+  };
+}

@@ -1,0 +1,182 @@
+import { createECDH, createPublicKey, hash } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { p256, p384, p521 } from '@noble/curves/nist.js';
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+import { runsOf } from '../../../test/fakes/property-runs.ts';
+import { verifyNow } from './signature-verifier.ts';
+
+/**
+ * ECDSA over digests, held against a second implementation: the library's own verification, which shares neither the way
+ * nor OpenSSL with ours. Keys and nonces are chosen here, so that the rare cases can be made.
+ */
+
+const CURVES = {
+  ES256: { library: p256, openSsl: 'prime256v1', digestBytes: 32 },
+  ES384: { library: p384, openSsl: 'secp384r1', digestBytes: 48 },
+  ES512: { library: p521, openSsl: 'secp521r1', digestBytes: 64 },
+} as const;
+type Algorithm = keyof typeof CURVES;
+const ALGORITHMS = Object.keys(CURVES) as Algorithm[];
+
+const toBytes = (value: bigint, length: number): Buffer =>
+  Buffer.from(value.toString(16).padStart(2 * length, '0'), 'hex');
+const toInteger = (bytes: Uint8Array): bigint => BigInt(`0x${Buffer.from(bytes).toString('hex')}`);
+
+/** The uncompressed point that belongs to a private key, or the R of a nonce. */
+function pointOf(algorithm: Algorithm, scalar: bigint): Buffer {
+  const ecdh = createECDH(CURVES[algorithm].openSsl);
+  ecdh.setPrivateKey(toBytes(scalar, CURVES[algorithm].library.Point.Fn.BYTES));
+  return ecdh.getPublicKey();
+}
+
+function spkiOf(algorithm: Algorithm, point: Uint8Array): Buffer {
+  const namedCurve = CURVES[algorithm].openSsl;
+  const key = Buffer.from(point);
+  return createPublicKey({ key, format: 'raw-public', asymmetricKeyType: 'ec', namedCurve }).export({
+    format: 'der',
+    type: 'spki',
+  });
+}
+
+interface Question {
+  readonly point: Buffer;
+  readonly digest: Buffer;
+  readonly r: bigint;
+  readonly s: bigint;
+}
+
+/** The verdict, once both implementations have come to the same. */
+function verdict(algorithm: Algorithm, { point, digest, r, s }: Question): boolean {
+  const { library } = CURVES[algorithm];
+  const signature = Buffer.concat([r, s].map((value) => toBytes(value, library.Point.Fp.BYTES)));
+  const publicKey = spkiOf(algorithm, point);
+  const ours = verifyNow({ algorithm, publicKey, content: 'digest', data: digest, signature });
+  const theirs = library.verify(signature, digest, point, { prehash: false, lowS: false, format: 'compact' });
+  expect(ours, JSON.stringify([point, digest, signature].map((each) => each.toString('hex')))).toBe(theirs);
+  return ours;
+}
+
+describe.each(ALGORITHMS)('%s over a digest', (algorithm) => {
+  const { library, digestBytes } = CURVES[algorithm];
+  const { Fn, Fp } = library.Point;
+  const n = Fn.ORDER;
+  const most = (1n << BigInt(8 * digestBytes)) - 1n;
+  /** Of the message that OpenSSL is asked about. */
+  const e = toInteger(hash(`sha${8 * digestBytes}`, '', 'buffer'));
+  const nonce = toInteger(hash('sha256', 'nonce', 'buffer'));
+  const r = Fn.create(toInteger(pointOf(algorithm, nonce).subarray(1, 1 + Fp.BYTES)));
+
+  /** A signature with the nonce above over the digest z, by the private key d. */
+  const made = (z: bigint, d: bigint): Question => ({
+    point: pointOf(algorithm, d),
+    digest: toBytes(z, digestBytes),
+    r,
+    s: Fn.mul(Fn.inv(nonce), Fn.create(z + r * d)),
+  });
+
+  const z = toInteger(hash('sha256', 'digest', 'buffer'));
+  it.each<[string, bigint, bigint]>([
+    ['a digest of zeros', 0n, 5n],
+    ['a digest of ones, which may be above the order', most, 5n],
+    ['the digest of the message that OpenSSL is asked about', e, 5n],
+    ['a moved key at infinity', z, Fn.create((e - z) * Fn.inv(r))],
+    ['a moved key that is the key twice', z, Fn.create((z - e) * Fn.inv(r))],
+    ['u1·G and u2·Q the same point', z, Fn.create(z * Fn.inv(r))],
+    ['the generator as the key', z, 1n],
+    ['the generator, negated, as the key', z, n - 1n],
+  ])('is as the library has it with %s', (_name, digest, d) => {
+    const good = made(digest, d);
+    expect(verdict(algorithm, good)).toBe(true);
+    expect(verdict(algorithm, { ...good, s: n - good.s })).toBe(true);
+    expect(verdict(algorithm, { ...good, s: good.s ^ 1n })).toBe(false);
+    expect(verdict(algorithm, { ...good, r: n - r })).toBe(false);
+    expect(verdict(algorithm, { ...good, digest: toBytes(digest ^ 1n, digestBytes) })).toBe(false);
+  });
+
+  it('refuses an R at infinity, whatever s is', () => {
+    const { point, digest, s } = made(z, Fn.create(-z * Fn.inv(r)));
+    expect(s).toBe(0n);
+    for (const any of [0n, 1n, nonce, n - 1n])
+      expect(verdict(algorithm, { point, digest, r, s: any })).toBe(false);
+  });
+
+  it('is as the library has it for any key, nonce and digest, and for r and s at their bounds', () => {
+    const good = made(z, 7n);
+    const bounds = [
+      0n,
+      1n,
+      n >> 1n,
+      n - 1n,
+      n,
+      n + 1n,
+      Fp.ORDER - 1n,
+      Fp.ORDER,
+      (1n << BigInt(8 * Fp.BYTES)) - 1n,
+    ];
+    for (const bound of bounds) {
+      expect(verdict(algorithm, { ...good, r: bound })).toBe(false);
+      expect(verdict(algorithm, { ...good, s: bound })).toBe(false);
+      expect(verdict(algorithm, { ...good, r: bound, s: bound })).toBe(false);
+    }
+    const scalar = fc.bigInt({ min: 1n, max: n - 1n });
+    const digest = fc.bigInt({ min: 0n, max: most });
+    fc.assert(
+      fc.property(digest, scalar, fc.constantFrom(0n, 1n, 1n << 200n), (value, d, change) => {
+        const question = made(value, d);
+        fc.pre(question.s !== 0n);
+        expect(verdict(algorithm, { ...question, s: question.s ^ change })).toBe(change === 0n);
+      }),
+      { numRuns: runsOf(15) },
+    );
+  });
+
+  it('knows a key with a compressed point too', () => {
+    const { point, digest, s } = made(z, 7n);
+    const compressed = library.Point.fromBytes(point).toBytes(true);
+    const signature = Buffer.concat([r, s].map((value) => toBytes(value, Fp.BYTES)));
+    const input = {
+      algorithm,
+      publicKey: spkiOf(algorithm, compressed),
+      content: 'digest',
+      signature,
+    } as const;
+    expect(verifyNow({ ...input, data: digest })).toBe(true);
+    expect(verifyNow({ ...input, data: toBytes(z ^ 1n, digestBytes) })).toBe(false);
+  });
+});
+
+interface VectorFile {
+  readonly testGroups: readonly {
+    readonly publicKeyDer: string;
+    readonly tests: readonly { tcId: number; comment: string; msg: string; sig: string; result: string }[];
+  }[];
+}
+
+describe('Wycheproof over digests', () => {
+  const folder = new URL('../../../../shared/vectors/wycheproof/', import.meta.url);
+  for (const [name, algorithm, hashName] of [
+    ['ecdsa_secp256r1_sha256_p1363_test.json', 'ES256', 'sha256'],
+    // Of a longer hash the leftmost bits count (FIPS 186-5, section 6.4.2).
+    ['ecdsa_secp384r1_sha512_p1363_test.json', 'ES384', 'sha512'],
+    ['ecdsa_secp521r1_sha512_p1363_test.json', 'ES512', 'sha512'],
+  ] as const) {
+    const file = new URL(name, folder);
+    it.skipIf(!existsSync(file))(`${name} (skipped where the vectors are absent)`, () => {
+      const { testGroups } = JSON.parse(readFileSync(file, 'utf8')) as VectorFile;
+      let count = 0;
+      for (const { publicKeyDer, tests } of testGroups) {
+        const publicKey = Buffer.from(publicKeyDer, 'hex');
+        for (const { tcId, comment, msg, sig, result } of tests) {
+          const whole = hash(hashName, Buffer.from(msg, 'hex'), 'buffer');
+          const data = whole.subarray(0, CURVES[algorithm].digestBytes);
+          const signature = Buffer.from(sig, 'hex');
+          const isGood = verifyNow({ algorithm, publicKey, content: 'digest', data, signature });
+          expect(isGood, `${tcId}: ${comment}`).toBe(result === 'valid');
+          count += 1;
+        }
+      }
+      expect(count).toBeGreaterThan(250);
+    });
+  }
+});

@@ -1,0 +1,112 @@
+import {
+  chmodSync,
+  copyFileSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { fileURLToPath } from 'node:url';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { productFiles } from '../../../test/conformance/source-files.ts';
+import type { OwnDatabase } from './own-database.ts';
+import { openPrivateDatabase, whyNotOpened } from './private-database.ts';
+
+const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+const WAL = 'PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS t (x); INSERT INTO t VALUES (1);';
+
+const OWN: OwnDatabase = { applicationId: 0x4c4d7878, tables: ['t'] };
+
+let directory: string;
+let umask: number;
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-private-'));
+  umask = process.umask(0);
+});
+afterEach(() => {
+  process.umask(umask);
+  rmSync(directory, { recursive: true });
+});
+
+const modes = (): Record<string, string> =>
+  Object.fromEntries(
+    readdirSync(directory).map((name) => [name, (statSync(join(directory, name)).mode & 0o777).toString(8)]),
+  );
+/** What is shared among processes is not made for one that has it alone. */
+const PRIVATE = { 'a.db': '600', 'a.db-wal': '600' };
+
+/** What a process of an earlier version leaves that ends at once. */
+function leaveBehind(): void {
+  const running = mkdtempSync(join(tmpdir(), 'lastmile-older-'));
+  const older = new DatabaseSync(join(running, 'a.db'));
+  older.exec(WAL);
+  for (const name of readdirSync(running)) {
+    copyFileSync(join(running, name), join(directory, name));
+    chmodSync(join(directory, name), 0o644);
+  }
+  older.close();
+  rmSync(running, { recursive: true });
+}
+
+describe('A12: a database of the broker', () => {
+  test('is made for its owner alone, whatever the umask', () => {
+    const db = openPrivateDatabase(join(directory, 'a.db'), OWN);
+    db.exec(WAL);
+    expect(modes()).toEqual(PRIVATE);
+    db.close();
+  });
+
+  test('of an earlier version is taken back from others, with what was written beside it', () => {
+    leaveBehind();
+    expect(modes()).toEqual({ 'a.db': '644', 'a.db-wal': '644', 'a.db-shm': '644' });
+    const db = openPrivateDatabase(join(directory, 'a.db'), OWN);
+    expect(modes()).toMatchObject(PRIVATE);
+    expect(Object.values(modes())).not.toContain('644');
+    db.exec('INSERT INTO t VALUES (2)');
+    expect(modes()).toMatchObject(PRIVATE);
+    expect(Object.values(modes())).not.toContain('644');
+    expect(db.prepare('SELECT sum(x) AS s FROM t').get()).toEqual({ s: 3 });
+    db.close();
+  });
+
+  test('leaves its modes alone where they are narrower, and needs no file at all', () => {
+    writeFileSync(join(directory, 'a.db'), '');
+    chmodSync(join(directory, 'a.db'), 0o400);
+    openPrivateDatabase(':memory:', OWN).close();
+    openPrivateDatabase(join(directory, 'a.db'), OWN).close();
+    expect(modes()).toEqual({ 'a.db': '400' });
+  });
+
+  test('is opened in no other way', () => {
+    const others = productFiles(ROOT).filter((file) =>
+      /new DatabaseSync\(/.test(readFileSync(join(ROOT, file), 'utf8')),
+    );
+    expect(others).toEqual(['broker/common/fs/private-database.ts']);
+  });
+});
+
+describe('why a database is not opened', () => {
+  function whyNot(attempt: () => unknown): string {
+    try {
+      attempt();
+    } catch (error) {
+      return whyNotOpened(error);
+    }
+    return 'it worked';
+  }
+
+  test('is another broker only where it is locked', () => {
+    const file = join(directory, 'some.db');
+    using db = openPrivateDatabase(file, OWN);
+    db.exec(WAL);
+    expect(whyNot(() => openPrivateDatabase(file, OWN))).toBe('is another broker running on it?');
+    expect(whyNot(() => openPrivateDatabase(join(directory, 'no/such.db'), OWN))).toContain('ENOENT');
+    db.exec('PRAGMA max_page_count = 1');
+    expect(whyNot(() => db.exec('INSERT INTO t VALUES (zeroblob(100000))'))).toContain('its disk is full');
+  });
+});

@@ -1,0 +1,65 @@
+/** The metrics in a file that is replaced whole, for the textfile collector of a node exporter. */
+
+import { lstat } from 'node:fs/promises';
+import { readContent } from '../fs/file-content.ts';
+import { isFileMissing, replaceFile } from '../fs/replace-file.ts';
+import type { Metrics } from './metrics.ts';
+
+const MAX_METRICS_BYTES = 16 * 1024 * 1024;
+
+interface MetricsFileOptions {
+  readonly file: string;
+  readonly intervalMs: number;
+  readonly metrics: Pick<Metrics, 'text'>;
+  readonly onFailure: (error: unknown) => void;
+}
+
+/** Writes the file now, at each interval, and a last time on `close`. Every failure goes to `onFailure`. */
+export async function startMetricsFile({
+  file,
+  intervalMs,
+  metrics,
+  onFailure,
+}: MetricsFileOptions): Promise<{ close(): Promise<void> }> {
+  let isOwn = false;
+  async function write(): Promise<void> {
+    if (!isOwn) await requireOwn(file);
+    isOwn = true;
+    // Readable for others: nothing in it is secret, and collectors are not root.
+    await replaceFile(file, await metrics.text(), { mode: 0o644, throughLink: false });
+  }
+  let writing = Promise.resolve();
+  const next = (): Promise<void> => {
+    writing = writing.then(write).catch(onFailure);
+    return writing;
+  };
+  const timer = setInterval(next, intervalMs).unref();
+  await next();
+  return {
+    close: async () => {
+      clearInterval(timer);
+      await next();
+    },
+  };
+}
+
+/**
+ * A file that is something else is not written over: a slip in the configuration costs a line of the log, and no more.
+ *
+ * @throws Error with what to do
+ */
+async function requireOwn(file: string): Promise<void> {
+  // The directory may be somebody else's: what a link leads to is not even looked at, and is not written to either.
+  if ((await lstat(file).catch(notThere))?.isFile() !== true) return;
+  const { bytes, problem } = await readContent(file, MAX_METRICS_BYTES);
+  if (bytes?.length === 0 || /^# HELP lastmile_/m.test(bytes?.toString('latin1') ?? '')) return;
+  throw new Error(
+    problem ||
+      `${file} holds something else than metrics of Lastmile: it is left as it is; name another file`,
+  );
+}
+
+function notThere(error: unknown): undefined {
+  if (!isFileMissing(error)) throw error;
+  return undefined;
+}

@@ -1,0 +1,236 @@
+import {
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { type MetricSources, metricTable } from './metric-table.ts';
+import { Metrics } from './metrics.ts';
+import { startMetricsFile } from './metrics-file.ts';
+import { RequestCounter } from './request-counter.ts';
+
+const HOUR_MS = 3_600_000;
+
+let directory: string;
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-metrics-'));
+});
+afterEach(() => rmSync(directory, { recursive: true }));
+
+const requests = new RequestCounter();
+requests.count('KeyUse.Sign', 'OK');
+requests.count('KeyUse.Sign', 'OK');
+requests.count('KeyUse.Sign', 'POLICY_DENIED');
+const sources: MetricSources = {
+  requests: () => requests.all(),
+  refusedHandshakes: () => new Map([['no-certificate', 3]]),
+  tokens: () => [
+    {
+      name: 'a',
+      state: 'ready',
+      states: ['down', 'ready'],
+      inFlight: 2,
+      sessions: 8,
+      serviceSeconds: 0.0005,
+      errors: new Map([['CKR_DEVICE_ERROR', 4]]),
+      restarts: 1,
+    },
+  ],
+  log: () => ({ entries: 40, signed: 38, isWritable: true, pruned: 0, isRetentionStuck: false }),
+  witnessing: () => ({ witnessedSize: 3, witnesses: [{ name: 'w', problem: 'away' }] }),
+  isServing: () => true,
+  sinks: () => [{ name: 's', state: 'behind', waiting: 9, lagSeconds: 61, queueBytes: 512 }],
+  heads: () => ({ subjects: 3, newest: { leaf: 30 } }),
+  reconciliation: () => ({ findings: 1, problems: 0 }),
+  keys: () => ({ unusable: 1, short: 4 }),
+  otlp: () => [{ signal: 'traces', exported: 12, dropped: { 'queue-full': 6, rejected: 0 } }],
+  emergencyUses: () => 2,
+  publicationAnswers: () => new Map([['304', 5]]),
+  wrongHolders: () => ({ EVIDENCE_REPLAYED: 0 }),
+  queued: () => 7,
+  gateways: () => [{ name: 'gateway-1', restarts: 2 }],
+  approvals: () => ({ pending: 3, approved: 1, oldestPendingSeconds: 90, isStopped: false }),
+  courier: () => ({ queued: 6, lost: 1 }),
+  certificates: () => [{ source: 'broker.certificate', notBefore: 1_000_000, notAfter: 4_600_000 }],
+  disks: async () => [{ directory: 'log', freeBytes: 10, sizeBytes: 100 }],
+  filesNotInForce: async () => ({ policy: true, configuration: false }),
+  problems: () => ({ clock: 1 }),
+  freezes: () => ({ workload: 2 }),
+  cluster: () => ({
+    viewAgeSeconds: Number.POSITIVE_INFINITY,
+    graceSeconds: 3600,
+    version: 7,
+    isInTouch: false,
+    mayLoseSpends: false,
+    unsent: 1,
+    peers: [{ origin: 'b', isLive: true, aheadSeconds: -90 }],
+  }),
+  rotations: () => ({ running: 4, paused: 0, stopped: 1 }),
+};
+
+describe('the metrics', () => {
+  it('are each in the text that Prometheus reads', async () => {
+    const metrics = new Metrics(sources);
+    await metrics.collect();
+    metrics.took('KeyUse.Sign', 3);
+    const values = new Map(
+      (await metrics.text())
+        .split('\n')
+        .filter((line) => line !== '' && !line.startsWith('#'))
+        .map((line): [string, number] => [
+          line.slice(0, line.lastIndexOf(' ')),
+          Number(line.slice(line.lastIndexOf(' ') + 1)),
+        ]),
+    );
+    expect(Object.fromEntries(values)).toMatchObject({
+      'lastmile_requests_total{method="KeyUse.Sign",outcome="OK"}': 2,
+      'lastmile_requests_total{method="KeyUse.Sign",outcome="POLICY_DENIED"}': 1,
+      'lastmile_handshakes_refused_total{reason="no-certificate"}': 3,
+      lastmile_keys_unusable: 1,
+      lastmile_keys_short: 4,
+      lastmile_reconciliation_findings: 1,
+      lastmile_reconciliation_problems: 0,
+      'lastmile_token_restarts_total{token="a"}': 1,
+      'lastmile_token_errors_total{token="a",error="CKR_DEVICE_ERROR"}': 4,
+      'lastmile_token_state{token="a",state="ready"}': 1,
+      'lastmile_token_operations{token="a"}': 2,
+      'lastmile_token_sessions{token="a"}': 8,
+      'lastmile_token_service_seconds{token="a"}': 0.0005,
+      lastmile_log_entries: 40,
+      lastmile_log_signed: 38,
+      lastmile_log_subjects: 3,
+      lastmile_log_committed: 30,
+      lastmile_log_witnessed: 3,
+      'lastmile_witness_problem{witness="w"}': 1,
+      lastmile_log_writable: 1,
+      lastmile_log_pruned: 0,
+      lastmile_log_retention_stuck: 0,
+      lastmile_serving: 1,
+      lastmile_cluster_in_touch: 0,
+      'lastmile_cluster_peer_clock_ahead_seconds{peer="b"}': -90,
+      lastmile_queue_waiting: 7,
+      'lastmile_gateway_restarts_total{gateway="gateway-1"}': 2,
+      'lastmile_approvals_open{state="pending"}': 3,
+      'lastmile_approvals_open{state="approved"}': 1,
+      lastmile_approvals_pending_age_seconds: 90,
+      lastmile_courier_queued: 6,
+      lastmile_courier_lost_total: 1,
+      'lastmile_certificate_expiry_timestamp_seconds{source="broker.certificate"}': 4600,
+      'lastmile_certificate_lifetime_seconds{source="broker.certificate"}': 3600,
+      'lastmile_disk_free_bytes{directory="log"}': 10,
+      'lastmile_disk_size_bytes{directory="log"}': 100,
+      'lastmile_file_not_in_force{file="policy"}': 1,
+      'lastmile_file_not_in_force{file="configuration"}': 0,
+      'lastmile_rotations{state="stopped"}': 1,
+      'lastmile_sink_ok{sink="s"}': 0,
+      'lastmile_request_duration_seconds_count{method="KeyUse.Sign"}': 1,
+    });
+  });
+
+  it('N7: tell one state of a token at a time, none of a token that is gone, and whose they are', async () => {
+    const [token] = [...sources.tokens()];
+    let tokens = [{ ...token!, state: 'down' }];
+    const metrics = new Metrics({ ...sources, tokens: () => tokens });
+    const told = async () =>
+      (await metrics.text()).match(/(?<=^lastmile_token_state\{.*state=")\w+(?=".* 1$)/gm);
+    expect(await told()).toEqual(['down']);
+    expect(await told()).toEqual(['down']);
+    tokens = [{ ...token!, state: 'ready' }];
+    expect(await told()).toEqual(['ready']);
+    tokens = [];
+    expect(await told()).toBeNull();
+    expect(await metrics.text()).toContain('service_name="lastmile"');
+  });
+
+  it('are those of the reference in deploy/observability.md, with their types, labels and meanings', async () => {
+    const metrics = new Metrics(sources);
+    await metrics.collect();
+    metrics.took('KeyUse.Sign', 3);
+    const text = await metrics.text();
+    const rows = [...text.matchAll(/^# HELP (lastmile_\w+) (.*)\n# TYPE \1 (\w+)\n\w+(.*) \S+$/gm)].map(
+      ([, name, help, type, labels]) =>
+        `| \`${name}\` | ${type} | ${[...labels!.matchAll(/(\w+)="/g)].map(([, label]) => `\`${label}\``).join(', ')} | ${help} |`,
+    );
+    expect(rows).toHaveLength(metricTable(sources).length + 1);
+    const page = readFileSync(new URL('../../../deploy/observability.md', import.meta.url), 'utf8');
+    expect(page.match(/^\| `lastmile_.*/gm)?.sort()).toEqual(rows.sort());
+  });
+
+  it('are not turned off by the environment, which stays as it is', async () => {
+    vi.stubEnv('OTEL_SDK_DISABLED', 'true');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect(await new Metrics(sources).text()).toContain('lastmile_serving 1');
+    expect(process.env['OTEL_SDK_DISABLED']).toBe('true');
+  });
+
+  it('are whole for each of several who collect at once', async () => {
+    const metrics = new Metrics(sources);
+    const [first, ...others] = await Promise.all([metrics.text(), metrics.text(), metrics.text()]);
+    expect(first).toContain('lastmile_serving 1');
+    expect(others).toEqual([first, first]);
+  });
+});
+
+describe('the metrics in a file', () => {
+  it('A12: go through no link that somebody else has put there, and can be read whatever the umask', async () => {
+    const file = join(directory, 'lastmile.prom');
+    const victim = join(directory, 'victim');
+    writeFileSync(victim, 'untouched');
+    symlinkSync(victim, `${file}.new`);
+    symlinkSync(victim, file);
+    const umask = process.umask(0o077);
+    const failures: unknown[] = [];
+    const metrics = await startMetricsFile({
+      file,
+      intervalMs: HOUR_MS,
+      metrics: new Metrics(sources),
+      onFailure: (error) => failures.push(error),
+    });
+    await metrics.close();
+    process.umask(umask);
+    expect(failures).toEqual([]);
+    expect(readFileSync(victim, 'utf8')).toBe('untouched');
+    expect(readFileSync(file, 'utf8')).toContain('lastmile_serving');
+    expect(statSync(file).mode & 0o777).toBe(0o644);
+    expect(readdirSync(directory).sort()).toEqual(['lastmile.prom', 'lastmile.prom.new', 'victim']);
+  });
+
+  it('that cannot be written are told of, and nothing else happens', async () => {
+    const failures: unknown[] = [];
+    const metrics = await startMetricsFile({
+      file: join(directory, 'missing', 'lastmile.prom'),
+      intervalMs: HOUR_MS,
+      metrics: new Metrics(sources),
+      onFailure: (error) => failures.push(error),
+    });
+    await metrics.close();
+    expect(failures).toMatchObject([{ code: 'ENOENT' }, { code: 'ENOENT' }]);
+  });
+
+  it.each(['# HELP node_load1 1m load average.\n', 'the only copy\n'])(
+    'C1: are written over nothing but metrics of ours: %j',
+    async (theirs) => {
+      const file = join(directory, 'lastmile.prom');
+      writeFileSync(file, theirs);
+      const failures: unknown[] = [];
+      const onFailure = (error: unknown): void => void failures.push(error);
+      const options = { file, intervalMs: HOUR_MS, metrics: new Metrics(sources), onFailure };
+      await (await startMetricsFile(options)).close();
+      expect(readFileSync(file, 'utf8')).toBe(theirs);
+      expect(String(failures.at(-1))).toContain('it is left as it is');
+
+      failures.length = 0;
+      writeFileSync(file, '');
+      for (let restart = 0; restart < 2; restart++) await (await startMetricsFile(options)).close();
+      expect(failures).toEqual([]);
+      expect(readFileSync(file, 'utf8')).toContain('lastmile_serving');
+      expect(readdirSync(directory)).toEqual(['lastmile.prom']);
+    },
+  );
+});

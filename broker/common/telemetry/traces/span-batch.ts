@@ -1,0 +1,213 @@
+/** Turns the notes of requests into spans, and many of those into one ExportTraceServiceRequest of OTLP. */
+
+import type { Method } from '../../../proto/methods.ts';
+import { VERSION } from '../version.ts';
+import {
+  attributeFields,
+  errorFields,
+  fieldHead,
+  integerAttributeHead,
+  resourceField,
+  SpanKind,
+  scopeField,
+  spanFields,
+} from './otlp-fields.ts';
+import type { RequestTrace, TraceContext } from './request-trace.ts';
+
+/** Makes each value once. For keys of a closed list. */
+function remembered<Key>(make: (key: Key) => Uint8Array): (key: Key) => Uint8Array {
+  const made = new Map<Key, Uint8Array>();
+  return (key) => made.get(key) ?? made.set(key, make(key)).get(key)!;
+}
+
+const ofGateway = remembered(({ path }: Method) =>
+  spanFields(path.slice(1), SpanKind.Server, { 'rpc.system.name': 'grpc', 'rpc.method': path.slice(1) }),
+);
+const ofBroker = remembered(({ service, name }: Method) => spanFields(`${service}.${name}`, SpanKind.Server));
+const ofStep = remembered((name: string) =>
+  spanFields(name, name === 'token' ? SpanKind.Client : SpanKind.Internal),
+);
+const ofCall = remembered((name: string) => spanFields(name, SpanKind.Server));
+const ofToken = remembered((name: string) => attributeFields({ 'lastmile.token': name }));
+const ofError = remembered(errorFields);
+const ofLeaf = remembered((bytes: number) => integerAttributeHead('lastmile.log.leaf_index', bytes));
+
+const SCOPE = scopeField('lastmile', VERSION);
+/** As a span's parent: the caller's span, or none. Ours are numbered from 0 within their request. */
+const CALLER = -1;
+const NOBODY = -2;
+/** More than any span takes: names are bounded by the contract and by the schema of lastmile.yaml. */
+const SPAN_ROOM = 1024;
+const WORD = 2 ** 32;
+
+/** The ids of the request whose spans are being written. */
+class Ids {
+  /** The trace's, then the caller's span's. */
+  readonly bytes = Buffer.alloc(24);
+  readonly view = new DataView(this.bytes.buffer, this.bytes.byteOffset);
+  /** The first of our spans' ids, in halves. The others count on from it. */
+  high = 0;
+  low = 0;
+
+  begin({ traceId, parentId }: TraceContext): void {
+    this.bytes.write(traceId, 0, 'hex');
+    if (parentId !== undefined) this.bytes.write(parentId, 16, 'hex');
+    this.high = 1 + Math.floor(Math.random() * (WORD - 1));
+    this.low = Math.floor(Math.random() * WORD);
+  }
+}
+
+/**
+ * The spans of one kind of process: ScopeSpans.spans, written in place. Fields of a message may come in any order, so a span
+ * is its ids and times, followed by bytes that were encoded once.
+ */
+class Spans {
+  readonly #resource: Uint8Array;
+  readonly #ids: Ids;
+  #bytes = new Uint8Array(16 * SPAN_ROOM);
+  #view = new DataView(this.#bytes.buffer);
+  #spanAt = 0;
+  length = 0;
+
+  constructor(resource: Uint8Array, ids: Ids) {
+    this.#resource = resource;
+    this.#ids = ids;
+  }
+
+  /** @param start milliseconds of the Unix epoch, like `end` */
+  begin(number: number, parent: number, start: number, end: number, fields: Uint8Array): void {
+    if (this.#bytes.length - this.length < SPAN_ROOM) this.#grow();
+    const { view: ids, high, low } = this.#ids;
+    this.#spanAt = this.length;
+    // Its tag, and two bytes for its length.
+    this.length += 3;
+    this.#id(0x0a10, ids.getUint32(0), ids.getUint32(4));
+    this.#view.setUint32(this.length, ids.getUint32(8));
+    this.#view.setUint32(this.length + 4, ids.getUint32(12));
+    this.length += 8;
+    this.#id(0x1208, high, low + number);
+    if (parent === CALLER) this.#id(0x2208, ids.getUint32(16), ids.getUint32(20));
+    else if (parent !== NOBODY) this.#id(0x2208, high, low + parent);
+    this.#time(0x39, start);
+    this.#time(0x41, end);
+    this.add(fields);
+  }
+
+  add(fields: Uint8Array): void {
+    this.#bytes.set(fields, this.length);
+    this.length += fields.length;
+  }
+
+  addLeaf(leafIndex: number): void {
+    let bytes = 1;
+    for (let rest = leafIndex; rest >= 128; rest = Math.floor(rest / 128)) bytes++;
+    this.add(ofLeaf(bytes));
+    for (let rest = leafIndex; bytes-- > 0; rest = Math.floor(rest / 128))
+      this.#bytes[this.length++] = (rest % 128) | (bytes > 0 ? 128 : 0);
+  }
+
+  end(error?: string): void {
+    if (error !== undefined) this.add(ofError(error));
+    const length = this.length - this.#spanAt - 3;
+    // A varint may be longer than its value needs.
+    this.#bytes[this.#spanAt] = 0x12;
+    this.#bytes[this.#spanAt + 1] = (length & 127) | 128;
+    this.#bytes[this.#spanAt + 2] = length >> 7;
+  }
+
+  /** ExportTraceServiceRequest.resource_spans, in parts that are valid until the next span begins. */
+  take(): Uint8Array[] {
+    if (this.length === 0) return [];
+    const spans = this.#bytes.subarray(0, this.length);
+    const scoped = fieldHead(2, SCOPE.length + spans.length);
+    const head = fieldHead(1, this.#resource.length + scoped.length + SCOPE.length + spans.length);
+    this.length = 0;
+    return [head, this.#resource, scoped, SCOPE, spans];
+  }
+
+  /** @param head the field's tag and length */
+  #id(head: number, high: number, low: number): void {
+    this.#view.setUint16(this.length, head);
+    this.#view.setUint32(this.length + 2, high);
+    this.#view.setUint32(this.length + 6, low);
+    this.length += 10;
+  }
+
+  /** fixed64, nanoseconds. A double holds them to a quarter of a microsecond, and costs less than a BigInt. */
+  #time(tag: number, milliseconds: number): void {
+    const nanoseconds = milliseconds * 1e6;
+    const high = Math.floor(nanoseconds / WORD);
+    this.#bytes[this.length] = tag;
+    this.#view.setUint32(this.length + 1, nanoseconds - high * WORD, true);
+    this.#view.setUint32(this.length + 5, high, true);
+    this.length += 9;
+  }
+
+  #grow(): void {
+    const bytes = new Uint8Array(2 * this.#bytes.length);
+    bytes.set(this.#bytes);
+    [this.#bytes, this.#view] = [bytes, new DataView(bytes.buffer)];
+  }
+}
+
+export class SpanBatch {
+  readonly #ids = new Ids();
+  readonly #gateway: Spans;
+  readonly #broker: Spans;
+  readonly #worker: Spans;
+  #spans = 0;
+  /** Where `performance.now()` is 0, in milliseconds of the Unix epoch. */
+  #origin = 0;
+
+  /** @param resource the attributes that all processes have in common */
+  constructor(resource: Readonly<Record<string, string>>) {
+    const of = (name: string) => new Spans(resourceField({ ...resource, 'service.name': name }), this.#ids);
+    this.#gateway = of('lastmile-gateway');
+    this.#broker = of('lastmile');
+    this.#worker = of('lastmile-token-worker');
+  }
+
+  get bytes(): number {
+    return this.#gateway.length + this.#broker.length + this.#worker.length;
+  }
+
+  add(trace: RequestTrace, context: TraceContext, method: Method): void {
+    if (this.#spans === 0) this.#origin = clockOrigin();
+    const [gateway, broker, worker, origin] = [this.#gateway, this.#broker, this.#worker, this.#origin];
+    this.#ids.begin(context);
+    const parent = context.parentId === undefined ? NOBODY : CALLER;
+    gateway.begin(0, parent, origin + trace.arrivedAt, origin + trace.departedAt, ofGateway(method));
+    gateway.end(trace.reason);
+    broker.begin(1, 0, origin + trace.receivedAt, origin + trace.answeredAt, ofBroker(method));
+    if (trace.leafIndex !== undefined) broker.addLeaf(trace.leafIndex);
+    broker.end(trace.reason);
+    let next = 2;
+    for (const { name, start, end, token, error, calls } of trace.steps) {
+      const step = next++;
+      broker.begin(step, 1, origin + start, origin + end, ofStep(name));
+      if (token !== undefined) broker.add(ofToken(token));
+      broker.end(error);
+      for (const call of calls ?? []) {
+        worker.begin(next++, step, origin + call.start, origin + call.end, ofCall(call.name));
+        worker.end();
+      }
+    }
+    this.#spans += next;
+  }
+
+  /** All that was added since the last call. */
+  take(): { readonly body: Buffer; readonly spans: number } {
+    const spans = this.#spans;
+    this.#spans = 0;
+    return {
+      body: Buffer.concat([this.#gateway, this.#broker, this.#worker].flatMap((of) => of.take())),
+      spans,
+    };
+  }
+}
+
+/** `timeOrigin` is finer than `Date.now()`, and is right until the system's clock is set. */
+function clockOrigin(): number {
+  const now = Date.now() - performance.now();
+  return Math.abs(now - performance.timeOrigin) < 2 ? performance.timeOrigin : now;
+}

@@ -1,0 +1,55 @@
+import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, describe, expect, test } from 'vitest';
+import { textForms } from '../../../test/fakes/text-forms.ts';
+import { decodeText } from './decode.ts';
+import { readBytes, readBytesSync, readText, readTextSync } from './read-file.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'lastmile-text-'));
+afterAll(() => rmSync(directory, { recursive: true }));
+
+function file(content) {
+  const path = join(directory, 'file');
+  writeFileSync(path, content);
+  return path;
+}
+
+describe.each([
+  ['asynchronously', readBytes, readText],
+  ['synchronously', async (...args) => readBytesSync(...args), async (...args) => readTextSync(...args)],
+])('a file that is read %s', (_, bytesOf, textOf) => {
+  test.each(textForms('größe: 1\nb: 𝄞\n'))(
+    'gives the same text as %s, and its exact bytes',
+    async (_, bytes) => {
+      expect((await textOf(file(bytes))).trimEnd()).toBe('größe: 1\nb: 𝄞');
+      expect(await bytesOf(file(bytes))).toEqual(bytes);
+    },
+  );
+
+  test.each([
+    [Buffer.from('pin', 'utf16le'), /UTF-16 without a byte-order mark/],
+    [Buffer.from('fffe000061000000', 'hex'), /UTF-32/],
+  ])('is refused if its encoding would be a guess: %#', async (bytes, message) => {
+    await expect(textOf(file(bytes))).rejects.toThrow(message);
+  });
+
+  test('may be as large as the limit, and no larger', async () => {
+    expect(await bytesOf(file('1234'), 4)).toHaveLength(4);
+    expect(await bytesOf(file(''), 4)).toHaveLength(0);
+    await expect(bytesOf(file('12345'), 4)).rejects.toThrow('is larger than 4 bytes');
+  });
+
+  test('is refused without being read whole, also if it reports no size', async () => {
+    const path = file('');
+    truncateSync(path, 2 ** 36);
+    await expect(bytesOf(path)).rejects.toThrow('is larger than 1048576 bytes');
+    await expect(bytesOf('/dev/zero')).rejects.toThrow('is larger than 1048576 bytes');
+  });
+});
+
+test('malformed UTF-8 is replaced, or refused on request', () => {
+  const latin1 = Buffer.from('# größe\nkey', 'latin1');
+  expect(decodeText(latin1, 'a.pem')).toMatch(/^# gr\ufffd+e\nkey$/);
+  expect(() => decodeText(latin1, 'a.yaml', 'refuse')).toThrow('a.yaml is not valid UTF-8 text');
+});

@@ -1,0 +1,26 @@
+/** The program of the fetcher: gets the URLs that the broker names. It has no file and no key; its only secrets are the tokens of `jwks_token_file`. */
+
+import {
+  connectToParent,
+  dropPermissions,
+  dropPrivileges,
+  readChildArguments,
+} from '../../../../../hsm-adapters/processes/child-side.ts';
+import { FetchFrame, type FetchRequest } from '../protocol.ts';
+import { get } from './get.ts';
+
+dropPrivileges(readChildArguments().user);
+dropPermissions(['fs.read']);
+
+const channel = connectToParent({
+  frame(type, id, payload) {
+    if (type !== FetchFrame.Get) throw new Error(`unexpected frame of type ${type}`);
+    get(JSON.parse(payload.toString('utf8')) as FetchRequest).then(
+      (body) => channel.send(FetchFrame.Body, id, body),
+      // An error for all addresses of a name has a code and no message.
+      ({ message, code }: NodeJS.ErrnoException) =>
+        channel.send(FetchFrame.Failed, id, Buffer.from(message || String(code))),
+    );
+  },
+  closed: () => undefined,
+});

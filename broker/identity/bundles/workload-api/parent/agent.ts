@@ -1,0 +1,61 @@
+/** The broker's side of the process that follows the Workload API of a SPIFFE agent. */
+
+import { type ChildUser, SupervisedChild } from '../../../../../hsm-adapters/processes/child-process.ts';
+import { entryUrl, treeRoot, workloadApiFlags } from '../../../../../hsm-adapters/processes/isolation.ts';
+import type { Log } from '../../../../common/telemetry/log.ts';
+import { type Subscription, type Update, WorkloadApiFrame } from '../protocol.ts';
+import { AgentAnswers } from './agent-answers.ts';
+
+interface AgentOptions {
+  readonly user: ChildUser | undefined;
+  readonly log: Log;
+  /** The directory that holds `broker/` and `hsm-adapters/`. */
+  readonly root?: string;
+  readonly before: Agent | undefined;
+  /** `answers` may say something else. */
+  readonly changed: () => void;
+}
+
+export class Agent {
+  readonly subscription: Subscription;
+  readonly answers: AgentAnswers;
+  readonly process: SupervisedChild;
+  readonly #first = { x509: Promise.withResolvers<void>(), jwt: Promise.withResolvers<void>() };
+
+  constructor(subscription: Subscription, { user, log, before, changed, root = treeRoot() }: AgentOptions) {
+    this.subscription = subscription;
+    const isSameAgent = before?.subscription.address === subscription.address;
+    this.answers = new AgentAnswers(subscription.trustDomains, isSameAgent ? before.answers : undefined);
+    const name = 'workload API client';
+    const entry = entryUrl('broker/identity/bundles/workload-api/child/client', root);
+    const flags = workloadApiFlags(root);
+    this.process = new SupervisedChild(
+      { role: 'workload-api', name, entry, flags, env: { MALLOC_ARENA_MAX: '1' }, cwd: '/', user },
+      {
+        started: (channel) =>
+          channel.send(WorkloadApiFrame.Subscribe, 0, Buffer.from(JSON.stringify(subscription))),
+        frame: (type, _id, payload) => {
+          if (type !== WorkloadApiFrame.Update) throw new Error(`unexpected frame of type ${type}`);
+          const update = JSON.parse(payload.toString('utf8')) as Update;
+          this.answers.take(update);
+          if (update.problem === '' || update.stream === 'jwt') this.#first[update.stream].resolve();
+          changed();
+        },
+        exited: () => {
+          this.answers.take({ stream: 'x509', problem: `the ${name} has ended and is started again` });
+          changed();
+        },
+        log: (line) => log('warn', line, { process: name }),
+      },
+    );
+  }
+
+  /** Resolves when the agent has given what was asked for, or with false after `limitMs`. It is followed either way. */
+  async start(limitMs: number): Promise<boolean> {
+    this.process.start();
+    const late = Promise.withResolvers<boolean>();
+    const timer = setTimeout(late.resolve, limitMs, false);
+    const answered = Promise.all([this.#first.x509.promise, this.#first.jwt.promise]).then(() => true);
+    return await Promise.race([answered, late.promise]).finally(() => clearTimeout(timer));
+  }
+}

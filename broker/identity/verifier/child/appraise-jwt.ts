@@ -1,0 +1,85 @@
+/** Appraises a JWT-SVID or the JWT of an OIDC issuer. Before its signature is verified, a claim only selects the keys. */
+
+import { compactVerify, errors, type JWK } from 'jose';
+import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../../policy/names/spiffe-id.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { type CompactJwt, checkHeader, invalid, readJwt } from '../../jwt/compact-jwt.ts';
+import { checkActors, checkHolder, checkTimes } from '../../jwt/registered-claims.ts';
+import { mapClaims } from '../../oidc/mapped-claims.ts';
+import { type Answer, type Authority, MAX_JWT_SVID_LIFETIME_MS, type Question } from '../protocol.ts';
+
+/** A JWT without `kid` is tried with every key that fits its `alg`: this bounds the work that a stranger causes. */
+const MAX_KEYS_TRIED = 8;
+
+/** Rejects only where this code has a fault. */
+export async function appraiseJwt(question: Question, authorities: readonly Authority[]): Promise<Answer> {
+  try {
+    return await appraise(question, authorities);
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    return { reason: error.reason, message: error.message };
+  }
+}
+
+async function appraise(question: Question, authorities: readonly Authority[]): Promise<Answer> {
+  const { kind, role, now } = question;
+  const jwt = readJwt(question.content, kind);
+  const { claims } = jwt;
+  const { sub, iss, act } = claims;
+  if (typeof sub !== 'string' || sub === '') throw invalid('the JWT has no `sub`');
+  const trustDomain = kind === 'jwt-svid' ? workloadId(sub, '`sub`').trustDomain : undefined;
+  const authority = authorities.find(({ name, issuer }) =>
+    issuer === undefined
+      ? name === trustDomain && role === 'workload'
+      : kind === 'oidc' && issuer.issuer === iss && issuer.vouchesFor === `${role}s`,
+  );
+  if (authority === undefined)
+    throw untrusted(
+      `${kind === 'oidc' ? 'JWTs with this `iss`' : 'JWT-SVIDs of this trust domain'} are not accepted for ${role}s`,
+    );
+  const { name, issuer, audience } = authority;
+  checkHeader(jwt, kind, issuer?.extraHeaders);
+  const keys = authority.keys.filter(
+    ({ kid, algorithms }) => kid === (jwt.kid ?? kid) && algorithms.includes(jwt.alg),
+  );
+  if (keys.length > MAX_KEYS_TRIED) throw invalid(`the JWT needs a \`kid\`: ${name} has many keys`);
+  const signer = await signerOf(jwt, keys);
+  // Also under a known `kid`: some issuers replace a key and keep its name.
+  if (signer === undefined) return { unknownKeyOf: name };
+  const times = checkTimes(claims, now, issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
+  const holder = checkHolder(claims, audience, question, issuer?.extraAudiences);
+  // Its holder is the actor, who would pass as `sub` itself.
+  if (role === 'workload' && act !== undefined)
+    throw new Failure('EVIDENCE_WRONG_HOLDER', "a JWT with `act` is a subject's token, not the caller's own");
+  const priorActors = role === 'subject' ? checkActors(claims, question.actor) : [];
+  const mapped = issuer === undefined ? { spiffeId: sub, claims: {} } : mapClaims(claims, issuer);
+  workloadId(mapped.spiffeId, 'what the claims map to');
+  return { signer, sub, ...mapped, ...times, ...holder, priorActors };
+}
+
+async function signerOf({ text, alg }: CompactJwt, keys: Authority['keys']): Promise<string | undefined> {
+  for (const { jwk, signer } of keys) {
+    try {
+      await compactVerify(text, jwk as JWK, { algorithms: [alg] });
+      return signer;
+    } catch (error) {
+      if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw error;
+    }
+  }
+  return undefined;
+}
+
+function workloadId(text: string, what: string): SpiffeId {
+  try {
+    const id = parseSpiffeId(text);
+    if (id.segments.length === 0) throw new SpiffeIdError('it has no path');
+    return id;
+  } catch (error) {
+    if (!(error instanceof SpiffeIdError)) throw error;
+    throw invalid(`${what} is not the SPIFFE ID of a workload: ${error.message}`, error);
+  }
+}
+
+function untrusted(message: string): Failure {
+  return new Failure('EVIDENCE_UNTRUSTED', message);
+}

@@ -1,0 +1,91 @@
+/** Reads the verifier's answers. Strangers feed that process, so it is believed only as far as the named issuer would be. */
+
+import { hash } from 'node:crypto';
+import { z } from 'zod';
+import { parseSpiffeId } from '../../../../policy/names/spiffe-id.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { REASONS } from '../../../proto/reasons.ts';
+import { canMeet } from '../../oidc/id-template.ts';
+import type { Appraisal } from '../appraiser.ts';
+import {
+  type Answer,
+  type Authority,
+  MAX_JWT_SVID_LIFETIME_MS,
+  type Question,
+  type Shown,
+} from '../protocol.ts';
+
+/** As JSON: `sub`, recorded claims and prior actors. They go into the credential and into every entry. */
+const MAX_RECORDED_BYTES = 2304;
+
+const ANSWER = z.union([
+  z.object({
+    signer: z.string(),
+    spiffeId: z.string(),
+    sub: z.string(),
+    claims: z.record(z.string(), z.string()),
+    issuedAt: z.int().min(0),
+    expiresAt: z.int(),
+    isBearer: z.boolean(),
+    priorActors: z.array(z.string()).max(3),
+  }),
+  z.object({
+    reason: z.enum(REASONS.filter((reason) => reason.startsWith('EVIDENCE_'))),
+    message: z.string().regex(/^[ -~]{1,512}$/),
+  }),
+  z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/) }),
+]);
+
+/** @throws Error for what is no `Answer` */
+export function readAnswer(payload: Buffer): Answer {
+  const { data } = ANSWER.safeParse(JSON.parse(payload.toString()));
+  if (data === undefined) throw new Error('gave a malformed answer');
+  return data;
+}
+
+/** @throws Failure EVIDENCE_INVALID for what no entry can hold; Error for what this authority cannot have said */
+export function toAppraisal(
+  shown: Shown,
+  { kind, role, content, now }: Question,
+  { name, issuer }: Authority,
+): Appraisal {
+  const { sub, claims, issuedAt, isBearer, expiresAt, priorActors, signer } = shown;
+  const spiffeId = parseSpiffeId(shown.spiffeId);
+  const isWithinAuthority =
+    (issuer === undefined
+      ? kind === 'jwt-svid' && role === 'workload' && spiffeId.trustDomain === name
+      : kind === 'oidc' && issuer.vouchesFor === `${role}s` && canMeet(issuer.spiffeId, spiffeId.id)) &&
+    Object.keys(claims).every((claim) => issuer?.record.includes(claim)) &&
+    expiresAt <= now + 60_000 + (issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
+  if (!isWithinAuthority) throw new Error(`the verifier has answered what ${name} cannot vouch for`);
+  // Refused, not cut or left out: a deny rule may depend on the claim.
+  if (
+    Buffer.byteLength(JSON.stringify([sub, claims, priorActors])) > MAX_RECORDED_BYTES ||
+    /[\p{Cc}\p{Cs}]/u.test([sub, ...Object.values(claims), ...priorActors].join())
+  )
+    throw new Failure(
+      'EVIDENCE_INVALID',
+      `the claims to be recorded have control characters, or more than ${MAX_RECORDED_BYTES} bytes`,
+    );
+  const keptBytes = Buffer.from(content.split('.', 2).join('.'), 'latin1');
+  const strength = issuer?.strength ?? 'observed';
+  const [maxPerHour, podUid] = [issuer?.rebindsPerHour, claims['pod_uid']];
+  return {
+    spiffeId,
+    evidence: {
+      kind,
+      strength,
+      issuer: name,
+      sub,
+      claims,
+      issuedAt,
+      isBearer,
+      digest: hash('sha256', keptBytes),
+    },
+    expiresAt,
+    keptBytes,
+    rebind: maxPerHour === undefined || podUid === undefined ? undefined : { podUid, maxPerHour },
+    priorActors,
+    signer,
+  };
+}

@@ -1,0 +1,109 @@
+/** The broker's `Appraiser` for JWTs: it knows who is trusted now, and leaves all parsing to the verifier's process. */
+
+import { hash } from 'node:crypto';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Reason } from '../../../proto/reasons.ts';
+import { type IssuerKey, issuerKey } from '../../jwt/jwks.ts';
+import type { JsonObject } from '../../jwt/strict-json.ts';
+import type { Issuer } from '../../oidc/issuer.ts';
+import type { JwksCache } from '../../oidc/jwks-cache.ts';
+import type { Appraisal, AppraisalRequest, Appraiser } from '../appraiser.ts';
+import type { Authority, Question } from '../protocol.ts';
+import { toAppraisal } from './answers.ts';
+import type { VerifierProcess } from './verifier-process.ts';
+
+interface Trusted {
+  /** Of JWT-SVIDs. */
+  readonly audience: string;
+  readonly bundles: readonly {
+    readonly trustDomain: string;
+    readonly jwtAuthorities: readonly JsonObject[];
+  }[];
+  readonly issuers: readonly { readonly issuer: Issuer; readonly cache: JwksCache }[];
+  /** Called when no key of a trust domain has signed a JWT-SVID. Refreshes its bundle, within a rate limit. */
+  readonly missedBundleKey?: (trustDomain: string) => Promise<void> | undefined;
+}
+
+const MAX_JWT_BYTES = 16 * 1024;
+
+export class JwtAppraiser implements Appraiser {
+  readonly #verifier: Pick<VerifierProcess, 'trust' | 'ask'>;
+  #trusted: Trusted = { audience: '', bundles: [], issuers: [] };
+  #bySigner: ReadonlyMap<string, Authority> = new Map();
+
+  constructor(verifier: Pick<VerifierProcess, 'trust' | 'ask'>) {
+    this.#verifier = verifier;
+  }
+
+  /** In force at once. Call it again whenever a cache has other keys. */
+  trust(trusted: Trusted): Promise<void> {
+    const { audience, bundles, issuers } = trusted;
+    const authorities = [
+      ...bundles.map(({ trustDomain: name, jwtAuthorities }) =>
+        withSigners(
+          { name, audience, issuer: undefined },
+          jwtAuthorities.flatMap((jwk) => issuerKey(jwk) ?? []),
+        ),
+      ),
+      ...issuers.map(({ issuer, cache }) =>
+        withSigners({ name: issuer.name, audience: issuer.audience, issuer }, cache.keys),
+      ),
+    ];
+    this.#trusted = trusted;
+    this.#bySigner = new Map(authorities.flatMap((one) => one.keys.map(({ signer }) => [signer, one])));
+    return this.#verifier.trust(authorities);
+  }
+
+  isTrusted(signer: string): boolean {
+    return this.#bySigner.has(signer);
+  }
+
+  async appraise({
+    kind,
+    content,
+    role,
+    actor,
+    jkt,
+    certificateSha256,
+    now,
+  }: AppraisalRequest): Promise<Appraisal> {
+    if (kind !== 'jwt-svid' && kind !== 'oidc')
+      throw new Failure('EVIDENCE_INVALID', 'the kind of evidence must be `jwt-svid` or `oidc`');
+    if (content.length > MAX_JWT_BYTES)
+      throw new Failure('EVIDENCE_INVALID', `the JWT is larger than ${MAX_JWT_BYTES} bytes`);
+    const text = Buffer.from(content).toString('latin1');
+    return await this.#ask({ kind, content: text, role, actor, jkt, certificateSha256, now }, true);
+  }
+
+  async #ask(question: Question, mayRepeat: boolean): Promise<Appraisal> {
+    const trusted = this.#trusted;
+    if ((question.kind === 'oidc' ? trusted.issuers : trusted.bundles).length === 0)
+      throw new Failure(
+        'EVIDENCE_UNTRUSTED',
+        `this broker is not configured for evidence of the kind ${question.kind}`,
+      );
+    const answer = await this.#verifier.ask(question);
+    if ('reason' in answer) throw new Failure(answer.reason as Reason, answer.message);
+    if ('signer' in answer) {
+      const authority = this.#bySigner.get(answer.signer);
+      if (authority !== undefined) return toAppraisal(answer, question, authority);
+      // The issuer or its keys have changed while the verifier worked.
+      if (mayRepeat) return await this.#ask(question, false);
+      throw new Failure('EVIDENCE_UNTRUSTED', 'the key that has signed the JWT is trusted no more');
+    }
+    const name = answer.unknownKeyOf;
+    const cache = this.#trusted.issuers.find(({ issuer }) => issuer.name === name)?.cache;
+    if (mayRepeat) await (question.kind === 'oidc' ? cache?.missed() : trusted.missedBundleKey?.(name));
+    if (mayRepeat && this.#trusted !== trusted) return await this.#ask(question, false);
+    if (cache !== undefined && (cache.problem !== '' || cache.keys.length === 0))
+      throw new Failure('EVIDENCE_UNVERIFIABLE', `the keys of ${name} are not available now`);
+    throw new Failure('EVIDENCE_UNTRUSTED', `no key of ${name} has signed the JWT`);
+  }
+}
+
+/** Any other setting gives other signers: what was accepted under the old ones has to be appraised again. */
+function withSigners(settings: Omit<Authority, 'keys'>, keys: readonly IssuerKey[]): Authority {
+  const ofSettings = hash('sha256', JSON.stringify(settings));
+  const signer = ({ jwk }: IssuerKey) => hash('sha256', ofSettings + Object.entries(jwk).sort(), 'base64url');
+  return { ...settings, keys: keys.map((key) => ({ ...key, signer: signer(key) })) };
+}

@@ -1,0 +1,118 @@
+/** Runs the verifier's process while there is any authority, and bounds how many questions wait for it, and how long. */
+
+import {
+  type ChildUser,
+  SupervisedChild,
+  type Timers,
+} from '../../../../hsm-adapters/processes/child-process.ts';
+import { entryUrl, verifierFlags } from '../../../../hsm-adapters/processes/isolation.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import { type Answer, type Authority, type Question, VerifierFrame } from '../protocol.ts';
+import { readAnswer } from './answers.ts';
+
+interface VerifierOptions {
+  /** Undefined: user ids are shared. */
+  readonly user: ChildUser | undefined;
+  /** The directory that holds `broker/` and `hsm-adapters/`. */
+  readonly root: string;
+  readonly timers: Timers;
+  readonly log: Log;
+}
+
+const MAX_WAITING = 1024;
+/** For an answer, with the start of a process if one is needed. Then the process is killed and replaced. */
+const LIMIT_MS = 15_000;
+
+export class VerifierProcess {
+  readonly #child: SupervisedChild;
+  readonly #timers: Timers;
+  readonly #waiting = new Map<number, PromiseWithResolvers<Answer> & { readonly question: Question }>();
+  #authorities: readonly Authority[] = [];
+  #lastId = 0;
+  #isReady = false;
+
+  constructor({ user, root, timers, log }: VerifierOptions) {
+    const entry = entryUrl('broker/identity/verifier/child/verifier', root);
+    const flags = verifierFlags(root);
+    this.#timers = timers;
+    this.#child = new SupervisedChild(
+      { role: 'verifier', name: 'verifier', entry, flags, env: { MALLOC_ARENA_MAX: '1' }, cwd: '/', user },
+      {
+        started: () => undefined,
+        frame: (type, id, payload) => this.#frame(type, id, payload),
+        exited: ({ code, signal, error }) => {
+          this.#isReady = false;
+          // Not asked again: one of them may be what has ended it.
+          this.#refuseAll();
+          if (this.#authorities.length > 0)
+            log('error', 'verifier ended', { how: error?.message ?? signal ?? `exit code ${code}` });
+        },
+        log: (line) => log('warn', line, { process: 'verifier' }),
+      },
+    );
+  }
+
+  /** Undefined where no evidence is configured. */
+  get status() {
+    const { pid, uid, restarts } = this.#child;
+    return this.#authorities.length === 0 ? undefined : { pid, uid, restarts, isReady: this.#isReady };
+  }
+
+  /** Holds for every question from now on. Without authorities, resolves when the process has ended. */
+  async trust(authorities: readonly Authority[]): Promise<void> {
+    this.#authorities = authorities;
+    this.#sendAuthorities();
+    if (authorities.length === 0) {
+      this.#isReady = false;
+      await this.#child.stop();
+      this.#refuseAll();
+    }
+    if (this.#authorities.length > 0) this.#child.start();
+  }
+
+  /** @throws Failure BUSY, EVIDENCE_UNVERIFIABLE */
+  async ask(question: Question): Promise<Answer> {
+    if (this.#waiting.size >= MAX_WAITING)
+      throw new Failure('BUSY', 'too much evidence waits for the verifier');
+    const id = ++this.#lastId >>> 0;
+    const waiting = { ...Promise.withResolvers<Answer>(), question };
+    this.#send(VerifierFrame.Ask, id, question);
+    this.#waiting.set(id, waiting);
+    const cancel = this.#timers.after(LIMIT_MS, () => {
+      this.#child.kill(new Error('did not answer in time'));
+      this.#refuseAll();
+    });
+    return await waiting.promise.finally(cancel);
+  }
+
+  /** @throws Error, which ends the process */
+  #frame(type: number, id: number, payload: Buffer): void {
+    if (type === VerifierFrame.Ready && !this.#isReady) {
+      this.#isReady = true;
+      this.#sendAuthorities();
+      for (const [number, { question }] of this.#waiting) this.#send(VerifierFrame.Ask, number, question);
+      return;
+    }
+    const waiting = this.#waiting.get(id);
+    if (type !== VerifierFrame.Answer || waiting === undefined)
+      throw new Error('answered what was not asked');
+    waiting.resolve(readAnswer(payload));
+    this.#waiting.delete(id);
+  }
+
+  #sendAuthorities(): void {
+    this.#send(VerifierFrame.Forget, 0, {});
+    for (const authority of this.#authorities) this.#send(VerifierFrame.Trust, 0, authority);
+  }
+
+  #send(type: number, id: number, value: object): void {
+    if (this.#isReady) this.#child.channel?.send(type, id, Buffer.from(JSON.stringify(value)));
+  }
+
+  #refuseAll(): void {
+    for (const { reject } of this.#waiting.values())
+      reject(new Failure('EVIDENCE_UNVERIFIABLE', 'the verifier is not available now'));
+    this.#waiting.clear();
+  }
+}

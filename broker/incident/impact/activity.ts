@@ -1,0 +1,56 @@
+/** Who asked for what, and what came of it. Each count is a pass over the index, so several parts of a report share this one. */
+
+import type { Filter } from '../../audit/query/filter.ts';
+import type { Group } from '../../audit/query/questions.ts';
+import { type Inquiry, regroup, spanOf, sumOf } from './inquiry.ts';
+import type { Activity, Outcome } from './report.ts';
+
+const BY = ['kind', 'decision', 'performed', 'reason', 'operation', 'key', 'workload'] as const;
+
+export interface Tally {
+  /** Each entry is in one row. */
+  readonly rows: readonly Activity[];
+  /** Of those, key uses that were not refused. */
+  readonly uses: readonly Activity[];
+  /** The same by key version. A re-encryption counts for both of its versions. */
+  readonly versionUses: readonly (Activity & { readonly version: string })[];
+}
+
+export async function tally(inquiry: Inquiry, filters: readonly Filter[]): Promise<Tally> {
+  const { groups, total } = await inquiry.count(filters, ['version', ...BY]);
+  const once =
+    sumOf(groups) === total
+      ? regroup(groups, (values) => values.slice(1))
+      : (await inquiry.count(filters, BY)).groups;
+  const rows = once.map(activityOf).sort((one, other) => other.count - one.count);
+  return {
+    rows,
+    uses: rows.filter(isUse),
+    versionUses: groups.map((group) => ({ ...activityOf(group), version: group.values[0]! })).filter(isUse),
+  };
+}
+
+function isUse({ kind, outcome }: Activity): boolean {
+  return kind === 'key-use' && outcome !== 'refused';
+}
+
+function activityOf(group: Group): Activity {
+  const [kind = '', decision, performed, reason = '', operation = '', key = '', workload = ''] =
+    group.values.slice(-BY.length);
+  return {
+    kind,
+    workload,
+    operation,
+    key,
+    outcome: outcomeOf(decision, performed, reason),
+    reason,
+    ...spanOf(group),
+  };
+}
+
+function outcomeOf(decision: string | undefined, performed: string | undefined, reason: string): Outcome {
+  if (decision !== 'allow') return 'refused';
+  if (performed === 'unknown') return 'unknown';
+  if (reason === '') return 'released';
+  return performed === 'yes' ? 'failed' : 'refused';
+}

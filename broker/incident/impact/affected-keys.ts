@@ -1,0 +1,119 @@
+/** Which key versions a compromise has harmed, who depends on them, and whether they have been replaced. */
+
+import { isWithdrawn, type KeyState } from '../../keys/key-state.ts';
+import { type Tally, tally } from './activity.ts';
+import { cite, type Inquiry, RELEASED, regroup, spanOf, sumOf } from './inquiry.ts';
+import type { AffectedKey, Window } from './report.ts';
+import type { Resolved } from './suspects.ts';
+
+type Harm = AffectedKey['harm'];
+type State = NonNullable<AffectedKey['state']>;
+
+/** The worst first. */
+const HARMS: readonly Harm[] = ['exposed', 'misused', 'issued', 'data-lost'];
+/** They give the caller no secret and nothing of its own choice. Any other operation harms, also one of a later build. */
+const HARMLESS = ['verify', 'verify-mac', 're-encrypt'];
+const ENCRYPTING = ['generate-data-key', 'encrypt', 're-encrypt'];
+const LESSER_HARMS = new Map<string, Harm>([
+  ['decrypt', 'data-lost'],
+  ['generate-data-key', 'data-lost'],
+  ['sign-jwt', 'issued'],
+  ['sign-certificate', 'issued'],
+]);
+
+export async function affectedKeys(
+  inquiry: Inquiry,
+  resolved: readonly Resolved[],
+  all: Tally,
+  window: Window,
+): Promise<AffectedKey[]> {
+  const harmed = await harmedVersions(inquiry, resolved, all, window);
+  if (harmed.length === 0) return [];
+  const names = [...new Set(harmed.map(({ key }) => key))];
+  const { groups } = await inquiry.count(
+    [{ key: names }, RELEASED],
+    ['version', 'operation', 'key', 'workload'],
+  );
+  const byVersion = Map.groupBy(groups, ({ values: [version, , key] }) => `${key}@${version}`);
+  const states = await statesOf(inquiry, names);
+  return harmed.map(({ key, version, harm }) => {
+    const uses = byVersion.get(`${key}@${version}`) ?? [];
+    const state = states.get(key)?.get(version);
+    const [next] = [...(states.get(key) ?? [])]
+      .filter(([other, { name }]) => other > version && name === 'active')
+      .sort(([one], [other]) => other - one);
+    return {
+      key,
+      version,
+      harm,
+      standing: standingOf((state?.name ?? 'active') as KeyState, next !== undefined),
+      state,
+      successor: next && { version: next[0], ...cite(next[1], next[1].origin) },
+      dependents: regroup(uses, (values) => values.slice(3))
+        .map((group) => ({ workload: group.values[0]!, ...spanOf(group) }))
+        .sort((one, other) => other.lastLeaf - one.lastLeaf),
+      ciphertexts: sumOf(uses.filter(({ values }) => ENCRYPTING.includes(values[1]!))),
+    };
+  });
+}
+
+async function harmedVersions(inquiry: Inquiry, resolved: readonly Resolved[], all: Tally, window: Window) {
+  const harmed = new Map<string, Pick<AffectedKey, 'key' | 'version' | 'harm'>>();
+  const add = ([key, version]: readonly string[], harm: Harm): void => {
+    const known = harmed.get(`${key}@${version}`);
+    if (key && version && (known === undefined || HARMS.indexOf(harm) < HARMS.indexOf(known.harm)))
+      harmed.set(`${key}@${version}`, { key, version: Number(version), harm });
+  };
+  for (const { key, version, operation, outcome } of all.versionUses)
+    if (outcome !== 'failed' && !HARMLESS.includes(operation))
+      add([key, version], LESSER_HARMS.get(operation) ?? 'misused');
+
+  for (const { suspect, filter, held } of resolved) {
+    if (held === undefined) continue;
+    inquiry.notes.add('whoever has a key or a token uses it without the broker: such uses are in no entry');
+    if (inquiry.coverage.prunedBefore > 0)
+      inquiry.gaps.add(
+        'keys and ciphertexts that only pruned entries tell of are exposed too, and are not listed',
+      );
+    if (inquiry.missingPredecessor !== undefined)
+      inquiry.gaps.add(
+        `keys and ciphertexts that only the predecessor log ${inquiry.missingPredecessor} records are exposed too: add --also DIR with a copy of that log`,
+      );
+    // A key is proven on a token before its first use there.
+    const proofs = await inquiry.count(
+      [{ kind: 'key-proof', until: window.until }, held],
+      ['key', 'version'],
+    );
+    for (const { values } of proofs.groups) add(values, 'exposed');
+    const { versionUses } = resolved.length === 1 ? all : await tally(inquiry, [filter, window]);
+    // A re-encryption names a second version, which is not exposed with the first.
+    const only = suspect.kind === 'key' ? suspect.name.split('@')[1] : undefined;
+    for (const { key, version } of versionUses)
+      if (only === undefined || version === only) add([key, version], 'exposed');
+  }
+  return [...harmed.values()].sort(
+    (a, b) =>
+      HARMS.indexOf(a.harm) - HARMS.indexOf(b.harm) || a.key.localeCompare(b.key) || a.version - b.version,
+  );
+}
+
+/** By key and version, with the entry since which it holds. Each entry that ends a change of a version has its `settings`. */
+async function statesOf(inquiry: Inquiry, key: readonly string[]) {
+  const states = new Map<string | undefined, Map<number, State>>(key.map((name) => [name, new Map()]));
+  for (const { origin, entry } of (
+    await inquiry.everywhere([{ kind: 'method', key, performed: 'yes' }])
+  ).reverse()) {
+    const { version, state } = (entry.detail?.['settings'] ?? {}) as { version?: unknown; state?: unknown };
+    const versions = states.get(entry.key);
+    if (typeof version === 'number' && typeof state === 'string' && versions?.get(version)?.name !== state)
+      versions?.set(version, { name: state, ...cite(entry, origin) });
+  }
+  return states;
+}
+
+function standingOf(state: KeyState, hasSuccessor: boolean): AffectedKey['standing'] {
+  if (isWithdrawn(state)) return 'withdrawn';
+  if (state === 'suspended') return state;
+  if (hasSuccessor) return 'replaced';
+  return state === 'deactivated' ? 'retired' : 'in-use';
+}

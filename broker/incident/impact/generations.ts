@@ -1,0 +1,81 @@
+/** Turns a token, firmware, module or build into the entries that involve it, by what software generations say. */
+
+import { firmwareIs } from '../../../hsm-adapters/firmware.ts';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+import { FirmwareHistory, type TokenFacts } from '../../keys/tokens/firmware-history.ts';
+import type { Inquiry } from './inquiry.ts';
+import type { Suspect, Window } from './report.ts';
+
+const PROGRAM_DIGESTS = ['build', 'lockfile', 'nodeBinary'];
+
+export class Generations {
+  readonly #inquiry: Inquiry;
+  readonly #entries: readonly Entry[];
+  readonly #history: FirmwareHistory;
+
+  private constructor(inquiry: Inquiry, entries: readonly Entry[]) {
+    this.#inquiry = inquiry;
+    this.#entries = entries;
+    this.#history = FirmwareHistory.of(entries);
+  }
+
+  static async read(inquiry: Inquiry): Promise<Generations> {
+    return new Generations(inquiry, await inquiry.entries([{ kind: 'software-generation' }]));
+  }
+
+  /** Leaf indexes of those whose build, lockfile or Node has this SHA-256. */
+  running(digest: string): number[] {
+    return this.#entries
+      .filter(({ detail }) => PROGRAM_DIGESTS.some((part) => detail?.[part] === digest))
+      .map(({ leaf }) => leaf);
+  }
+
+  /** Its last name in lastmile.yaml; and of a name, every serial that it has stood for. */
+  token(nameOrSerial: string): { readonly name: string; readonly serials: readonly string[] } {
+    const tokens = this.#entries
+      .flatMap(({ detail }) => (detail?.['tokens'] ?? []) as { name: string; serial?: string }[])
+      .filter(({ name, serial }) => name === nameOrSerial || serial === nameOrSerial);
+    const serials = new Set([nameOrSerial, ...tokens.flatMap(({ serial }) => serial ?? [])]);
+    return { name: tokens[0]?.name ?? nameOrSerial, serials: [...serials] };
+  }
+
+  /**
+   * `filter`: what a token did while it had this firmware or module. `held`: the proofs of keys that were on it by then.
+   * Where the log does not tell, it had.
+   */
+  onTokens(
+    suspect: Suspect,
+    { since = '', until }: Window,
+  ): { readonly filter: Filter; readonly held: Filter } {
+    const { kind, name } = suspect;
+    const had = ({ firmware, module }: TokenFacts) =>
+      kind === 'firmware' ? firmwareIs(firmware, name) : module === '' ? undefined : module === name;
+    const doubt = (token: string) =>
+      this.#inquiry.notes.add(
+        `the log does not tell whether ${token} had ${kind} ${name}: it is taken to have`,
+      );
+    const { sayings } = this.#history;
+    if (sayings.size === 0) {
+      doubt('a token');
+      return { filter: { kind: 'key-use', not: { token: '' } }, held: {} };
+    }
+    const used: Filter[] = [];
+    const held: Filter[] = [];
+    for (const [token, said] of sayings) {
+      if (said.some((facts) => had(facts) === undefined)) doubt(`token ${token}`);
+      const clean = this.#entries
+        .map(({ leaf }) => leaf)
+        .filter((leaf) => had(this.#history.usedOn(token, leaf)) === false);
+      used.push({ token, not: { generation: clean } });
+
+      const times = said.map((saying) => new Date(saying.since).toISOString());
+      const last = said.findIndex(
+        (facts, i) => (until === undefined || times[i]! < until) && had(facts) !== false,
+      );
+      const updatedAt = times[last - 1];
+      if (last >= 0 && (updatedAt === undefined || updatedAt > since)) held.push({ token, until: updatedAt });
+    }
+    return { filter: { kind: 'key-use', anyOf: used }, held: { anyOf: held } };
+  }
+}

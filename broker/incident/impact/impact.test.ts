@@ -1,0 +1,362 @@
+import { hash } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import type { Questions } from '../../audit/query/questions.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { assessImpact } from './impact.ts';
+import type { ImpactQuestion, ImpactReport, SuspectKind } from './report.ts';
+
+type More = Partial<EntryDraft>;
+const id = (name: string) => `spiffe://example.org/${name}`;
+const THIEF = `workload ${id('thief')}`;
+let fixture: AuditLogFixture;
+let log: Sequencer;
+
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  log = await fixture.open();
+});
+afterEach(() => fixture.close());
+
+const use = async (who: string, more: More = {}) =>
+  (await log.append(draftOf(who, { version: 1, performed: 'yes', credential: hash('sha256', who), ...more })))
+    .leafIndex;
+const own = (kind: EntryDraft['kind'], detail: EntryDraft['detail'], more: More = {}) =>
+  use('operator', { kind, operation: kind, detail, ...more });
+const setState = (version: number, state: string) => own('method', { settings: { version, state } });
+const later = () => {
+  fixture.clock.advance(10);
+  return new Date(fixture.clock.now()).toISOString();
+};
+const sealed = (name: string) =>
+  ({ kind: 'ciphertext', bytes: 1, sha256: hash('sha256', name, 'base64url') }) as const;
+const on = (...tokens: string[]): More => ({
+  attempts: tokens.map((token) => ({ token, outcome: 'ok', performed: 'yes', micros: 1 })),
+});
+const showing = (...claims: object[]): More => ({
+  attested: { evidence: claims.map((one) => ({ issuer: 'github', claims: one })) },
+});
+const leaves = ({ listed }: { listed: readonly { leaf: number }[] }) =>
+  listed.map(({ leaf }) => leaf).reverse();
+const keysOf = ({ keys }: ImpactReport) => keys.map(({ key, version, harm }) => `${key}@${version} ${harm}`);
+
+async function impact(
+  things: string,
+  more: Partial<ImpactQuestion> = {},
+  questions = log.reader.questions(),
+) {
+  const suspects = things
+    .split(', ')
+    .map((thing) => ({ kind: thing.split(' ')[0] as SuspectKind, name: thing.split(' ')[1]! }));
+  return (
+    await assessImpact(
+      [{ origin: '', log: questions }],
+      { suspects, limit: 50, ...more },
+      fixture.clock.now(),
+    )
+  )[0]!.report;
+}
+
+function prunedBefore(leaf: number): Questions {
+  const whole = log.reader.questions();
+  return {
+    page: async (...asked) => ({ ...(await whole.page(...asked)), prunedBefore: leaf }),
+    count: async (...asked) => ({ ...(await whole.count(...asked)), prunedBefore: leaf }),
+  };
+}
+
+it('is incomplete without the logs of the other brokers of a cluster', async () => {
+  await use('thief');
+  const whole = log.reader.questions();
+  const clustered: Questions = {
+    page: async (...asked) => ({ ...(await whole.page(...asked)), otherOrigins: ['example.org/b'] }),
+    count: (...asked) => whole.count(...asked),
+  };
+  expect((await impact(THIEF, {}, clustered)).gaps).toEqual([
+    expect.stringContaining('logs of example.org/b'),
+  ]);
+});
+
+describe('what is compromised', () => {
+  it.each<[string, More]>([
+    [THIEF, { subject: id('thief') }],
+    ['credential c', { credential: 'c' }],
+    ['credential c', { attested: { evidence: [{ digest: 'c' }] } }],
+    ['ca root', { authorities: ['intermediate', 'root'] }],
+    ['issuer github', showing({})],
+    ['rule r', { rule: 'r' }],
+    [`subject ${id('anna')}`, { attested: { evidence: [], onBehalfOf: { subject: id('anna') } } }],
+    ['key payments/jwt@2', { version: 2 }],
+    ['token a', on('a', 'b')],
+    ['generation 7', { generation: 7 }],
+  ])('%s: its uses in the window, its last good one and its last', async (thing, more) => {
+    const before = await use('api', more);
+    const since = later();
+    const within = await use('api', more);
+    await use('api', { authorities: ['another'] });
+    const until = later();
+    const after = await use('api', more);
+    const report = await impact(thing, { since, until });
+    expect(leaves(report.signed)).toEqual([within]);
+    expect(report).toMatchObject({
+      gaps: [],
+      uses: 1,
+      suspects: [
+        { uses: 1, lastGoodUse: { leaf: before }, firstUse: { leaf: within }, lastUse: { leaf: after } },
+      ],
+    });
+  });
+
+  it('an approver: the uses that rest on a vote, also on one from before the window', async () => {
+    const [hers, his] = [
+      await own('approval', { approver: 'eve' }),
+      await own('approval', { approver: 'bob' }),
+    ];
+    const since = later();
+    const approved = await use('api', { inputs: { approval: { id: 'a', votes: [his, hers] } } });
+    await use('api', { inputs: { approval: { id: 'b', votes: [his] } } });
+    expect(leaves((await impact('approver eve', { since })).signed)).toEqual([approved]);
+  });
+
+  it('several at once: a use counts once, and counts do not depend on the limit', async () => {
+    await Promise.all([use('thief', { rule: 'r' }), use('thief'), use('api', { rule: 'r' }), use('api')]);
+    expect((await impact(`${THIEF}, workload ${id('api')}`)).uses).toBe(4);
+    const report = await impact(`${THIEF}, rule r`, { limit: 1 });
+    expect(report).toMatchObject({
+      uses: 3,
+      signed: { count: 3, listed: [{}] },
+      suspects: [{ uses: 2 }, { uses: 2 }],
+    });
+  });
+
+  it('firmware, module, build and token: what ran then, and the keys that were there unused', async () => {
+    const start = (firmware: string) =>
+      own('software-generation', {
+        build: hash('sha256', firmware),
+        tokens: [
+          { name: 'east', serial: 'a', firmware, module: `m${firmware}` },
+          { name: 'west', serial: 'b', firmware: '8.0', module: 'm8.0' },
+        ],
+      });
+    const old = await start('7.8');
+    await own('key-proof', { token: 'a' }, { key: 'idle' });
+    const bad = await use('api', { ...on('a'), generation: old });
+    const beside = await use('api', { ...on('b'), generation: old, key: 'west' });
+    later();
+    const generation = await start('7.9');
+    await own('key-proof', { token: 'a' }, { key: 'young' });
+    await use('api', { ...on('a'), generation });
+
+    for (const thing of ['firmware <7.9', 'firmware <7.8.4', 'module m7.8']) {
+      const report = await impact(thing);
+      expect(leaves(report.signed)).toEqual([bad]);
+      expect(keysOf(report)).toEqual(['idle@1 exposed', 'payments/jwt@1 exposed']);
+      expect(report.notes.join().includes('does not tell')).toBe(thing.endsWith('7.8.4'));
+    }
+    expect(keysOf(await impact('firmware <7.9', { since: later() }))).toEqual([]);
+    expect(leaves((await impact(`generation ${hash('sha256', '7.8')}`)).signed)).toEqual([bad, beside]);
+    expect(keysOf(await impact('token east'))).toContain('young@1 exposed');
+  });
+});
+
+describe('a list of known-good values', () => {
+  const split = { claim: 'run_id', knownGood: new Set(['1', '']) };
+
+  it('clears neither evidence without the claim, nor a good token beside a bad one', async () => {
+    const good = await use('ci', showing({ run_id: '1' }));
+    const bad = [
+      await use('ci', showing({ run_id: '2' })),
+      await use('ci', showing({})),
+      await use('ci', showing({ run_id: '1' }, { run_id: '3' })),
+    ];
+    await use('ci', showing({ run_id: '1' }));
+    const report = await impact('issuer github', { split });
+    expect(leaves(report.signed)).toEqual(bad);
+    expect(report.split).toMatchObject({
+      knownGoodUses: 2,
+      values: [{ value: '2' }, { value: '' }, { value: '3' }],
+    });
+    expect(report.suspects[0]?.lastGoodUse?.leaf).toBe(good);
+  });
+
+  it('holds within the claims that are given, and clears nothing of another suspect', async () => {
+    await use('ci', showing({ run_id: '2', repository: 'other' }));
+    await use('ci', showing({ run_id: '1', repository: 'ours' }));
+    const leaf = await use('ci', { ...showing({ run_id: '1', repository: 'ours' }), rule: 'r' });
+    const report = await impact('issuer github, rule r', {
+      split,
+      claims: new Map([['repository', ['ours']]]),
+    });
+    expect(leaves(report.signed)).toEqual([leaf]);
+  });
+});
+
+describe('what was done', () => {
+  it('data keys are lost when generated or unwrapped, also after a re-encryption', async () => {
+    const made = await use('api', { operation: 'generate-data-key', output: sealed('old') });
+    await use('api', { operation: 're-encrypt', input: sealed('old'), output: sealed('anew') });
+    await use('api', { operation: 'encrypt', output: sealed('card') });
+    await use('thief', { operation: 'generate-data-key', output: sealed('his') });
+    for (const name of ['anew', 'old', 'his', 'card', 'foreign'])
+      await use('thief', { operation: 'decrypt', input: sealed(name) });
+    const opened = await use('api', { operation: 'decrypt', input: sealed('anew') });
+    const report = await impact(THIEF);
+    expect(report.dataKeys).toMatchObject({
+      count: 2,
+      untraced: 1,
+      listed: [
+        { wrapped: hash('sha256', 'anew'), generated: { leaf: made }, lastOpened: { leaf: opened } },
+        { wrapped: hash('sha256', 'his'), lastOpened: undefined },
+      ],
+    });
+    expect(keysOf(report)).toEqual(['payments/jwt@1 data-lost']);
+    await own('key-proof', { token: 'a' });
+    expect((await impact('key payments/jwt', { since: later() })).keys).toMatchObject([
+      { harm: 'exposed', ciphertexts: 4 },
+    ]);
+  });
+
+  it('unknown outcomes and results that were handed out again count, and refusals do not', async () => {
+    const unknown = await use('thief', { key: 'maybe', performed: 'unknown', reason: 'TOKEN_UNREACHABLE' });
+    const again = await use('thief', { operation: 'mac', performed: 'no', repeats: 0 });
+    await use('thief', { key: 'busy', performed: 'no', reason: 'BUSY' });
+    await use('thief', { key: 'denied', decision: 'deny', performed: 'no', reason: 'POLICY_DENIED' });
+    const report = await impact(THIEF);
+    expect([report.unknown, report.maced, report.signed].map(leaves)).toEqual([[unknown], [again], []]);
+    expect(report.activity.map(({ outcome }) => outcome)).toEqual([
+      'unknown',
+      'released',
+      'refused',
+      'refused',
+    ]);
+    expect(keysOf(report)).toEqual(['maybe@1 misused', 'payments/jwt@1 misused']);
+  });
+
+  it('a re-encryption is one use, and exposes only the version that was named', async () => {
+    await use('api', { operation: 're-encrypt', version: 2, inputs: { pinned: 1 } });
+    const report = await impact('key payments/jwt@1');
+    expect([report.uses, keysOf(report)]).toEqual([1, ['payments/jwt@1 exposed']]);
+  });
+
+  it('the credential is followed to what else it touched', async () => {
+    await use('thief', { rule: 'r' });
+    await use('thief', { key: 'other' });
+    await use('thief', { credential: 'of the owner' });
+    expect((await impact('rule r')).elsewhere).toMatchObject([{ key: 'other', count: 1 }]);
+  });
+});
+
+describe('what is still in use', () => {
+  it('a version, until it is replaced and withdrawn', async () => {
+    await use('thief');
+    await use('api');
+    const key = async () => (await impact(THIEF)).keys[0];
+    await setState(2, 'pre-activation');
+    expect(await key()).toMatchObject({
+      standing: 'in-use',
+      dependents: [{ workload: id('api') }, { workload: id('thief') }],
+    });
+    const leaf = await setState(2, 'active');
+    expect(await key()).toMatchObject({ standing: 'replaced', successor: { version: 2, leaf } });
+    await setState(2, 'deactivated');
+    expect(await key()).toMatchObject({ standing: 'in-use' });
+    await setState(1, 'compromised');
+    expect(await key()).toMatchObject({ standing: 'withdrawn' });
+  });
+
+  it('a certificate, until it expires or is revoked', async () => {
+    for (const [serial, left] of Object.entries({ '0a': -1, '0b': 1, '0c': 1 })) {
+      const certificate = { serial, authorityKeyId: 'k', notAfter: fixture.clock.now() + left };
+      await use('thief', { operation: 'sign-certificate', detail: { certificate } });
+    }
+    await own(
+      'method',
+      { revocation: { serials: { k: ['0b'], other: ['0c'] } } },
+      { operation: 'Admin.RevokeCertificates' },
+    );
+    expect((await impact(THIEF)).certificates).toMatchObject({
+      expired: 1,
+      revoked: 1,
+      listed: [{ serial: '0c' }],
+    });
+  });
+
+  it('JWTs that were not read are not called expired', async () => {
+    await use('thief', { operation: 'sign-jwt', inputs: { expires: fixture.clock.now() + 1 } });
+    await Promise.all(
+      Array.from({ length: 500 }, () => use('thief', { operation: 'sign-jwt', inputs: { expires: 1 } })),
+    );
+    expect((await impact(THIEF)).jwts).toMatchObject({ count: 0, expired: 500, unexamined: 1 });
+    expect((await impact(THIEF, { limit: 2000 })).jwts).toMatchObject({ count: 1, unexamined: 0 });
+  });
+
+  it('a workload, unless a freeze is known to hold', async () => {
+    const whom = { what: 'workload', whom: id('thief') };
+    const frozen = async () => (await impact(THIEF)).suspects[0]?.frozen?.leaf;
+    const leaf = await own('freeze', whom);
+    const begun = await own('unfreeze', { ...whom, stage: 'begun' }, { performed: 'unknown' });
+    expect(await frozen()).toBeUndefined();
+    await own('unfreeze', { ...whom, begun }, { performed: 'no' });
+    expect(await frozen()).toBe(leaf);
+  });
+});
+
+describe('a report says that it is incomplete', () => {
+  it('for a name that no entry has, and for entries without their CA', async () => {
+    await use('api');
+    expect((await impact('ca c')).gaps).toEqual([
+      expect.stringContaining('no entry'),
+      expect.stringContaining('CA of 1 '),
+    ]);
+  });
+
+  it('for a role with a scope, which sees nothing beyond it', async () => {
+    await use('thief');
+    await use('secret');
+    const report = await impact(
+      THIEF,
+      {},
+      log.reader.questions({ inScope: ({ subject }) => subject === id('thief') }),
+    );
+    expect(report.gaps).toEqual([expect.stringContaining('your role')]);
+    expect(JSON.stringify(report)).not.toContain('secret');
+  });
+
+  it('for a window that a copy ends before', async () => {
+    await use('thief');
+    for (const window of [{ since: later() }, { until: later() }])
+      expect((await impact(THIEF, window)).gaps).toEqual([expect.stringContaining('the log ends at')]);
+  });
+
+  it('for an approver, when uses in the window rest on votes that were pruned', async () => {
+    const vote = await own('approval', { approver: 'eve' });
+    await own('approval', { approver: 'eve' });
+    const since = later();
+    await use('api', { inputs: { approval: { id: 'a', votes: [vote] } } });
+    expect((await impact('approver eve', { since }, prunedBefore(vote))).gaps).toEqual([]);
+    expect((await impact('approver eve', { since }, prunedBefore(vote + 1))).gaps).toEqual([
+      expect.stringContaining('votes that were pruned'),
+    ]);
+  });
+
+  it('for a claim that was not recorded yet, and for one mistyped value among several', async () => {
+    await use('ci', showing({}));
+    const since = later();
+    await use('ci', showing({ run_id: '1' }));
+    const gaps = async (values: string[], window = {}) =>
+      (await impact('issuer github', { claims: new Map([['run_id', values]]), ...window })).gaps;
+    expect(await gaps(['1'], { since })).toEqual([]);
+    expect(await gaps(['1'])).toEqual([expect.stringContaining('may not have been recorded')]);
+    expect(await gaps(['1', 'l'], { since })).toEqual([expect.stringContaining('run_id l')]);
+  });
+
+  it('for a window that reaches into what was pruned', async () => {
+    await use('thief');
+    const since = later();
+    await use('api');
+    const pruned = prunedBefore(1);
+    expect((await impact(THIEF, {}, pruned)).gaps).toEqual([expect.stringContaining('pruned')]);
+    expect((await impact(THIEF, { since }, pruned)).gaps).toEqual([]);
+  });
+});

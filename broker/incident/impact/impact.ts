@@ -1,0 +1,162 @@
+/**
+ * The scope of a compromise, from the log alone. It only asks `Questions`, so it runs in the auditor's process and not in the
+ * broker's, a role's scope holds for it, and a copy of the log gives the same report.
+ */
+
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import { findGaps, WITH_ALSO } from '../../audit/query/completeness.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+import { leftOut, type NamedLog } from '../../audit/query/several.ts';
+import { tally } from './activity.ts';
+import { affectedKeys } from './affected-keys.ts';
+import { Inquiry, RELEASED, regroup, spanOf, sumOf } from './inquiry.ts';
+import type { Activity, ImpactQuestion, ImpactReport, Listed, Window } from './report.ts';
+import { dataKeysOf, stillValid, useOf } from './results.ts';
+import { describeSuspects, type Resolved, resolveSuspects, unionOf } from './suspects.ts';
+
+/** Counts come from the index. So many decryptions, JWTs and certificates each are also read, unless the limit asks for more. */
+const EXAMINED = 500;
+/** They go into one question. */
+const MOST_CREDENTIALS = 10_000;
+
+interface Assessed {
+  readonly report: ImpactReport;
+  /** Of the entries that it is about. */
+  readonly affected: Filter;
+}
+
+/**
+ * A report for each log, in which freezes, key states, revocations and the making of data keys are those of all.
+ *
+ * @param now milliseconds of the Unix epoch, for what has expired
+ * @throws what a log throws
+ */
+export async function assessImpact(
+  logs: readonly NamedLog[],
+  question: ImpactQuestion,
+  now: number,
+): Promise<readonly Assessed[]> {
+  const byOrigin = new Map<string, Inquiry>();
+  for (const { origin, log } of logs) byOrigin.set(origin, await Inquiry.open(log));
+  const inquiries = [...byOrigin.values()];
+  const coverages = inquiries.map(({ coverage }) => coverage);
+  const windowGaps = await findGaps(logs, coverages, question, WITH_ALSO);
+  const findings = [];
+  for (const [i, inquiry] of inquiries.entries()) {
+    inquiry.others = new Map([...byOrigin].filter(([, other]) => other !== inquiry));
+    inquiry.checkWindow(logs[i]!.origin, question, windowGaps[i]!);
+    findings.push(await findingsOf(inquiry, question, now));
+  }
+  const ofAll = [...inquiries.map(({ unmatched }) => unmatched).reduce((all, one) => all.intersection(one))];
+  const missing = leftOut([...byOrigin.keys()], coverages);
+  if (missing.length > 0)
+    ofAll.push(
+      `the logs of ${missing.join(', ')}, brokers of the same cluster, are not in it: name each with --also`,
+    );
+  const { since, until } = question;
+  return findings.map(({ affected, ...found }, i) => {
+    const { coverage, endsAt, gaps, notes } = inquiries[i]!;
+    const { logSize, prunedBefore } = coverage;
+    const isAlone = logs.length === 1;
+    if (!isAlone)
+      notes.add(
+        'a data key that was handed out at several brokers counts at each; who still uses it, and who depends on a key, is said by each log for itself',
+      );
+    const head = {
+      ...(isAlone ? {} : { origin: logs[i]!.origin }),
+      since,
+      until,
+      logSize,
+      endsAt,
+      prunedBefore,
+    };
+    return { report: { ...head, gaps: [...ofAll, ...gaps], notes: [...notes], ...found }, affected };
+  });
+}
+
+async function findingsOf(inquiry: Inquiry, question: ImpactQuestion, now: number) {
+  const { since, until, limit } = question;
+  const window = { since, until };
+  const resolved = await resolveSuspects(inquiry, question);
+  const affected = { ...window, ...unionOf(resolved) };
+  const all = await tally(inquiry, [affected]);
+  const { rows: activity, uses } = all;
+
+  const read = async (rows: readonly Activity[], filter: Filter, most: number): Promise<Listed<Entry>> => {
+    const count = sumOf(rows);
+    const before = rows.reduce((end, { lastLeaf }) => Math.max(end, lastLeaf + 1), 0);
+    // `filter` first: its columns have few values, and where it leaves no row the large ones are not read.
+    return { count, listed: await inquiry.entries([filter, affected], Math.min(count, most), before) };
+  };
+  const released = (operation: readonly string[], most = limit) =>
+    read(
+      uses.filter((row) => row.outcome === 'released' && operation.includes(row.operation)),
+      { ...RELEASED, operation },
+      most,
+    );
+  const examined = (operation: string) => released([operation], Math.max(limit, EXAMINED));
+  const shown = ({ count, listed }: Listed<Entry>) => ({ count, listed: listed.slice(0, limit).map(useOf) });
+
+  const signing = new Set(uses.map(({ operation }) => operation).filter((name) => name.startsWith('sign')));
+  const unknown = uses.filter(({ outcome }) => outcome === 'unknown');
+  const decrypted = await examined('decrypt');
+  return {
+    affected,
+    uses: sumOf(uses),
+    dataKeys: await dataKeysOf(inquiry, affected, await released(['generate-data-key']), decrypted, limit),
+    signed: shown(await released([...signing])),
+    decrypted: shown(decrypted),
+    maced: shown(await released(['mac'])),
+    encrypted: shown(await released(['encrypt', 're-encrypt'])),
+    unknown: shown(await read(unknown, { kind: 'key-use', performed: 'unknown' }, limit)),
+    certificates: await stillValid(inquiry, await examined('sign-certificate'), now, limit),
+    jwts: await stillValid(inquiry, await examined('sign-jwt'), now, limit),
+    suspects: await describeSuspects(inquiry, resolved, all, window),
+    claims: Object.fromEntries(question.claims ?? []),
+    split: resolved.find(({ split }) => split !== undefined)?.split,
+    activity,
+    ...(await followCredentials(inquiry, resolved, affected, window, limit)),
+    keys: await affectedKeys(inquiry, resolved, all, window),
+  };
+}
+
+/** Not of callers who merely used a compromised key, token or build: they are its victims. */
+async function followCredentials(
+  inquiry: Inquiry,
+  resolved: readonly Resolved[],
+  affected: Filter,
+  window: Window,
+  limit: number,
+): Promise<Pick<ImpactReport, 'credentials' | 'peers' | 'elsewhere'>> {
+  const ofCallers = resolved.filter(
+    ({ suspect, held }) => held === undefined && suspect.kind !== 'generation',
+  );
+  const theirs = { ...window, ...unionOf(ofCallers) };
+  const { groups } = await inquiry.count([theirs], ['credential', 'workload', 'peer']);
+  const credentials = regroup(groups, (values) => values.slice(0, 2))
+    .map((group) => ({ credential: group.values[0]!, workload: group.values[1]!, ...spanOf(group) }))
+    .filter(({ credential }) => credential !== '');
+  const peers = regroup(groups, (values) => values.slice(2))
+    .map((group) => ({ peer: group.values[0]!, ...spanOf(group) }))
+    .filter(({ peer }) => peer !== '');
+  const newest = <T extends { lastLeaf: number }>(all: T[], most: number): Listed<T> => ({
+    count: all.length,
+    listed: all.toSorted((one, other) => other.lastLeaf - one.lastLeaf).slice(0, most),
+  });
+  if (credentials.length > MOST_CREDENTIALS)
+    inquiry.gaps.add(
+      `of ${credentials.length} credentials, only the last ${MOST_CREDENTIALS} were followed to what else they did`,
+    );
+  const followed = newest(credentials, MOST_CREDENTIALS).listed;
+  const workload = [...new Set(followed.map((one) => one.workload))];
+  // For speed alone: a credential has one SPIFFE ID, and only votes stand under another name.
+  const holders = workload.every((name) => name.startsWith('spiffe:'))
+    ? { anyOf: [{ workload }, { kind: 'approval' }] }
+    : {};
+  const credential = followed.map((one) => one.credential);
+  return {
+    credentials: newest(credentials, limit),
+    peers: newest(peers, limit),
+    elsewhere: (await tally(inquiry, [holders, { not: affected }, { credential }])).rows,
+  };
+}

@@ -1,0 +1,161 @@
+/** The log as one report sees it: it ends at one leaf index, however it grows meanwhile. */
+
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import { type Gap, logStartOf } from '../../audit/query/completeness.ts';
+import type { Dimension } from '../../audit/query/dimensions.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+import {
+  addTo,
+  allPages,
+  type Counts,
+  type Coverage,
+  countAll,
+  type Group,
+  type LogStart,
+  MAX_LIMIT,
+  type Page,
+  type Questions,
+} from '../../audit/query/questions.ts';
+import { inOrderOfTime } from '../../audit/query/several.ts';
+import type { Citation, Span, Window } from './report.ts';
+
+/** Not by `performed`: a result that is handed out again for a repeated request says `no` there. */
+export const RELEASED: Filter = { kind: 'key-use', decision: 'allow', reason: '' };
+/** A result was released, or the key ran or may have. */
+export const USED: Filter = {
+  kind: 'key-use',
+  decision: 'allow',
+  anyOf: [{ reason: '' }, { performed: ['yes', 'unknown'] }],
+};
+
+/** An entry of any broker's log. */
+export interface Found {
+  readonly entry: Entry;
+  /** Undefined: of the log that the report is about. */
+  readonly origin: string | undefined;
+}
+
+export class Inquiry {
+  /** The other brokers' logs, by origin. */
+  others: ReadonlyMap<string, Inquiry> = new Map();
+  readonly #log: Questions;
+  readonly coverage: Coverage & { readonly start: LogStart };
+  /** The time of the last entry that the asker sees. */
+  readonly endsAt: string | undefined;
+  /** `gaps` and `notes` of the report. */
+  readonly gaps: Set<string> = new Set();
+  readonly notes: Set<string> = new Set();
+  /** That nothing in this log matches a name: a gap where that is so in all logs. */
+  readonly unmatched: Set<string> = new Set();
+
+  private constructor(log: Questions, last: Page, start: LogStart) {
+    this.#log = log;
+    this.coverage = { ...last, start };
+    this.endsAt = last.entries[0]?.entry.time;
+  }
+
+  static async open(log: Questions): Promise<Inquiry> {
+    const last = await log.page({}, { limit: 1 });
+    const inquiry = new Inquiry(log, last, await logStartOf(log, last));
+    inquiry.#check(last);
+    return inquiry;
+  }
+
+  /** The origin of the log that a restore replaced with this one, unless it is among `others`. */
+  get missingPredecessor(): string | undefined {
+    const { predecessor } = this.coverage.start;
+    return predecessor && !this.others.has(predecessor) ? predecessor : undefined;
+  }
+
+  /** Records which parts of the window this log lacks. Call it after setting `others`. */
+  checkWindow(origin: string, { since = '', until }: Window, gaps: readonly Gap[]): void {
+    const { endsAt, coverage, missingPredecessor } = this;
+    const isReplaced = [...this.others.values()].some((other) => other.coverage.start.predecessor === origin);
+    // Last week's copy has nothing of yesterday, which must not read as an all-clear.
+    if (!isReplaced && !coverage.scoped && endsAt !== undefined && endsAt < (until ?? since))
+      this.gaps.add(`the log ends at ${endsAt}, and the window reaches beyond that`);
+    for (const { message } of gaps) this.gaps.add(message);
+    if (gaps.length > 0) return;
+    const unseen = 'the window is whole, but earlier uses, freezes and changes of keys are not seen';
+    if (coverage.prunedBefore > 0)
+      this.notes.add(
+        `entries before #${coverage.prunedBefore} (${coverage.start.retainedSince}) were pruned: ${unseen}`,
+      );
+    if (missingPredecessor !== undefined)
+      this.notes.add(`a restore replaced the log ${missingPredecessor}: ${unseen}`);
+  }
+
+  /** Entries for which all filters hold, the largest group first. */
+  async count(allOf: readonly Filter[], by: readonly Dimension[] = []): Promise<Counts> {
+    const counts = await countAll(this.#log, { allOf }, by, { before: this.coverage.logSize });
+    this.#check(counts);
+    return counts;
+  }
+
+  /** The newest first. */
+  async entries(
+    allOf: readonly Filter[],
+    limit: number = Number.POSITIVE_INFINITY,
+    before: number = this.coverage.logSize,
+  ): Promise<Entry[]> {
+    const found: Entry[] = [];
+    if (limit === 0) return found;
+    for await (const page of allPages(this.#log, { allOf }, { before, limit: Math.min(limit, MAX_LIMIT) })) {
+      this.#check(page);
+      found.push(...page.entries.map(({ entry }) => entry));
+      if (found.length >= limit) break;
+    }
+    return found.slice(0, limit);
+  }
+
+  /** Of all logs, the newest first: a freeze, a rotation or a ciphertext is made at one broker and counts at all. */
+  async everywhere(allOf: readonly Filter[]): Promise<Found[]> {
+    const each: Found[][] = [];
+    for (const [origin, inquiry] of [[undefined, this] as const, ...this.others])
+      each.push((await inquiry.entries(allOf)).map((entry) => ({ entry, origin })));
+    const all: Found[] = [];
+    for await (const found of inOrderOfTime(each, false)) all.push(found);
+    return all;
+  }
+
+  async last(allOf: readonly Filter[], before?: number): Promise<Citation | undefined> {
+    const [entry] = await this.entries(allOf, 1, before);
+    return entry && cite(entry);
+  }
+
+  #check({ scoped, prunedBefore }: Coverage): void {
+    if (scoped)
+      this.gaps.add(
+        'your role sees only a part of the log: uses, freezes and rotations outside it are left out',
+      );
+    if (prunedBefore !== this.coverage.prunedBefore)
+      this.gaps.add('entries were pruned while the report was made');
+  }
+}
+
+export function cite({ leaf, time }: Pick<Citation, 'leaf' | 'time'>, origin?: string): Citation {
+  return origin === undefined ? { leaf, time } : { origin, leaf, time };
+}
+
+/** Adds up the groups for which `by` gives the same values. */
+export function regroup(
+  groups: readonly Group[],
+  by: (values: readonly string[]) => readonly string[],
+): Group[] {
+  const sums = new Map<string, Group>();
+  for (const group of groups) {
+    const values = by(group.values);
+    const id = JSON.stringify(values);
+    if (sums.has(id)) addTo(sums.get(id)!, group);
+    else sums.set(id, { ...group, values });
+  }
+  return [...sums.values()];
+}
+
+export function spanOf({ values: _values, ...span }: Group): Span {
+  return span;
+}
+
+export function sumOf(spans: readonly Span[]): number {
+  return spans.reduce((sum, { count }) => sum + count, 0);
+}

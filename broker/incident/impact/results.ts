@@ -1,0 +1,168 @@
+/** What affected uses left behind: data keys in other hands, and JWTs and certificates that may still be valid. */
+
+import type { DigestedContent } from '../../audit/entry/entry.ts';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+import type { CertificateSummary, Revocation } from '../../state/tables/certificate-rows.ts';
+import { cite, type Found, type Inquiry, RELEASED } from './inquiry.ts';
+import type { Citation, DataKeys, Expiring, Listed, Use } from './report.ts';
+
+const DIGESTS_PER_QUESTION = 1000;
+
+export function useOf(entry: Entry): Use {
+  const { subject: workload, attested, credential, peer, operation, key, version, rule, repeats } = entry;
+  const who = { workload, onBehalfOf: attested?.onBehalfOf?.subject, credential, peer };
+  return {
+    ...cite(entry),
+    ...who,
+    operation,
+    key,
+    version,
+    rule,
+    input: hex(entry.input),
+    output: hex(entry.output),
+    repeats,
+  };
+}
+
+function hex(content: DigestedContent | undefined): string | undefined {
+  return content?.sha256 && Buffer.from(content.sha256, 'base64url').toString('hex');
+}
+
+/** A data key is handed out when it is generated, or when its wrapped form is decrypted. */
+export async function dataKeysOf(
+  inquiry: Inquiry,
+  affected: Filter,
+  generated: Listed<Entry>,
+  decrypted: Listed<Entry>,
+  limit: number,
+): Promise<DataKeys> {
+  const origins = await originsOf(inquiry, decrypted.listed);
+  const firstUnwrappings = new Map<string | undefined, Entry>();
+  for (const entry of decrypted.listed) {
+    const origin = origins.get(entry)?.entry;
+    if (origin?.operation === 'generate-data-key') firstUnwrappings.set(origin.output?.sha256, entry);
+  }
+  // Those that an affected request has generated are counted already.
+  for (const output of batchesOf(
+    [...firstUnwrappings.values()].map((entry) => origins.get(entry)?.entry.output),
+  ))
+    for (const { values } of (await inquiry.count([affected, { output }], ['output'])).groups)
+      firstUnwrappings.delete(values[0]);
+  const unwrapped = [...firstUnwrappings.values()];
+  const shown = [...generated.listed, ...unwrapped]
+    .sort((one, other) => other.leaf - one.leaf)
+    .slice(0, limit);
+  const wrappedIn = (entry: Entry) => (origins.has(entry) ? entry.input : entry.output);
+
+  const opened = new Map<string | undefined, Citation>();
+  for (const input of batchesOf(shown.map(wrappedIn))) {
+    const { groups } = await inquiry.count(
+      [{ input, operation: ['decrypt', 're-encrypt'], not: affected }, RELEASED],
+      ['input'],
+    );
+    for (const { values, lastLeaf, lastAt } of groups)
+      opened.set(values[0], { leaf: lastLeaf, time: lastAt });
+  }
+  return {
+    count: generated.count + unwrapped.length,
+    generated: generated.count,
+    unwrapped: unwrapped.length,
+    untraced: decrypted.count - origins.size,
+    listed: shown.map((entry) => {
+      const maker = origins.get(entry);
+      const last = opened.get(wrappedIn(entry)?.sha256);
+      return {
+        ...useOf(entry),
+        wrapped: hex(wrappedIn(entry)),
+        generated: maker && { ...cite(maker.entry, maker.origin), workload: maker.entry.subject },
+        lastOpened: last !== undefined && last.leaf > entry.leaf ? last : undefined,
+      };
+    }),
+  };
+}
+
+/** For each decryption, the entry in which its plaintext was first encrypted, through any number of re-encryptions. */
+async function originsOf(
+  inquiry: Inquiry,
+  decryptions: readonly Entry[],
+): Promise<ReadonlyMap<Entry, Found>> {
+  const origins = new Map<Entry, Found>();
+  // With the leaf at which the way was last in each log.
+  let open = decryptions.map((entry) => ({
+    entry,
+    at: entry,
+    leaves: new Map<string | undefined, number>([[undefined, entry.leaf]]),
+  }));
+  while (open.length > 0) {
+    const makers = new Map<string | undefined, Found>();
+    for (const output of batchesOf(open.map(({ at }) => at.input))) {
+      for (const maker of await inquiry.everywhere([
+        { output, operation: ['generate-data-key', 'encrypt', 're-encrypt'] },
+      ]))
+        makers.set(maker.entry.output?.sha256, maker);
+    }
+    open = open.flatMap(({ entry, at, leaves }) => {
+      const maker = makers.get(at.input?.sha256);
+      // Only backwards: a forged copy could lead round in a circle.
+      if (maker === undefined || maker.entry.leaf >= (leaves.get(maker.origin) ?? Number.POSITIVE_INFINITY))
+        return [];
+      if (maker.entry.operation === 're-encrypt')
+        return { entry, at: maker.entry, leaves: leaves.set(maker.origin, maker.entry.leaf) };
+      origins.set(entry, maker);
+      return [];
+    });
+  }
+  return origins;
+}
+
+function* batchesOf(contents: readonly (DigestedContent | undefined)[]): Generator<string[]> {
+  const digests = [...new Set(contents.flatMap((content) => content?.sha256 ?? []))];
+  while (digests.length > 0) yield digests.splice(0, DIGESTS_PER_QUESTION);
+}
+
+/** One whose entry does not say when it expires counts as valid. @param now milliseconds of the Unix epoch */
+export async function stillValid(
+  inquiry: Inquiry,
+  made: Listed<Entry>,
+  now: number,
+  limit: number,
+): Promise<Expiring> {
+  const live = made.listed
+    .map((entry) => {
+      const certificate = entry.detail?.['certificate'] as CertificateSummary | undefined;
+      const expires = certificate?.notAfter ?? entry.inputs?.['expires'];
+      return { entry, certificate, expires: typeof expires === 'number' ? new Date(expires) : undefined };
+    })
+    .filter(({ expires }) => expires === undefined || !(expires.getTime() < now));
+  const revoked = live.some(({ certificate }) => certificate)
+    ? await revokedCertificates(inquiry)
+    : new Set();
+  const valid = live.filter(
+    ({ certificate }) => !revoked.has(`${certificate?.authorityKeyId} ${certificate?.serial}`),
+  );
+  return {
+    count: valid.length,
+    expired: made.listed.length - live.length,
+    revoked: live.length - valid.length,
+    unexamined: made.count - made.listed.length,
+    listed: valid.slice(0, limit).map(({ entry, certificate, expires }) => ({
+      ...useOf(entry),
+      expiresAt: expires?.toJSON(),
+      serial: certificate?.serial,
+    })),
+  };
+}
+
+async function revokedCertificates(inquiry: Inquiry): Promise<ReadonlySet<string>> {
+  const entries = await inquiry.everywhere([
+    { kind: 'method', operation: 'Admin.RevokeCertificates', performed: 'yes' },
+  ]);
+  return new Set(
+    entries
+      .flatMap(({ entry: { detail } }) =>
+        Object.entries((detail?.['revocation'] as Revocation | undefined)?.serials ?? {}),
+      )
+      .flatMap(([keyId, serials]) => serials.map((serial) => `${keyId} ${serial}`)),
+  );
+}

@@ -1,0 +1,233 @@
+/** Which entries each compromised thing is involved in, and what has become of it. */
+
+import { claimDimension, isDimension } from '../../audit/query/dimensions.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+import { type Tally, tally } from './activity.ts';
+import { Generations } from './generations.ts';
+import { cite, type Inquiry, RELEASED, spanOf, sumOf, USED } from './inquiry.ts';
+import type { Citation, ImpactQuestion, Split, Suspect, SuspectReport, Window } from './report.ts';
+
+interface Reach {
+  /** Its entries, at any time. */
+  readonly filter: Filter;
+  /** Only where key material is exposed: the proofs of the keys, which may never have been used. */
+  readonly held?: Filter;
+  /** What a freeze calls it, where that is not its name. */
+  readonly frozenAs?: readonly string[];
+  /** Entries of its issuer that the known-good list clears. */
+  readonly cleared?: Filter;
+  readonly split?: Split;
+}
+
+export interface Resolved extends Reach {
+  readonly suspect: Suspect;
+}
+
+export async function resolveSuspects(inquiry: Inquiry, question: ImpactQuestion): Promise<Resolved[]> {
+  let reading: Promise<Generations> | undefined;
+  const generations = () => (reading ??= Generations.read(inquiry));
+  const resolved: Resolved[] = [];
+  for (const suspect of question.suspects) {
+    const reach = await reachOf(suspect, question, generations);
+    const { kind, name } = suspect;
+    // A typing error must not read as an all-clear.
+    if ((await inquiry.last([{ anyOf: [reach.filter, reach.held ?? { anyOf: [] }] }])) === undefined) {
+      const narrowed = kind === 'issuer' && question.claims?.size ? ' with these claims' : '';
+      inquiry.unmatched.add(
+        `no entry, at any time, involves ${kind} ${name}${narrowed}: check how it is written`,
+      );
+    }
+    await noteLimits(inquiry, suspect, question);
+    resolved.push({
+      suspect,
+      ...(kind === 'issuer' ? await splitByClaim(inquiry, name, reach.filter, question) : reach),
+    });
+  }
+  return resolved;
+}
+
+/** Suspects of one dimension share a condition: a filter may have many values, but few parts. */
+export function unionOf(resolved: readonly Resolved[]): Filter {
+  const filters = resolved.map(({ filter }) => filter);
+  const anyOf = [...Map.groupBy(filters, (filter) => Object.keys(filter).join())].flatMap(
+    ([name, alike]): Filter[] =>
+      isDimension(name) ? [{ [name]: alike.flatMap((filter) => filter[name] ?? []) }] : alike,
+  );
+  return anyOf.length === 1 ? anyOf[0]! : { anyOf };
+}
+
+async function reachOf(
+  suspect: Suspect,
+  question: ImpactQuestion,
+  generations: () => Promise<Generations>,
+): Promise<Reach> {
+  const { kind, name, aliases = [] } = suspect;
+  switch (kind) {
+    case 'workload':
+    case 'ca':
+    case 'approver':
+    case 'rule':
+      return { filter: { [kind]: name } };
+    case 'subject':
+      return { filter: { onBehalfOf: name } };
+    case 'credential':
+      return { filter: { credential: [name, ...aliases] }, frozenAs: [name, ...aliases] };
+    case 'issuer': {
+      const allOf = [...(question.claims ?? [])].map(([claim, values]) => ({
+        [claimDimension(name, claim)]: values,
+      }));
+      return { filter: { issuer: name, allOf } };
+    }
+    case 'key': {
+      const [key = '', version] = name.split('@');
+      return { filter: { key, version, kind: 'key-use' }, held: { key, version }, frozenAs: [key] };
+    }
+    case 'token': {
+      const token = (await generations()).token(name);
+      return {
+        filter: { token: token.serials, kind: 'key-use' },
+        held: { token: token.serials },
+        frozenAs: [token.name],
+      };
+    }
+    case 'firmware':
+    case 'module':
+      return (await generations()).onTokens(suspect, question);
+    case 'generation':
+      return { filter: { generation: name.length === 64 ? (await generations()).running(name) : name } };
+    default:
+      return kind satisfies never;
+  }
+}
+
+async function noteLimits(
+  inquiry: Inquiry,
+  { kind, name, aliases }: Suspect,
+  { since, until, claims }: ImpactQuestion,
+): Promise<void> {
+  if (kind === 'credential' && aliases === undefined)
+    inquiry.notes.add(
+      'the thief of an X.509-SVID from an ECDSA authority can give it a second fingerprint: name its file to find both',
+    );
+  if (kind === 'approver') await notePrunedVotes(inquiry, { since, until });
+  if (kind === 'issuer')
+    for (const claim of claims ?? []) await noteClaim(inquiry, name, claim, { since, until });
+  if (kind !== 'ca') return;
+  const { total } = await inquiry.count([
+    USED,
+    { since, until, ca: '', issuer: '', not: { credential: '' } },
+  ]);
+  if (total > 0)
+    inquiry.gaps.add(
+      `an earlier build did not record the CA of ${total} of the uses in the window: ask by workload too`,
+    );
+}
+
+/** A use cites its votes by leaf index, and only they name their approvers. */
+async function notePrunedVotes(inquiry: Inquiry, window: Window): Promise<void> {
+  const { prunedBefore } = inquiry.coverage;
+  if (prunedBefore === 0) return;
+  const { groups } = await inquiry.count([{ ...window, not: { vote: '' } }], ['vote']);
+  if (groups.some(({ values }) => Number(values[0]) < prunedBefore))
+    inquiry.gaps.add('entries in the window rest on votes that were pruned: whose they were is not known');
+}
+
+/** Narrowing by a claim leaves out the evidence whose entry lacks it, whatever the token itself said. */
+async function noteClaim(
+  inquiry: Inquiry,
+  issuer: string,
+  [claim, values]: readonly [string, readonly string[]],
+  window: Window,
+): Promise<void> {
+  const dimension = claimDimension(issuer, claim);
+  if (values.length > 1) {
+    const { groups } = await inquiry.count([{ [dimension]: values }], [dimension]);
+    for (const value of new Set(values).difference(new Set(groups.map((group) => group.values[0]))))
+      inquiry.unmatched.add(`no entry, at any time, has ${claim} ${value}: check how it is written`);
+  }
+  const lacking: Filter = { [dimension]: '' };
+  const [without] = (await inquiry.count([{ ...window, issuer }, lacking, USED], ['kind'])).groups;
+  if (without === undefined) return;
+  const leftOut = `${without.count} of the uses of ${issuer} in the window have no ${claim} in their entries, and are left out`;
+  // Once it is known to be recorded, its absence is likely the token's own: some claims are optional.
+  if (await inquiry.last([{ issuer, not: lacking }], without.firstLeaf)) inquiry.notes.add(leftOut);
+  else inquiry.gaps.add(`${leftOut}: it may not have been recorded yet, so ask without it too`);
+}
+
+/** Selects by the values that are not on the list, so that a thief who shows a known-good token beside his own is not cleared. */
+async function splitByClaim(
+  inquiry: Inquiry,
+  issuer: string,
+  all: Filter,
+  { split, since, until }: ImpactQuestion,
+): Promise<Reach> {
+  if (split === undefined) return { filter: all };
+  const { claim, knownGood } = split;
+  const dimension = claimDimension(issuer, claim);
+  const inWindow = [all, { since, until }];
+  const { groups } = await inquiry.count(inWindow, [dimension]);
+  const suspicious = groups.filter(({ values: [value = ''] }) => value === '' || !knownGood?.has(value));
+  const isAnyCleared = suspicious.length < groups.length;
+  const unlisted = isAnyCleared ? { [dimension]: suspicious.map(({ values }) => values[0]!) } : {};
+  const used = await inquiry.count([...inWindow, unlisted, USED], [dimension]);
+  const usesOf = new Map(used.groups.map(({ values, count }) => [values[0]!, count]));
+  const values = suspicious
+    .map((group) => ({ value: group.values[0]!, uses: usesOf.get(group.values[0]!) ?? 0, ...spanOf(group) }))
+    .sort((one, other) => one.firstLeaf - other.firstLeaf);
+  if (values.some(({ value }) => value === ''))
+    inquiry.notes.add(
+      `evidence without the claim ${claim} counts as affected: entries have only the claims under \`record\` of ${issuer}`,
+    );
+  if (knownGood === undefined)
+    return { filter: all, split: { issuer, claim, knownGoodUses: undefined, values } };
+  if (!isAnyCleared) {
+    if (groups.length > 0)
+      inquiry.notes.add(`no ${claim} in the window is on the list: check that it is a list of that claim`);
+    return { filter: all, split: { issuer, claim, knownGoodUses: 0, values } };
+  }
+  inquiry.notes.add(
+    `the list clears whatever has a known-good ${claim}, also a token that was stolen from there`,
+  );
+  const cleared = { allOf: [all], not: unlisted };
+  const knownGoodUses = (await inquiry.count([...inWindow, USED])).total - used.total;
+  return { filter: { allOf: [all, unlisted] }, cleared, split: { issuer, claim, knownGoodUses, values } };
+}
+
+export async function describeSuspects(
+  inquiry: Inquiry,
+  resolved: readonly Resolved[],
+  all: Tally,
+  window: Window,
+): Promise<SuspectReport[]> {
+  const freezes = await freezesInForce(inquiry);
+  const reports: SuspectReport[] = [];
+  for (const { suspect, filter, cleared, frozenAs = [suspect.name] } of resolved) {
+    const { uses } = resolved.length === 1 ? all : await tally(inquiry, [filter, window]);
+    const [used] = uses.toSorted((one, other) => one.firstLeaf - other.firstLeaf);
+    const good =
+      cleared ?? (window.since === undefined ? undefined : { allOf: [filter], until: window.since });
+    reports.push({
+      ...suspect,
+      uses: sumOf(uses),
+      firstUse: used && { leaf: used.firstLeaf, time: used.firstAt },
+      lastGoodUse: good && (await inquiry.last([good, RELEASED, { until: window.until }], used?.firstLeaf)),
+      lastUse: await inquiry.last([filter, USED]),
+      frozen: frozenAs.map((name) => freezes.get(`${suspect.kind} ${name}`)).find(Boolean),
+    });
+  }
+  return reports;
+}
+
+/** By kind and name. A freeze that may have been lifted is not reported as one that holds. */
+async function freezesInForce(inquiry: Inquiry): Promise<ReadonlyMap<string, Citation>> {
+  const freezes = new Map<string, Citation>();
+  const entries = await inquiry.everywhere([{ kind: ['freeze', 'unfreeze'], decision: 'allow' }]);
+  const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${entry.detail?.['begun']}`));
+  for (const { origin, entry } of entries.reverse()) {
+    if (entry.performed === 'no' || ended.has(`${origin} ${entry.leaf}`)) continue;
+    const name = `${entry.detail?.['what']} ${entry.detail?.['whom']}`;
+    if (entry.kind === 'unfreeze') freezes.delete(name);
+    else if (!freezes.has(name)) freezes.set(name, cite(entry, origin));
+  }
+  return freezes;
+}

@@ -1,0 +1,278 @@
+import { appendFileSync, copyFileSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { UseMeter, WorkerMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import type { KeyVersion } from '../../keys/key-catalog.ts';
+import type { OwnCount } from './config.ts';
+import { Reconciler } from './reconciler.ts';
+import { recordNeededFrom } from './records.ts';
+import { problemsOf } from './warnings.ts';
+
+const GRACE_MS = 1000;
+/** Keys are named after their CKA_ID. */
+const [KEY, LOG_KEY] = ['aa', 'ff'];
+
+let fixture: AuditLogFixture;
+let file: string;
+let versions: KeyVersion[];
+let counts: OwnCount[];
+let broker: Awaited<ReturnType<typeof start>>;
+
+function versionOf(ckaId: string, more: Partial<KeyVersion> = {}): KeyVersion {
+  const objects = [{ tokenSerial: 'S1', ckaId, publicKey: Buffer.of(), proof: Buffer.of() }];
+  return {
+    name: ckaId,
+    version: 1,
+    id: `${ckaId}#1`,
+    state: 'active',
+    objects,
+    takenOff: [],
+    ...more,
+  } as KeyVersion;
+}
+
+const line = (ckaId = KEY, serial = 'S1'): string => `2026-03-01T12:00:00Z ${serial} ${ckaId} sign\n`;
+const tokenLogs = (text = line()): void => appendFileSync(file, text);
+
+async function start() {
+  const audit = await fixture.open();
+  const meter = new UseMeter();
+  const worker = {
+    calls: {} as Record<string, number>,
+    counters: {} as Record<string, number>,
+  };
+  const metered = new WorkerMeter(meter.of('S1'), () => {
+    metered.counted(Buffer.from(JSON.stringify(worker)));
+    worker.calls = {};
+  });
+  const told: string[] = [];
+  const named = (name: string) => versions.filter((version) => version.name === name);
+  const pause = () => () => undefined;
+  const reconciler = new Reconciler({
+    audit,
+    meter,
+    catalog: { all: () => versions, versions: named, find: (name) => named(name)[0] },
+    tokens: () => [{ name: 'a', serial: 'S1', pause }],
+    settings: () => ({ intervalMs: 60_000, tokens: counts, entryGraceMs: GRACE_MS }),
+    logKey: LOG_KEY,
+    firstLeaf: audit.size,
+    isSuccessor: false,
+    onFindings: (findings) => told.push(...findings.map(({ kind }) => kind)),
+    log: (_level, message) => expect.fail(message),
+    now: () => fixture.clock.now(),
+  });
+  audit.onPlaced = (entry) => reconciler.entered(entry);
+  /** @returns has the worker answer */
+  const ask = (ckaId = KEY) => {
+    metered.bound(1, ckaId);
+    const object = metered.object(1)!;
+    object.asked(1, ckaId === LOG_KEY);
+    return (logged = line(ckaId)) => {
+      tokenLogs(logged);
+      worker.calls[ckaId] = (worker.calls[ckaId] ?? 0) + 1;
+      object.done(1);
+    };
+  };
+  const use = async (logged?: string) => {
+    ask()(logged);
+    const attempts = [{ token: 'S1', outcome: 'ok', performed: 'yes', micros: 1 }] as const;
+    await audit.append(draftOf('api', { key: KEY, version: 1, attempts }));
+  };
+  await reconciler.reconcile();
+  return { audit, reconciler, worker, metered, told, ask, use };
+}
+
+async function restart(how: 'in order' | 'crashed', meanwhile = (): void => undefined): Promise<void> {
+  if (how === 'in order') await broker.reconciler.close(Promise.resolve());
+  await broker.audit.close();
+  meanwhile();
+  broker = await start();
+}
+
+/** Open findings and problems after one more round. */
+async function round(): Promise<string[]> {
+  const { reconciler } = broker;
+  await reconciler.reconcile();
+  const findings = reconciler.accounts.flatMap((account) => account.findings);
+  return [
+    ...findings.map(({ kind, ckaId, count }) => `${kind} ${ckaId || '-'} ${count}`),
+    ...problemsOf(reconciler),
+  ];
+}
+
+const acknowledge = () => broker.reconciler.acknowledge(broker.reconciler.accounts);
+
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  file = join(mkdtempSync(join(tmpdir(), 'lastmile-hsm-')), 'log');
+  tokenLogs(`before ${line().slice(21)}`);
+  versions = [versionOf(KEY), versionOf(LOG_KEY)];
+  counts = [{ name: 'a', log: file, delayMs: 0 }];
+  broker = await start();
+});
+
+afterEach(async () => {
+  await fixture.close();
+  rmSync(join(file, '..'), { recursive: true });
+});
+
+it('holds retention back only with a record that the next broker needs', async () => {
+  const { reader } = broker.audit;
+  expect(await recordNeededFrom(reader)).toBe(reader.size - 1);
+  counts = [];
+  await round();
+  expect(await recordNeededFrom(reader)).toBe(reader.size);
+});
+
+describe('between broker and worker', () => {
+  it.each([0, 2])(
+    'finds a worker that counts %i calls for one answer, and tells of it once',
+    async (calls) => {
+      await broker.use();
+      broker.worker.calls[KEY] = calls;
+      await round();
+      expect(await round()).toEqual(['worker-differs aa 1']);
+      expect(broker.told).toEqual(['worker-differs']);
+    },
+  );
+
+  it('finds a request without an entry once the entry is overdue', async () => {
+    await broker.use();
+    broker.ask()();
+    expect(await round()).toEqual([]);
+    for (let i = 0; i < 2; i++) {
+      fixture.clock.advance(GRACE_MS);
+      await round();
+    }
+    expect(await round()).toEqual(['no-entry aa 1']);
+  });
+
+  it('records the calls of a worker that died as unreported', async () => {
+    await broker.use();
+    broker.metered.ended();
+    expect(await round()).toEqual([]);
+    const [last] = await broker.audit.reader.query({ limit: 1 });
+    expect(last?.entry.detail?.['keys']).toEqual([
+      { ckaId: KEY, key: 'aa#1', entries: 1, unreported: 1, token: 1 },
+    ]);
+  });
+
+  it.each([{ aa: -1 }, { aa: 2 ** 52 }, { bb: 1 }])('refuses the report %j', async (calls) => {
+    await broker.use();
+    Object.assign(broker.worker.calls, calls);
+    await expect(broker.metered.count()).rejects.toThrow('token worker:');
+  });
+
+  it('writes nothing for checkpoints alone', async () => {
+    const { size } = broker.audit;
+    broker.ask(LOG_KEY)();
+    await round();
+    expect(broker.audit.size).toBe(size);
+  });
+});
+
+describe('the token’s log', () => {
+  it('passes over other tokens, other objects, half a line, and a key’s life before its import', async () => {
+    tokenLogs(`${line(KEY, 'S2')}${line('bb')}${line('-')}${line('cc')}now S1 A`);
+    versions.push(versionOf('cc', { provenance: 'bound', createdAt: new Date().toISOString() }));
+    expect(await round()).toEqual([]);
+    tokenLogs(`A\r\n${line('cc')}`);
+    expect(await round()).toEqual(['around-the-broker aa 1', 'around-the-broker cc 1']);
+  });
+
+  it.each([renameSync, copyFileSync])('loses no line in a rotation by %o', async (rotate) => {
+    tokenLogs(line().repeat(5000));
+    rotate(file, `${file}.1`);
+    writeFileSync(file, '');
+    await round();
+    appendFileSync(`${file}.1`, line());
+    tokenLogs();
+    expect(await round()).toEqual(['around-the-broker aa 5002']);
+  });
+
+  it.each([
+    ['cut', () => writeFileSync(file, '')],
+    ['replaced', () => writeFileSync(file, line().repeat(3))],
+    ['garbled', () => tokenLogs('signed\n')],
+  ])('finds that it was %s, and goes on', async (_how, spoil) => {
+    spoil();
+    await broker.use();
+    await round();
+    tokenLogs();
+    expect(await round()).toEqual(['count-broken - 1', 'around-the-broker aa 1']);
+  });
+
+  it('says while it is away or stands still, and catches up', async () => {
+    await broker.use('');
+    expect(await round()).toEqual([expect.stringContaining('lacks 1 of the broker’s own calls')]);
+    renameSync(file, `${file}.away`);
+    expect(await round()).toEqual([expect.stringContaining('cannot be read: ENOENT')]);
+    await restart('in order', () => renameSync(`${file}.away`, file));
+    tokenLogs();
+    expect(await round()).toEqual([]);
+  });
+
+  it('hides no use behind lost lines once they are acknowledged', async () => {
+    await broker.use('');
+    await round();
+    await acknowledge();
+    tokenLogs();
+    expect(await round()).toEqual(['around-the-broker aa 1']);
+  });
+});
+
+it('finds a usage counter that was set back, and names keys without one', async () => {
+  counts = [{ name: 'a', counter: 0x8000_0101, delayMs: 0 }];
+  expect(await round()).toEqual([expect.stringContaining('no key shows that counter')]);
+  broker.worker.counters = { aa: 7 };
+  expect(await round()).toEqual([expect.stringMatching(/not observable .* ff#1/)]);
+  broker.worker.counters = { aa: 6, ff: 1 };
+  expect(await round()).toEqual(['count-broken aa 1']);
+});
+
+describe('the next broker', () => {
+  it('has the findings of very many keys until they are acknowledged, and the log has them for good', async () => {
+    const ids = Array.from({ length: 300 }, (_, i) => i.toString(16).padStart(32, '0'));
+    versions.push(...ids.map((id) => versionOf(id)));
+    tokenLogs(ids.map((id) => line(id)).join(''));
+    await round();
+    await restart('crashed');
+    expect(await acknowledge()).toHaveLength(300);
+    await restart('crashed');
+    expect(await round()).toEqual([]);
+    expect((await fixture.verify()).reconciliation).toMatchObject({
+      findings: 300,
+      lines: expect.arrayContaining(['280 more findings of reconciliation are not shown']),
+    });
+  });
+
+  it('goes by the entries after a crash, and leaves undecided what they do not explain', async () => {
+    await broker.use();
+    broker.ask(LOG_KEY)();
+    await restart('crashed');
+    expect(await round()).toEqual([]);
+    await broker.use();
+    await restart('crashed', tokenLogs);
+    tokenLogs();
+    expect(await round()).toEqual(['undecided aa 1', 'around-the-broker aa 1']);
+  });
+
+  it.each(['before', 'after'])(
+    'allows for the proofs of an upgrade that failed %s the hand-over',
+    async (when) => {
+      const giveUp = broker.reconciler.shareTokens();
+      tokenLogs();
+      expect(await round()).toEqual([]);
+      await broker.audit.append(
+        draftOf('api', { kind: 'key-proof', key: KEY, version: 1, detail: { token: 'S1' } }),
+      );
+      if (when === 'before') giveUp();
+      else await restart('in order');
+      expect(await round()).toEqual([]);
+      tokenLogs();
+      expect(await round()).toEqual(['around-the-broker aa 1']);
+    },
+  );
+});

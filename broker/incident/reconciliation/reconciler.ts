@@ -1,0 +1,298 @@
+/** Runs both comparisons at intervals, puts them on record, and carries the accounts from one broker to the next. */
+
+import type { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { isGivenUp } from '../../keys/key-state.ts';
+import type { ReconciliationConfig } from './config.ts';
+import { callsOfProof, callsOfUse, type OnCalls } from './entry-calls.ts';
+import { type Finding, findingEntry, lastRecord, recordEntries, stateOf } from './records.ts';
+import { TokenAccount } from './token-account.ts';
+import { inTime, type Pause } from './waiting.ts';
+
+interface ReconcilerOptions {
+  readonly audit: Pick<Sequencer, 'append' | 'size' | 'reader'>;
+  readonly catalog: Pick<KeyCatalog, 'all' | 'find' | 'versions'>;
+  readonly meter: UseMeter;
+  /** Those of lastmile.yaml. `serial` is undefined until one was reached for the first time. */
+  readonly tokens: () => readonly { name: string; serial: string | undefined; pause: Pause }[];
+  /** `entryGraceMs`: how long after a request to a worker its entry has come at the latest. */
+  readonly settings: () => ReconciliationConfig & { readonly entryGraceMs: number };
+  /** Name of the key that signs checkpoints. */
+  readonly logKey: string;
+  /** Size of the log before `meter` began to count, or was taken over in an upgrade. */
+  readonly firstLeaf: number;
+  /** `meter` has the proofs that this broker made while the one before it served. */
+  readonly isSuccessor: boolean;
+  /** Hears of each finding once, also when the log cannot be written. */
+  readonly onFindings: (findings: readonly Finding[]) => void;
+  readonly log: Log;
+  /** Milliseconds of a monotonic clock. */
+  readonly now?: () => number;
+}
+
+const WORKER_MS = 2000;
+/** Requests are held meanwhile in an upgrade. */
+const CLOSING_MS = 100;
+/** State is written again so often: the log then shows that the count is still read, and retention never takes the newest record. */
+const RENEW_MS = 3_600_000;
+
+export class Reconciler {
+  /** Tokens whose worker did not report in the last round. */
+  silent: readonly string[] = [];
+  /** Why the earlier brokers' balances and findings are not known. */
+  lostState: string | undefined;
+  readonly #options: ReconcilerOptions;
+  readonly #now: () => number;
+  readonly #accounts = new Map<string, TokenAccount>();
+  readonly #closing = new AbortController();
+  readonly #restored: Promise<true>;
+  readonly #told = new WeakSet<Finding>();
+  #turn: Promise<unknown>;
+  #nextRound: Promise<void> | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #upgradeFrom: number | undefined;
+  #roundAt: number;
+  /** Of the newest record: when it was written, and its `stateOf`. */
+  #recorded = { at: Number.NEGATIVE_INFINITY, state: '' };
+  #writing: Promise<unknown> | undefined;
+
+  /** Reads the last record in the background: the start does not wait for it. */
+  constructor(options: ReconcilerOptions) {
+    this.#options = options;
+    this.#now = options.now ?? (() => performance.now());
+    this.#roundAt = this.#now();
+    this.#restored = this.#restore()
+      .catch((error: unknown) => {
+        if (this.#closing.signal.aborted) return;
+        this.lostState = String(error);
+        for (const account of this.#accounts.values()) account.interrupt();
+        options.log('error', 'reconciliation cannot go on from its last record', { error: this.lostState });
+      })
+      .then(() => true);
+    this.#turn = this.#restored;
+  }
+
+  /** Of the configured tokens, and of earlier ones with findings. */
+  get accounts(): readonly TokenAccount[] {
+    const configured = this.#configured();
+    return [...this.#accounts.values()].filter((one) => configured.has(one) || one.findings.length > 0);
+  }
+
+  /** No round has ended for two intervals and a minute. */
+  get isOverdue(): boolean {
+    return this.#now() - this.#roundAt > 2 * this.#options.settings().intervalMs + 60_000;
+  }
+
+  /** To be called with every entry as it gets its place in the log. */
+  entered(entry: EntryDraft): void {
+    callsOfUse(entry, this.#options.catalog, this.#enter);
+  }
+
+  /** At the start and when the settings have changed. Resolves when the tokens' counts, if there are any, were read. Never rejects. */
+  async schedule(): Promise<void> {
+    const { intervalMs, tokens } = this.#options.settings();
+    const round = () =>
+      this.reconcile().catch((error: unknown) =>
+        this.#options.log('error', 'reconciliation is not on record', { error: String(error) }),
+      );
+    clearInterval(this.#timer);
+    this.#timer = setInterval(round, intervalMs).unref();
+    this.#roundAt = this.#now();
+    if (tokens.length > 0 || this.accounts.some(({ source }) => source !== undefined)) await round();
+  }
+
+  /** A round that begins after this call; those who ask meanwhile share it. @throws AuditError */
+  reconcile(): Promise<void> {
+    this.#nextRound ??= this.#inTurn(async () => {
+      this.#nextRound = undefined;
+      if (this.#closing.signal.aborted) return;
+      await this.#compareWorkers(WORKER_MS);
+      const isAlone = (): boolean => this.#upgradeFrom === undefined;
+      const configured = this.#configured();
+      // One at a time: keys with replicas are served by the others meanwhile.
+      for (const account of isAlone() ? [...this.#accounts.values()] : []) {
+        const pause = configured.get(account);
+        const count = pause && this.#options.settings().tokens.find(({ name }) => name === account.name);
+        await account.compareToken(count, { pause: pause ?? (() => () => undefined), isAlone });
+      }
+      if (this.#closing.signal.aborted) return;
+      await this.#record('round');
+      this.#roundAt = this.#now();
+    });
+    return this.#nextRound;
+  }
+
+  /** Closes the findings of these tokens, and gives up on what their counts lack. @returns the findings @throws AuditError */
+  acknowledge(accounts: readonly TokenAccount[]): Promise<readonly Finding[]> {
+    return this.#inTurn(async () => {
+      const findings = accounts.flatMap((account) => account.findings);
+      for (const account of accounts) account.acknowledge();
+      await this.#record('round');
+      return findings;
+    });
+  }
+
+  /**
+   * The new broker of an upgrade is about to prove keys, which the tokens count and this broker does not: their counts are left
+   * for it to read.
+   *
+   * @returns to be called when the upgrade was given up, and that broker is gone
+   */
+  shareTokens(): () => void {
+    const from = this.#options.audit.size;
+    this.#upgradeFrom = from;
+    return () =>
+      void this.#inTurn(async () => {
+        const { audit, catalog } = this.#options;
+        try {
+          if (this.#options.settings().tokens.length === 0) return;
+          for await (const { entry } of audit.reader.read(from)) callsOfProof(entry, catalog, this.#allow);
+        } finally {
+          for (const account of this.#accounts.values()) account.interrupt();
+          if (this.#upgradeFrom === from) this.#upgradeFrom = undefined;
+        }
+      }).catch((error: unknown) =>
+        this.#options.log('warn', 'the proofs of a failed upgrade cannot be counted', {
+          error: String(error),
+        }),
+      );
+  }
+
+  /**
+   * Before the log is closed, which makes the last record durable. The tokens' counts are left for the next broker.
+   *
+   * @param proofsEnded resolves when no key is being proven
+   */
+  async close(proofsEnded: Promise<void>): Promise<void> {
+    clearInterval(this.#timer);
+    const [isRestored, isQuiet] = await Promise.all([
+      inTime(CLOSING_MS, this.#restored),
+      inTime(
+        CLOSING_MS,
+        proofsEnded.then(() => true),
+      ),
+      this.#compareWorkers(CLOSING_MS),
+    ]);
+    this.#closing.abort();
+    // A record without the earlier balances and findings would be the end of them.
+    if (isRestored === undefined) return;
+    await this.#writing;
+    this.#record(isQuiet === true ? 'closed' : 'cut-short').catch((error: unknown) =>
+      this.#options.log('warn', 'the last reconciliation is not on record', { error: String(error) }),
+    );
+  }
+
+  readonly #enter: OnCalls = (serial, ckaId, calls) => {
+    this.#account(serial).account(ckaId).entries += calls;
+  };
+
+  readonly #allow: OnCalls = (serial, ckaId, calls) => this.#account(serial).account(ckaId).allow(calls);
+
+  #account(serial: string): TokenAccount {
+    let account = this.#accounts.get(serial);
+    if (account === undefined) {
+      account = new TokenAccount(serial, this.#options.meter.of(serial), this.#options.catalog, this.#now);
+      this.#accounts.set(serial, account);
+    }
+    return account;
+  }
+
+  #configured(): ReadonlyMap<TokenAccount, Pause> {
+    const configured = new Map<TokenAccount, Pause>();
+    for (const { name, serial, pause } of this.#options.tokens()) {
+      const account = serial === undefined ? undefined : this.#account(serial);
+      // Of two tokens with one serial, only the first is used.
+      if (account === undefined || configured.has(account)) continue;
+      account.name = name;
+      configured.set(account, pause);
+    }
+    return configured;
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#turn.then(work);
+    this.#turn = Promise.allSettled([done]);
+    return done;
+  }
+
+  async #compareWorkers(limitMs: number): Promise<void> {
+    const silent = await Promise.all(
+      [...this.#configured().keys()].map(async ({ name, meter }) => {
+        const reports = Promise.all([...meter.workers].map((worker) => worker.count()));
+        return (await inTime(limitMs, reports)) === undefined ? [name] : [];
+      }),
+    );
+    this.silent = silent.flat();
+    for (const account of this.#accounts.values())
+      account.compareWorkers(this.#options.settings().entryGraceMs);
+  }
+
+  /** Writes nothing where there is nothing to say. */
+  async #record(occasion: 'round' | 'closed' | 'cut-short'): Promise<void> {
+    const { audit, logKey, onFindings } = this.#options;
+    const configured = this.#configured();
+    const accounts = [...this.#accounts.values()];
+    const findings = accounts.flatMap(({ unrecorded }) => unrecorded);
+    onFindings(findings.filter((finding) => !this.#told.has(finding)));
+    for (const finding of findings) this.#told.add(finding);
+    const made = accounts.map((account) => ({
+      account,
+      found: account.unrecorded.length,
+      ...account.record(),
+    }));
+    const records = made.flatMap(({ account, record }) =>
+      configured.has(account) || record.keys.length > 0 ? record : [],
+    );
+    const rows = records.flatMap(({ keys }) => keys);
+    const state = stateOf(records);
+    // Signatures of the log's key wait for the next record: each record is followed by one, and an idle log would never rest.
+    const isUsed = rows.some(
+      ({ key, entries, worker }) =>
+        entries !== undefined ||
+        (occasion === 'round' && worker !== undefined && !key?.startsWith(`${logKey}#`)),
+    );
+    const isRenewed = state !== '' && (occasion !== 'round' || this.#now() - this.#recorded.at >= RENEW_MS);
+    if (!isUsed && !isRenewed && findings.length === 0 && state === this.#recorded.state) return;
+    const circumstances = { closed: occasion === 'closed' || undefined, upgradeFrom: this.#upgradeFrom };
+    const entries = [...findings.map(findingEntry), ...recordEntries(records, circumstances)];
+    const written = Promise.all(entries.map((entry) => audit.append(entry))).then(() => {
+      this.#recorded = { at: this.#now(), state };
+      for (const { account, found, recorded } of made) {
+        account.unrecorded.splice(0, found);
+        recorded();
+      }
+    });
+    this.#writing = Promise.allSettled([written]);
+    await written;
+  }
+
+  /** Takes up the newest record, and allows for the calls that the entries after it tell of. */
+  async #restore(): Promise<void> {
+    const { audit, catalog, firstLeaf, isSuccessor, logKey } = this.#options;
+    const { signal } = this.#closing;
+    const last = await lastRecord(audit.reader, firstLeaf, signal);
+    if (last === undefined) return;
+    for (const part of last.parts) this.#account(part.token).restore(part);
+    this.#recorded.state = stateOf(last.parts);
+    if (last.parts.every(({ source }) => source === undefined)) return;
+    const { closed, upgradeFrom } = last.parts[0]!;
+    const failedUpgradeFrom = isSuccessor ? undefined : upgradeFrom;
+    let starts = 0;
+    for await (const { leafIndex, entry } of audit.reader.read(failedUpgradeFrom ?? last.leafIndex)) {
+      signal.throwIfAborted();
+      if (leafIndex >= firstLeaf) break;
+      callsOfProof(entry, catalog, this.#allow);
+      if (leafIndex > last.leafIndex) callsOfUse(entry, catalog, this.#allow);
+      if (entry.kind === 'log' && entry.operation === 'log.open') starts += 1;
+    }
+    // Checkpoints have no entries. There is at most one for each entry, and one for those before the record.
+    for (const { objects, state } of catalog.versions(logKey))
+      for (const { tokenSerial, ckaId } of isGivenUp(state) ? [] : objects)
+        this.#allow(tokenSerial, ckaId, firstLeaf - last.leafIndex + 1);
+    if (closed !== true || starts > 1 || failedUpgradeFrom !== undefined)
+      for (const account of this.#accounts.values()) account.interrupt();
+  }
+}

@@ -1,0 +1,140 @@
+/** The records of reconciliation as entries. The newest is all the state that there is: the next broker goes on from it. */
+
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import { parseEntry } from '../../audit/entry/entry-format.ts';
+import type { LogReader } from '../../audit/reader/log-reader.ts';
+import { FINDING_OPERATION, type FindingKind, RECORD_OPERATION } from '../../audit/tlog/reconciled/record.ts';
+import type { Cursor } from './token-log.ts';
+
+type Optional<T> = { readonly [Name in keyof T]?: T[Name] | undefined };
+
+/** README.md says what each member is. */
+export type KeyRow = { readonly ckaId: string } & Optional<
+  Record<
+    'entries' | 'own' | 'worker' | 'unreported' | 'token' | 'excused' | 'due' | 'doubtful' | 'counter',
+    number
+  > & {
+    key: string;
+    baseline: true;
+    open: Partial<Record<FindingKind, number>>;
+  }
+>;
+
+export type TokenRecord = {
+  /** Serial. */
+  readonly token: string;
+  readonly name: string;
+  readonly keys: readonly KeyRow[];
+} & Optional<{
+  source: string;
+  since: string;
+  until: string;
+  problem: string;
+  cursor: Cursor;
+  interrupted: true;
+}>;
+
+/** What a record says of the broker that wrote it. */
+type Circumstances = Optional<{
+  /** It was the broker's last, and no key but the log's was used after it. */
+  closed: true;
+  /** From this leaf index on, the new broker of an upgrade was proving keys. */
+  upgradeFrom: number;
+}>;
+
+export interface Finding {
+  readonly kind: FindingKind;
+  readonly serial: string;
+  readonly token: string;
+  /** Empty: it is about the whole token. */
+  readonly ckaId: string;
+  readonly key: { readonly name: string; readonly version: number; readonly id: string } | undefined;
+  readonly count: number;
+}
+
+/** Leaves a quarter of an entry's `detail` to what is said of the token. */
+const ROWS_BYTES = 18_000;
+const COMMON = { kind: 'token', subject: 'lastmile' } as const;
+
+/** To be appended in one turn of the event loop: they are then neighbours in the log, and durable together. */
+export function recordEntries(tokens: readonly TokenRecord[], circumstances: Circumstances): EntryDraft[] {
+  const parts = tokens.flatMap((token) => split(token.keys).map((keys) => ({ ...token, keys })));
+  return parts.map((part, i) => ({
+    ...COMMON,
+    operation: RECORD_OPERATION,
+    decision: 'allow',
+    detail: { ...part, ...circumstances, part: i + 1, parts: parts.length },
+  }));
+}
+
+/** `after`: the last comparison that did not find it, RFC 3339. */
+export function findingEntry(finding: Finding & { readonly after: string | undefined }): EntryDraft {
+  const { kind, serial, token, ckaId, key, count, after } = finding;
+  return {
+    ...COMMON,
+    operation: FINDING_OPERATION,
+    decision: 'deny',
+    key: key?.name,
+    version: key?.version,
+    detail: { finding: kind, token: serial, name: token, ckaId, count, after },
+  };
+}
+
+function split(rows: readonly KeyRow[]): KeyRow[][] {
+  const parts: KeyRow[][] = [[]];
+  let room = ROWS_BYTES;
+  for (const row of rows) {
+    const bytes = Buffer.byteLength(JSON.stringify(row)) + 1;
+    if (bytes > room) {
+      parts.push([]);
+      room = ROWS_BYTES;
+    }
+    parts.at(-1)!.push(row);
+    room -= bytes;
+  }
+  return parts;
+}
+
+/** The newest whole record before a leaf index. A token with many keys is in several of `parts`. @throws what reading throws */
+export async function lastRecord(
+  reader: Pick<LogReader, 'query' | 'getEntry' | 'prunedBefore'>,
+  before: number,
+  signal: AbortSignal,
+): Promise<
+  { readonly leafIndex: number; readonly parts: readonly (TokenRecord & Circumstances)[] } | undefined
+> {
+  const [last] = await reader.query(
+    { kind: COMMON.kind, operation: RECORD_OPERATION, before, limit: 1 },
+    signal,
+  );
+  if (last === undefined) return undefined;
+  const { leafIndex, entry } = last;
+  const first = leafIndex + 1 - Number(entry.detail?.['part']);
+  // Only a record without state is pruned while it is the newest.
+  if (first < reader.prunedBefore) return undefined;
+  // The log refused the rest of it.
+  if (entry.detail?.['part'] !== entry.detail?.['parts']) return await lastRecord(reader, first, signal);
+  const parts: (TokenRecord & Circumstances)[] = [];
+  for (let leaf = first; leaf <= leafIndex; leaf++)
+    parts.push(parseEntry((await reader.getEntry(leaf))!).detail as TokenRecord);
+  return { leafIndex, parts };
+}
+
+/** What is worth a record when it changes, even if no key was used. Empty: no count is read and no finding is open. */
+export function stateOf(records: readonly TokenRecord[]): string {
+  return records
+    .flatMap(({ token, source, since, problem, interrupted, keys }) => [
+      ...(source === undefined ? [] : [token, source, since, problem === undefined, interrupted]),
+      ...keys.flatMap(({ ckaId, open, baseline }) =>
+        open === undefined && baseline === undefined ? [] : ckaId,
+      ),
+    ])
+    .join(' ');
+}
+
+/** The first entry that retention has to leave. A record without state holds nothing back: an idle broker never renews it. */
+export async function recordNeededFrom(reader: LogReader): Promise<number> {
+  const { size } = reader;
+  const last = await lastRecord(reader, size, new AbortController().signal);
+  return last === undefined || stateOf(last.parts) === '' ? size : last.leafIndex + 1 - last.parts.length;
+}

@@ -1,0 +1,273 @@
+/** The accounts of all keys on one device: reads the token's own count into them, and keeps what was found. */
+
+import { Tally, type TokenMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
+import type { FindingKind } from '../../audit/tlog/reconciled/record.ts';
+import { everyObject, type KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
+import { isGivenUp } from '../../keys/key-state.ts';
+import type { OwnCount } from './config.ts';
+import { type Cut, KeyAccount } from './key-account.ts';
+import type { Finding, KeyRow, TokenRecord } from './records.ts';
+import { type Cursor, TokenLog } from './token-log.ts';
+import { inTime, type Pause, whileQuiet } from './waiting.ts';
+
+/** Each is a round trip to the HSM, during which the worker does nothing else. */
+const COUNTERS_AT_ONCE = 16;
+const COUNTERS_MS = 5000;
+const UNUSED = new Tally();
+
+interface Reading {
+  readonly pause: Pause;
+  /** Whether the tallies are all that this broker does to the token. A count that is taken while they are not is dropped. */
+  readonly isAlone: () => boolean;
+}
+
+export class TokenAccount {
+  readonly serial: string;
+  readonly meter: TokenMeter;
+  /** In lastmile.yaml, when it was last there. */
+  name: string;
+  /** `log PATH` or `counter ATTRIBUTE`; undefined: uses around the broker are not observable. */
+  source: string | undefined;
+  /** The first and the last reading of that count, RFC 3339. */
+  since: string | undefined;
+  until: string | undefined;
+  /** Findings that have no entry yet. */
+  readonly unrecorded: (Finding & { readonly after: string | undefined })[] = [];
+  readonly #catalog: Pick<KeyCatalog, 'all'>;
+  readonly #now: () => number;
+  /** All three by CKA_ID. */
+  readonly #accounts = new Map<string, KeyAccount>();
+  readonly #versions = new Map<string, KeyVersion>();
+  readonly #open = new Map<string, Partial<Record<FindingKind, number>>>();
+  /** Objects that were in the catalog at a reading of the log: a clock that goes back does not make them new again. */
+  readonly #adopted = new Set<string>();
+  #cursor: Cursor | undefined;
+  #unread: string | undefined;
+  /** When it was learnt that a process of this broker ended without saying what it had asked of the token. */
+  #interruptedAt: number | undefined;
+
+  /** `now`: milliseconds of a monotonic clock. */
+  constructor(serial: string, meter: TokenMeter, catalog: Pick<KeyCatalog, 'all'>, now: () => number) {
+    this.serial = serial;
+    this.name = serial;
+    this.meter = meter;
+    this.#catalog = catalog;
+    this.#now = now;
+  }
+
+  account(ckaId: string): KeyAccount {
+    let account = this.#accounts.get(ckaId);
+    if (account === undefined) {
+      account = new KeyAccount(this.meter.of(ckaId));
+      this.#accounts.set(ckaId, account);
+    }
+    return account;
+  }
+
+  restore(record: TokenRecord): void {
+    ({ name: this.name, source: this.source, since: this.since, until: this.until } = record);
+    this.#cursor = record.cursor;
+    if (record.interrupted === true) this.interrupt();
+    for (const row of record.keys) {
+      if (row.ckaId !== '') this.account(row.ckaId).restore(row);
+      if (row.open !== undefined) this.#open.set(row.ckaId, { ...row.open });
+    }
+    this.#listKeys();
+  }
+
+  interrupt(): void {
+    this.#interruptedAt = this.#now();
+  }
+
+  /** The first comparison, with what the workers have reported so far. `graceMs`: how long a request may be without its entry. */
+  compareWorkers(graceMs: number): void {
+    this.#listKeys();
+    for (const [ckaId, account] of this.#accounts) {
+      this.#found('worker-differs', ckaId, account.compareWorker());
+      this.#found('no-entry', ckaId, account.compareEntries(this.#now(), graceMs));
+    }
+  }
+
+  /** The second comparison. A count that cannot be read becomes the `problem`, and the next reading makes up for it. */
+  async compareToken(count: OwnCount | undefined, reading: Reading): Promise<void> {
+    this.#follow(
+      count && (count.log === undefined ? `counter 0x${count.counter.toString(16)}` : `log ${count.log}`),
+    );
+    if (count === undefined) return;
+    const [began, time] = [this.#now(), new Date().toISOString()];
+    try {
+      if (count.log === undefined) await this.#readCounters(count.counter, count.delayMs, reading);
+      else await this.#readLog(count.log, count.delayMs, reading);
+    } catch (error) {
+      this.#unread = `its count cannot be read: ${(error instanceof Error ? error.message : String(error)).slice(0, 256)}`;
+      return;
+    }
+    this.since ??= time;
+    this.until = time;
+    if (began - (this.#interruptedAt ?? began) >= count.delayMs) this.#interruptedAt = undefined;
+  }
+
+  /** Why a use around the broker could go unnoticed although the token has a count. */
+  get problem(): string | undefined {
+    const behind = [...this.#accounts.values()].reduce((sum, account) => sum + account.behind, 0);
+    const lacks = `its count lacks ${behind} of the broker’s own calls, and as many others can hide: it has stopped, was edited, or needs a longer \`delay\``;
+    return [this.#unread ?? [], behind === 0 ? [] : lacks].flat().join('; ') || undefined;
+  }
+
+  /** Not acknowledged, summed by key and kind. */
+  get findings(): readonly Finding[] {
+    return [...this.#open].flatMap(([ckaId, open]) =>
+      Object.entries(open).map(([kind, count]) => this.#finding(kind as FindingKind, ckaId, count)),
+    );
+  }
+
+  acknowledge(): void {
+    this.#open.clear();
+    for (const account of this.#accounts.values()) account.writeOff();
+  }
+
+  /** Of the keys that were used since this broker started. */
+  totals() {
+    return [...this.#accounts]
+      .filter(([, account]) => Object.values(account.totals()).some((count) => count > 0))
+      .map(([ckaId, account]) => ({
+        key: this.#versions.get(ckaId)?.id ?? ckaId,
+        ckaId,
+        ...account.totals(),
+      }));
+  }
+
+  /** The record as of this turn of the event loop, and what to call once it is durable. */
+  record(): { readonly record: TokenRecord; readonly recorded: () => void } {
+    const { serial: token, name, source, since, until, problem } = this;
+    const periods = new Map([...this.#accounts].map(([ckaId, account]) => [ckaId, account.period()]));
+    const keys = [...new Set([...periods.keys(), ...this.#open.keys()])].flatMap((ckaId): KeyRow[] => {
+      const balance = source === undefined ? undefined : this.#accounts.get(ckaId)?.balance();
+      const row = { ...periods.get(ckaId)?.counts, ...balance, open: this.#open.get(ckaId) };
+      if (Object.values(row).every((value) => value === undefined)) return [];
+      return [{ ...row, ckaId, key: this.#versions.get(ckaId)?.id }];
+    });
+    const interrupted = (source !== undefined && this.#interruptedAt !== undefined) || undefined;
+    return {
+      record: { token, name, source, since, until, problem, cursor: this.#cursor, interrupted, keys },
+      recorded: () => {
+        for (const { recorded } of periods.values()) recorded();
+      },
+    };
+  }
+
+  /** Another count knows nothing of what the one before has shown. */
+  #follow(source: string | undefined): void {
+    if (source === this.source) return;
+    this.source = source;
+    this.since = this.until = this.#cursor = this.#unread = undefined;
+    for (const account of this.#accounts.values()) {
+      account.counter = undefined;
+      account.writeOff();
+    }
+  }
+
+  async #readLog(path: string, delayMs: number, reading: Reading): Promise<void> {
+    await using opened = new AsyncDisposableStack();
+    const take = async () => opened.use(await TokenLog.open(path));
+    const { taken: log, cutOf } = await this.#cut(take, () => this.meter.tallies.keys(), delayMs, reading);
+    this.#listKeys();
+    // Objects of other applications on the same token are theirs to use.
+    const counted = new Map([...this.#accounts.keys()].map((ckaId) => [ckaId, 0]));
+    const { cursor, isNew, unreadableLines } = await log.read(this.#cursor, this.serial, (ckaId) => {
+      const before = counted.get(ckaId);
+      if (before !== undefined) counted.set(ckaId, before + 1);
+    });
+    // No wait from here on: a record has cursor and balances both from before this reading, or both from after it.
+    this.#found('count-broken', '', unreadableLines + Number(isNew && this.#cursor !== undefined));
+    if (isNew) this.since = undefined;
+    this.#cursor = cursor;
+    this.#unread = undefined;
+    for (const [ckaId, calls] of counted) {
+      const version = this.#versions.get(ckaId);
+      // What others did with an object before it became a key of the broker's is not held against it.
+      const wasForeign =
+        version === undefined ||
+        (version.provenance === 'bound' &&
+          version.createdAt >= (this.until ?? '') &&
+          !this.#adopted.has(ckaId));
+      if (version !== undefined) this.#adopted.add(ckaId);
+      if (isNew || wasForeign) this.account(ckaId).takeBaseline();
+      this.#compare(ckaId, calls, cutOf(ckaId));
+    }
+  }
+
+  async #readCounters(attribute: number, delayMs: number, reading: Reading): Promise<void> {
+    this.#listKeys();
+    const wanted = [...this.#versions].filter(([, { state }]) => !isGivenUp(state)).map(([ckaId]) => ckaId);
+    const without: string[] = [];
+    for (let at = 0; at < wanted.length; at += COUNTERS_AT_ONCE) {
+      const ckaIds = wanted.slice(at, at + COUNTERS_AT_ONCE);
+      // The oldest worker: one that is to take over may not have bound every key yet.
+      const take = () => inTime(COUNTERS_MS, [...this.meter.workers][0]?.count({ attribute, ckaIds }));
+      const { taken: counters, cutOf } = await this.#cut(take, () => ckaIds, delayMs, reading);
+      if (counters === undefined) throw new Error('no worker answers');
+      for (const ckaId of ckaIds) {
+        const counter = counters.get(ckaId);
+        if (counter === undefined) without.push(this.#versions.get(ckaId)!.id);
+        else this.#compareCounter(ckaId, counter, cutOf(ckaId));
+      }
+    }
+    if (without.length > 0 && without.length === wanted.length) throw new Error('no key shows that counter');
+    this.#unread =
+      without.length === 0
+        ? undefined
+        : `not observable for keys that show no counter: ${without.length}, such as ${without[0]}`;
+  }
+
+  #compareCounter(ckaId: string, counter: number, cut: Cut): void {
+    const account = this.account(ckaId);
+    const counted = counter - (account.counter ?? counter);
+    if (counted < 0) this.#found('count-broken', ckaId, 1);
+    if (counted < 0 || account.counter === undefined) account.takeBaseline();
+    account.counter = counter;
+    this.#compare(ckaId, Math.max(0, counted), cut);
+  }
+
+  /** Takes the token's count between two copies of the tallies. */
+  #cut<T>(take: () => Promise<T>, ckaIds: () => Iterable<string>, delayMs: number, reading: Reading) {
+    const copy = () => new Map([...ckaIds()].map((ckaId) => [ckaId, { ...this.meter.of(ckaId) }]));
+    return whileQuiet(this.meter, reading.pause, async () => {
+      const [before, now] = [copy(), this.#now()];
+      const taken = await take();
+      const after = copy();
+      if (!reading.isAlone()) throw new Error('an upgrade is under way');
+      const cutOf = (ckaId: string): Cut => ({
+        before: before.get(ckaId) ?? UNUSED,
+        after: after.get(ckaId) ?? UNUSED,
+        now,
+        delayMs,
+      });
+      return { taken, cutOf };
+    });
+  }
+
+  #compare(ckaId: string, counted: number, cut: Cut): void {
+    const kind = this.#interruptedAt === undefined ? 'around-the-broker' : 'undecided';
+    this.#found(kind, ckaId, this.account(ckaId).compareToken(counted, cut), this.until);
+  }
+
+  #found(kind: FindingKind, ckaId: string, count: number, after?: string): void {
+    if (count === 0) return;
+    const open = this.#open.get(ckaId);
+    this.#open.set(ckaId, { ...open, [kind]: (open?.[kind] ?? 0) + count });
+    this.unrecorded.push({ ...this.#finding(kind, ckaId, count), after });
+  }
+
+  #finding(kind: FindingKind, ckaId: string, count: number): Finding {
+    return { kind, serial: this.serial, token: this.name, ckaId, key: this.#versions.get(ckaId), count };
+  }
+
+  /** Versions in every state: a use of one that was given up is the most suspicious of all. */
+  #listKeys(): void {
+    for (const version of this.#catalog.all())
+      for (const { tokenSerial, ckaId } of everyObject(version))
+        if (tokenSerial === this.serial) this.#versions.set(ckaId, version);
+    for (const ckaId of [...this.#versions.keys(), ...this.meter.tallies.keys()]) this.account(ckaId);
+  }
+}

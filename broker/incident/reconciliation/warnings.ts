@@ -1,0 +1,40 @@
+/** What `status` says of reconciliation. */
+
+import { AROUND, BETWEEN, describeFinding } from '../../audit/tlog/reconciled/record.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import type { Reconciler } from './reconciler.ts';
+import type { Finding } from './records.ts';
+
+const SHOWN_FINDINGS = 5;
+
+export function findingText({ kind, count, token, key, ckaId }: Finding): string {
+  return describeFinding(kind, count, token, key?.id ?? ckaId);
+}
+
+/** What keeps a comparison from being made in full. */
+export function problemsOf({ accounts, silent, lostState, isOverdue }: Reconciler): readonly string[] {
+  return [
+    ...accounts.flatMap(({ name, problem }) =>
+      problem === undefined ? [] : `${AROUND}: token ${name}: ${problem}`,
+    ),
+    ...silent.map((name) => `${BETWEEN}: the worker of token ${name} did not report its counters`),
+    ...(lostState === undefined ? [] : [`reconciliation could not go on from its last record: ${lostState}`]),
+    ...(isOverdue ? ['reconciliation is overdue: a token’s log or the audit log does not answer'] : []),
+  ];
+}
+
+/** `unobserved`: names of the tokens whose own count is not read. */
+export function reconciliationWarnings(
+  reconciler: Reconciler,
+  unobserved: readonly string[],
+): readonly string[] {
+  const findings = reconciler.accounts.flatMap((account) => account.findings);
+  return [
+    ...findings.slice(0, SHOWN_FINDINGS).map(findingText),
+    ...(findings.length === 0
+      ? []
+      : [`open findings of reconciliation: ${findings.length}; ${lastmile`audit reconcile`} lists them`]),
+    ...problemsOf(reconciler),
+    ...(unobserved.length === 0 ? [] : [`${AROUND}: not observable on token ${unobserved.join(', ')}`]),
+  ];
+}

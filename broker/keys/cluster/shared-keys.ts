@@ -1,0 +1,234 @@
+/** Keeps this broker's tokens in step with a catalog that other brokers change, and asks what theirs have. */
+
+import { z } from 'zod';
+import { AdapterError } from '../../../hsm-adapters/adapter.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { CallOf } from '../../state/cluster/call.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
+import { keysNamedIn } from '../catalog-rows.ts';
+import type { EncryptionCounter } from '../gcm-uses.ts';
+import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
+import { isGivenUp, isInService } from '../key-state.ts';
+import { isLost, type OtherBrokers } from '../replicas.ts';
+import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
+import { Questions } from './questions.ts';
+
+interface SharedKeysOptions {
+  readonly cluster: Cluster;
+  /** Shared already: it has a change before this hears of it. */
+  readonly catalog: KeyCatalog;
+  readonly keys: TokenKeys;
+  readonly encryptions: EncryptionCounter;
+  /** The versions of this key have changed at another broker, and are proven here as far as they can be. */
+  readonly onProven: (key: string) => void;
+  /** Whether a compromised version of this key is replaced without anybody being asked. */
+  readonly isReplacedAtOnce: (key: string) => boolean;
+}
+
+const HOLDS = {
+  name: 'holds',
+  words: 'whether its tokens have the version',
+  question: z.object({ name: z.string(), version: z.number() }),
+  answer: z.object({ isProven: z.boolean(), isLost: z.boolean(), usesKey: z.boolean() }),
+};
+const REACHES = {
+  name: 'reaches',
+  words: 'whether it has that token',
+  question: z.string(),
+  answer: z.boolean(),
+};
+
+/** Longer than a broker that has died counts as live. */
+const ANSWER_MS = 8000;
+/** Where it goes on without an answer. */
+const COURTESY_MS = 2000;
+/** The members of a network HSM show a new object one after the other. */
+const LOOK_AGAIN_MS = [1000, 5000, 25_000];
+const SUCCESSOR_MS = 5000;
+
+export class SharedKeys implements OtherBrokers, Disposable {
+  readonly questions: Questions;
+  readonly #options: SharedKeysOptions;
+  readonly #opened = new DisposableStack();
+  readonly #timers = new Set<NodeJS.Timeout>();
+
+  constructor(options: SharedKeysOptions) {
+    const { cluster, catalog, keys, encryptions } = options;
+    this.#options = options;
+    this.questions = this.#opened.use(new Questions(cluster));
+    this.questions.answer(HOLDS, ({ name, version }) => this.#holds(name, version));
+    this.questions.answer(REACHES, (serial) => keys.tokenOf(serial) !== undefined);
+    encryptions.share(cluster);
+    catalog.follow((key) => this.#expectEncryptions(key));
+    // Also when the database is back: a broker that started without it has no block of any key.
+    let wasInTouch = false;
+    const watching = cluster.watch(() => {
+      if (!wasInTouch && cluster.obstacle === undefined) this.#expectEncryptions(undefined);
+      wasInTouch = cluster.obstacle === undefined;
+    });
+    this.#opened.use(watching);
+    this.#opened.use(cluster.follow(KeyRows, (calls) => this.#follow(calls)));
+  }
+
+  /** @throws Failure STATE_UNAVAILABLE */
+  catchUp(): Promise<void> {
+    return this.#options.cluster.catchUp();
+  }
+
+  /**
+   * Puts a version that was just made into the catalog. It is bound only then: another broker may be making another key under the
+   * same number, and until the journal has decided, a use of that one must not reach these objects.
+   *
+   * @throws before the catalog has it: AdapterError when it is not proven; Failure CONFLICT when another broker came first,
+   *   STATE_UNAVAILABLE
+   */
+  async adopt(version: KeyVersion): Promise<KeyVersion> {
+    const { catalog, keys } = this.#options;
+    for (const object of version.objects) {
+      const token = keys.tokenOf(object.tokenSerial);
+      if (token === undefined) throw new Error(`token ${object.tokenSerial} is not configured`);
+      const { finding } = await keys.examine(token, version, object);
+      if (finding !== undefined)
+        throw new AdapterError('KEY_UNUSABLE', `${version.id} on ${token.name}: ${finding}`, {
+          performed: 'no',
+        });
+    }
+    try {
+      await catalog.add(version);
+    } catch (cause) {
+      // The record that came first was applied before this one was refused.
+      if (!(cause instanceof Failure)) await catalog.reload(version.name);
+      if (!(cause instanceof Failure) && catalog.find(version.name, version.version) !== undefined)
+        throw new Failure('CONFLICT', `${version.id} was made at another broker at the same time`, { cause });
+      if (!(cause instanceof Failure) || cause.performed !== 'unknown') throw cause;
+      throw new Failure(
+        cause.reason,
+        `whether ${version.id} is made is not known until the database is back: its objects stay on their tokens, with CKA_ID ${version.objects[0]?.ckaId}`,
+        { performed: 'unknown', cause },
+      );
+    }
+    // Whoever hears that it is made may use it at any broker next.
+    await Promise.allSettled([this.#prove(version), this.#ask(version, COURTESY_MS)]);
+    return version;
+  }
+
+  /** Before a version is activated. @throws Failure CONFLICT when a broker that uses the key now could not go on; STATE_UNAVAILABLE */
+  async requireEverywhere(next: KeyVersion): Promise<void> {
+    // Nobody is kept from the successor of a compromised version by a broker that lacks it.
+    if (this.#options.catalog.find(next.name, 0) === undefined) return;
+    const answers = [...(await this.#ask(next, ANSWER_MS))];
+    const lacking = answers.filter(([, { isProven, usesKey }]) => usesKey && !isProven);
+    if (lacking.length > 0)
+      throw new Failure(
+        'CONFLICT',
+        `${next.id} is not activated: broker ${lacking.map(([origin]) => origin).join(', ')} uses the key, and no token proves this version there`,
+      );
+  }
+
+  /** Before a key that is lost here is given up for all. @throws Failure CONFLICT when it is not lost elsewhere; STATE_UNAVAILABLE */
+  async requireLost(name: string): Promise<void> {
+    for (const version of this.#options.catalog.versions(name).filter(({ state }) => isInService(state)))
+      for (const [origin, answer] of await this.#ask(version, ANSWER_MS))
+        if (!answer.isLost)
+          throw new Failure('CONFLICT', `${version.id} is not lost: broker ${origin} has a token for it`);
+  }
+
+  /** Before a token is taken off its keys. @throws Failure CONFLICT when another broker has it; STATE_UNAVAILABLE */
+  async requireGone(serial: string): Promise<void> {
+    for (const [origin, has] of await this.questions.ask(REACHES, serial, { of: 'live', limitMs: ANSWER_MS }))
+      if (has) throw new Failure('CONFLICT', `broker ${origin} has a token with that serial: it is not gone`);
+  }
+
+  [Symbol.dispose](): void {
+    this.#opened.dispose();
+    for (const timer of this.#timers) clearTimeout(timer);
+  }
+
+  #ask({ name, version }: KeyVersion, limitMs: number) {
+    return this.questions.ask(HOLDS, { name, version }, { of: 'live', limitMs });
+  }
+
+  async #holds(name: string, number: number): Promise<z.infer<typeof HOLDS.answer>> {
+    const { catalog, keys } = this.#options;
+    const isProven = (one: KeyVersion | undefined): boolean =>
+      one !== undefined && keys.bindings(one.id).some(({ token }) => isLoggedIn(token));
+    const version = catalog.find(name, number);
+    if (version === undefined) throw new Error('its catalog lacks it');
+    await this.#proveRefuted(version);
+    await this.#prove(version);
+    return {
+      isProven: isProven(version),
+      isLost: isLost(version, keys),
+      usesKey: isProven(catalog.find(name, 0)),
+    };
+  }
+
+  #follow(calls: readonly CallOf<KeyRows>[]): void {
+    const { catalog, keys, onProven, isReplacedAtOnce } = this.#options;
+    // Any key may have changed: after an upgrade, or when this listener has fallen behind.
+    for (const one of calls.length === 0 ? catalog.all() : []) {
+      if (!isGivenUp(one.state)) void Promise.allSettled([this.#prove(one)]);
+      else if (keys.bindings(one.id).length > 0) keys.forget(one);
+    }
+    for (const name of keysNamedIn(calls)) {
+      const versions = catalog.versions(name);
+      // Each `forget` rebuilds all bindings.
+      for (const one of versions)
+        if (isGivenUp(one.state) && keys.bindings(one.id).length > 0) keys.forget(one);
+      const proofs = versions.filter(({ state }) => !isGivenUp(state)).map((one) => this.#prove(one));
+      void Promise.allSettled(proofs).then(() => this.#opened.disposed || onProven(name));
+    }
+    for (const { method, parameters } of calls) {
+      if (method === 'insert') this.#lookAgain(parameters[0], LOOK_AGAIN_MS);
+      if (method !== 'restrict' || !parameters[2].startsWith('compromised')) continue;
+      const [name] = parameters;
+      // As at the broker that was told: workloads are to ask again, and not to give up.
+      if (catalog.find(name, 0) === undefined && isReplacedAtOnce(name))
+        this.#after(SUCCESSOR_MS, catalog.awaitNext(name));
+    }
+  }
+
+  /** Where nothing is known of it yet. A token that is away proves all its keys when it is back. */
+  #prove(version: KeyVersion): Promise<void> {
+    const { keys } = this.#options;
+    const objects = version.objects.filter(({ tokenSerial }) => {
+      const token = keys.tokenOf(tokenSerial);
+      return token !== undefined && isLoggedIn(token);
+    });
+    return keys.bindVoided({ ...version, objects });
+  }
+
+  async #proveRefuted(version: KeyVersion): Promise<void> {
+    const { keys } = this.#options;
+    for (const object of version.objects) {
+      const token = keys.tokenOf(object.tokenSerial);
+      if (token !== undefined && keys.isRefuted(token, version.id)) await keys.proveNow(version, object);
+    }
+  }
+
+  #lookAgain(made: Pick<KeyVersion, 'name' | 'version'>, [afterMs, ...later]: readonly number[]): void {
+    if (afterMs === undefined) return;
+    this.#after(afterMs, () => {
+      const version = this.#options.catalog.find(made.name, made.version);
+      if (version === undefined || isGivenUp(version.state)) return;
+      void Promise.allSettled([this.#proveRefuted(version)]).then(() => this.#lookAgain(version, later));
+    });
+  }
+
+  #after(milliseconds: number, run: () => void): void {
+    if (this.#opened.disposed) return;
+    const timer = setTimeout(() => {
+      this.#timers.delete(timer);
+      run();
+    }, milliseconds);
+    this.#timers.add(timer.unref());
+  }
+
+  #expectEncryptions(key: string | undefined): void {
+    const { catalog, encryptions } = this.#options;
+    for (const one of key === undefined ? catalog.all() : catalog.versions(key))
+      if (one.spec.type === 'aes' && !one.decryptOnly && isInService(one.state))
+        encryptions.expect(one.name, one.version);
+  }
+}

@@ -1,0 +1,302 @@
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { namesAny } from '../../audit/tlog/key-list.ts';
+import { parseVerifierKey } from '../../audit/tlog/note.ts';
+import { parseTlogProof, verifyTlogProof } from '../../audit/tlog/tlog-proof.ts';
+import { verifyLog } from '../../audit/tlog/verify/verify-log.ts';
+import { logKeyWarnings } from '../../server/status/log-key.ts';
+import type { KeyState } from '../key-state.ts';
+import { LogSigners, verifierKeyOf } from './log-signers.ts';
+
+const key = 'lastmile/log';
+const HOUR = 3_600_000;
+let fixture: RotatingFixture;
+let files: AuditLogFixture;
+let log: Sequencer;
+let signers: LogSigners;
+/** Counts down before and after each entry. From zero on nothing more is written, until the next start. */
+let life: number;
+
+function mortal(audit: Pick<AuditLog, 'append'>): void {
+  const append = audit.append.bind(audit);
+  const live = (): void => {
+    if (life-- <= 0) throw new AuditError('AUDIT_UNAVAILABLE', 'the broker has died');
+  };
+  audit.append = async (draft) => {
+    live();
+    return append(draft).finally(live);
+  };
+}
+
+const vkeys = () =>
+  fixture.keys.catalog.versions(key).map(({ objects }) => verifierKeyOf(ORIGIN, objects[0]!));
+const rotate = (more = {}) =>
+  fixture.admin('RotateLogKey', { reason: 'old', overlapSeconds: 3600, token: 'two', ...more });
+const rollBack = () => fixture.admin('RollBackRotation', { key, reason: 'no' });
+const refused = (error: Error) => expect(error).toMatchObject({ reason: 'AUDIT_UNAVAILABLE' });
+
+/** With what the disk has after a loss of power. */
+async function start(isShared = false): Promise<void> {
+  life = Infinity;
+  files.storage = files.storage.afterCrash('promised');
+  log = await files.open({ signer: undefined, verifierKeys: vkeys() });
+  mortal(log);
+  signers = new LogSigners(key, log, fixture.keys.catalog);
+  signers.isShared = isShared;
+  await signers.sync(fixture.keys.keys);
+  await fixture.start(signers);
+}
+
+/** The versions that sign a new checkpoint, and those that a verifier believes who has pinned the first. */
+async function expectKeys(signing: number[], believed = signing.slice(0, 1)): Promise<void> {
+  await log.append(draftOf('api'));
+  await log.publish();
+  const { note } = (await log.reader.getCheckpoint())!;
+  expect(vkeys().flatMap((one, i) => (namesAny(note, [parseVerifierKey(one)]) ? i + 1 : []))).toEqual(
+    signing,
+  );
+  const report = await verifyLog({
+    read: (path) => log.reader.readPublished(path),
+    verifierKeys: vkeys().slice(0, 1),
+  });
+  expect(report.currentKeys.map((one) => vkeys().indexOf(one) + 1)).toEqual(believed);
+}
+
+/** Of the newest entry, by the first key. */
+async function checkReceipt(): Promise<void> {
+  const last = log.size - 1;
+  await log.publish();
+  const proof = parseTlogProof((await log.reader.getReceipt(last))!);
+  verifyTlogProof(proof, (await log.reader.getEntry(last))!, [parseVerifierKey(vkeys()[0]!)]);
+}
+
+async function loseOldKey(): Promise<void> {
+  fixture.keys.token.initialiseAgain('serial-new');
+  await fixture.keys.token.accept('serial-new');
+  await fixture.keys.keys.settled();
+}
+
+const breaks = async () => (await log.reader.query({ kind: 'log', operation: 'log.key' })).length;
+
+beforeEach(async () => {
+  [fixture, files] = [new RotatingFixture(), new AuditLogFixture()];
+  await fixture.keys.create(key, 'Ed25519');
+  mortal(fixture.keys.log);
+  await start();
+});
+afterEach(async () => {
+  life = Infinity;
+  await log.close();
+  await fixture.close();
+});
+
+it('has both keys sign during the overlap, and statements go over after their key was published', async () => {
+  await rotate();
+  const [old, next] = fixture.keys.catalog.versions(key).map(({ objects }) => objects[0]!);
+  expect(next!.tokenSerial).toBe(fixture.keys.tokens[1]!.info.serial);
+  await expectKeys([1, 2]);
+  expect(signers.statements()).toMatchObject({ publicKey: old!.publicKey, otherKeys: [next!.publicKey] });
+  await expect(rotate()).rejects.toThrow('rotates already');
+  await fixture.pass(HOUR);
+  await expectKeys([2]);
+  expect(signers.statements()).toMatchObject({ publicKey: next!.publicKey, otherKeys: [old!.publicKey] });
+  await fixture.pass(120_000);
+  expect(signers.statements()?.otherKeys).toEqual([]);
+  const compromise = (version: number) =>
+    fixture.admin('CompromiseKeyVersion', { key, version, reason: 'x' });
+  await compromise(1);
+  await expect(compromise(2)).rejects.toThrow('audit rotate-key');
+  await expect(fixture.admin('RotateKey', { key, reason: 'x' })).rejects.toThrow('audit rotate-key');
+});
+
+it.each(Array.from({ length: 22 }, (_, i) => i + 2))('goes on after a crash at point %i', async (point) => {
+  life = point;
+  await rotate().catch(refused);
+  await fixture.pass(HOUR);
+  // The last point is the last one that there is.
+  expect(life).toBeLessThan(0);
+  if (point === 23) expect(life).toBe(-1);
+  await start();
+  await fixture.pass(0);
+  await fixture.pass(HOUR);
+  expect(fixture.states(key)).toEqual(['deactivated', 'active']);
+  expect([fixture.rotating.rotations.list(), log.reader.keyLists.length]).toEqual([[], 2]);
+  await expectKeys([2]);
+});
+
+it.each([2, 3, 4, 5, 6, 7, Infinity])('is rolled back, with a crash at point %d', async (point) => {
+  await rotate();
+  life = point;
+  await rollBack().catch(refused);
+  // What the replay of the log does with a roll-back that was begun.
+  fixture.keys.store.sql('DELETE FROM rotation').run();
+  await start();
+  await expectKeys([1]);
+  await rotate({ overlapSeconds: 0 });
+  await expectKeys([3]);
+});
+
+it('keeps the old key while the token of the new one is away', async () => {
+  await rotate();
+  fixture.keys.tokens[1]!.setState('down');
+  await fixture.pass(HOUR);
+  await expectKeys([1]);
+  expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token proves');
+  expect(logKeyWarnings(key, fixture.keys).join()).toContain('#1 signs alone');
+  await rollBack();
+  await expectKeys([1]);
+});
+
+it('gives a thief of the next key nothing with whoever pins the old one, with or without the roll-back', async () => {
+  const setSigner = vi.spyOn(log, 'setSigner');
+  await rotate();
+  const stolen = setSigner.mock.lastCall![1];
+  for (const step of [async () => undefined, rollBack]) {
+    await step();
+    log.setSigner(stolen);
+    await expectKeys([2], []);
+    await expect(checkReceipt()).rejects.toThrow('no known key');
+  }
+});
+
+it('leaves receipts good for whoever pins the old key at each moment of the hand-over', async () => {
+  await rotate();
+  const append = log.append.bind(log);
+  const checked = vi.fn(checkReceipt);
+  log.append = async (draft) => {
+    await append(draftOf('api')).then(checked);
+    return append(draft).finally(checked);
+  };
+  await fixture.pass(HOUR);
+  expect(checked).toHaveResolvedTimes(2);
+});
+
+it('waits for an old key that is away, short of the point of no return', async () => {
+  await rotate();
+  fixture.keys.token.setState('down');
+  await fixture.pass(HOUR);
+  expect(fixture.states(key)).toEqual(['active', 'pre-activation']);
+  expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token proves lastmile/log#1');
+});
+
+it('goes the way of any lost key when the old one is lost during the overlap', async () => {
+  await rotate();
+  await loseOldKey();
+  await fixture.pass(HOUR);
+  await expect(expectKeys([])).rejects.toThrow('not signed');
+  expect(logKeyWarnings(key, fixture.keys).join()).toMatch(/is lost.*roll-back.*keys create/);
+  await rollBack();
+  await fixture.keys.create(key, 'Ed25519', { tokens: ['two'] });
+  await signers.sync(fixture.keys.keys);
+  await expectKeys([3], []);
+  expect(await breaks()).toBe(1);
+});
+
+it.each([false, true])(
+  'has no way back once the hand-over may be signed (old key lost: %s)',
+  async (isLost) => {
+    await rotate();
+    vi.spyOn(log, 'append').mockRejectedValueOnce(new AuditError('AUDIT_UNAVAILABLE', 'the disk is full'));
+    await fixture.pass(HOUR);
+    await expect(rollBack()).rejects.toThrow('has taken over');
+    if (isLost) await loseOldKey();
+    await fixture.pass(HOUR);
+    await expectKeys([2], isLost ? [] : [2]);
+    expect([fixture.states(key), await breaks()]).toEqual([['deactivated', 'active'], Number(isLost)]);
+  },
+);
+
+it('lets another key be made when the new one is lost between its activation and the hand-over', async () => {
+  await rotate();
+  const { catalog, keys, tokens } = fixture.keys;
+  await catalog.changeStates([catalog.find(key, 2)!], 'active');
+  tokens[1]!.initialiseAgain('serial-new');
+  await tokens[1]!.accept('serial-new');
+  await keys.settled();
+  await fixture.pass(HOUR);
+  await fixture.keys.create(key, 'Ed25519');
+  await signers.sync(keys);
+  await expectKeys([3], []);
+  expect(await breaks()).toBe(1);
+});
+
+it('has no way back with a state from before the hand-over either, and goes on', async () => {
+  await rotate();
+  await fixture.rotating.rotations.pause(key, true);
+  const { catalog, keys } = fixture.keys;
+  await catalog.changeStates([catalog.find(key, 2)!], 'active');
+  await signers.sync(keys);
+  await catalog.changeStates([catalog.find(key, 2)!], 'pre-activation');
+  await expect(signers.sync(keys)).rejects.toThrow('a key list has retired');
+  await expect(rollBack()).rejects.toThrow('has taken over');
+  await fixture.rotating.rotations.pause(key, false);
+  await fixture.pass(HOUR);
+  await expectKeys([2]);
+});
+
+it('refuses an unknown token, an overlap shorter than caches, and a lost key, and makes nothing', async () => {
+  await expect(rotate({ token: 'three' })).rejects.toThrow('no token "three"');
+  fixture.policyIs('keys: [{ id: p, keys: ["app/*"], publish: { as: app } }]');
+  await expect(rotate({ overlapSeconds: 59 })).rejects.toThrow('--no-wait');
+  fixture.keys.token.initialiseAgain('serial-new');
+  await fixture.keys.token.accept('serial-new');
+  await expect(rotate()).rejects.toThrow('keys create');
+  expect([fixture.states(key), fixture.rotating.rotations.list()]).toEqual([['active'], []]);
+});
+
+it.each(['RotateLogKey', 'RotateKey', 'ActivateKeyVersion'])(
+  'needs the approval of a rule on %s',
+  async (method) => {
+    fixture.policyIs(`
+approvers: [{ id: bob, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB" }] }]
+groups: { officers: [bob] }
+lifecycle: [{ id: agreed, methods: [Admin.${method}], quorum: { approvals: 1, of: officers, within: 1h } }]`);
+    await expect(rotate()).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+    fixture.people.approve(fixture.people.asked[0]);
+    await expect(rotate({ token: 'one' })).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+    await rotate();
+    await expectKeys([1, 2]);
+  },
+);
+
+describe('in a cluster, where the steward is another broker', () => {
+  const prepare = () => fixture.keys.administration.prepareNextOfLog('two');
+  const bring = (version: number, state: KeyState) =>
+    fixture.keys.catalog.changeStates([fixture.keys.catalog.find(key, version)!], state);
+  async function replace(version: number): Promise<void> {
+    await bring(version + 1, 'active');
+    await bring(version, 'deactivated');
+  }
+
+  it.each([
+    ['nothing of it', false, 1],
+    ['the announcement alone', true, 1],
+    ['nothing of two rotations', false, 2],
+    ['the announcement of a key that is retired by now', true, 2],
+  ])('hands its own log over when it has seen %s', async (_, isAnnounced, rotations) => {
+    await expectKeys([1]);
+    for (let version = 1; version <= rotations; version++) {
+      await prepare();
+      if (isAnnounced && version === 1) await signers.sync(fixture.keys.keys);
+      await replace(version);
+    }
+    await log.close();
+    await start(true);
+    await expectKeys([rotations + 1]);
+    await checkReceipt();
+    expect(await breaks()).toBe(0);
+  });
+
+  it('has no compromised key hand over', async () => {
+    await expectKeys([1]);
+    await prepare();
+    await replace(1);
+    await bring(1, 'compromised');
+    await log.close();
+    await start(true);
+    expect([await log.reader.loadKeyLists(), await breaks()]).toEqual([[], 1]);
+  });
+});

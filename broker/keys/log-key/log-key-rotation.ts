@@ -1,0 +1,151 @@
+/**
+ * The steps by which the log's key is replaced. `Rotations` keeps the row and says when, as for any key. Each step changes the catalog
+ * and has `LogSigners` follow, and can be done again. Activating the next version is the point of no return: it is durable before
+ * the old version signs the hand-over, so that no such signature exists for a rotation that can be rolled back.
+ */
+
+import { formatDuration } from '../../../policy/names/duration.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { SharedKeys } from '../cluster/shared-keys.ts';
+import type { KeyAdministration } from '../key-administration.ts';
+import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
+import { isInService } from '../key-state.ts';
+import { STATUS_MAX_AGE_SECONDS } from '../publication/key-status.ts';
+import { holdersOf, isLost } from '../replicas.ts';
+import { type LogKeySteps, recorded } from '../rotation/deeds.ts';
+import { OVERLAP_OF_SIGNATURES_MS, URGENT } from '../rotation/plan.ts';
+import type { TokenKeys } from '../token-keys.ts';
+import type { LogSigners } from './log-signers.ts';
+
+export interface LogKeyOptions {
+  readonly signers: LogSigners;
+  readonly catalog: KeyCatalog;
+  readonly keys: TokenKeys;
+  /** Undefined: this broker is alone. */
+  readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere'> | undefined;
+  readonly administration: Pick<KeyAdministration, 'checkNextOfLog' | 'prepareNextOfLog'>;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly clock: { now(): number };
+  /** Whether verifiers are served /jwks.json. */
+  readonly isPublishing: () => boolean;
+}
+
+type Asker = Pick<RotationRow, 'key' | 'by' | 'reason'>;
+
+export function logKeySteps(options: LogKeyOptions): LogKeySteps {
+  const { signers, catalog, keys, administration, clock } = options;
+  const { key } = signers;
+  const rollBack = lastmile`keys rotation roll-back ${key} --reason '…'`;
+  const prepared = () => catalog.versions(key).findLast(({ state }) => state === 'pre-activation');
+
+  /** The version in use. @throws Failure CONFLICT when there is none that could sign a key list */
+  const inUse = (): KeyVersion => {
+    const version = catalog.find(key, 0);
+    if (version !== undefined && !isLost(version, keys)) return version;
+    throw new Failure(
+      'CONFLICT',
+      `the log has no key that could sign for the next one: ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} makes one, which verifiers have to be given`,
+    );
+  };
+
+  const bring = (version: KeyVersion, state: 'active' | 'deactivated', asker: Asker) => {
+    const method = state === 'active' ? 'Admin.ActivateKeyVersion' : 'Admin.DeactivateKeyVersion';
+    return recorded(method, asker, { version: version.version, state }, options, async () => {
+      const [changed] = (await catalog.changeStates([version], state)) ?? [];
+      if (changed === undefined) throw new Failure('CONFLICT', `${version.id} has changed meanwhile`);
+      return changed;
+    });
+  };
+
+  /** Leaves the newest active version as the only one that signs. */
+  const retireOthers = async (asker: Asker): Promise<'over'> => {
+    const kept = catalog.find(key, 0);
+    // The old version signs the hand-over while it is still active.
+    if (catalog.versions(key).some((one) => one !== kept && one.state === 'active')) await signers.sync(keys);
+    for (const version of catalog.versions(key))
+      if (version !== kept && isInService(version.state)) await bring(version, 'deactivated', asker);
+    await signers.sync(keys);
+    return 'over';
+  };
+
+  return {
+    key,
+    plan({ by, reason, token: named, overlapMs = OVERLAP_OF_SIGNATURES_MS, isUrgent = false }) {
+      const version = inUse();
+      const token = named || holdersOf(version, keys)[0]!;
+      administration.checkNextOfLog(token);
+      const cachedMs = STATUS_MAX_AGE_SECONDS * 1000;
+      if (overlapMs < cachedMs && !isUrgent && options.isPublishing())
+        throw new Failure(
+          'REQUEST_INVALID',
+          `verifiers may keep /jwks.json for ${formatDuration(cachedMs)}: a shorter overlap needs --no-wait`,
+        );
+      return {
+        ...URGENT,
+        key,
+        by,
+        reason,
+        token,
+        overlapMs,
+        version: 0,
+        step: 'prepare',
+        since: clock.now(),
+      };
+    },
+
+    async prepare(row) {
+      const { token = '' } = row;
+      let next = prepared();
+      if (next === undefined) {
+        // Before the entry: a step that waits is tried again and again.
+        inUse();
+        administration.checkNextOfLog(token);
+        next = await recorded('Admin.PrepareKeyVersion', row, { tokens: [token] }, options, () =>
+          administration.prepareNextOfLog(token),
+        );
+      }
+      await signers.sync(keys);
+      return { ...row, version: next.version, step: 'activate', since: clock.now() };
+    },
+
+    async activate(row) {
+      const next = catalog.find(key, row.version);
+      if (next?.state === 'pre-activation') {
+        // The log may have been restored from a copy that lacks the list.
+        await signers.sync(keys);
+        for (const needed of (await signers.isHandedTo(next))
+          ? [next]
+          : [catalog.find(key, 0) ?? inUse(), next]) {
+          const proofs = await Promise.all(needed.objects.map((object) => keys.proveNow(needed, object)));
+          if (!proofs.includes(true))
+            throw new Failure(
+              'TOKEN_UNREACHABLE',
+              `no token proves ${needed.id} now, and the hand-over needs both versions; if it is gone for good: ${rollBack}`,
+            );
+        }
+        await options.sharedKeys?.requireEverywhere(next);
+        await bring(next, 'active', row);
+      }
+      return { ...row, step: 'deactivate', since: clock.now() };
+    },
+
+    deactivate: retireOthers,
+
+    async rollBack(row) {
+      const next = row.version > 0 ? catalog.find(key, row.version) : undefined;
+      const isFinal =
+        next?.state === 'pre-activation'
+          ? !isLost(next, keys) && (await signers.isHandedTo(next))
+          : next?.state === 'active';
+      if (next !== undefined && isFinal)
+        throw new Failure(
+          'CONFLICT',
+          `${next.id} has taken over, and a retired key never comes back: ${lastmile`audit rotate-key --reason '…'`} makes another`,
+        );
+      await retireOthers(row);
+    },
+  };
+}

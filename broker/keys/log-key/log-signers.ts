@@ -1,0 +1,270 @@
+/**
+ * Keeps the signers of the log and its key lists in step with the catalog: the active version of the log's key signs, and beside it
+ * the next one once a key list announces it. When that is active too, the old one signs the hand-over. All of it follows from
+ * catalog and log, so that `sync` finishes what a crash interrupted.
+ */
+
+import { AuditError } from '../../audit/entry/entry.ts';
+import { type CheckpointSigner, signNote, UnsignedError } from '../../audit/publish/signers.ts';
+import { LOG_SUBJECT, type Sequencer } from '../../audit/sequencer.ts';
+import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
+import {
+  formatKeyList,
+  KEY_LIST_OPERATION,
+  type KeyList,
+  namesAny,
+  parseKeyList,
+} from '../../audit/tlog/key-list.ts';
+import { formatVerifierKey, makeVerifierKey, parseNote, parseVerifierKey } from '../../audit/tlog/note.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { SerialWork } from '../../state/restriction-writes.ts';
+import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from '../key-catalog.ts';
+import { isInService } from '../key-state.ts';
+import { STATUS_MAX_AGE_SECONDS, type StatementSigner } from '../publication/key-status.ts';
+import { isLost } from '../replicas.ts';
+import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
+
+const SIGN_MS = 5000;
+/** A retired key stays in /jwks.json until the last key-status list that it signed has been replaced and has left the caches. */
+const RETIRED_PUBLISHED_MS = 2 * STATUS_MAX_AGE_SECONDS * 1000;
+
+/**
+ * Nothing of this form is a checkpoint or a key list, which have several lines, nor the challenge of a proof, which has a zero byte:
+ * what is signed as a statement can be taken for none of them, whoever chose its words.
+ */
+const JWS_SIGNING_INPUT = /^[\w-]+\.[\w-]+$/;
+
+/** Verifier key of a log whose checkpoints this object signs, in the form of signed notes. */
+export function verifierKeyOf(origin: string, { publicKey }: Pick<TokenObject, 'publicKey'>): string {
+  // An Ed25519 SubjectPublicKeyInfo ends in the 32 bytes of the key (RFC 8410, section 4).
+  return formatVerifierKey(makeVerifierKey(origin, publicKey.slice(-32)));
+}
+
+interface Signer extends CheckpointSigner {
+  readonly version: KeyVersion;
+  readonly publicKey: Uint8Array;
+}
+
+export class LogSigners {
+  /** Name of the log's key in the catalog. */
+  readonly key: string;
+  /** The catalog is that of a cluster: the key may have been replaced without this broker. */
+  isShared = false;
+  /** How the last `sync` ended; undefined: there was none yet. */
+  outcome: 'done' | 'failed' | undefined;
+  readonly #audit: Sequencer;
+  readonly #catalog: KeyCatalog;
+  readonly #work = new SerialWork();
+  /** The active version first. */
+  #signers: readonly Signer[] = [];
+
+  constructor(key: string, audit: Sequencer, catalog: KeyCatalog) {
+    this.key = key;
+    this.#audit = audit;
+    this.#catalog = catalog;
+  }
+
+  /** Of the keys that sign, the active one first; none before the first `sync`. */
+  verifierKeys(): readonly string[] {
+    return this.#signers.map(({ verifierKey }) => verifierKey);
+  }
+
+  /** The active version, for what verifiers are told of other keys. */
+  statements(): StatementSigner | undefined {
+    const [signer] = this.#signers;
+    if (signer === undefined) return undefined;
+    const isBeside = ({ version, state, stateSince }: KeyVersion): boolean =>
+      state === 'deactivated'
+        ? version < signer.version.version && Date.now() < Date.parse(stateSince) + RETIRED_PUBLISHED_MS
+        : version !== signer.version.version && isInService(state);
+    return {
+      publicKey: signer.publicKey,
+      otherKeys: this.#catalog
+        .versions(this.key)
+        .filter(isBeside)
+        .flatMap(({ objects }) => objects[0]?.publicKey ?? []),
+      sign: async (input) => {
+        if (!JWS_SIGNING_INPUT.test(input)) throw new Error('the key of the log does not sign this');
+        return await signer.sign(Buffer.from(input, 'ascii'));
+      },
+    };
+  }
+
+  /**
+   * To be called at the start, and after each change of the key's versions.
+   *
+   * @throws AuditError when a key list is due and cannot be signed or written; the log has its signers even then
+   */
+  sync(keys: TokenKeys): Promise<void> {
+    this.outcome ??= 'done';
+    return this.#work.inTurn('', async () => {
+      this.outcome = 'failed';
+      await this.#sync(keys);
+      this.outcome = 'done';
+    });
+  }
+
+  async #sync(keys: TokenKeys): Promise<void> {
+    const inUse = this.#catalog.find(this.key, 0);
+    if (inUse?.objects[0] === undefined) return;
+    const active = this.#signerOf(inUse, keys);
+    const newest = this.#catalog.versions(this.key).at(-1)!;
+    const wanted = newest.state === 'pre-activation' ? [active, this.#signerOf(newest, keys)] : [active];
+    const checkpoint = await this.#audit.reader.getCheckpoint();
+    const leaving = this.#catalog
+      .versions(this.key)
+      .filter((one) => one.version < inUse.version && one.state === 'active' && !isLost(one, keys))
+      .map((one) => this.#signerOf(one, keys));
+    // An old bundle that cannot be read holds up a rotation, but not the signing of checkpoints.
+    const lists = await this.#lists().catch((error: unknown) => {
+      this.#use([...leaving, active]);
+      throw error;
+    });
+    // As when an older state had an operator bind the key again, and the wrong one was named.
+    if (lists.some(({ retired }) => retired.includes(active.verifierKey))) {
+      this.#use([]);
+      await this.#catalog.changeStates([inUse], 'deactivated');
+      throw new AuditError('KEY_UNUSABLE', `${inUse.id} is deactivated: a key list has retired that key`);
+    }
+    const key = active.verifierKey;
+    let last = lists.at(-1);
+    const isGone = isLost(inUse, keys);
+    const behind =
+      this.isShared && !isGone && checkpoint && this.#behind(inUse, checkpoint.note, lists, keys);
+    if (behind) {
+      const named = last?.key === behind.verifierKey ? last.next : undefined;
+      leaving.push(behind);
+      if (named !== key) {
+        this.#use([behind]);
+        last = await this.#list(behind, {
+          key: behind.verifierKey,
+          next: key,
+          retired: named ? [named] : [],
+        });
+      }
+    }
+    const old = leaving.find(({ verifierKey }) => verifierKey === last?.key && key === last.next);
+    if (old !== undefined && !isGone) {
+      // Both have to sign until a checkpoint covers the list: verifiers need the old key without it, and the new one with it.
+      this.#use([old, active]);
+      last = await this.#list(old, { key, retired: [old.verifierKey] });
+      await this.#audit.publish();
+    }
+    const isListed = last?.key === key;
+    const announced = isListed ? last?.next : undefined;
+    try {
+      if (!isListed && !isGone && checkpoint !== undefined) await this.#noteBreak(active, checkpoint.note);
+    } finally {
+      // A next key stops signing before the list that retires it is made, and begins after the list that announces it is durable.
+      this.#use(wanted.filter(({ verifierKey }) => verifierKey === key || verifierKey === announced));
+    }
+    if (isGone) return;
+    const next = wanted[1]?.verifierKey;
+    const isDue = next !== announced;
+    if (isDue) await this.#list(active, { key, next, retired: announced === undefined ? [] : [announced] });
+    this.#use(wanted);
+    // Whoever asks for the keys from now on finds a checkpoint that they signed, and the list in every new copy.
+    const isSigned =
+      checkpoint !== undefined &&
+      parseNote(checkpoint.note).signatures.length === wanted.length &&
+      wanted.every(({ verifierKey }) => namesAny(checkpoint.note, [parseVerifierKey(verifierKey)]));
+    if (isDue || !isSigned) await this.#audit.publish();
+  }
+
+  /**
+   * The earlier version that this log is still signed with. One that is retired hands over all the same: otherwise verifiers of a
+   * broker that was down would have no way from the key that they know to the next. One that is compromised vouches for nothing.
+   */
+  #behind(
+    inUse: KeyVersion,
+    checkpoint: string,
+    lists: readonly KeyList[],
+    keys: TokenKeys,
+  ): Signer | undefined {
+    const signing = this.#catalog
+      .versions(this.key)
+      .filter(({ objects }) => objects.length > 0)
+      .map((one) => this.#signerOf(one, keys))
+      .filter(({ verifierKey }) => !lists.some(({ retired }) => retired.includes(verifierKey)))
+      .find(({ verifierKey }) => namesAny(checkpoint, [parseVerifierKey(verifierKey)]));
+    if (signing === undefined || signing.version.version >= inUse.version) return undefined;
+    const { version } = signing;
+    return ['active', 'deactivated'].includes(version.state) && !isLost(version, keys) ? signing : undefined;
+  }
+
+  /** Whether the log has a hand-over to this version, which an older catalog may not know. */
+  async isHandedTo({ objects }: KeyVersion): Promise<boolean> {
+    const vkeys = objects.map((object) => verifierKeyOf(this.#audit.origin, object));
+    return (await this.#lists()).some(({ key }) => vkeys.includes(key));
+  }
+
+  #use(signers: readonly Signer[]): void {
+    this.#signers = signers;
+    this.#audit.setSigner(signers[0], ...signers.slice(1));
+  }
+
+  /** Oldest first. */
+  async #lists(): Promise<readonly KeyList[]> {
+    return (await this.#audit.reader.loadKeyLists()).map(parseKeyList);
+  }
+
+  /** Appends a key list over the log as it is now. */
+  async #list(by: Signer, named: Pick<KeyList, 'key' | 'next' | 'retired'>): Promise<KeyList> {
+    // Waits for a checkpoint that the signers before may still be signing: the list's tree is no smaller than that one.
+    await this.#audit.publish();
+    const { note } = (await this.#audit.reader.getCheckpoint())!;
+    const text = formatKeyList({ ...parseTreeHead(parseNote(note).text), ...named });
+    const list = await signNote(text, [by]).catch((cause: unknown) => {
+      if (!(cause instanceof UnsignedError)) throw cause;
+      throw new AuditError(cause.reason, `${by.version.id} does not sign the key list now`, cause);
+    });
+    await this.#audit.append({ ...entryOf(by), operation: KEY_LIST_OPERATION, detail: { list } });
+    await this.#audit.reader.loadKeyLists();
+    return parseKeyList(list);
+  }
+
+  /** Where no list leads from the key of the last checkpoint to this one, that key was lost: an entry says so before this one signs. */
+  async #noteBreak(active: Signer, checkpoint: string): Promise<void> {
+    const { verifierKey } = active;
+    const known = this.#catalog.versions(this.key).flatMap(everyObject);
+    // The oldest that signed: a next key that signed beside it has not vouched for anything.
+    const before =
+      known
+        .map((object) => verifierKeyOf(this.#audit.origin, object))
+        .find((vkey) => namesAny(checkpoint, [parseVerifierKey(vkey)])) ?? '';
+    if (before === verifierKey || this.#audit.failure !== undefined) return;
+    const detail = { verifierKey, before: { verifierKey: before, checkpoint } };
+    await this.#audit.append({ ...entryOf(active), operation: 'log.key', detail });
+  }
+
+  #signerOf(version: KeyVersion, keys: TokenKeys): Signer {
+    const { publicKey } = version.objects[0]!;
+    // As the catalog is now: a restore may have brought the key to another serial.
+    const now = (): KeyVersion => this.#catalog.find(this.key, version.version) ?? version;
+    return {
+      version,
+      publicKey,
+      verifierKey: verifierKeyOf(this.#audit.origin, { publicKey }),
+      // Verifiers would refuse a checkpoint without the active key.
+      isOptional: () => version.state === 'pre-activation',
+      sign: async (data) => {
+        const serials = now()
+          .objects.filter((object) => Buffer.compare(object.publicKey, publicKey) === 0)
+          .map(({ tokenSerial }) => tokenSerial);
+        const binding = keys
+          .bindings(version.id)
+          .find(({ token }) => isLoggedIn(token) && serials.includes(token.info?.serial ?? ''));
+        if (binding === undefined)
+          throw new Failure('TOKEN_UNREACHABLE', 'the token with the key of the log cannot be reached');
+        return binding.token.sign(
+          { object: binding.object, algorithm: 'Ed25519', data },
+          { deadline: performance.now() + SIGN_MS, isOwn: true },
+        );
+      },
+    };
+  }
+}
+
+function entryOf({ version: { name, version } }: Signer) {
+  return { kind: 'log', subject: LOG_SUBJECT, key: name, version, decision: 'allow' } as const;
+}

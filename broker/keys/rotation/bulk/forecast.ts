@@ -1,0 +1,174 @@
+/** What a bulk plan would do, before it begins: which keys, in which order, and what each will wait for. Changes nothing. */
+
+import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import type { VersionUse } from '../../../audit/entry/version-use.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { PlanRow } from '../../../state/tables/plan-rows.ts';
+import { givesWay, type RotationRow } from '../../../state/tables/rotation-rows.ts';
+import type { KeyVersion } from '../../key-catalog.ts';
+import { replicasOf } from '../../replicas.ts';
+import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
+import { LOOKBACK_MS } from '../awareness.ts';
+import { type Made, madeWith } from '../made-with.ts';
+import { planOf, type RotationRequest } from '../plan.ts';
+import { affectedToken, type Selection } from './selectors.ts';
+import { obstacleTo, type PlanSources } from './sources.ts';
+
+/** In the order in which they are begun; the last is not. */
+const OUTLOOKS = ['by-itself', 'waits', 'needs-person', 'left-out'] as const;
+
+export interface Foreseen {
+  /** The affected one. */
+  readonly version: KeyVersion;
+  readonly outlook: (typeof OUTLOOKS)[number];
+  /** In words that are the same for all keys with the same cause, so that hundreds can be told in one line. */
+  readonly why: string;
+  /** Undefined: it is left out. */
+  readonly rotation?: RotationRow | undefined;
+}
+
+export interface Question {
+  readonly selection: Selection;
+  /** Also keys of which nobody can tell whether they are affected. */
+  readonly withUnknown: boolean;
+  /** Also keys that a plan with the same selectors has replaced. */
+  readonly isAgain: boolean;
+  /** The rotation of one key, and whose agreement it needs, in words. @throws Failure when it cannot be had */
+  readonly requestFor: (key: string) => RotationRequest & { readonly agreement?: string | undefined };
+}
+
+interface Knowledge extends PlanSources {
+  readonly history: FirmwareHistory;
+  readonly earlier: readonly PlanRow[];
+}
+
+/**
+ * Every affected version that can still make something is in the result, also where the plan cannot replace it. Least waiting
+ * first; among equals the riskiest: short of replicas, then most used, then oldest.
+ */
+export async function forecast(
+  question: Question,
+  known: Knowledge,
+  signal: AbortSignal,
+): Promise<readonly Foreseen[]> {
+  const { catalog, reader, keys, earlier } = known;
+  const same = earlier.filter(
+    ({ selectors }) => selectors.join('\n') === question.selection.texts.join('\n'),
+  );
+  const planned = new Map(
+    same.flatMap(({ id, keys: its }) => its.map(({ key, version }) => [key, { id, version }] as const)),
+  );
+  const ranked: { readonly one: Foreseen; readonly rank: readonly number[] }[] = [];
+  for (const key of catalog.names()) {
+    if (!question.selection.isNamed(key)) continue;
+    signal.throwIfAborted();
+    const uses = await reader.versionUses(key);
+    for (const one of foresee(key, uses, question.isAgain ? undefined : planned.get(key), question, known)) {
+      const { version, outlook } = one;
+      const live = replicasOf(version, keys).filter(({ state }) => state === 'live').length;
+      ranked.push({
+        one,
+        rank: [
+          OUTLOOKS.indexOf(outlook),
+          live - version.madeWith,
+          -madeWith(version, uses).count,
+          Date.parse(version.createdAt),
+        ],
+      });
+    }
+    // Workloads are served between two keys.
+    await new Promise(setImmediate);
+  }
+  return ranked
+    .sort((a, b) => a.rank.map((value, i) => value - b.rank[i]!).find(Boolean) ?? 0)
+    .map(({ one }) => one);
+}
+
+/** @param planned what the last plan with the same selectors was to replace of this key */
+function* foresee(
+  key: string,
+  uses: readonly VersionUse[],
+  planned: { readonly id: string; readonly version: number } | undefined,
+  question: Question,
+  known: Knowledge,
+): Generator<Foreseen> {
+  const { catalog, history } = known;
+  const { selection } = question;
+  const isAffected = (version: KeyVersion): boolean | undefined => {
+    const usedOn = uses.flatMap((use) =>
+      use.version === version.version ? history.usedOn(use.token, use.generation) : [],
+    );
+    return selection.holds({ version, usedOn, bornOn: history.bornOn(version) });
+  };
+  const hindrance = (version: KeyVersion, isSure: boolean): string | undefined => {
+    const rotation = known.rotations().of(key);
+    const next = catalog.versions(key).at(-1)!;
+    if (isReservedKeyName(key))
+      return `the log's key, which has its own command: ${lastmile`audit rotate-key --reason '…'`}`;
+    if (version.state === 'suspended')
+      return `suspended: ${lastmile`keys compromise KEY@VERSION --reason '…'`} keeps it from coming back`;
+    if (version.state === 'pre-activation')
+      return `not in use yet, and a rotation would activate it: give it up with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
+    if (version !== catalog.find(key, 0))
+      return `replaced before, and still active for who names it: ${lastmile`keys deactivate KEY@VERSION --reason '…'`}`;
+    if (planned !== undefined && planned.version < version.version && !(isSure && selection.isOfPast))
+      return `plan ${planned.id} with the same selectors has replaced it; --again does it once more`;
+    if (!isSure && !question.withUnknown)
+      return 'nobody can tell whether it is affected: it was made elsewhere, or its token said too little; --with-unknown takes it too';
+    if (next.state === 'pre-activation' && selection.isOfPast && isAffected(next) === true)
+      return `its next version is made already and is affected too: give that up with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
+    if (rotation === undefined || givesWay(rotation)) return undefined;
+    return rotation.plan === ''
+      ? `rotates already: ${lastmile`keys rotation list`}`
+      : `plan ${rotation.plan} has it: ${lastmile`rotate status ${rotation.plan}`}`;
+  };
+  const inUse = catalog.find(key, 0);
+  // Where the version in use is affected, its line tells of the next one.
+  const isNextListed = inUse === undefined || isAffected(inUse) === false;
+  for (const version of catalog.versions(key)) {
+    const { state } = version;
+    const answer =
+      (state === 'active' || state === 'suspended' || (state === 'pre-activation' && isNextListed)) &&
+      isAffected(version);
+    if (answer === false) continue;
+    const why = hindrance(version, answer === true);
+    yield why === undefined
+      ? outlookOf(version, madeWith(version, uses), question, known)
+      : { version, outlook: 'left-out', why };
+  }
+}
+
+function outlookOf(
+  version: KeyVersion,
+  { pinnedAt }: Made,
+  { requestFor, selection }: Question,
+  known: Knowledge,
+): Foreseen {
+  const { name: key } = version;
+  const now = known.clock.now();
+  let request: ReturnType<typeof requestFor>;
+  let rotation: RotationRow;
+  try {
+    request = requestFor(key);
+    rotation = planOf(request, now, known, known.rotations().of(key));
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    return { version, outlook: 'left-out', why: error.message };
+  }
+  const since = now - (known.terms(key)?.rotation.lookbackMs ?? LOOKBACK_MS);
+  const { workloads, hasOthers } = known.consumers.unawareOf(key, version.version + 1, since);
+  const who = [...workloads.slice(0, 3), ...(hasOthers || workloads.length > 3 ? ['others'] : [])].join(', ');
+  const people = [
+    request.agreement,
+    known.isIssuer(version) && `a CA's key: have its next version certified, ${lastmile`keys csr KEY`}`,
+    pinnedAt >= since &&
+      `a workload names this version and has to be given the next: ${lastmile`keys consumers KEY`}`,
+  ].filter(Boolean);
+  const waits = [
+    obstacleTo(rotation, affectedToken(selection.texts), known.history, known),
+    rotation.waitMs !== undefined && who !== '' && `${who} to see the next version`,
+  ].filter(Boolean);
+  const outlook = people.length > 0 ? 'needs-person' : waits.length > 0 ? 'waits' : 'by-itself';
+  return { version, rotation, outlook, why: [...people, ...waits].join('; ') };
+}

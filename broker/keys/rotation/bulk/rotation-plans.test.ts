@@ -1,0 +1,399 @@
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { RotatingFixture } from '../../../../test/fakes/rotating-fixture.ts';
+import { AuditError } from '../../../audit/entry/entry.ts';
+import type { StartRotationPlanResponse__Output as Started } from '../../../proto/gen/lastmile/v1/StartRotationPlanResponse.ts';
+import { PlanRows } from '../../../state/tables/plan-rows.ts';
+
+const KEYS = ['app/a', 'app/b', 'app/c'];
+const OLD = 'born-on:firmware<7.8.4';
+const MINUTE = 60_000;
+const reason = 'advisory';
+
+let broker: RotatingFixture;
+beforeEach(async () => {
+  broker = new RotatingFixture();
+  broker.firmwareIs('7.7', '7.7');
+  for (const key of KEYS) await broker.keys.create(key, 'ES256');
+  await broker.start();
+});
+afterEach(() => broker.close());
+
+const settings = (selectors: string, more: object) => ({
+  selectors: selectors.split(' '),
+  overlapSeconds: 0,
+  keepSeconds: 0,
+  ...more,
+});
+const foresee = async (selectors: string, more: object = {}) =>
+  (await broker.admin<Started>('PlanRotations', { settings: settings(selectors, more) })).forecast!;
+async function start(selectors: string, more: object = {}): Promise<Started> {
+  const started = await broker.admin<Started>('StartRotationPlan', {
+    settings: settings(selectors, more),
+    reason,
+  });
+  await broker.pass(0);
+  return started;
+}
+const inUse = () => KEYS.map((key) => broker.inUse(key));
+const states = (plan: string) => broker.rotating.plans.progress(plan).keys.map(({ state }) => state);
+const saying = (state: string, why: string, ...versions: string[]) => ({
+  state,
+  why: expect.stringContaining(why),
+  versions,
+});
+
+describe('selectors', () => {
+  it('go by name, algorithm, age, token, and what versions were made and used on', async () => {
+    broker.used('app/b');
+    await broker.pass(10 * MINUTE);
+    broker.firmwareIs('7.9', '7.7');
+    await broker.keys.create('new/one', 'ES384', { tokens: ['one'] });
+    await broker.keys.create('new/both', 'ES256');
+    broker.used('app/c');
+    const [one, two] = broker.keys.tokens.map(({ info }) => info.serial);
+    for (const [selectors, selected] of Object.entries({
+      'app/a new/*': 'app/a new/both new/one',
+      'algorithm=ES384': 'new/one',
+      'new/* token=two': 'new/both',
+      'age>5m': 'app/a app/b app/c',
+      'made-before=2030-01-07T11:00:00Z': '',
+      [OLD]: 'app/a app/b app/c new/both',
+      'used-on:firmware<7.8.4': 'app/b',
+      'used-on:firmware=7.9': 'app/c',
+      [`used-on:serial=${one}`]: 'app/b app/c',
+      [`used-on:serial=${two}`]: '',
+      [`new/* born-on:module=sha256:${'1'.repeat(64)}`]: 'new/both',
+    }))
+      expect((await foresee(selectors)).order.toSorted().join(' ').replaceAll('@1', ''), selectors).toBe(
+        selected,
+      );
+  });
+
+  it.each([
+    'token=three',
+    'algorithm=ES257',
+    'age>old',
+    'age<1d',
+    'born-on:firmware7.8',
+    'used-on:module=abc',
+    'firmware<7',
+    'made-before=2031-01-01T00:00:00Z',
+    'a//b',
+    '',
+  ])('that would select nothing by a slip are refused: %s', async (text) => {
+    await expect(foresee(text)).rejects.toMatchObject({
+      reason: 'REQUEST_INVALID',
+      message: expect.stringContaining(text),
+    });
+  });
+
+  it('name what nobody can tell of, take it when told, and once', async () => {
+    const near = 'app/a born-on:firmware<7.7.4';
+    expect(await foresee(near)).toMatchObject({
+      order: [],
+      groups: [saying('left-out', 'nobody can tell', 'app/a@1')],
+    });
+    await start(near, { withUnknown: true });
+    expect([inUse(), (await foresee(near, { withUnknown: true })).order]).toEqual([[2, 1, 1], []]);
+  });
+
+  it('name affected versions that a plan would leave or put in use', async () => {
+    await broker.admin('PrepareKeyVersion', { key: 'app/a', reason });
+    await broker.admin('SuspendKeyVersion', { key: 'app/b', version: 1, reason });
+    broker.firmwareIs('7.9', '7.9');
+    await broker.admin('RotateKey', { key: 'app/c', overlapSeconds: 0, reason });
+    expect((await foresee(OLD)).groups).toMatchObject([
+      saying('left-out', 'affected too', 'app/a@1'),
+      saying('left-out', 'suspended', 'app/b@1'),
+      saying('left-out', 'still active', 'app/c@1'),
+    ]);
+  });
+});
+
+describe('a forecast', () => {
+  it('has the most used of those that need nobody first, then who is waited for, then who is needed', async () => {
+    await broker.keys.create('app/d', 'ES256');
+    broker.used('app/d');
+    broker.used('app/a', { inputs: { pinned: 1 } });
+    broker.keys.consumers.looked('spiffe://example.org/bank', {}, 'app/b', 1);
+    expect(await foresee('**')).toMatchObject({
+      order: ['app/d@1', 'app/c@1', 'app/b@1', 'app/a@1'],
+      groups: [
+        saying('by-itself', '', 'app/d@1', 'app/c@1'),
+        saying('waits', 'spiffe://example.org/bank', 'app/b@1'),
+        saying('needs-person', 'names this version', 'app/a@1'),
+      ],
+      outages: [{ token: 'one', capacityLeftPercent: 50, stranded: 0 }, { token: 'two' }],
+    });
+    expect(broker.rotating.rotations.list()).toEqual([]);
+  });
+
+  it('takes its times from what making such a key took', async () => {
+    expect(await foresee('app/*')).toMatchObject({ unmeasured: 3, makingMillis: 0 });
+    const held = broker.keys.token.hold('generate-replicated');
+    const made = broker.admin('CreateKey', { key: 'other', algorithms: ['ES256'] });
+    await held.reached;
+    await broker.pass(10_000);
+    held.release();
+    await made;
+    for (const [atMost, seconds] of [
+      [0, 90],
+      [1, 210],
+      [2, 140],
+    ] as const) {
+      const { makingMillis, unmeasured, endsAt } = await foresee('app/*', { overlapSeconds: 60, atMost });
+      expect(
+        [makingMillis, Date.parse(endsAt) - Date.now(), unmeasured].map(
+          (ms) => Math.ceil(ms / 1000 - 0.1) + 0,
+        ),
+      ).toEqual([30, seconds, 0]);
+    }
+  });
+});
+
+describe('a plan', () => {
+  it('makes nothing on a token that is affected, goes on when none is, and leaves nothing to select', async () => {
+    const { plan } = await start(OLD);
+    broker.firmwareIs('7.9', '7.7');
+    await broker.pass(MINUTE);
+    expect(broker.states('app/a')).toEqual(['active']);
+    expect(broker.rotating.plans.warnings()).toEqual([
+      expect.stringContaining('3 of 3 keys: token two to be updated'),
+    ]);
+    broker.firmwareIs('7.9', '7.9');
+    await broker.pass(MINUTE);
+    expect(states(plan)).toEqual(['replaced', 'replaced', 'replaced']);
+    expect([broker.rotating.plans.warnings(), (await foresee(OLD)).groups]).toEqual([[], []]);
+    await expect(start(OLD)).rejects.toMatchObject({ reason: 'CONFLICT' });
+  });
+
+  it('keeps its keys queued when one token is readmitted while the other is still affected', async () => {
+    await start(OLD);
+    broker.firmwareIs('7.9', '7.7');
+    expect(await broker.admin('GetReadmission', { token: 'one' })).toMatchObject({ toReplace: [] });
+    await broker.admin('ReplenishKey', { key: 'app/a', reason });
+    expect(broker.states('app/a')).toEqual(['active']);
+  });
+
+  it('by names is not run twice unless that is said, while one by age is when they are old again', async () => {
+    const { plan } = await start('app/*');
+    await expect(start('app/*')).rejects.toMatchObject({
+      reason: 'CONFLICT',
+      message: expect.stringContaining(plan),
+    });
+    await start('app/*', { again: true });
+    for (let year = 0; year < 2; year++) {
+      await broker.pass(2 * MINUTE);
+      await start('age>1m');
+    }
+    expect(inUse()).toEqual([5, 5, 5]);
+  });
+
+  it('has so many under way at a time, over a restart, and one that waits for somebody stops none', async () => {
+    const { plan } = await start('app/*', { atMost: 1, overlapSeconds: 60 });
+    broker.keys.consumers.looked('spiffe://example.org/bank', {}, 'app/a', 1);
+    await broker.start();
+    await broker.pass(MINUTE / 2);
+    expect(states(plan)).toEqual(['under-way', 'queued', 'queued']);
+    await broker.pass(MINUTE / 2);
+    expect(states(plan)).toEqual(['waits', 'under-way', 'queued']);
+    await broker.pass(MINUTE);
+    expect(states(plan)).toEqual(['waits', 'replaced', 'under-way']);
+  });
+
+  it('shares no key with another plan or rotation, but gives up one that is compromised', async () => {
+    const { plan } = await start(`app/a app/b ${OLD}`);
+    const conflict = { reason: 'CONFLICT', message: expect.stringContaining(plan) };
+    await expect(broker.admin('RotateKey', { key: 'app/a', reason })).rejects.toMatchObject(conflict);
+    await expect(start('app/a')).rejects.toMatchObject(conflict);
+    expect((await start('app/*')).forecast?.order).toEqual(['app/c@1']);
+    await broker.admin('PauseRotationPlan', { plan, reason });
+    await broker.admin('CompromiseKeyVersion', { key: 'app/b', version: 1, reason });
+    expect([inUse(), states(plan)]).toEqual([
+      [1, 2, 2],
+      // Its successor could not wait for good firmware.
+      ['waits', 'not-replaced'],
+    ]);
+  });
+
+  it('stands still while it is paused, over a restart too, and ends where it is cancelled', async () => {
+    const { plan } = await start('app/*', { atMost: 1, overlapSeconds: 60 });
+    await broker.admin('PauseRotation', { key: 'app/b', reason });
+    await broker.admin('PauseRotationPlan', { plan, reason });
+    await broker.pass(2 * MINUTE);
+    await broker.start();
+    await broker.pass(MINUTE);
+    expect([inUse(), broker.states('app/c')]).toEqual([[1, 1, 1], ['active']]);
+    await broker.admin('ResumeRotationPlan', { plan, reason });
+    await broker.pass(0);
+    expect(states(plan)).toEqual(['replaced', 'waits', 'under-way']);
+    expect(await broker.admin('CancelRotationPlan', { plan, reason })).toMatchObject({
+      plan: { replaced: 1, open: 0 },
+    });
+    await broker.pass(5 * MINUTE);
+    expect(inUse()).toEqual([2, 1, 1]);
+    expect((await foresee('app/*')).order).toEqual(['app/b@1', 'app/c@1']);
+    await expect(broker.admin('CancelRotationPlan', { plan: '', reason })).rejects.toMatchObject({
+      reason: 'REQUEST_INVALID',
+    });
+  });
+
+  it('applies a pause that cannot be stored, until the plan is resumed', async () => {
+    const { plan } = await start('app/*', { atMost: 1, overlapSeconds: 60 });
+    vi.spyOn(PlanRows.prototype, 'pause').mockImplementationOnce(() => {
+      throw new Error('disk full');
+    });
+    await expect(broker.admin('PauseRotationPlan', { plan, reason })).rejects.toMatchObject({
+      metadata: { durable: 'no' },
+    });
+    await broker.pass(2 * MINUTE);
+    expect(inUse()).toEqual([1, 1, 1]);
+    await broker.admin('ResumeRotationPlan', { plan, reason });
+    await broker.pass(0);
+    expect(inUse()[0]).toBe(2);
+  });
+
+  it('warns, once, as soon as it cannot keep its deadline', async () => {
+    const { plan } = await start(OLD, { overlapSeconds: 300, deadline: '2030-01-07T12:10:00Z' });
+    await broker.pass(4 * MINUTE);
+    expect(broker.notices).toEqual([]);
+    await broker.pass(2 * MINUTE);
+    expect(broker.notices).toMatchObject([{ type: 'rotation.late', plan }]);
+    expect(broker.rotating.plans.warnings()[0]).toContain('misses its deadline');
+  });
+
+  it.each(
+    ['Prepare', 'Activate', 'Deactivate'].flatMap((step) => [
+      [step, 'unknown'],
+      [step, 'yes'],
+    ]),
+  )('loses nothing when the disk is full at %s, at the entry with performed: %s', async (step, stage) => {
+    let isFull = false;
+    broker.keys.log.rejection = ({ operation, performed }) => {
+      isFull ||= operation === `Admin.${step}KeyVersion` && performed === stage;
+      return isFull ? new AuditError('AUDIT_UNAVAILABLE', 'the disk is full') : undefined;
+    };
+    await start('app/*');
+    await broker.pass(MINUTE);
+    expect(broker.rotating.plans.warnings().join()).toContain('the disk is full');
+    broker.keys.log.rejection = () => undefined;
+    await broker.pass(MINUTE);
+    for (const key of KEYS) expect(broker.states(key)).toEqual(['deactivated', 'active']);
+  });
+
+  it.each(['RotateKey', 'ActivateKeyVersion'])(
+    'asks once for all keys of a lifecycle rule on %s, and takes no other under that',
+    async (method) => {
+      broker.policyIs(`
+approvers:
+  - id: anna
+    keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
+groups: { security: [anna] }
+lifecycle: [{ id: guarded, methods: [Admin.${method}], keys: [app/b, app/c, more], quorum: { approvals: 1, of: security, within: 1d } }]
+`);
+      await broker.keys.create('more', 'ES256');
+      expect(await start('app/*')).toMatchObject({
+        notBegun: 2,
+        forecast: { groups: [{}, saying('left-out', 'approval a-1', 'app/b@1', 'app/c@1')] },
+      });
+      expect([inUse(), broker.people.asked.length]).toEqual([[2, 1, 1], 1]);
+      broker.people.approve(broker.people.asked[0]);
+      await expect(start('app/b app/c more')).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+      await expect(start('app/*', { noWait: true })).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+      await start('app/*');
+      expect([inUse(), broker.inUse('more')]).toEqual([[2, 2, 2], 1]);
+    },
+  );
+});
+
+describe('what happens to a key beside its plan', () => {
+  const key = 'app/a';
+  const shown = async (plan: string) =>
+    (await broker.admin<{ plans: { groups: object[] }[] }>('ListRotationPlans', { plan })).plans[0]!.groups;
+  async function updateTokens(): Promise<void> {
+    broker.firmwareIs('7.9', '7.9');
+    await broker.pass(MINUTE);
+  }
+  async function exchangeTwo(): Promise<void> {
+    broker.keys.tokens[1]!.initialiseAgain('spare');
+    await broker.admin('ReadmitToken', { token: 'two', accept: 'spare/1.0/unknown', reason });
+    await broker.keys.keys.settled();
+  }
+
+  it('an affected next version is named, though the one in use is not affected', async () => {
+    await updateTokens();
+    await broker.admin('RotateKey', { key, reason });
+    expect((await foresee('born-on:firmware=7.9')).groups).toMatchObject([
+      saying('left-out', 'not in use yet', 'app/a@2'),
+    ]);
+  });
+
+  it.each([
+    ['affected too', OLD, {}],
+    ['not for ES384', 'algorithm=ES256', { algorithm: 'ES384', verifiersChecked: 'asked' }],
+  ])(
+    'a version that is %s is neither activated nor counted as a replacement',
+    async (why, selector, more) => {
+      const { plan } = await broker.admin<Started>('StartRotationPlan', {
+        settings: settings(`${key} ${selector}`, more),
+        reason,
+      });
+      await broker.admin('PrepareKeyVersion', { key, reason });
+      await updateTokens();
+      expect(await shown(plan)).toMatchObject([saying('waits', why, 'app/a@1')]);
+      await broker.admin('CompromiseKeyVersion', { key, version: 1, reason });
+      await broker.start();
+      expect(await shown(plan)).toMatchObject([saying('not-replaced', why, 'app/a@1')]);
+      await start(`${key} ${selector}`, { ...more, again: true });
+      expect([broker.inUse(key), states(plan)]).toEqual([3, ['replaced']]);
+    },
+  );
+
+  it.each(['Suspend', 'Deactivate'])(
+    '%s while it is queued: the plan does not put it back into use',
+    async (verb) => {
+      await start(OLD);
+      await broker.admin(`${verb}KeyVersion`, { key, version: 1, reason });
+      await updateTokens();
+      expect(inUse()).toEqual([undefined, 2, 2]);
+    },
+  );
+
+  it('no version is made on a frozen token', async () => {
+    const { freezes } = broker.keys;
+    await freezes.put({ kind: 'token', subject: 'two', reason, by: 'alice', since: '' });
+    expect(await shown((await start(key)).plan)).toMatchObject([saying('waits', 'frozen', 'app/a@1')]);
+    await freezes.lift(freezes.get('token', 'two')!);
+    await broker.pass(MINUTE);
+    expect(broker.inUse(key)).toBe(2);
+  });
+
+  it('a next version that has lost a replica is not made again on a spare with bad firmware', async () => {
+    await updateTokens();
+    await start(`${key} ${OLD}`, { overlapSeconds: 30 });
+    await exchangeTwo();
+    broker.firmwareIs('7.9', '7.7');
+    await broker.admin('ReplenishKey', { key, reason });
+    await broker.pass(MINUTE);
+    expect(broker.states(key)).toEqual(['active', 'deactivated']);
+    await updateTokens();
+    await broker.pass(MINUTE);
+    expect(broker.inUse(key)).toBe(3);
+  });
+
+  it.each(['queued', 'made on the lost device', 'made on the new device'])(
+    'a key that no token has any more does not sit out the overlap: its next version is %s',
+    async (when) => {
+      await broker.keys.create('sole', 'ES256', { tokens: ['two'] });
+      await start(`sole ${OLD}`, { overlapSeconds: 86_400 });
+      if (when === 'made on the lost device') await updateTokens();
+      await exchangeTwo();
+      if (when === 'made on the new device') await updateTokens();
+      expect(await broker.admin('GetReadmission', { token: 'two' })).toMatchObject({
+        toReplace: expect.arrayContaining(['sole']),
+      });
+      await broker.admin('ReplenishKey', { key: 'sole', reason });
+      expect(broker.inUse('sole')).toBeGreaterThan(1);
+    },
+  );
+});

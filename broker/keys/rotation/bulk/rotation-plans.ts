@@ -1,0 +1,271 @@
+/**
+ * Bulk plans at work. Every key of a plan has its rotation on disk from the start, `queued`; this gives them their turns, one
+ * key generation at a time. A broker that ends at any moment goes on with those that are still queued.
+ */
+
+import { lastmile } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import type { Cluster } from '../../../state/cluster/cluster.ts';
+import { RestrictionWrites, SerialWork } from '../../../state/restriction-writes.ts';
+import {
+  type PlanKey,
+  type PlanRow,
+  PlanRows,
+  type PlanStore,
+  type PlanTerms,
+} from '../../../state/tables/plan-rows.ts';
+import type { RotationRow } from '../../../state/tables/rotation-rows.ts';
+import { FirmwareHistory } from '../../tokens/firmware-history.ts';
+import { type MakingTime, makingTimes } from './estimate.ts';
+import { type Foreseen, forecast, type Question } from './forecast.ts';
+import { isLate, type Progress, progressOf, warningsOf } from './progress.ts';
+import { affectedToken } from './selectors.ts';
+import { obstacleTo, type PlanSources } from './sources.ts';
+
+export interface RotationPlansOptions extends PlanSources {
+  readonly store: PlanStore;
+  /** Every broker looks what keys wait for; the steward gives them their turns. */
+  readonly cluster?: Cluster | undefined;
+  /** Retries a pause that could not be stored. */
+  readonly writes?: RestrictionWrites | undefined;
+  /** Leaf index of the software generation in force. */
+  readonly generation: () => number;
+  /** It cannot keep its deadline. Told again after a restart. */
+  readonly onLate: (plan: Progress) => void;
+  readonly log: Log;
+}
+
+/** While a plan is open: tokens come back and deadlines pass without anybody who would tell. */
+const LOOK_MS = 2_000;
+const MEASURE_MS = 60_000;
+
+export class RotationPlans {
+  readonly #options: RotationPlansOptions;
+  #plans: ReadonlyMap<string, PlanRow> = new Map();
+  readonly #obstacles = new Map<string, string>();
+  /** Plans whose pause is in effect and not stored yet. */
+  readonly #unstoredPauses = new Set<string>();
+  readonly #late = new Set<string>();
+  #history: { readonly generation: number; readonly value: FirmwareHistory } | undefined;
+  #measured: { readonly at: number; readonly value: MakingTime } = { at: 0, value: () => undefined };
+  /** Why no key gets its turn; empty: they do. */
+  #problem = '';
+  readonly #work = new SerialWork();
+  readonly #closing = new AbortController();
+  #timer: NodeJS.Timeout | undefined;
+  #isAwaited = false;
+  #following: Disposable | undefined;
+
+  private constructor(options: RotationPlansOptions) {
+    this.#options = options;
+  }
+
+  /** Knows which plans are paused, and asks for no rotation before `wake`. */
+  static async open(options: RotationPlansOptions): Promise<RotationPlans> {
+    const plans = new RotationPlans(options);
+    await plans.#reload();
+    plans.#following = options.cluster?.follow(PlanRows, () => plans.#reload());
+    return plans;
+  }
+
+  isPaused(id: string): boolean {
+    return this.#plans.get(id)?.isPaused === true;
+  }
+
+  /** The oldest first. */
+  ids(): readonly string[] {
+    return [...this.#plans.keys()];
+  }
+
+  /** @throws Failure REQUEST_INVALID when there is no such plan */
+  progress(id: string): Progress {
+    return progressOf(
+      this.#planOf(id),
+      this.#obstacles,
+      this.#measured.value,
+      this.#history?.value,
+      this.#options,
+    );
+  }
+
+  warnings(): readonly string[] {
+    return [...(this.#problem === '' ? [] : [this.#problem]), ...this.#open().flatMap(warningsOf)];
+  }
+
+  /** @throws AuditError when the log cannot be read; the reason of `signal` */
+  async forecast(
+    question: Question,
+    signal: AbortSignal,
+  ): Promise<{ readonly keys: readonly Foreseen[]; readonly makingTime: MakingTime }> {
+    const known = {
+      ...this.#options,
+      history: await this.readHistory(signal),
+      earlier: [...this.#plans.values()],
+    };
+    return { makingTime: await this.#measure(signal), keys: await forecast(question, known, signal) };
+  }
+
+  /** Durable when it resolves. @returns the keys that the plan has taken: the others have begun to rotate meanwhile */
+  add(
+    plan: PlanTerms,
+    keys: readonly (PlanKey & { readonly rotation: RotationRow })[],
+  ): Promise<readonly string[]> {
+    const queued = keys.map((one) => ({
+      ...one,
+      rotation: { ...one.rotation, plan: plan.id, step: 'queued' },
+    }));
+    return this.#changeRotations(keys, () => this.#options.store.add(plan, queued));
+  }
+
+  /** Steps that are under way come to their end; no other begins. @throws Failure REQUEST_INVALID */
+  async pause(id: string): Promise<void> {
+    const { store, cluster, writes = new RestrictionWrites() } = this.#options;
+    const plan = this.#planOf(id);
+    const write = () => store.pause(id, true).finally(() => this.#reload());
+    // In a cluster no step can run while the database is unreachable, so a pause is refused then.
+    if (cluster !== undefined) return void (await write());
+    await writes.restrict({
+      about: `plan ${id}`,
+      outcome: `plan ${id} is paused`,
+      apply: () => {
+        this.#unstoredPauses.add(id);
+        this.#plans = new Map(this.#plans).set(id, { ...plan, isPaused: true });
+      },
+      write: async () => {
+        if (!this.#unstoredPauses.has(id)) return;
+        await write();
+        this.#unstoredPauses.delete(id);
+      },
+    });
+  }
+
+  /** Keys that were paused one by one stay so. @throws Failure REQUEST_INVALID */
+  async resume(id: string): Promise<void> {
+    await this.#changeRotations(this.#planOf(id).keys, async () => {
+      await this.#options.store.pause(id, false);
+      this.#unstoredPauses.delete(id);
+    });
+  }
+
+  /** Every key stays as it is now: no further version is made, used or deactivated. @throws Failure REQUEST_INVALID */
+  async cancel(id: string): Promise<void> {
+    await this.#changeRotations(this.#planOf(id).keys, () => this.#options.store.cancel(id));
+  }
+
+  /** Somebody may have a turn now. */
+  wake(afterMs = 0): void {
+    if (this.#closing.signal.aborted || this.#isAwaited) return;
+    clearTimeout(this.#timer);
+    this.#isAwaited = afterMs === 0;
+    this.#timer = setTimeout(() => void this.#work.inTurn('turns', () => this.#giveTurns()), afterMs).unref();
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort(new Failure('CANCELLED', 'the broker ends'));
+    this.#following?.[Symbol.dispose]();
+    clearTimeout(this.#timer);
+    await this.#work.settled();
+  }
+
+  #planOf(id: string): PlanRow {
+    const plan = this.#plans.get(id);
+    if (plan === undefined)
+      throw new Failure('REQUEST_INVALID', `there is no such plan: ${lastmile`rotate status`} lists them`);
+    return plan;
+  }
+
+  #open(): readonly Progress[] {
+    const rotating = new Set(
+      this.#options
+        .rotations()
+        .list()
+        .map(({ plan }) => plan),
+    );
+    return this.ids()
+      .flatMap((id) => (rotating.has(id) ? this.progress(id) : []))
+      .filter(({ open }) => open > 0);
+  }
+
+  #changeRotations<T>(keys: readonly PlanKey[], change: () => Promise<T>): Promise<T> {
+    return this.#options.rotations().changedInStore(
+      keys.map(({ key }) => key),
+      () => change().finally(() => this.#reload()),
+    );
+  }
+
+  /** One after the other: an older answer of the store never takes the place of a newer one. */
+  #reload(): Promise<void> {
+    return this.#work.inTurn('store', async () => {
+      const stored = await this.#options.store.all();
+      this.#plans = new Map(
+        stored.map((plan) => [
+          plan.id,
+          this.#unstoredPauses.has(plan.id) ? { ...plan, isPaused: true } : plan,
+        ]),
+      );
+    });
+  }
+
+  /** One key of each plan; a rotation that changes wakes this again. Never rejects. */
+  async #giveTurns(): Promise<void> {
+    const { rotations, onLate, clock, log, cluster } = this.#options;
+    const { signal } = this.#closing;
+    this.#isAwaited = false;
+    const open = this.#open();
+    try {
+      for (const plan of open) {
+        const isSteward = cluster?.isSteward !== false;
+        if (isSteward && isLate(plan) && !this.#late.has(plan.id)) {
+          this.#late.add(plan.id);
+          onLate(plan);
+        }
+        const key = this.#nextOf(plan, await this.readHistory(signal));
+        if (key === undefined || signal.aborted || !isSteward) continue;
+        await rotations().release(key);
+        if (clock.now() - this.#measured.at > MEASURE_MS) await this.#measure(signal);
+      }
+      this.#problem = '';
+    } catch (error) {
+      const problem = `rotation plans cannot go on, and try again: ${String(error)}`;
+      if (problem !== this.#problem && !signal.aborted) log('error', problem);
+      this.#problem = problem;
+    }
+    if (open.length > 0) this.wake(LOOK_MS);
+  }
+
+  /** A key that waits for somebody takes no place from the others. */
+  #nextOf({ keys, atMost, selectors }: Progress, history: FirmwareHistory): string | undefined {
+    const isAffected = affectedToken(selectors);
+    let next: string | undefined;
+    for (const { key, rotation } of keys) {
+      if (
+        rotation?.step !== 'queued' ||
+        rotation.isPaused ||
+        (next !== undefined && !this.#obstacles.has(key))
+      )
+        continue;
+      const obstacle = obstacleTo(rotation, isAffected, history, this.#options);
+      if (obstacle === undefined) {
+        this.#obstacles.delete(key);
+        next ??= key;
+      } else this.#obstacles.set(key, obstacle);
+    }
+    return atMost > 0 && keys.filter(({ state }) => state === 'under-way').length >= atMost
+      ? undefined
+      : next;
+  }
+
+  /** Brings up to date what `progress` knows of the tokens that versions were made on. @throws as `forecast` does */
+  async readHistory(signal: AbortSignal): Promise<FirmwareHistory> {
+    const generation = this.#options.generation();
+    if (this.#history?.generation !== generation)
+      this.#history = { generation, value: await FirmwareHistory.read(this.#options.reader, signal) };
+    return this.#history.value;
+  }
+
+  async #measure(signal: AbortSignal): Promise<MakingTime> {
+    this.#measured = { at: this.#options.clock.now(), value: await makingTimes(this.#options, signal) };
+    return this.#measured.value;
+  }
+}

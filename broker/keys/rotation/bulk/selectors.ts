@@ -1,0 +1,135 @@
+/** Selectors of a bulk plan, as operators write them: which versions of keys are affected. */
+
+import { ALGORITHMS, currentName } from '../../../../hsm-adapters/algorithms.ts';
+import { firmwareIs, isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
+import { parseDuration } from '../../../../policy/names/duration.ts';
+import { parseInstant } from '../../../../policy/names/instant.ts';
+import {
+  matchesPattern,
+  type Pattern,
+  PatternError,
+  parseKeyPattern,
+} from '../../../../policy/rule/pattern.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { everyObject, type KeyVersion } from '../../key-catalog.ts';
+import type { TokenFacts } from '../../tokens/firmware-history.ts';
+
+/** Undefined: nobody can tell, as of firmware `7.8` whether it is before 7.8.4. */
+type Answer = boolean | undefined;
+
+interface Candidate {
+  readonly version: KeyVersion;
+  readonly bornOn: readonly TokenFacts[];
+  readonly usedOn: readonly TokenFacts[];
+}
+
+interface Condition {
+  readonly holds: (candidate: Candidate) => Answer;
+  /** It is about the past of a version, so that it does not hold for the next one. */
+  readonly isOfPast?: true;
+}
+
+/** Serials of the configured tokens by their names; undefined: it was never seen. */
+type Serials = ReadonlyMap<string, string | undefined>;
+
+const MAX_BYTES = 4096;
+const FORMS =
+  'a pattern of names, algorithm=NAME, token=NAME, age>365d, made-before=TIME, or born-on: or used-on: followed by firmware<7.8.4, module=sha256:HEX or serial=SERIAL';
+
+/** A version is selected when one of the patterns of names, if there are any, and all other selectors hold for it. */
+export class Selection {
+  /** Sorted, each once: equal for equal selections. */
+  readonly texts: readonly string[];
+  readonly #names: Pattern[] = [];
+  readonly #conditions: Condition[] = [];
+
+  /** @throws Failure REQUEST_INVALID */
+  constructor(texts: readonly string[], now: number, serials: Serials) {
+    if (texts.length === 0) throw new Failure('REQUEST_INVALID', `a plan needs a selector: ${FORMS}`);
+    if (Buffer.byteLength(JSON.stringify(texts)) > MAX_BYTES)
+      throw new Failure('REQUEST_INVALID', `selectors have ${MAX_BYTES} bytes at most: use patterns`);
+    this.texts = [...new Set(texts)].sort();
+    for (const text of this.texts) {
+      if (/[=<>:]/.test(text)) this.#conditions.push(conditionOf(text, now, serials));
+      else this.#names.push(patternOf(text));
+    }
+  }
+
+  /** False: it selects the next version of a key as it did the one before. */
+  get isOfPast(): boolean {
+    return this.#conditions.some(({ isOfPast }) => isOfPast);
+  }
+
+  isNamed(key: string): boolean {
+    return this.#names.length === 0 || this.#names.some((pattern) => matchesPattern(pattern, key.split('/')));
+  }
+
+  holds(candidate: Candidate): Answer {
+    const answers = this.#conditions.map(({ holds }) => holds(candidate));
+    return answers.includes(false) ? false : answers.includes(undefined) ? undefined : true;
+  }
+}
+
+/** Whether a token is what `born-on:` or `used-on:` of these selectors want to get away from. Undefined: there are no such. */
+export function affectedToken(texts: readonly string[]): ((facts: TokenFacts) => boolean) | undefined {
+  const tests = texts.flatMap((text) => tokenTest(/^(?:born|used)-on:(.*)$/.exec(text)?.[1] ?? '') ?? []);
+  return tests.length === 0 ? undefined : (facts) => tests.every((test) => test(facts) === true);
+}
+
+function conditionOf(text: string, now: number, serials: Serials): Condition {
+  const [, name, value = ''] = /^([a-z-]+[=>:])(.+)$/.exec(text) ?? [];
+  const before =
+    name === 'age>'
+      ? now - (parseDuration(value) ?? Number.NaN)
+      : name === 'made-before='
+        ? parseInstant(value)
+        : undefined;
+  if (before !== undefined && before <= now)
+    return { isOfPast: true, holds: ({ version }) => Date.parse(version.createdAt) < before };
+  if (before !== undefined && before > now)
+    throw refused(text, 'is in the future: the next versions would be selected too');
+  if (name === 'algorithm=') {
+    const algorithm = ALGORITHMS.find((one) => one === currentName(value));
+    if (algorithm === undefined) throw refused(text, `names none of ${ALGORITHMS.join(', ')}`);
+    return { holds: ({ version }) => version.algorithms.includes(algorithm) };
+  }
+  if (name === 'token=') {
+    if (!serials.has(value))
+      throw refused(text, `names none of the tokens ${[...serials.keys()].join(', ')}`);
+    return {
+      holds: ({ version }) =>
+        everyObject(version).some(({ tokenSerial }) => tokenSerial === serials.get(value)),
+    };
+  }
+  const test = name === 'born-on:' || name === 'used-on:' ? tokenTest(value) : undefined;
+  if (test === undefined) throw refused(text, `is none of: ${FORMS}`);
+  return {
+    isOfPast: true,
+    holds: ({ bornOn, usedOn }) => {
+      const answers = (name === 'born-on:' ? bornOn : usedOn).map(test);
+      return answers.includes(true) ? true : answers.includes(undefined) ? undefined : false;
+    },
+  };
+}
+
+function tokenTest(text: string): ((facts: TokenFacts) => Answer) | undefined {
+  const [, condition = ''] = /^firmware(.+)$/.exec(text) ?? [];
+  if (isFirmwareCondition(condition)) return ({ firmware }) => firmwareIs(firmware, condition);
+  const [, digest] = /^module=sha256:([0-9a-f]{64})$/i.exec(text) ?? [];
+  if (digest !== undefined)
+    return ({ module }) => (module === '' ? undefined : module === digest.toLowerCase());
+  const [, wanted] = /^serial=(.+)$/.exec(text) ?? [];
+  return wanted === undefined ? undefined : ({ serial }) => (serial === '' ? undefined : serial === wanted);
+}
+
+function patternOf(text: string): Pattern {
+  try {
+    return parseKeyPattern(text);
+  } catch (error) {
+    throw error instanceof PatternError ? refused(text, error.message) : error;
+  }
+}
+
+function refused(text: string, why: string): Failure {
+  return new Failure('REQUEST_INVALID', `the selector ${JSON.stringify(text.slice(0, 128))} ${why}`);
+}

@@ -1,0 +1,83 @@
+/** What bulk plans ask: the catalog, the tokens, the policy and the log. They change keys through `Rotations` alone. */
+
+import type { KeyTerms } from '../../../../policy/decision.ts';
+import type { LogReader } from '../../../audit/reader/log-reader.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Freezes } from '../../../state/freezes.ts';
+import type { RotationRow } from '../../../state/tables/rotation-rows.ts';
+import type { KeyConsumers } from '../../consumers/key-consumers.ts';
+import type { KeyAdministration } from '../../key-administration.ts';
+import type { KeyCatalog, KeyVersion } from '../../key-catalog.ts';
+import type { TokenKeys } from '../../token-keys.ts';
+import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
+import type { Rotations } from '../rotations.ts';
+import type { affectedToken } from './selectors.ts';
+
+export interface PlanSources {
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
+  readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'bindings' | 'report'>;
+  readonly administration: Pick<KeyAdministration, 'checkNext'>;
+  readonly rotations: () => Pick<Rotations, 'of' | 'list' | 'release' | 'changedInStore'>;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf'>;
+  readonly freezes: Pick<Freezes, 'isFrozen'>;
+  readonly terms: (key: string) => KeyTerms | undefined;
+  /** Whether a certificate profile issues with this version. */
+  readonly isIssuer: (version: KeyVersion) => boolean;
+  readonly reader: Pick<LogReader, 'queryPage' | 'versionUses'>;
+  readonly clock: { readonly now: () => number };
+}
+
+/** Why a version is not what a plan is to put into use; undefined: it is. `algorithm`: empty where any will do. */
+export function flawOf(
+  version: KeyVersion,
+  algorithm: string,
+  isAffected: ReturnType<typeof affectedToken>,
+  history: FirmwareHistory | undefined,
+): string | undefined {
+  if (isAffected !== undefined && history?.bornOn(version).some(isAffected)) return 'affected too';
+  return algorithm === '' || version.algorithms.some((one) => one === algorithm)
+    ? undefined
+    : `not for ${algorithm}`;
+}
+
+/** Why the next version cannot be made now, or would be as affected as the one that it replaces; undefined: it can. */
+export function obstacleTo(
+  { key, algorithm }: Pick<RotationRow, 'key' | 'algorithm'>,
+  isAffected: ReturnType<typeof affectedToken>,
+  history: FirmwareHistory,
+  { catalog, administration, freezes }: PlanSources,
+): string | undefined {
+  const versions = catalog.versions(key);
+  // A compromised version wants a successor. One that an operator has suspended or deactivated does not.
+  if (
+    catalog.find(key, 0) === undefined &&
+    versions.findLast(({ state }) => state !== 'pre-activation')?.compromisedAt === ''
+  )
+    return `an operator: it was taken out of use; ${lastmile`keys rotation roll-back KEY --reason '…'`} takes it out of the plan`;
+  const next = versions.at(-1);
+  if (next?.state === 'pre-activation') {
+    const flaw = flawOf(next, algorithm, isAffected, history);
+    return (
+      flaw &&
+      `an operator: its next version is made already and is ${flaw}: give that up with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`
+    );
+  }
+  try {
+    const { holders } = administration.checkNext(key, [], algorithm);
+    const frozen = holders.find(({ name }) => freezes.isFrozen('token', name));
+    if (frozen !== undefined) return `token ${frozen.name}, which is frozen`;
+    if (isAffected === undefined) return undefined;
+    // By the log, and not by what the token says: that is what the next plan will go by.
+    const unfit = holders.filter(({ knownSerial = '' }) => {
+      const facts = history.latest(knownSerial);
+      return facts === undefined || isAffected(facts);
+    });
+    if (unfit.length === 0) return undefined;
+    const names = unfit.map(({ name }) => `token ${name}`).sort();
+    return `${names.join(' and ')} to be updated or replaced: a version that is made there now is affected too`;
+  } catch (error) {
+    if (error instanceof Failure) return error.message;
+    throw error;
+  }
+}

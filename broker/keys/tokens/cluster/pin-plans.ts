@@ -1,0 +1,274 @@
+/**
+ * A change of a PIN as a plan that all brokers of the token join. Each does to its own `PinChanges` what an operator does among brokers
+ * that share nothing: hold there, change here, release there.
+ */
+
+import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import { SerialWork } from '../../../state/restriction-writes.ts';
+import { holdsLoginsOf, type PinPlan } from '../../../state/tables/serial-rows.ts';
+import { conflict, NO_NEXT_PIN, type PinChanges } from '../workers/pin-changes.ts';
+import { hasChanged, type PinsInForce, releaseAdvice } from '../workers/pins-in-force.ts';
+import type { SwappingToken } from '../workers/swapping-token.ts';
+import { type SerialView, unlessAway } from './serial-view.ts';
+import { brokersWith, type TokenReport } from './token-reports.ts';
+
+/** For brokers that are live to say that they hold their logins: one of theirs may be under way. */
+const JOIN_MS = 8000;
+const MAX_PROBLEM = 400;
+
+interface PinPlansOptions {
+  readonly view: SerialView;
+  readonly changes: PinChanges;
+  readonly pins: PinsInForce;
+  /** Forgets refused PINs, at all brokers. */
+  readonly clearLogins: (token: SwappingToken, serial: string) => Promise<void>;
+  readonly log: Log;
+}
+
+export class PinPlans {
+  readonly #options: PinPlansOptions;
+  readonly #view: SerialView;
+  /** By serial, as are the next three. */
+  readonly #turns = new SerialWork();
+  readonly #following = new Set<string>();
+  readonly #joined = new Map<string, number>();
+  readonly #problems = new Map<string, string>();
+
+  constructor(options: PinPlansOptions) {
+    this.#options = options;
+    this.#view = options.view;
+  }
+
+  /**
+   * Durable when it resolves: every other broker holds its logins, and this one changes the PIN.
+   *
+   * @param othersHold the operator's word that brokers which are silent will not log in without the database
+   * @throws Failure CONFLICT, which names those that have not joined; STATE_UNAVAILABLE
+   */
+  change(token: SwappingToken, othersHold: boolean): Promise<void> {
+    const { cluster, steps } = this.#view;
+    return this.#command(token, () =>
+      this.#options.changes.change(token, true, async ({ serial, number }) => {
+        const plan = await steps.beginPlan(
+          serial,
+          cluster.origin,
+          number,
+          this.#view.followed(serial).changes,
+        );
+        if (plan === undefined)
+          throw conflict(
+            token,
+            `another broker changes its PIN, or holds its logins; see ${lastmile`status`}`,
+          );
+        await this.#untilJoined(token, serial, plan, othersHold);
+      }),
+    );
+  }
+
+  async #untilJoined(token: SwappingToken, serial: string, plan: number, othersHold: boolean): Promise<void> {
+    const others = () => brokersWith(serial, this.#view.cluster.peers());
+    const until = performance.now() + JOIN_MS;
+    while (others().some(({ isLive, joined }) => isLive && joined !== plan) && performance.now() < until)
+      await this.#view.nextLook();
+    const objections = others().flatMap(({ origin, isLive, joined, problem }) => {
+      if (joined === plan) return problem === '' ? [] : `${origin} cannot join: ${problem}`;
+      if (isLive) return `${origin} has not said that it holds its logins`;
+      return othersHold
+        ? []
+        : `${origin} is silent, and might send the old PIN: start it, or see that it stays down until it reaches the shared database, and ${lastmile`tokens change-pin ${token.name} --others-hold --reason '…'`}`;
+    });
+    if (objections.length > 0) throw conflict(token, objections.join('; '));
+  }
+
+  /** Asked before C_SetPIN: whether the others still hold their logins for it. @throws Failure STATE_UNAVAILABLE */
+  async mayChange(serial: string): Promise<boolean> {
+    const { cluster, steps } = this.#view;
+    const { changer, step, number } = this.#view.plan(serial);
+    return changer === cluster.origin && step !== 'none' && (await steps.beginChange(serial, number));
+  }
+
+  /** Here at once, and at the others as soon as the database can be had. @throws Failure CONFLICT */
+  hold(token: SwappingToken): Promise<void> {
+    return this.#command(token, async (serial) => {
+      const { step, changer } = this.#view.plan(serial);
+      if (step !== 'none') throw conflict(token, `${changer} is changing its PIN; see ${lastmile`status`}`);
+      await this.#holdOwn(token, serial);
+      await unlessAway(this.#view.steps.putHold(serial));
+    });
+  }
+
+  /** Ends a hold or a plan at all brokers. Where there is none it says which PIN this broker has. @throws Failure */
+  release(token: SwappingToken, use: 'pin' | 'next_pin'): Promise<void> {
+    const { cluster, steps } = this.#view;
+    return this.#command(token, async (serial) => {
+      await cluster.catchUp();
+      let followed = 0;
+      await this.#options.changes.release(token, use, async () => {
+        const { number, step, changes, changer, isHeld } = this.#view.plan(serial);
+        if (step !== 'none' && this.#view.isLive(changer))
+          throw conflict(token, `${changer} is changing its PIN: say it there`);
+        // First: afterwards it could be the refusal of a broker that has followed.
+        await this.#options.clearLogins(token, serial);
+        const isOpen = step !== 'none' || isHeld;
+        if (isOpen && !(await steps.release(serial, { number, step, changes }, use === 'next_pin')))
+          throw conflict(token, `its plan has just gone on; see ${lastmile`status`}`);
+        followed = changes + Number(isOpen && use === 'next_pin');
+        if (this.#rowOf(token).isHeld)
+          this.#view.noteFollowed(serial, { changes: followed, afterHold: use === 'pin' ? 'same' : use });
+      });
+      this.#view.noteFollowed(serial, { changes: followed, afterHold: '' });
+    });
+  }
+
+  async #command(token: SwappingToken, act: (serial: string) => Promise<void>): Promise<void> {
+    const serial = token.knownSerial;
+    if (serial === undefined)
+      throw conflict(token, `it was never reached; see ${lastmile`tokens status ${token.name}`}`);
+    await this.#turns.inTurn(serial, () => act(serial).finally(() => this.#follow(token, serial)));
+  }
+
+  /** Does what the plan of this serial asks of this broker, unless that is under way. */
+  look(token: SwappingToken, serial: string): void {
+    if (this.#following.has(serial)) return;
+    this.#following.add(serial);
+    void this.#turns.inTurn(serial, () =>
+      this.#follow(token, serial).then(() => this.#following.delete(serial)),
+    );
+  }
+
+  /** Never rejects: the next look tries again. */
+  async #follow(token: SwappingToken, serial: string): Promise<void> {
+    const problem = await unlessAway(this.#step(token, serial)).catch((error: unknown) =>
+      error instanceof Error ? error.message : String(error),
+    );
+    if (problem !== undefined && problem !== this.#problems.get(serial))
+      this.#options.log('warn', problem, { token: token.name });
+    if (problem === undefined) this.#problems.delete(serial);
+    else this.#problems.set(serial, problem);
+  }
+
+  /** @returns what keeps this broker from going along */
+  async #step(token: SwappingToken, serial: string): Promise<string | undefined> {
+    const { cluster, steps } = this.#view;
+    await this.#conclude(token, serial);
+    const plan = this.#view.plan(serial);
+    if (holdsLoginsOf(plan, cluster.origin)) {
+      // Nothing has happened at the token, and logins are not to stay held for a broker that is gone. The steward may not have it.
+      if (plan.step === 'joining' && cluster.obstacle === undefined && !this.#view.isLive(plan.changer))
+        await steps.endPlan(serial, { number: plan.number, step: plan.step }, false, '');
+      return await this.#join(token, serial, plan);
+    }
+    if (plan.step !== 'none' || this.#rowOf(token).step === 'changing') return undefined;
+    const problem = await this.#chooseNext(token, serial, plan);
+    const { afterHold } = this.#view.followed(serial);
+    if (problem !== undefined || afterHold === '') return problem;
+    if (this.#rowOf(token).isHeld) await this.#options.changes.endHold(token, afterHold === 'next_pin');
+    this.#view.noteFollowed(serial, { afterHold: '' });
+    return undefined;
+  }
+
+  /** Ends this broker's own plan by what its row says, whatever has interrupted it. */
+  async #conclude(token: SwappingToken, serial: string): Promise<void> {
+    const { cluster, steps } = this.#view;
+    const [{ changer, step, number, rowNumber }, row] = [this.#view.plan(serial), this.#rowOf(token)];
+    if (changer !== cluster.origin || step === 'none' || row.step === 'changing') return;
+    // A state that was lost knows nothing of what happened at the token: that is for an operator to say.
+    if (step === 'changing' && row.number <= rowNumber) return;
+    await steps.endPlan(serial, { number, step }, step === 'changing' && hasChanged(row), row.next);
+  }
+
+  async #join(token: SwappingToken, serial: string, plan: PinPlan): Promise<string | undefined> {
+    try {
+      await this.#holdOwn(token, serial);
+    } finally {
+      if (plan.step !== 'none') this.#joined.set(serial, plan.number);
+    }
+    if (plan.step === 'none') return undefined;
+    return plan.changes === this.#view.followed(serial).changes
+      ? this.#objectionToNext(token)
+      : `it has not taken the PIN of an earlier change; ${releaseAdvice(serial)}`;
+  }
+
+  async #holdOwn(token: SwappingToken, serial: string): Promise<void> {
+    const { afterHold } = this.#view.followed(serial);
+    const { isHeld } = this.#rowOf(token);
+    if (afterHold === '' || (!isHeld && afterHold === 'next_pin'))
+      this.#view.noteFollowed(serial, { afterHold: 'same' });
+    if (!isHeld) await this.#options.changes.hold(token);
+  }
+
+  /** After a change. Where it is not sure which PIN is the new one, logins stay held: a guess may cost an attempt. */
+  async #chooseNext(token: SwappingToken, serial: string, plan: PinPlan): Promise<string | undefined> {
+    const { changes, changer } = plan;
+    const missed = changes - this.#view.followed(serial).changes;
+    if (missed === 0) return undefined;
+    const { config } = token.current;
+    const hasSent = this.#view.own.lastLogin(serial, pinName(this.#options.pins.pinOf(config))) !== undefined;
+    const isOwn = changer === this.#view.cluster.origin && this.#rowOf(token).number > plan.rowNumber;
+    // A source that it has never sent, with no other beside it, was configured for the token as it is now.
+    if (isOwn || (!hasSent && config.nextPin === undefined)) {
+      this.#view.noteFollowed(serial, { changes });
+      return undefined;
+    }
+    await this.#holdOwn(token, serial);
+    if (missed !== 1 || !hasSent || this.#objectionToNext(token) !== undefined)
+      return `its PIN was changed by another broker, and this one cannot tell where it has the new one: put it where \`pin\` or \`next_pin\` leads; at this broker, ${releaseAdvice(serial)}`;
+    this.#view.noteFollowed(serial, { changes, afterHold: 'next_pin' });
+    return undefined;
+  }
+
+  #objectionToNext({ current: { config } }: SwappingToken): string | undefined {
+    if (config.nextPin === undefined) return NO_NEXT_PIN;
+    if (pinName(this.#options.pins.pinOf(config)) !== pinName(config.nextPin)) return undefined;
+    return 'its `next_pin` is the PIN in use: make that `pin` in lastmile.yaml, and name another `next_pin`';
+  }
+
+  report(token: SwappingToken, serial: string): TokenReport {
+    const { changes, afterHold } = this.#view.followed(serial);
+    const own = this.#options.changes.describe(token);
+    const isTaking = own.step === 'changed' || afterHold === 'next_pin';
+    const problem = this.#problems.get(serial) ?? (isTaking ? own.problem : '');
+    return {
+      joined: this.#joined.get(serial) ?? 0,
+      changes: changes - Number(isTaking),
+      problem: problem.slice(0, MAX_PROBLEM),
+    };
+  }
+
+  /** The other brokers that have no worker with the PIN of the last change, and whether any of them is about to. */
+  behind(serial: string): { readonly lines: readonly string[]; readonly isAwaited: boolean } {
+    const { cluster } = this.#view;
+    const plan = this.#view.plan(serial);
+    const others = brokersWith(serial, cluster.peers()).filter(({ changes }) => changes < plan.changes);
+    const isEnding = plan.step !== 'none' && plan.changer === cluster.origin;
+    const lines = others.map(({ origin, isLive, problem }) =>
+      isLive
+        ? `${origin}: ${problem || 'a fresh worker is taking over'}`
+        : `${origin}: it is silent, and takes its \`next_pin\` when it is back`,
+    );
+    if (isEnding)
+      lines.push('all others: they hold their logins until this broker has told them the outcome');
+    const isUnderWay = others.some(({ isLive, problem }) => isLive && problem === '');
+    return { lines, isAwaited: cluster.obstacle === undefined && (isUnderWay || isEnding) };
+  }
+
+  /** For `status`. */
+  warnings(serial: string): readonly string[] {
+    const { step, changer } = this.#view.plan(serial);
+    const problem = this.#problems.get(serial);
+    const found = problem === undefined ? [] : [problem];
+    if (step === 'none' || changer === this.#view.cluster.origin) return found;
+    const silent = `, and is silent: it goes on when it is started again; if it is lost, ${releaseAdvice(serial)}`;
+    return [...found, `${changer} is changing its PIN${this.#view.isLive(changer) ? '' : silent}`];
+  }
+
+  settled(): Promise<void> {
+    return this.#turns.settled();
+  }
+
+  #rowOf(token: SwappingToken) {
+    return this.#options.pins.rowOf(token.current.config);
+  }
+}

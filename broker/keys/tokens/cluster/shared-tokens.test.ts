@@ -1,0 +1,331 @@
+/** Three brokers in front of one device, each with a name and PIN files of its own. */
+
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { once } from '../../../../test/fakes/memory-cluster.ts';
+import { type DeviceBroker, SharedDevice } from '../../../../test/fakes/shared-device.ts';
+import { SerialRows } from '../../../state/tables/serial-rows.ts';
+
+vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 });
+
+const SERIAL = 'cafe0001';
+let device: SharedDevice;
+let a: DeviceBroker;
+let b: DeviceBroker;
+let c: DeviceBroker;
+
+beforeEach(() => {
+  device = new SharedDevice();
+});
+afterEach(() => device[Symbol.asyncDispose]());
+
+const until = (check: () => unknown) => vi.waitFor(check, { timeout: 40_000, interval: 5 });
+const states = (...brokers: DeviceBroker[]) => brokers.map(({ token }) => token.state);
+const allAre = (state: string, ...brokers: DeviceBroker[]) =>
+  until(() => expect(states(...brokers)).toEqual(brokers.map(() => state)));
+const plans = ({ tokens }: DeviceBroker) => tokens.workers.shared!.plans;
+const pinOf = ({ tokens, token }: DeviceBroker) => tokens.workers.pins.describe(token);
+const copy = ({ member }: DeviceBroker) => new SerialRows(member.store);
+const unblock = ({ tokens, token }: DeviceBroker) => tokens.unblock(token.name);
+const warnings = ({ tokens }: DeviceBroker) => tokens.workers.warnings().join('\n');
+
+/** All serve, and nothing of that is still on its way. */
+async function startAll(settings = {}, ofC = settings): Promise<void> {
+  [a, b, c] = (await device.start({ a: settings, b: settings, c: ofC })) as [
+    DeviceBroker,
+    DeviceBroker,
+    DeviceBroker,
+  ];
+  await allAre('ready', a, b, c);
+  await until(() => {
+    for (const one of [a, b, c]) {
+      expect(copy(one).turn(SERIAL)).toMatchObject({ number: 3, isOpen: false });
+      for (const { reports } of one.member.cluster.peers())
+        expect(reports).toHaveProperty(['tokens', SERIAL]);
+    }
+  });
+}
+
+async function cut({ member }: DeviceBroker): Promise<void> {
+  member.line.isCut = true;
+  await once(member, () => member.cluster.obstacle !== undefined);
+}
+
+/** Resolves when its next worker is logged in. */
+async function logsInAgain(broker: DeviceBroker): Promise<void> {
+  const before = broker.token.loginGeneration;
+  broker.crashWorker();
+  await until(() => expect(broker.token.loginGeneration).toBe(before + 1));
+}
+
+/** Resolves when the device has got that from a worker of this broker, which never answers. */
+function hangs(origin: string, at: 'login' | 'change'): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  device.hangs = (who, what) => {
+    if (who !== origin || what !== at) return false;
+    device.hangs = () => false;
+    resolve();
+    return true;
+  };
+  return promise;
+}
+
+describe.each([true, false])('logins, where the token shows wrong PINs: %s', (showsWrongPins) => {
+  beforeEach(() => {
+    device.showsWrongPins = showsWrongPins;
+  });
+
+  test('a wrong PIN that all have costs one attempt, each time, and `unblock` at one frees all', async () => {
+    const all = await device.start({ a: { pin: 'x' }, b: { pin: 'x' }, c: { pin: 'x' } });
+    await allAre('blocked', ...all);
+    expect(device.wrongPins).toBe(1);
+    expect(all.filter(({ token }) => /at [abc], and no broker logs in/.test(token.advice!))).toHaveLength(2);
+    await unblock(all[1]!);
+    await until(() =>
+      expect([device.wrongPins, ...states(...all)]).toEqual([2, 'blocked', 'blocked', 'blocked']),
+    );
+    for (const origin of 'abc') device.write(origin, 'pin', 'right');
+    await until(() => expect(copy(all[2]!).turn(SERIAL).refusedAt).not.toBe(''));
+    await unblock(all[2]!);
+    await allAre('ready', ...all);
+    expect(device.wrongPins).toBe(2);
+  });
+
+  test('sessions stay after a refusal elsewhere, and `status` warns', async () => {
+    await startAll();
+    device.write('c', 'pin', 'typo');
+    c.crashWorker();
+    await until(() =>
+      expect(warnings(a)).toMatch(/rejected the PIN of file:\S+ at c.*tokens unblock token-of-a/),
+    );
+    expect(states(a, b)).toEqual(['ready', 'ready']);
+  });
+
+  test('a login under way is waited for, and gone past when its broker has died with a PIN that was right', async () => {
+    await startAll();
+    const hanging = hangs('c', 'login');
+    c.crashWorker();
+    await hanging;
+    a.crashWorker();
+    await until(() => expect(a.token.advice).toBe('its login waits for the login of c'));
+    await device.kill(c);
+    await allAre('ready', a);
+    expect(device.wrongPins).toBe(0);
+  });
+
+  test('a wrong PIN is not sent again after a worker has died with it', async () => {
+    const hanging = hangs('a', 'login');
+    [a] = (await device.start({ a: { pin: 'x' } })) as [DeviceBroker];
+    await hanging;
+    [b] = (await device.start({ b: { pin: 'x' } })) as [DeviceBroker];
+    await until(() => expect(b.token.advice).toBe('its login waits for the login of a'));
+    a.crashWorker();
+    await allAre('blocked', a, b);
+    expect([device.wrongPins, b.token.advice]).toEqual([1, expect.stringContaining('begun at a')]);
+  });
+
+  test('without the database a worker logs in only where the token shows that nobody has been refused', async () => {
+    await startAll();
+    await cut(a);
+    if (showsWrongPins) await logsInAgain(a);
+    device.isCountLow = showsWrongPins;
+    a.crashWorker();
+    await until(() => expect(a.token.advice).toContain('waits for the shared database'));
+    a.member.line.isCut = false;
+    await allAre('ready', a);
+  });
+});
+
+test('a refusal that was seen without the database reaches the others, after a restart too', async () => {
+  await startAll();
+  await cut(a);
+  device.pin = 'changed by the vendor';
+  a.crashWorker();
+  await allAre('blocked', a);
+  await device.kill(a);
+  [a] = (await device.start({ a: {} })) as [DeviceBroker];
+  await until(() => expect(warnings(b)).toContain('at a, and no broker logs in'));
+  b.crashWorker();
+  await allAre('blocked', a, b);
+  expect(device.wrongPins).toBe(1);
+});
+
+test('nothing is written while nothing happens', async () => {
+  await startAll();
+  const { version } = device.cluster.database.head;
+  let looks = 0;
+  await once(a.member, () => ++looks > 10);
+  expect(device.cluster.database.head.version).toBe(version);
+});
+
+describe('what takes a token away', () => {
+  beforeEach(() => startAll());
+
+  test('a drain is in force wherever it is confirmed, and any broker ends it', async () => {
+    await a.tokens.drain(a.token.name, () => undefined);
+    for (const { member } of [b, c]) await member.cluster.catchUp();
+    expect(states(a, b, c)).toEqual(['draining', 'draining', 'draining']);
+    await device.stop(c);
+    await b.tokens.undrain(b.token.name);
+    [c] = (await device.start({ c: {} })) as [DeviceBroker];
+    await allAre('ready', a, b, c);
+  });
+
+  test('a finding likewise', async () => {
+    a.token.quarantine('wrong bytes');
+    await allAre('blocked', a, b, c);
+    expect(c.token.advice).toMatch(/^wrong bytes.*unblock token-of-c/);
+    await unblock(c);
+    await allAre('ready', a, b, c);
+  });
+
+  test.each([
+    ['a drain', () => a.tokens.drain(a.token.name, () => undefined), 'draining'],
+    ['a finding', () => a.token.quarantine('wrong bytes'), 'blocked'],
+  ])('without the database %s holds here, over a restart, and then everywhere', async (_, act, state) => {
+    await cut(a);
+    await act();
+    await expect(state === 'blocked' ? unblock(a) : a.tokens.undrain(a.token.name)).rejects.toMatchObject({
+      reason: 'STATE_UNAVAILABLE',
+    });
+    await device.kill(a);
+    [a] = (await device.start({ a: { isCut: true } })) as [DeviceBroker];
+    await allAre(state, a);
+    expect(states(b, c)).toEqual(['ready', 'ready']);
+    a.member.line.isCut = false;
+    await allAre(state, a, b, c);
+  });
+
+  test('so does a hold, which any broker releases', async () => {
+    await cut(a);
+    await plans(a).hold(a.token);
+    await device.kill(a);
+    [a] = (await device.start({ a: { isCut: true } })) as [DeviceBroker];
+    await allAre('blocked', a);
+    a.member.line.isCut = false;
+    await until(() =>
+      expect([b, c].map(pinOf)).toMatchObject([{ isHeld: true, isRunning: false }, { isHeld: true }]),
+    );
+    await plans(b).release(b.token, 'pin');
+    await until(() => expect([a, b, c].map((one) => pinOf(one).isHeld)).toEqual([false, false, false]));
+    await allAre('ready', a, b, c);
+  });
+});
+
+describe('a change of the PIN', () => {
+  const NEXT = { next: 'new' };
+  const change = (at: DeviceBroker, othersHold = false) => plans(at).change(at.token, othersHold);
+  const areDone = (...brokers: DeviceBroker[]) =>
+    until(() =>
+      expect(brokers.map(pinOf)).toMatchObject(brokers.map(() => ({ step: 'done', isHeld: false }))),
+    );
+  const areFree = (...brokers: DeviceBroker[]) =>
+    until(() => {
+      for (const one of brokers)
+        expect([copy(one).plan(SERIAL), pinOf(one)]).toMatchObject([
+          { number: 1, step: 'none' },
+          { isHeld: false },
+        ]);
+    });
+
+  test('is made once when two begin it, and every broker takes the new PIN from its own file without leaving service', async () => {
+    await startAll(NEXT);
+    const seen = new Set<string>();
+    for (const { token } of [a, b, c]) token.watch(({ state }) => seen.add(state));
+    const begun = await Promise.allSettled([change(a), change(b)]);
+    expect(begun.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
+    await areDone(a, b, c);
+    await until(() => expect(plans(a).behind(SERIAL)).toEqual({ lines: [], isAwaited: false }));
+    expect([...seen]).toEqual(['ready']);
+    for (const one of [a, b, c]) await logsInAgain(one);
+    expect(device).toMatchObject({ pin: 'new', changes: 1, wrongPins: 0 });
+  });
+
+  test('is not begun while a broker has no `next_pin`', async () => {
+    await startAll(NEXT, {});
+    await expect(change(a, true)).rejects.toThrow(/c cannot join: .*no `next_pin`/);
+    await areFree(a, b, c);
+    await logsInAgain(c);
+    expect(device.changes).toBe(0);
+  });
+
+  test('names a silent broker, which takes the new PIN when it is back', async () => {
+    await startAll(NEXT);
+    await device.stop(c);
+    await expect(change(a)).rejects.toThrow(/c is silent.*--others-hold/);
+    await areFree(a, b);
+    await change(a, true);
+    await areDone(a, b);
+    await until(() =>
+      expect(plans(a).behind(SERIAL).lines).toEqual([expect.stringMatching(/^c: it is silent/)]),
+    );
+    [c] = (await device.start({ c: NEXT })) as [DeviceBroker];
+    await areDone(c);
+    expect([c.token.state, device.wrongPins]).toEqual(['ready', 0]);
+  });
+
+  test('a broker that comes back without `next_pin` sends nothing until an operator says which PIN it has', async () => {
+    await startAll(NEXT);
+    await device.stop(c);
+    await change(a, true);
+    await areDone(a, b);
+    [c] = (await device.start({ c: {} })) as [DeviceBroker];
+    await until(() =>
+      expect([c.token.state, warnings(c)]).toEqual(['blocked', expect.stringContaining('cannot tell')]),
+    );
+    device.write('c', 'pin', 'new');
+    await plans(c).release(c.token, 'pin');
+    await areDone(c);
+    expect([c.token.state, device.wrongPins]).toEqual(['ready', 0]);
+  });
+
+  test('a wrong `next_pin` at one broker costs one attempt, and no session', async () => {
+    await startAll(NEXT, { next: 'typo' });
+    await change(a);
+    await until(() => expect(plans(a).behind(SERIAL).lines.join()).toMatch(/c: .*rejected the PIN/));
+    device.write('c', 'next', 'new');
+    await unblock(a);
+    await areDone(a, b, c);
+    expect([device.wrongPins, ...states(a, b, c)]).toEqual([1, 'ready', 'ready', 'ready']);
+  });
+
+  test.each(['login', 'change'] as const)('goes on after the changer has died in its %s', async (at) => {
+    await startAll(NEXT);
+    const hanging = hangs('a', at);
+    await change(a);
+    await hanging;
+    const killed = device.kill(a);
+    await until(() => expect(warnings(b)).toContain('a is changing its PIN, and is silent'));
+    a.crashWorker();
+    await killed;
+    b.crashWorker();
+    await allAre('blocked', b);
+    [a] = (await device.start({ a: NEXT })) as [DeviceBroker];
+    await areDone(a, b, c);
+    expect([device.changes, device.wrongPins, ...states(a, b, c)]).toEqual([1, 0, 'ready', 'ready', 'ready']);
+  });
+
+  test('is ended by the others when its broker has died before anything happened', async () => {
+    await startAll(NEXT);
+    await a.tokens.closeJournal();
+    await a.member.cluster.call(SerialRows, 'beginPlan', [SERIAL, 'a', 0, 0]);
+    await until(() => expect([b, c].map((one) => pinOf(one).isHeld)).toEqual([true, true]));
+    await device.kill(a);
+    await areFree(b, c);
+    await logsInAgain(b);
+  });
+
+  test('is ended by an operator when the changer is lost', async () => {
+    await startAll(NEXT);
+    const hanging = hangs('a', 'change');
+    await change(a);
+    await hanging;
+    await expect(plans(b).release(b.token, 'next_pin')).rejects.toThrow('say it there');
+    const killed = device.kill(a);
+    await until(() => expect(warnings(b)).toContain('is silent'));
+    a.crashWorker();
+    await killed;
+    await plans(b).release(b.token, 'next_pin');
+    await areDone(b, c);
+    expect(device.wrongPins).toBe(0);
+  });
+});

@@ -1,0 +1,177 @@
+/** Puts what any broker of a cluster has said of a serial into force at this one: drains, findings, `unblock`, and PIN plans. */
+
+import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import { SerialRows } from '../../../state/tables/serial-rows.ts';
+import { TokenRows } from '../../../state/tables/token-rows.ts';
+import type { PinsInForce } from '../workers/pins-in-force.ts';
+import type { SwappingToken } from '../workers/swapping-token.ts';
+import type { LoginTurns } from './login-turns.ts';
+import type { PinPlans } from './pin-plans.ts';
+import { type SerialView, unlessAway } from './serial-view.ts';
+import { TOKENS_REPORT } from './token-reports.ts';
+
+interface SharedTokensOptions {
+  readonly view: SerialView;
+  readonly turns: LoginTurns;
+  readonly plans: PinPlans;
+  readonly tokens: () => readonly SwappingToken[];
+  readonly pins: PinsInForce;
+  /** Called when an operator has unblocked it, at whichever broker. */
+  readonly onUnblocked: (token: SwappingToken) => void;
+  readonly log: Log;
+}
+
+/**
+ * A drain or a hold of the cluster becomes one of the broker's own, under its own name for the token. So whatever reads those knows
+ * of it: the next start, `doctor`, the new broker of an upgrade, and a broker that goes on alone.
+ */
+export class SharedTokens {
+  readonly #options: SharedTokensOptions;
+  readonly #view: SerialView;
+  readonly #following = new DisposableStack();
+  /** What stood against its logins at the last look: when that changes, one that is blocked tries again. */
+  readonly #standing = new WeakMap<SwappingToken, string>();
+  #said = '';
+  #failure = '';
+
+  constructor(options: SharedTokensOptions) {
+    this.#options = options;
+    this.#view = options.view;
+    const { cluster } = this.#view;
+    for (const token of options.tokens()) this.add(token);
+    this.#following.use(cluster.follow(SerialRows, () => this.#restrictAll()));
+    this.#following.use(cluster.follow(TokenRows, () => this.#restrictAll()));
+    this.#following.use(cluster.watch(() => this.#look()));
+    // It stays in the last heartbeat: a broker that has stopped is known by the tokens that it had.
+    cluster.report(TOKENS_REPORT, () => JSON.parse(this.#said || 'null'));
+    this.#look();
+  }
+
+  /** Before anybody else watches it: a device whose serial is learnt only now is out before it gets any work. */
+  add(token: SwappingToken): void {
+    let serial = token.knownSerial;
+    this.#restrict(token);
+    this.#following.defer(
+      token.watch(() => {
+        if (token.knownSerial === serial) return;
+        serial = token.knownSerial;
+        this.#restrict(token);
+      }),
+    );
+  }
+
+  /** Of a token that is drained here: at the others too, as soon as the database can be had. */
+  async drain(token: SwappingToken): Promise<void> {
+    const serial = token.knownSerial;
+    if (serial === undefined) return;
+    await unlessAway(this.#view.steps.putDrain(serial));
+    this.#restrict(token);
+  }
+
+  /** @throws Failure STATE_UNAVAILABLE */
+  async undrain({ knownSerial }: SwappingToken): Promise<void> {
+    if (knownSerial !== undefined) await this.#view.steps.removeDrain(knownSerial);
+  }
+
+  #restrictAll(): void {
+    for (const token of this.#options.tokens()) this.#restrict(token);
+  }
+
+  /** @throws when the state cannot be written: what takes away holds all the same */
+  #restrict(token: SwappingToken): void {
+    const serial = token.knownSerial;
+    if (serial === undefined) return;
+    const view = this.#view;
+    const finding = view.finding(serial);
+    if (finding !== undefined && token.state !== 'blocked') token.quarantine(finding);
+    if (view.isDrained(serial)) token.drain();
+    if (!view.hasFollowed(serial)) this.#bringIn(token, serial);
+    const isDrained = view.isDrained(serial);
+    if (isDrained && !view.own.drains().has(token.name)) view.own.putDrain(token.name);
+    if (isDrained === view.followed(serial).isDrained) return;
+    // Another firmware than before the drain waits for an operator's word at each broker, and only a drain has it compared.
+    if (!isDrained && token.stranger !== serial) {
+      view.own.removeDrain(token.name);
+      token.undrain();
+    }
+    view.noteFollowed(serial, { isDrained });
+  }
+
+  /** What was said of the token while this broker was alone, or had not reached it, is said to all. */
+  #bringIn(token: SwappingToken, serial: string): void {
+    const view = this.#view;
+    const isSuccessor = token.devices.some((device) => view.hasFollowed(device.serial));
+    if (token.isDrained && !isSuccessor && !view.isDrained(serial)) this.#start(view.steps.putDrain(serial));
+    const { pins, turns } = this.#options;
+    const { config } = token.current;
+    if (pins.rowOf(config).isHeld) this.#start(view.steps.putHold(serial));
+    this.#start(turns.bringIn(serial, pinName(pins.pinOf(config))));
+    view.noteFollowed(serial, {});
+  }
+
+  #look(): void {
+    const { tokens, turns, plans } = this.#options;
+    const reports: Record<string, unknown> = {};
+    try {
+      for (const token of tokens()) {
+        const serial = token.knownSerial;
+        if (serial === undefined) continue;
+        this.#restrict(token);
+        this.#free(token, serial);
+        this.#start(turns.settle(serial));
+        plans.look(token, serial);
+        reports[serial] = plans.report(token, serial);
+      }
+    } catch (error) {
+      this.#failed(error);
+      return;
+    }
+    const said = JSON.stringify(reports);
+    if (said !== this.#said) this.#view.cluster.announce();
+    this.#said = said;
+  }
+
+  #free(token: SwappingToken, serial: string): void {
+    this.#options.turns.followUnblocks(serial);
+    const view = this.#view;
+    const { refusedAt, unknown, isOpen, origin } = view.turn(serial);
+    const isInDoubt = unknown > 0 || (isOpen && origin !== view.cluster.origin && !view.isLive(origin));
+    const isOut = isInDoubt || refusedAt !== '' || view.finding(serial) !== undefined;
+    const standing = [isOut, view.followed(serial).unblocks].join();
+    const before = this.#standing.get(token) ?? standing;
+    this.#standing.set(token, standing);
+    if (isOut || standing === before) return;
+    this.#start(token.unblock({ isCleared: true }).then(() => this.#options.onUnblocked(token)));
+  }
+
+  #start(work: Promise<unknown>): void {
+    unlessAway(work).catch((error: unknown) => this.#failed(error));
+  }
+
+  #failed(error: unknown): void {
+    if (String(error) !== this.#failure)
+      this.#options.log('error', 'what the cluster says of a token is not followed', {
+        error: String(error),
+      });
+    this.#failure = String(error);
+  }
+
+  /** For `status`. */
+  warnings(token: SwappingToken): readonly string[] {
+    const serial = token.knownSerial;
+    if (serial === undefined) return [];
+    const refusal = token.state === 'blocked' ? undefined : this.#options.turns.refusal(serial);
+    const unblock = `then ${lastmile`tokens unblock ${token.name} --reason '…'`}`;
+    return [
+      ...(refusal === undefined ? [] : [`${refusal}, ${unblock}`]),
+      ...this.#options.plans.warnings(serial),
+    ];
+  }
+
+  async close(): Promise<void> {
+    this.#following.dispose();
+    await this.#options.plans.settled();
+  }
+}

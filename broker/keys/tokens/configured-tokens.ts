@@ -1,0 +1,405 @@
+/** The tokens of lastmile.yaml: each behind a worker process of its own, what becomes of it on record. */
+
+import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import type { LoginLedger } from '../../../hsm-adapters/supervisor/ledger.ts';
+import { pinSource } from '../../../hsm-adapters/supervisor/pin-source.ts';
+import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
+import { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
+import { workerSpec } from '../../../hsm-adapters/supervisor/worker-start.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { systemClock } from '../../audit/write/clock.ts';
+import type { Judging } from '../../common/config/file-checks.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { RestrictionWrites } from '../../state/restriction-writes.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { PinRows } from '../../state/tables/pin-rows.ts';
+import { KnownTokenRows, TokenRows, type TokenStore } from '../../state/tables/token-rows.ts';
+import type { TokenKeys } from '../token-keys.ts';
+import { acceptToken } from './accept-token.ts';
+import { shareTokens } from './cluster/share.ts';
+import { StoredLedger } from './login-ledger.ts';
+import type { ProcessUsers } from './process-users.ts';
+import { TokenJournal } from './token-journal.ts';
+import { PIPELINING } from './token-pool.ts';
+import { restrictedUnderOtherName } from './workers/other-names.ts';
+import { PinsInForce } from './workers/pins-in-force.ts';
+import type { Swapped, SwappingToken } from './workers/swapping-token.ts';
+import { TokenWorkers } from './workers/token-workers.ts';
+
+const SETTLE_MS = 10_000;
+/** Times a token may end before it serves: one may be bad luck, and the others are wanted. */
+const CHANCES = 2;
+/** One after the other: two at once would each count on the other token. */
+const DRAINS = 'drain';
+
+interface ConfiguredTokensOptions {
+  readonly config: Judging & { readonly tokens: readonly TokenConfig[]; readonly state: string };
+  readonly users: ProcessUsers;
+  readonly store: StateStore;
+  readonly cluster?: Cluster | undefined;
+  readonly writes: RestrictionWrites;
+  readonly audit: Pick<Sequencer, 'append'> & { readonly reader: Pick<Sequencer['reader'], 'query'> };
+  readonly log: Log;
+  /** The ledger that a token's workers go by, where that is not simply this broker's own. */
+  readonly viaLedger?: (name: string, own: LoginLedger) => LoginLedger;
+  /** Default `createTokenAdapter`. */
+  readonly supervise?: typeof createTokenAdapter;
+}
+
+/**
+ * Owns the workers and the journal of what becomes of them. `closeJournal` comes before the log is closed, `close` after:
+ * a token signs the log's last checkpoint.
+ */
+export class ConfiguredTokens {
+  readonly #all: SwappingToken[] = [];
+  /** Always the same array, which changes when a token is added or removed: copy it to go through it across an `await`. */
+  readonly all: readonly SwappingToken[] = this.#all;
+  readonly workers: TokenWorkers;
+  /** What all their workers were asked to do with keys. */
+  readonly meter = new UseMeter();
+  /** By name; of removed tokens too. */
+  readonly #users = new Map<string, ProcessUsers['workers'][number]>();
+  #onState: ((token: TokenAdapter) => void) | undefined;
+  readonly #options: ConfiguredTokensOptions;
+  readonly #ledger: StoredLedger;
+  readonly #pins: PinsInForce;
+  #keys: TokenKeys | undefined;
+  readonly #store: TokenStore;
+  readonly #writes: RestrictionWrites;
+  readonly #journal: TokenJournal;
+  readonly #log: Log;
+  /** Then nobody is to be alarmed by what the tokens do. */
+  #isClosing = false;
+
+  /** Starts their workers. One that an operator took out of service stays so. */
+  static async open(options: ConfiguredTokensOptions): Promise<ConfiguredTokens> {
+    const store = portOf(TokenRows, options.store);
+    const pins = await PinsInForce.open({
+      store: portOf(PinRows, options.store),
+      known: new KnownTokenRows(options.store),
+      audit: options.audit,
+    });
+    return new ConfiguredTokens(options, store, await learnFromLog(options), await store.drains(), pins);
+  }
+
+  private constructor(
+    options: ConfiguredTokensOptions,
+    store: TokenStore,
+    untold: ReadonlySet<string>,
+    drained: ReadonlySet<string>,
+    pins: PinsInForce,
+  ) {
+    const { config, users, writes, audit, log } = options;
+    this.#store = store;
+    this.#writes = writes;
+    this.#log = log;
+    this.#options = options;
+    this.#pins = pins;
+    this.#ledger = new StoredLedger({ store, labels: new KnownTokenRows(options.store), writes, untold });
+    this.workers = new TokenWorkers({
+      config,
+      pins,
+      audit,
+      log,
+      tokens: () => this.all,
+      keys: () => this.#keys!,
+      ledger: (name) => this.ledgerOf(name),
+    });
+    this.#journal = new TokenJournal({
+      audit,
+      clock: systemClock,
+      onFailure: (error) => log('error', 'what became of a token is not on record', { error: String(error) }),
+    });
+    for (const [i, token] of config.tokens.entries())
+      this.#all.push(this.#start(token, users.workers[i], drained.has(token.name)));
+    this.share(options.cluster);
+  }
+
+  /** The new broker of an upgrade has its tokens before it has its cluster. Until then the old one has kept their ledger. */
+  share(cluster: Cluster | undefined): void {
+    if (cluster === undefined) return;
+    const { store, log } = this.#options;
+    const ledgerOf = (name: string): LoginLedger => this.ledgerOf(name);
+    shareTokens({
+      store,
+      cluster,
+      ledger: this.#ledger,
+      ledgerOf,
+      workers: this.workers,
+      pins: this.#pins,
+      log,
+    });
+  }
+
+  #start(first: TokenConfig, user: ProcessUsers['workers'][number], isDrained: boolean): SwappingToken {
+    const { users, store, log, supervise = createTokenAdapter } = this.#options;
+    this.#users.set(first.name, user);
+    return this.workers.open(first, isDrained, ({ config, ...rest }) =>
+      supervise({
+        ...rest,
+        config,
+        objection: (found) =>
+          restrictedUnderOtherName(store, this.all, config, found.serial) ?? rest.objection(found),
+        ledger:
+          this.#options.viaLedger?.(config.name, this.ledgerOf(config.name)) ?? this.ledgerOf(config.name),
+        // The user id stays with the token, whose files belong to it; the groups are those of the settings.
+        user: user && { ...user, groups: users.roles.worker(0, config.groups)?.groups ?? [] },
+        meter: this.meter,
+        pipelining: PIPELINING + 2,
+        log: (line) => log('warn', line, { token: config.name }),
+      }),
+    );
+  }
+
+  /** Before the first `reconfigure`. The keys are made after the tokens, of which they need the list. */
+  proveWith(keys: TokenKeys): void {
+    this.#keys = keys;
+  }
+
+  /** The settings in force: after a swap that went back, the earlier ones. @throws Failure */
+  configOf(name: string): TokenConfig {
+    return this.#named(name).current.config;
+  }
+
+  /**
+   * Gives a token a fresh worker with these settings, without a gap: see `SwappingToken`. Resolves at the swap. The old worker
+   * stands by for `trialMs` (default 30 s), and takes over again if the new one fails.
+   *
+   * @throws Failure CONFLICT when the new worker fails before the swap: nothing has changed
+   */
+  async reconfigure(name: string, config: TokenConfig, trialMs?: number): Promise<Swapped> {
+    return await this.workers.reconfigure(this.#named(name), config, trialMs);
+  }
+
+  /** This broker's record of a token's logins, in state and log. */
+  ledgerOf(name: string): LoginLedger {
+    return this.#journal.ledger(this.#ledger, name);
+  }
+
+  /** Of the workers, in the order of `all`. */
+  get users(): ProcessUsers['workers'] {
+    return this.all.map(({ name }) => this.#users.get(name));
+  }
+
+  /** What a start of the broker does before it has workers with these settings. @throws Error when they cannot be started */
+  async prepareToStart(tokens: readonly TokenConfig[]): Promise<void> {
+    // Throws now what their start would throw when other parts have switched.
+    for (const config of tokens)
+      workerSpec(
+        config,
+        pinSource(config.pin, () => undefined),
+        undefined,
+      );
+    if ((await learnFromLog({ ...this.#options, config: { tokens } })).size > 0)
+      throw new Error(
+        'the log cannot be read, so that it is not known which devices these tokens were before',
+      );
+  }
+
+  /**
+   * What is known under a name holds for a token that is added under it: its serial, its drain, its refused logins.
+   *
+   * @returns what starts their workers
+   * @throws Error when one cannot be started
+   */
+  async prepareToAdd(tokens: readonly TokenConfig[]): Promise<() => readonly TokenAdapter[]> {
+    await this.prepareToStart(tokens);
+    const others = [...this.#users].filter(([name]) => !tokens.some((token) => token.name === name));
+    const users = await this.#options.users.moreWorkers(
+      tokens,
+      others.map(([, user]) => user),
+    );
+    const drained = await this.#store.drains();
+    return () =>
+      tokens.map((config, i) => {
+        const token = this.#start(config, users[i], drained.has(config.name));
+        this.#all.push(token);
+        this.workers.shared?.tokens.add(token);
+        this.#watch(token);
+        // It may have been removed in the middle of a PIN change.
+        void this.workers.pins.goOn(token);
+        return token;
+      });
+  }
+
+  /** It gets nothing more. The caller closes it when it has answered what it has. */
+  remove(token: SwappingToken): void {
+    this.#all.splice(this.#all.indexOf(token), 1);
+    token.drain();
+  }
+
+  /** From now on what becomes of them is on record. `onState` hears of every change. */
+  watch(onState: (token: TokenAdapter) => void): void {
+    this.#onState = onState;
+    for (const token of this.all) this.#watch(token);
+  }
+
+  #watch(token: SwappingToken): void {
+    this.#journal.watch(token);
+    token.watch(() => {
+      if (!this.all.includes(token)) return;
+      const isExpected = token.state === 'ready' || token.state === 'starting' || this.#isClosing;
+      this.#log(isExpected ? 'info' : 'warn', `token ${token.state}`, {
+        token: token.name,
+        ...(token.advice === undefined ? {} : { advice: token.advice }),
+      });
+      this.#onState?.(token);
+    });
+  }
+
+  /** Until every token serves, is blocked, or has had its chances. */
+  settled(tokens: readonly TokenAdapter[] = this.all): Promise<void> {
+    const ends = new Map<TokenAdapter, number>();
+    const isSettled = (): boolean =>
+      tokens.every(
+        (token) =>
+          (token.state !== 'starting' && token.state !== 'down') || (ends.get(token) ?? 0) >= CHANCES,
+      );
+    if (isSettled()) return Promise.resolve();
+    return new Promise((resolve) => {
+      const stops: (() => void)[] = [];
+      const done = (): void => {
+        clearTimeout(timer);
+        for (const stop of stops) stop();
+        resolve();
+      };
+      const timer = setTimeout(done, SETTLE_MS);
+      for (const token of tokens) {
+        let before = token.state;
+        stops.push(
+          token.watch(() => {
+            if (token.state === 'down' && before !== 'down') ends.set(token, (ends.get(token) ?? 0) + 1);
+            before = token.state;
+            if (isSettled()) done();
+          }),
+        );
+      }
+    });
+  }
+
+  /** Lets a login be tried again. @throws Failure */
+  async unblock(name: string): Promise<void> {
+    await this.workers.unblock(this.#named(name));
+  }
+
+  /** Another token has taken the place of the known one, and an operator says that it may. @throws Failure */
+  accept(name: string, serial: string): Promise<void> {
+    return acceptToken(this.all, name, serial);
+  }
+
+  /**
+   * Takes a token out of service, also after a restart.
+   *
+   * @param check throws where that must not be, by the tokens that serve when its turn comes
+   * @returns how many operations it still has
+   * @throws Failure
+   */
+  drain(name: string, check: () => void): Promise<number> {
+    const token = this.#named(name);
+    // In turn with `undrain`, so that memory and state end with the same value.
+    return this.#writes.inTurn(DRAINS, async () => {
+      check();
+      await this.#writes.restrict({
+        about: `drain ${name}`,
+        outcome: `token ${name} is drained`,
+        apply: () => token.drain(),
+        write: async () => {
+          await this.#store.putDrain(name);
+          await this.workers.shared?.tokens.drain(token);
+        },
+      });
+      return token.inFlight;
+    });
+  }
+
+  /** @throws Failure */
+  undrain(name: string): Promise<void> {
+    const token = this.#named(name);
+    return this.#writes.inTurn(DRAINS, async () => {
+      // Only the drain has firmware and mode compared: without it the next broker would log in.
+      if (token.stranger !== undefined && token.stranger === token.knownSerial)
+        throw new Failure('CONFLICT', `token ${name} stays drained: ${token.advice}`);
+      await this.#writes.allow(`drain ${name}`, async () => {
+        await this.workers.shared?.tokens.undrain(token);
+        await this.#store.removeDrain(name);
+      });
+      token.undrain();
+    });
+  }
+
+  /** Writes what it still has, while the log is open. What the tokens do from now on is not told. */
+  async closeJournal(): Promise<void> {
+    this.#isClosing = true;
+    await this.#ledger.close();
+    await this.workers.shared?.tokens.close();
+    this.#journal.close();
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.all.map((token) => token.close()));
+  }
+
+  #named(name: string): SwappingToken {
+    const token = this.all.find((candidate) => candidate.name === name);
+    if (token === undefined) throw new Failure('REQUEST_INVALID', 'there is no token of that name');
+    return token;
+  }
+}
+
+const PAGE = 1000;
+
+/**
+ * Tokens that the state has no serial for may have been logged into all the same: by a broker that did not remember
+ * it, or before an older state was put back. The log has every login.
+ *
+ * @returns the names of those of which that cannot be told
+ */
+async function learnFromLog({
+  config,
+  store,
+  audit,
+  log,
+}: Pick<ConfiguredTokensOptions, 'store' | 'audit' | 'log'> & {
+  readonly config: { readonly tokens: readonly TokenConfig[] };
+}): Promise<ReadonlySet<string>> {
+  const rows = new KnownTokenRows(store);
+  const wanted = new Map(
+    config.tokens.flatMap(({ name, label }) =>
+      label === undefined || rows.knownSerial(name, label) !== undefined ? [] : [[name, label] as const],
+    ),
+  );
+  try {
+    for (let before: number | undefined; wanted.size > 0; ) {
+      const found = await audit.reader.query({
+        kind: 'token',
+        operation: 'login-accepted',
+        limit: PAGE,
+        before,
+      });
+      for (const { entry } of found) {
+        const { name, token } = entry.detail ?? {};
+        if (typeof name !== 'string' || typeof token !== 'string') continue;
+        const label = wanted.get(name);
+        if (label === undefined) continue;
+        rows.putKnownSerial(name, label, token);
+        wanted.delete(name);
+      }
+      if (found.length < PAGE) return new Set();
+      before = found.at(-1)?.leafIndex;
+    }
+    return new Set();
+  } catch (error) {
+    log(
+      'error',
+      'the log does not tell which tokens there were: none is logged into that the state does not know',
+      {
+        tokens: [...wanted.keys()].join(', '),
+        error: String(error),
+      },
+    );
+    return new Set(wanted.keys());
+  }
+}

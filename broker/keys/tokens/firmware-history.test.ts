@@ -1,0 +1,50 @@
+import { expect, it } from 'vitest';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+import { FirmwareHistory } from './firmware-history.ts';
+
+/** What each start and each change of a token has left in the log, the oldest first. */
+const GENERATIONS = [
+  ['2026-01-01T00:00:00.000Z', { name: 'a', serial: '01', firmware: '7.7' }, { name: 'b', state: 'down' }],
+  [
+    '2026-02-01T00:00:00.000Z',
+    { name: 'a', serial: '01', firmware: '7.7' },
+    { serial: '02', firmware: '7.9' },
+  ],
+  [
+    '2026-03-01T00:00:00.000Z',
+    { name: 'a', serial: '01', firmware: '7.9' },
+    { serial: '02', firmware: '7.9' },
+  ],
+] as const;
+
+/** Two entries a page. */
+const LOG = {
+  queryPage: async ({ before = GENERATIONS.length }: { readonly before: number | undefined }) => {
+    const from = Math.max(0, before - 2);
+    const entries = GENERATIONS.slice(from, before).map(([time, ...tokens]) => ({
+      entry: { time, detail: { tokens } } as unknown as Entry,
+    }));
+    return { entries: entries.reverse(), continueBefore: from === 0 ? undefined : from };
+  },
+};
+
+it.each([
+  ['2026-02-15', 'created', ['01'], ['7.7']],
+  ['2026-03-15', 'created', ['01'], ['7.9']],
+  ['2026-02-15', 'replicated', ['01', '02'], ['7.7', '7.9']],
+  ['2026-03-15', 'replicated', ['01', '02'], ['7.9']],
+  // The token was away, or belongs to another broker.
+  ['2026-01-15', 'created', ['02'], ['']],
+  ['2026-03-15', 'created', ['03'], ['']],
+  ['2025-12-15', 'created', ['01'], ['']],
+  // It was made before it came.
+  ['2026-03-15', 'bound', ['01'], ['']],
+  ['2026-03-15', 'imported', ['01'], ['']],
+])('a key of %s, %s on %j, was made on %j', async (createdAt, provenance, serials, expected) => {
+  const history = await FirmwareHistory.read(LOG, new AbortController().signal);
+  const [first, ...others] = serials.map((tokenSerial) => ({ tokenSerial }));
+  // One that was taken off since was there all the same.
+  const version = { createdAt, provenance, objects: [first], takenOff: others } as unknown as KeyVersion;
+  expect(history.madeOn(version)).toEqual(expected);
+});

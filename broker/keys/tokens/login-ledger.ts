@@ -1,0 +1,171 @@
+/** Logins and findings of tokens in the broker's state, durable before anybody goes by them. */
+
+import type { Device } from '../../../hsm-adapters/adapter.ts';
+import type { Hindrance, LoginLedger, PinFlags } from '../../../hsm-adapters/supervisor/ledger.ts';
+import type { RestrictionWrites } from '../../state/restriction-writes.ts';
+import type { KnownTokenRows, TokenStore } from '../../state/tables/token-rows.ts';
+import { unlessAway } from './cluster/serial-view.ts';
+import type { SharedLogins } from './cluster/share.ts';
+
+interface StoredLedgerOptions {
+  readonly store: TokenStore;
+  /** Which token a label stands for. */
+  readonly labels: KnownTokenRows;
+  readonly writes: RestrictionWrites;
+  /** Names of which it could not be found out whether there was a token before. */
+  readonly untold: ReadonlySet<string>;
+}
+
+/** A login that has no outcome so long after its attempt will get none: its worker has died or hangs. */
+const LOGIN_MS = 5_000;
+
+/**
+ * A token counts wrong PINs and then locks; every worker and every restart holds the same PIN, so one wrong PIN must cost one
+ * try in all (`tokens unblock` clears it). A token that returned wrong bytes is no better for a restart of the broker.
+ *
+ * What is asked about one token is answered in turn: a worker that logs in again finds what became of the login before.
+ */
+export class StoredLedger implements LoginLedger {
+  readonly #options: StoredLedgerOptions;
+  /** Logins under way, by serial. */
+  readonly #open = new Map<string, PromiseWithResolvers<void>>();
+  #isClosed = false;
+  /** Set where other brokers have the tokens too. What is restricted then is kept by the cluster until its journal has it. */
+  shared: SharedLogins | undefined;
+
+  constructor(options: StoredLedgerOptions) {
+    this.#options = options;
+  }
+
+  /** Admits no further login, and waits for those under way: the next broker would count an attempt without an outcome as spent. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([...this.#open.values()].map(({ promise }) => promise));
+  }
+
+  async recordAttempt(
+    tokenSerial: string,
+    pinReference: string,
+    isUncounted: boolean,
+    flags: Omit<PinFlags, 'isUncounted'> = { isCounted: !isUncounted, isFresh: true },
+  ): Promise<number | 'rejected' | 'unfinished' | Hindrance> {
+    if (this.shared === undefined || this.#isClosed)
+      return this.#begin(tokenSerial, pinReference, isUncounted);
+    const { turns } = this.shared;
+    const hindrance = await turns.take(tokenSerial, pinReference, { ...flags, isUncounted });
+    if (hindrance !== undefined) return hindrance;
+    let attempt: number | 'rejected' | 'unfinished' | undefined;
+    try {
+      attempt = await this.#begin(tokenSerial, pinReference, isUncounted);
+      return attempt;
+    } finally {
+      if (typeof attempt !== 'number') await turns.end(tokenSerial, false);
+    }
+  }
+
+  async #begin(
+    tokenSerial: string,
+    pinReference: string,
+    isUncounted: boolean,
+  ): Promise<number | 'rejected' | 'unfinished'> {
+    const { store, writes } = this.#options;
+    if (this.#isClosed) throw new Error('the broker is ending');
+    const attempt = await writes.inTurn(`login ${tokenSerial}`, () =>
+      store.beginLogin(tokenSerial, pinReference, isUncounted),
+    );
+    if (typeof attempt === 'number') {
+      const login = Promise.withResolvers<void>();
+      setTimeout(login.resolve, LOGIN_MS).unref();
+      this.#open.set(tokenSerial, login);
+    }
+    return attempt;
+  }
+
+  async recordOutcome(
+    tokenSerial: string,
+    pinReference: string,
+    outcome: 'accepted' | 'rejected',
+  ): Promise<void> {
+    const { store, writes } = this.#options;
+    const write = (): Promise<void> => store.putLoginOutcome(tokenSerial, pinReference, outcome);
+    const login = this.#open.get(tokenSerial);
+    const turns = this.shared?.turns;
+    try {
+      if (outcome === 'accepted') await writes.inTurn(`login ${tokenSerial}`, write);
+      else
+        await Promise.all([
+          turns?.refuse(tokenSerial, pinReference),
+          writes.forbid(`login ${tokenSerial}`, write),
+        ]);
+    } finally {
+      if (turns !== undefined) await turns.end(tokenSerial, outcome === 'accepted');
+    }
+    login?.resolve();
+  }
+
+  async recordNoOutcome(tokenSerial: string): Promise<void> {
+    if (this.shared === undefined) return;
+    const login = this.#open.get(tokenSerial);
+    await this.shared.turns.end(tokenSerial, false);
+    login?.resolve();
+  }
+
+  async lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'> {
+    const { store, writes } = this.#options;
+    const last = await writes.inTurn(`login ${tokenSerial}`, () => {
+      this.shared?.turns.followUnblocks(tokenSerial);
+      return store.lastLogin(tokenSerial, pinReference);
+    });
+    if (last === undefined || last.outcome === 'accepted' || last.outcome === 'cleared') return 'clear';
+    return last.outcome === 'rejected' ? 'rejected' : 'unfinished';
+  }
+
+  async clear(tokenSerial: string): Promise<void> {
+    const { store, writes } = this.#options;
+    const turns = this.shared?.turns;
+    if (turns !== undefined) await turns.unblock(tokenSerial);
+    await writes.allow(`login ${tokenSerial}`, async () =>
+      turns === undefined ? store.clearLogins(tokenSerial) : turns.followUnblocks(tokenSerial),
+    );
+  }
+
+  async recordFinding(tokenSerial: string, finding: string): Promise<void> {
+    const { store, writes } = this.#options;
+    const write = (): Promise<void> => store.putFinding(tokenSerial, finding);
+    if (this.shared === undefined) await writes.forbid(`finding ${tokenSerial}`, write);
+    // Said again, another broker's finding could arrive after the operator's `unblock`.
+    else if (this.shared.view.finding(tokenSerial) === undefined) await unlessAway(write());
+  }
+
+  async finding(tokenSerial: string): Promise<string | undefined> {
+    const { store, writes } = this.#options;
+    if (this.shared !== undefined) return this.shared.view.finding(tokenSerial);
+    return writes.inTurn(`finding ${tokenSerial}`, () => store.finding(tokenSerial));
+  }
+
+  clearFinding(tokenSerial: string): Promise<void> {
+    const { store, writes } = this.#options;
+    return writes.allow(`finding ${tokenSerial}`, () => store.clearFinding(tokenSerial));
+  }
+
+  devices(name: string): readonly Device[] {
+    return this.#options.labels.devices(name) as readonly Device[];
+  }
+
+  rememberDevice(name: string, device: Device): void {
+    this.#options.labels.putDevice(name, device);
+  }
+
+  knownSerial(name: string, label: string): string | undefined {
+    return this.#options.labels.knownSerial(name, label);
+  }
+
+  rememberSerial(name: string, label: string, tokenSerial: string): void {
+    const { labels, untold } = this.#options;
+    if (untold.has(name) && labels.knownSerial(name, label) === undefined)
+      throw new Error(
+        'which token it was before cannot be told, because the log cannot be read: mend the log, then restart the broker',
+      );
+    labels.putKnownSerial(name, label, tokenSerial);
+  }
+}

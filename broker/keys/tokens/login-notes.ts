@@ -1,0 +1,88 @@
+/** Writes the entries about logins: attempts that follow each other quickly are one entry, with their count. */
+
+import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
+import type { Clock } from '../../audit/write/clock.ts';
+
+export type NoteDetail = { readonly [name: string]: EntryValue | undefined };
+type WriteNote = (operation: string, decision: EntryDraft['decision'], detail: NoteDetail) => void;
+
+interface Pending {
+  readonly operation: string;
+  readonly decision: EntryDraft['decision'];
+  readonly detail: NoteDetail;
+}
+
+/**
+ * Entries of the attempts to log in to one token with one PIN, in the order in which they were made: what the last of them
+ * says is where the ledger stands, so that a ledger that was put back from an older copy can be put right from the log.
+ *
+ * A worker that ends and begins a hundred times a second is one entry a second, with the count. The outcome of an attempt
+ * that has an entry has one too, at once.
+ */
+export class LoginNotes {
+  readonly #about: NoteDetail;
+  readonly #write: WriteNote;
+  readonly #clock: Clock;
+  readonly #quietMs: number;
+  #attempt = 0;
+  #isTold = false;
+  #pending: Pending | undefined;
+  #untold = 0;
+  #cancel: (() => void) | undefined;
+
+  constructor(about: NoteDetail, options: { write: WriteNote; clock: Clock; quietMs: number }) {
+    this.#about = about;
+    this.#write = options.write;
+    this.#clock = options.clock;
+    this.#quietMs = options.quietMs;
+  }
+
+  /** @param number of the attempt, as the ledger counts them */
+  attempted(number: number): void {
+    this.#attempt = number;
+    const note = this.#note('login', 'allow', 'unknown');
+    this.#isTold = this.#cancel === undefined;
+    if (this.#isTold) {
+      this.#tell(note);
+      return;
+    }
+    this.#pending = note;
+    this.#untold += 1;
+  }
+
+  ended(outcome: 'accepted' | 'rejected'): void {
+    const note = this.#note(`login-${outcome}`, outcome === 'accepted' ? 'allow' : 'deny', outcome);
+    if (this.#isTold) this.#tell(note);
+    else this.#pending = note;
+    this.#isTold = false;
+  }
+
+  /** Writes what waits. */
+  flush(): void {
+    const pending = this.#pending;
+    if (pending === undefined) return;
+    this.#isTold = pending.operation === 'login';
+    this.#pending = undefined;
+    const changes = this.#untold;
+    this.#untold = 0;
+    this.#tell(changes > 1 ? { ...pending, detail: { ...pending.detail, changes } } : pending);
+  }
+
+  close(): void {
+    this.#cancel?.();
+    this.flush();
+    this.#cancel?.();
+  }
+
+  #note(operation: string, decision: EntryDraft['decision'], outcome: string): Pending {
+    return { operation, decision, detail: { ...this.#about, attempt: this.#attempt, outcome } };
+  }
+
+  #tell({ operation, decision, detail }: Pending): void {
+    this.#write(operation, decision, detail);
+    this.#cancel ??= this.#clock.after(this.#quietMs, () => {
+      this.#cancel = undefined;
+      this.flush();
+    });
+  }
+}

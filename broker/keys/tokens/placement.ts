@@ -1,0 +1,33 @@
+/** The tokens that have a version of a key: as the name of a queue, and as the reason why none of them can be used. */
+
+import { isServing } from '../../../hsm-adapters/adapter.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+import type { TokenKeys } from '../token-keys.ts';
+
+const PLACEMENTS = new WeakMap<KeyVersion, string>();
+
+export function placementOf(version: KeyVersion | undefined): string {
+  if (version === undefined) return '';
+  let placement = PLACEMENTS.get(version);
+  if (placement === undefined) {
+    placement = version.objects
+      .map((object) => object.tokenSerial)
+      .toSorted()
+      .join(' ');
+    PLACEMENTS.set(version, placement);
+  }
+  return placement;
+}
+
+export function nothingServes(version: KeyVersion | undefined, keys: TokenKeys): Failure {
+  if (version === undefined) return new Failure('TOKEN_UNREACHABLE', 'no token can be reached');
+  const holders = version.objects.map((object) => keys.tokenOf(object.tokenSerial));
+  if (holders.some((token) => token !== undefined && isServing(token) && keys.isRefuted(token, version.id))) {
+    return new Failure('KEY_UNUSABLE', 'catalog and token disagree about the key: tell your operator');
+  }
+  if (holders.length > 0 && holders.every((token) => token?.state === 'blocked')) {
+    return new Failure('TOKEN_LOGIN_BLOCKED', "the token's login is blocked: an operator must unblock it");
+  }
+  return new Failure('TOKEN_UNREACHABLE', 'no token that holds the key can be reached');
+}

@@ -1,0 +1,106 @@
+/**
+ * Brings a token back after maintenance or an exchange. No plan is stored: what is left to do follows from the catalog, the proofs
+ * and the rotations each time, so that every step can be repeated, also after a crash.
+ */
+
+import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { deviceText } from '../../../hsm-adapters/firmware.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { givesWay } from '../../state/tables/rotation-rows.ts';
+import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
+import { isGivenUp } from '../key-state.ts';
+import { isLost, lostOn, placesOf } from '../replicas.ts';
+import type { Rotation } from '../rotation/step.ts';
+import type { TokenKeys } from '../token-keys.ts';
+
+interface Sources {
+  readonly catalog: KeyCatalog;
+  readonly keys: TokenKeys;
+}
+
+/** Has the device read again where no request depends on its worker, and every key proven again. */
+export async function lookAgain(keys: TokenKeys, token: TokenAdapter): Promise<void> {
+  if (isServing(token)) {
+    await keys.proveAll(token);
+    // Otherwise its module may still show a device that was initialised again since.
+    if (keys.report(token).proven.length > 0) return;
+  }
+  await token.reconnect();
+}
+
+/**
+ * What gives a key a version on all of its tokens again. `begin`: a rotation. `redo`: its rotation makes the next version once more,
+ * for that has lost a replica too. `hurry`: its rotation stops waiting, for no token has the version in use. `wait`: its rotation
+ * as it is. `none`: it has one, or nothing is made with the key.
+ */
+export function remedyFor(
+  { catalog, keys }: Sources,
+  key: string,
+  rotation: Rotation | undefined,
+): 'begin' | 'redo' | 'hurry' | 'wait' | 'none' {
+  if (isReservedKeyName(key)) return 'none';
+  const isShort = (version: KeyVersion | undefined): boolean =>
+    version !== undefined && lostOn(version, keys).length > 0;
+  const inUse = catalog.find(key, 0);
+  // A new rotation takes over from one that only keeps the version before.
+  if (rotation === undefined || givesWay(rotation)) {
+    return isShort(inUse) && inUse?.decryptOnly === false ? 'begin' : 'none';
+  }
+  // Before its first step is on record, a rotation takes over a version that is prepared.
+  const next = rotation.version === 0 ? preparedVersion(catalog, key) : catalog.find(key, rotation.version);
+  // Whoever has suspended the next version does not want another one in use.
+  if (next?.state === 'suspended') return 'wait';
+  if (isShort(next)) return 'redo';
+  const isDown = inUse !== undefined && isLost(inUse, keys);
+  return isDown && (rotation.version === 0 || rotation.waitMs !== undefined) ? 'hurry' : 'wait';
+}
+
+export function preparedVersion(catalog: KeyCatalog, key: string): KeyVersion | undefined {
+  const newest = catalog.versions(key).at(-1);
+  return newest?.state === 'pre-activation' ? newest : undefined;
+}
+
+/** GetReadmissionResponse of admin.proto. */
+export function describeReadmission(
+  sources: Sources,
+  token: TokenAdapter,
+  rotations: readonly Rotation[],
+): object {
+  const { catalog, keys } = sources;
+  const rotationOf = new Map(rotations.map((rotation) => [rotation.key, rotation]));
+  const versions = catalog
+    .all()
+    .filter((version) => !isGivenUp(version.state) && placesOf(version, keys).includes(token));
+  const proven = new Set(keys.report(token).proven);
+  const known = token.devices.find(({ serial }) => serial === token.knownSerial);
+  const serials = new Set(versions.flatMap(({ objects }) => objects.map(({ tokenSerial }) => tokenSerial)));
+  return {
+    state: token.state,
+    advice: token.advice ?? '',
+    known: known === undefined ? '' : deviceText(known),
+    found: token.info === undefined ? '' : deviceText(token.info),
+    needsAcceptance: token.stranger !== undefined,
+    proving: keys.isProving(token),
+    proven: proven.size,
+    missing: versions
+      .filter(({ id }) => !proven.has(id))
+      .map((version) => ({
+        key: version.name,
+        version: version.version,
+        state: version.state,
+        purpose: version.purpose,
+        inUse: catalog.find(version.name, 0) === version,
+        leftOn: placesOf(version, keys)
+          .filter((other) => other !== token && !lostOn(version, keys).includes(other))
+          .map(({ name }) => name),
+      })),
+    toReplace: [...new Set(versions.map(({ name }) => name))].filter((key) => {
+      const rotation = rotationOf.get(key);
+      const remedy = remedyFor(sources, key, rotation);
+      return remedy === 'wait' ? rotation?.step === 'prepare' : remedy !== 'none';
+    }),
+    formerSerials: token.devices
+      .map(({ serial }) => serial)
+      .filter((serial) => serials.has(serial) && keys.tokenOf(serial) === undefined),
+  };
+}

@@ -1,0 +1,141 @@
+/** Which of `pin` and `next_pin` a token is sent, and when it is sent neither. */
+
+import { statSync } from 'node:fs';
+import type { PinReference, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
+import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import type { AuditLog } from '../../../audit/entry/entry.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { PinRow, PinStore } from '../../../state/tables/pin-rows.ts';
+import type { KnownTokenRows } from '../../../state/tables/token-rows.ts';
+
+export const releaseAdvice = (serial: string): string =>
+  `${lastmile`tokens release ${serial} --use next_pin --reason '…'`} (or \`--use pin\`) says which PIN the token has now`;
+
+/** Whether the token has the next PIN of this row. */
+export const hasChanged = ({ step }: PinRow): boolean => step === 'changed' || step === 'done';
+
+/**
+ * `PinRow.written` as it would be now; of a file that cannot be looked at, the error's code. Not the size, which is the length of
+ * the PIN; and not of a credential, which systemd writes at every start.
+ */
+export function writtenAt(pin: PinReference | undefined): string {
+  if (pin?.kind !== 'file') return '';
+  try {
+    return String(statSync(pin.path, { bigint: true }).mtimeNs);
+  } catch (error) {
+    return String((error as NodeJS.ErrnoException).code);
+  }
+}
+
+/** Why `next_pin` may no longer hold the next PIN of this row, with the way on; undefined: nothing shows that. */
+export function rewritten({ serial, next, written }: PinRow, { nextPin }: TokenConfig): string | undefined {
+  if (written === '' || pinName(nextPin) !== next || writtenAt(nextPin) === written) return undefined;
+  return `${next} was rewritten or removed while it was in use as \`next_pin\`, and no login is tried with it: put the PIN that the token has now where \`pin\` leads, then ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`;
+}
+
+interface PinsOptions {
+  readonly store: PinStore;
+  readonly known: Pick<KnownTokenRows, 'devices' | 'knownSerial'>;
+  readonly audit: Pick<AuditLog, 'append'>;
+}
+
+/** The rows of `PinStore` in memory. A row is durable before it counts; its entry follows, and `PinReplay` reads that. */
+export class PinsInForce {
+  readonly #options: PinsOptions;
+  readonly #rows = new Map<string, PinRow>();
+  /** Serials whose row may have no entry yet. */
+  readonly #unrecorded = new Set<string>();
+
+  static async open(options: PinsOptions): Promise<PinsInForce> {
+    const pins = new PinsInForce(options);
+    await pins.load();
+    return pins;
+  }
+
+  private constructor(options: PinsOptions) {
+    this.#options = options;
+  }
+
+  /** Reads the store again. Whether a row's entry was written before a crash is not known, so each gets one more. */
+  async load(): Promise<void> {
+    for (const row of await this.#options.store.all()) {
+      this.#rows.set(row.serial, row);
+      this.#unrecorded.add(row.serial);
+    }
+  }
+
+  /** A device that has taken the place of another is sent the PIN that the other had last. */
+  rowOf(config: TokenConfig, serial: string = this.#serialOf(config)): PinRow {
+    const own = this.#rows.get(serial);
+    if (own !== undefined) return own;
+    const earlier = this.#options.known
+      .devices(config.name)
+      .flatMap((device) => this.#rows.get(device.serial) ?? []);
+    const blank = { serial, number: 0, isHeld: false, step: 'none', old: '', next: '', written: '' } as const;
+    const isInUse = earlier.some((row) => hasChanged(row) && row.next === pinName(config.pin));
+    const last = isInUse
+      ? undefined
+      : earlier.find((row) => hasChanged(row) && row.old === pinName(config.pin));
+    return last === undefined
+      ? blank
+      : { ...blank, step: 'done', old: last.old, next: last.next, written: last.written };
+  }
+
+  #serialOf({ name, label, serial }: TokenConfig): string {
+    return (label === undefined ? serial : this.#options.known.knownSerial(name, label)) ?? '';
+  }
+
+  /** `next_pin` from the change on, for as long as lastmile.yaml still has the old one as `pin`. */
+  pinOf(config: TokenConfig): PinReference {
+    const row = this.rowOf(config);
+    const isNext = hasChanged(row) && row.old === pinName(config.pin) && row.next === pinName(config.nextPin);
+    return isNext ? config.nextPin! : config.pin;
+  }
+
+  /** Why a worker that has `pin` (as `pinName` writes it) must not log in now. */
+  objection(config: TokenConfig, pin: string, serial?: string): string | undefined {
+    const row = this.rowOf(config, serial);
+    if (row.isHeld)
+      return `its logins are held while its PIN is changed elsewhere; ${releaseAdvice(row.serial)}`;
+    if (row.step === 'changing')
+      return `its logins are held while its PIN is changed; see ${lastmile`status`}`;
+    if (!hasChanged(row)) return undefined;
+    if (row.old !== pin) return row.next === pin ? rewritten(row, config) : undefined;
+    return `the PIN of ${row.old} was replaced by that of ${row.next}, and is not sent any more: make the new one \`pin\` in lastmile.yaml; or, if ${row.old} has the new PIN by now, ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`;
+  }
+
+  /** Why a fresh worker with these settings could not log in now. */
+  objectionToWorker(config: TokenConfig): string | undefined {
+    return this.objection(config, pinName(this.pinOf(config)));
+  }
+
+  /** In force when it resolves. `record` has to follow. @throws what the store throws; Failure CONFLICT */
+  async put(before: PinRow, change: Partial<PinRow>): Promise<void> {
+    const row = { ...before, ...change, number: before.number + 1 };
+    if (!(await this.#options.store.put(row)))
+      throw new Failure(
+        'CONFLICT',
+        `somebody else has just changed the PIN plan of serial ${row.serial}; see ${lastmile`status`}`,
+      );
+    this.#rows.set(row.serial, row);
+    this.#unrecorded.add(row.serial);
+  }
+
+  /** Writes the entry of a row, unless it has one. @throws AuditError */
+  async record(serial: string): Promise<void> {
+    const row = this.#rows.get(serial);
+    if (row === undefined || !this.#unrecorded.has(serial)) return;
+    const { number, isHeld: held, step, old, next, written } = row;
+    const detail = { token: serial, number, held, step, old, next, written };
+    await this.#options.audit.append({
+      kind: 'token',
+      subject: 'lastmile',
+      operation: 'pin',
+      decision: 'allow',
+      performed: 'yes',
+      detail,
+    });
+    if (this.#rows.get(serial) === row) this.#unrecorded.delete(serial);
+  }
+}

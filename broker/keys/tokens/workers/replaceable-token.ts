@@ -1,0 +1,246 @@
+/** One token for the rest of the broker, while the worker behind it is exchanged for one with other settings. */
+
+import type {
+  ObjectRef,
+  TokenAdapter,
+  TokenAdministration,
+  TokenConfig,
+} from '../../../../hsm-adapters/adapter.ts';
+import { isLoggedIn } from '../../token-keys.ts';
+
+/** A supervised worker, the settings that it was started with, and what it holds. */
+export class TokenWorker {
+  readonly adapter: TokenAdapter;
+  config: TokenConfig;
+  /** References that are bound in it. */
+  readonly refs = new Set<ObjectRef>();
+  /** Calls of key administration that it has not answered, and replica transports that are open in it. */
+  administering = 0;
+
+  constructor(adapter: TokenAdapter, config: TokenConfig) {
+    this.adapter = adapter;
+    this.config = config;
+  }
+}
+
+/**
+ * Hands every call to the current worker. A key has the same `ObjectRef` in the old worker and in the new one, so a swap changes
+ * neither `loginGeneration` nor any binding that a request holds. A call for a reference or a replica transport that only the
+ * previous worker has still goes there: key administration that began before a swap ends where it began.
+ */
+export class ReplaceableToken implements TokenAdapter {
+  readonly name: string;
+  readonly administration: TokenAdministration = this.#administration();
+  loginGeneration = 0;
+  swaps = 0;
+  isDrained: boolean;
+  /** The worker that was current before the last swap, until it is stopped. */
+  previous: TokenWorker | undefined;
+  /** Called before the token's watchers hear that the current worker has changed its state, or is found to be wrong. May swap. */
+  guard: ((finding?: string) => void) | undefined;
+  #current: TokenWorker;
+  /** Kept here too: the ledger, which tells the next worker, may not have been writable. */
+  #finding: string | undefined;
+  #unwatch: () => void;
+  readonly #watchers = new Set<() => void>();
+  readonly #log: (line: string) => void;
+
+  constructor(first: TokenWorker, isDrained: boolean, log: (line: string) => void) {
+    this.name = first.config.name;
+    this.isDrained = isDrained;
+    this.#log = log;
+    this.#current = first;
+    this.#unwatch = this.#follow(first);
+  }
+
+  get current(): TokenWorker {
+    return this.#current;
+  }
+
+  /** From now on `next` gets the work. If it is logged in, the caller has proven the keys in it. */
+  swap(next: TokenWorker): void {
+    this.#unwatch();
+    this.previous = isLoggedIn(next.adapter) ? this.#current : undefined;
+    this.#current = next;
+    this.swaps++;
+    if (this.isDrained) next.adapter.drain();
+    else next.adapter.undrain();
+    if (this.#finding !== undefined) next.adapter.quarantine(this.#finding);
+    this.#unwatch = this.#follow(next);
+    this.#tell();
+  }
+
+  #follow(worker: TokenWorker): () => void {
+    let login = worker.adapter.loginGeneration;
+    return worker.adapter.watch(({ loginGeneration }) => {
+      if (loginGeneration !== login) {
+        login = loginGeneration;
+        worker.refs.clear();
+        this.loginGeneration++;
+      }
+      this.guard?.();
+      if (worker === this.#current) this.#tell();
+    });
+  }
+
+  #tell(): void {
+    for (const watcher of [...this.#watchers]) {
+      try {
+        watcher();
+      } catch (error) {
+        this.#log(`a watcher failed: ${String(error)}`);
+      }
+    }
+  }
+
+  #holderOf(ref: ObjectRef): TokenWorker {
+    return this.previous?.refs.has(ref) === true && !this.#current.refs.has(ref)
+      ? this.previous
+      : this.#current;
+  }
+
+  #administration(): TokenAdministration {
+    const ask = async <T>(
+      call: (of: TokenAdministration) => Promise<T>,
+      worker = this.#current,
+    ): Promise<T> => {
+      worker.administering++;
+      try {
+        return await call(worker.adapter.administration);
+      } finally {
+        worker.administering--;
+      }
+    };
+    // Each worker numbers its own from 1.
+    const transports = new Map<number, { readonly worker: TokenWorker; readonly transport: number }>();
+    let lastTransport = 0;
+    const closing = <T>(id: number, call: (of: TokenAdministration, transport: number) => Promise<T>) => {
+      const open = transports.get(id);
+      if (transports.delete(id)) open!.worker.administering--;
+      return ask((of) => call(of, open?.transport ?? 0), open?.worker);
+    };
+    return {
+      bind: (ref, query, publicKey) => {
+        this.#current.refs.add(ref);
+        return ask((of) => of.bind(ref, query, publicKey));
+      },
+      release: (ref) => {
+        for (const worker of [this.#current, this.previous])
+          if (worker?.refs.delete(ref) === true) worker.adapter.administration.release(ref);
+      },
+      narrow: (query, purpose) => ask((of) => of.narrow(query, purpose)),
+      generate: (object) => ask((of) => of.generate(object)),
+      openReplicaTransport: async () => {
+        const worker = this.#current;
+        const { transport, publicKey } = await ask((of) => of.openReplicaTransport());
+        worker.administering++;
+        transports.set(++lastTransport, { worker, transport });
+        return { transport: lastTransport, publicKey };
+      },
+      generateReplicated: (object, destinations) => ask((of) => of.generateReplicated(object, destinations)),
+      receiveReplica: (id, object, replica) =>
+        closing(id, (of, own) => of.receiveReplica(own, object, replica)),
+      closeReplicaTransport: async (id) => {
+        if (transports.has(id)) await closing(id, (of, own) => of.closeReplicaTransport(own));
+      },
+      importWrapped: (request) => ask((of) => of.importWrapped(request)),
+      destroy: (query) => ask((of) => of.destroy(query)),
+      destroyBound: (ref, publicKey) => ask((of) => of.destroyBound(ref, publicKey), this.#holderOf(ref)),
+    };
+  }
+
+  get region(): string | undefined {
+    return this.#current.config.region;
+  }
+
+  get state(): TokenAdapter['state'] {
+    return this.#current.adapter.state;
+  }
+
+  get info(): TokenAdapter['info'] {
+    return this.#current.adapter.info;
+  }
+
+  get knownSerial(): TokenAdapter['knownSerial'] {
+    return this.#current.adapter.knownSerial;
+  }
+
+  get devices(): TokenAdapter['devices'] {
+    return this.#current.adapter.devices;
+  }
+
+  get stranger(): TokenAdapter['stranger'] {
+    return this.#current.adapter.stranger;
+  }
+
+  get advice(): TokenAdapter['advice'] {
+    return this.#current.adapter.advice;
+  }
+
+  get capacity(): TokenAdapter['capacity'] {
+    return this.#current.adapter.capacity;
+  }
+
+  get restarts(): number {
+    return this.#current.adapter.restarts ?? 0;
+  }
+
+  get worker(): TokenAdapter['worker'] {
+    return this.#current.adapter.worker;
+  }
+
+  get inFlight(): number {
+    return this.#current.adapter.inFlight + (this.isDrained ? (this.previous?.adapter.inFlight ?? 0) : 0);
+  }
+
+  get isOccupied(): boolean {
+    return this.#current.adapter.isOccupied;
+  }
+
+  readonly sign: TokenAdapter['sign'] = (operation, context) =>
+    this.#holderOf(operation.object).adapter.sign(operation, context);
+  readonly encrypt: TokenAdapter['encrypt'] = (object, plaintext, associatedData, context) =>
+    this.#holderOf(object).adapter.encrypt(object, plaintext, associatedData, context);
+  readonly decrypt: TokenAdapter['decrypt'] = (operation, context) =>
+    this.#holderOf(operation.object).adapter.decrypt(operation, context);
+  readonly random: TokenAdapter['random'] = (bytes, context) => this.#current.adapter.random(bytes, context);
+  readonly accept: TokenAdapter['accept'] = (serial) => this.#current.adapter.accept(serial);
+
+  reconnect(): Promise<void> {
+    return this.#current.adapter.reconnect();
+  }
+
+  watch(listener: (token: TokenAdapter) => void): () => void {
+    const watcher = (): void => listener(this);
+    this.#watchers.add(watcher);
+    return () => this.#watchers.delete(watcher);
+  }
+
+  /** Also after going back: nobody knows whether the new module or the token itself returned the wrong bytes. */
+  quarantine(finding: string): void {
+    this.#finding = finding;
+    const { swaps } = this;
+    this.guard?.(finding);
+    if (this.swaps === swaps) this.#current.adapter.quarantine(finding);
+  }
+
+  async unblock(options?: { readonly isCleared: boolean }): Promise<void> {
+    await this.#current.adapter.unblock(options);
+    if (this.state !== 'blocked') this.#finding = undefined;
+  }
+
+  drain(): void {
+    this.isDrained = true;
+    this.#current.adapter.drain();
+  }
+
+  undrain(): void {
+    this.isDrained = false;
+    this.#current.adapter.undrain();
+  }
+
+  async close(): Promise<void> {
+    this.guard = undefined;
+    await Promise.all([this.#current.adapter.close(), this.previous?.adapter.close()]);
+  }
+}

@@ -1,0 +1,269 @@
+/** Replaces a token's worker while it serves: starts another beside it, proves every key there, swaps, and goes back on failure. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { TokenAdapter, TokenConfig, TokenInfo } from '../../../../hsm-adapters/adapter.ts';
+import type { AuditLog } from '../../../audit/entry/entry.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import { SerialWork } from '../../../state/restriction-writes.ts';
+import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
+import { ReplaceableToken, TokenWorker } from './replaceable-token.ts';
+
+/** Each is a line of the operator's log. None is durable: after a crash the broker loads what lastmile.yaml names. */
+export const SWAP_STEPS = ['starting', 'proving', 'swapped', 'kept'] as const;
+
+/** How long the old worker stands by after a swap, unless the caller says otherwise. */
+const TRIAL_MS = 30_000;
+/** How often keys that were made since the swap are proven in the other worker too. */
+const CATCH_UP_MS = 250;
+/** Another module is used at least so often before it gets a request: an idle broker's trial would show nothing. */
+const LEAST_PROOFS = 32;
+
+/** Why a device that a worker has found gets no PIN; undefined: it may. */
+export type LoginObjection = (found: TokenInfo) => string | undefined;
+
+interface SwappingOptions {
+  /** Starts a supervised worker. Throws when the settings cannot work. */
+  readonly start: (config: TokenConfig, isDrained: boolean, objection: LoginObjection) => TokenAdapter;
+  /** Why a fresh worker with these settings could not log in now, as during a hold. */
+  readonly objectionToWorker: (config: TokenConfig) => string | undefined;
+  readonly keys: () => TokenKeys;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly log: Log;
+}
+
+export interface Swapped {
+  /** Resolves when one worker is left: to why the token went back to the old one, or to undefined. Never rejects. */
+  readonly wentBack: Promise<string | undefined>;
+}
+
+/**
+ * The old worker is the way back, not the old file: it stays logged in through a trial after the swap, and has the module that it
+ * loaded even when the file has been replaced since. One swap at a time; the next one ends the trial of the one before.
+ */
+export class SwappingToken extends ReplaceableToken {
+  /** Why the last swap did not hold; undefined: it did. */
+  failure: string | undefined;
+  readonly #options: SwappingOptions;
+  readonly #turns = new SerialWork();
+  #candidate: TokenAdapter | undefined;
+  #endTrial: (() => Promise<unknown>) | undefined;
+  #isClosed = false;
+
+  constructor(config: TokenConfig, isDrained: boolean, options: SwappingOptions) {
+    const first = options.start(config, isDrained, () => undefined);
+    super(new TokenWorker(first, config), isDrained, (line) =>
+      options.log('warn', line, { token: config.name }),
+    );
+    this.#options = options;
+  }
+
+  /**
+   * Resolves when the new worker has the work. A token that does not serve has nothing to lose, and takes the settings unproven.
+   *
+   * @param config undefined: the settings that are in force when its turn comes
+   * @throws Failure CONFLICT: nothing has changed
+   */
+  replaceWorker(config?: TokenConfig, trialMs: number = TRIAL_MS): Promise<Swapped> {
+    return this.betweenSwaps(async () => {
+      const old = this.current;
+      try {
+        const swapped = await this.#replace(old, config ?? old.config, trialMs);
+        if (this.current !== old) this.failure = undefined;
+        return swapped;
+      } catch (error) {
+        await this.#candidate?.close();
+        const why = error instanceof Error ? error.message : String(error);
+        await this.#failed('worker-refused', why);
+        throw new Failure('CONFLICT', `token ${this.name} keeps its worker and its settings: ${why}`);
+      } finally {
+        this.#candidate = undefined;
+      }
+    });
+  }
+
+  /** Runs `work` when the token has one worker, and that one is not logging in. */
+  betweenSwaps<T>(work: () => Promise<T>): Promise<T> {
+    return this.#turns.inTurn('swap', async () => {
+      await this.#endTrial?.();
+      await started(this);
+      return await work();
+    });
+  }
+
+  /** @throws Failure CONFLICT where it would give up a login and get no other */
+  override async reconnect(): Promise<void> {
+    const why = isLoggedIn(this) ? this.#options.objectionToWorker(this.current.config) : undefined;
+    if (why !== undefined)
+      throw new Failure('CONFLICT', `token ${this.name} keeps its session, and is not read again: ${why}`);
+    await super.reconnect();
+  }
+
+  override async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([super.close(), this.#candidate?.close(), this.#endTrial?.()]);
+  }
+
+  async #replace(old: TokenWorker, config: TokenConfig, trialMs: number): Promise<Swapped> {
+    const { start, keys } = this.#options;
+    if (this.#isClosed) throw new Error('it is being closed');
+    this.#step('starting');
+    if (!isLoggedIn(this)) {
+      this.swap(
+        new TokenWorker(
+          start(config, this.isDrained, () => undefined),
+          config,
+        ),
+      );
+      await old.adapter.close();
+      return { wentBack: Promise.resolve(undefined) };
+    }
+    const { serial, moduleSha256 } = this.info!;
+    const login = this.loginGeneration;
+    const adapter: TokenAdapter = start(config, this.isDrained, (found) =>
+      this.#candidate === adapter && found.serial !== serial
+        ? `it found the device with serial ${found.serial}, not ${serial}, and did not log in`
+        : undefined,
+    );
+    this.#candidate = adapter;
+    const next = new TokenWorker(adapter, config);
+    const check = (finding?: string): void => {
+      const why = finding ?? troubleOf(adapter) ?? (adapter.loginGeneration === 1 ? undefined : 'it crashed');
+      if (why !== undefined) throw new Error(`the new worker failed: ${why}`);
+      if (this.#isClosed || !isLoggedIn(this) || this.loginGeneration !== login)
+        throw new Error('the token left service meanwhile: try again');
+    };
+    await started(adapter);
+    check();
+    this.#step('proving');
+    await keys().settled();
+    const module = adapter.info!.moduleSha256;
+    let proofs = module === moduleSha256 ? LEAST_PROOFS : 0;
+    do {
+      next.refs.clear();
+      check(await this.#prove(next));
+      proofs += next.refs.size;
+    } while (proofs < LEAST_PROOFS && next.refs.size > 0);
+    await this.#record('worker-replaced', 'allow', { module, before: moduleSha256, keys: next.refs.size });
+    check();
+    this.swap(next);
+    this.#step('swapped');
+    return { wentBack: this.#trial(old, next, trialMs) };
+  }
+
+  #trial(old: TokenWorker, next: TokenWorker, trialMs: number): Promise<string | undefined> {
+    const { keys } = this.#options;
+    let wentBack: string | undefined;
+    let isOver = false;
+    const end = (): void => {
+      isOver = true;
+    };
+    const timer = setTimeout(end, trialMs);
+    // Started again, it would load the file as it is now, and have no keys: that is no way back.
+    const unwatch = old.adapter.watch(() => {
+      if (isLoggedIn(old.adapter)) return;
+      unwatch();
+      end();
+      this.guard = undefined;
+      void old.adapter.close();
+    });
+    this.guard = (finding) => {
+      const trouble = finding ?? troubleOf(next.adapter);
+      if (trouble === undefined) return;
+      unwatch();
+      end();
+      this.guard = undefined;
+      // `reconnect`: an operator has the device read again, and the old login must not stand in for that.
+      if (next.adapter.state === 'starting') return void old.adapter.close();
+      wentBack = trouble;
+      // A worker that serves blocks itself only for a finding.
+      const isFinding = next.adapter.state === 'blocked';
+      this.swap(old);
+      if (isFinding) this.quarantine(wentBack);
+      void next.adapter.close();
+    };
+    const run = async (): Promise<string | undefined> => {
+      let isFollowing = true;
+      for (let isLast = false; !isLast && !this.#isClosed; ) {
+        await sleep(CATCH_UP_MS);
+        const { swaps, current, previous } = this;
+        isLast = isOver && previous!.administering + previous!.adapter.inFlight === 0;
+        const finding = await this.#prove(current);
+        if (finding !== undefined) this.guard?.(finding);
+        // Some modules never see objects that another process has made: one failed proof is enough.
+        if (!isOver && isFollowing) isFollowing = (await this.#prove(old)) === undefined;
+        isLast &&= this.swaps === swaps;
+      }
+      clearTimeout(timer);
+      unwatch();
+      this.guard = undefined;
+      await this.previous!.adapter.close();
+      this.previous = undefined;
+      if (this.#isClosed) return wentBack;
+      // What one of the two could not find or use, the one that stays may.
+      const { proven, unusable } = keys().report(this);
+      const lacks = (key: string): boolean =>
+        keys()
+          .bindings(key)
+          .some(({ token, object }) => token === this && !this.current.refs.has(object));
+      if (isLoggedIn(this) && (unusable.size > 0 || proven.some(lacks))) await keys().proveAll(this);
+      if (wentBack === undefined) this.#step('kept');
+      else await this.#failed('worker-restored', `the new worker failed after the swap: ${wentBack}`);
+      return wentBack;
+    };
+    const ended = run();
+    this.#endTrial = () => {
+      end();
+      return ended;
+    };
+    return ended;
+  }
+
+  #prove({ adapter, refs }: TokenWorker): Promise<string | undefined> {
+    return this.#options.keys().proveIn(this, adapter, refs);
+  }
+
+  #step(step: (typeof SWAP_STEPS)[number]): void {
+    this.#options.log('info', `worker swap: ${step}`, { token: this.name });
+  }
+
+  async #failed(operation: string, why: string): Promise<void> {
+    const { log } = this.#options;
+    this.failure = why;
+    log('error', 'worker swap: the old worker goes on', { token: this.name, why });
+    await this.#record(operation, 'deny', { why: why.slice(0, 256) }).catch((error) =>
+      log('error', 'a failed worker swap is not on record', { token: this.name, error: String(error) }),
+    );
+  }
+
+  async #record(operation: string, decision: 'allow' | 'deny', more: Record<string, string | number>) {
+    const detail = { name: this.name, token: this.knownSerial ?? '', ...more };
+    await this.#options.audit.append({
+      kind: 'token',
+      subject: 'lastmile',
+      operation,
+      decision,
+      performed: 'yes',
+      detail,
+    });
+  }
+}
+
+function troubleOf(adapter: TokenAdapter): string | undefined {
+  return isLoggedIn(adapter) && adapter.state !== 'degraded'
+    ? undefined
+    : (adapter.advice ?? 'it was stopped');
+}
+
+/** Resolves when the token serves, is blocked or is down. Its supervisor bounds the time. */
+export function started(token: TokenAdapter): Promise<void> {
+  return new Promise((resolve) => {
+    const look = (): void => {
+      if (token.state === 'starting') return;
+      unwatch();
+      resolve();
+    };
+    const unwatch = token.watch(look);
+    look();
+  });
+}

@@ -1,0 +1,251 @@
+/** Starts every worker of the configured tokens, with the PIN that is in force and after a look at its files. */
+
+import { resolve } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import type { PinReference, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
+import type { LoginLedger } from '../../../../hsm-adapters/supervisor/ledger.ts';
+import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
+import type { AuditLog } from '../../../audit/entry/entry.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { type Judging, objectionTo } from '../../../common/config/file-checks.ts';
+import type { PlaceKind } from '../../../common/config/paths.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
+import { ModuleSwaps } from './module-swaps.ts';
+import { PinChanges } from './pin-changes.ts';
+import { hasChanged, type PinsInForce, rewritten } from './pins-in-force.ts';
+import { type LoginObjection, type Swapped, SwappingToken } from './swapping-token.ts';
+
+const LOOK_AT_MODULES_MS = 5000;
+
+/** Starts a supervised worker of one token: `createTokenAdapter`, with that token's user and ledger. */
+type Supervise = (options: {
+  readonly config: TokenConfig;
+  readonly isDrained: boolean;
+  readonly objection: LoginObjection;
+  readonly pinReceipt?: string | undefined;
+  readonly beforeStart?: () => void;
+}) => PinChanger;
+
+interface TokenWorkersOptions {
+  readonly config: Judging & { readonly state: string };
+  readonly tokens: () => readonly SwappingToken[];
+  readonly keys: () => TokenKeys;
+  readonly pins: PinsInForce;
+  readonly ledger: (name: string) => LoginLedger;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly log: Log;
+}
+
+/** What is done together with the other brokers of a cluster. */
+interface WithOthers {
+  readonly plans: Pick<PinChanges, 'change' | 'hold' | 'release'> & {
+    behind(serial: string): { readonly lines: readonly string[]; readonly isAwaited: boolean };
+  };
+  readonly tokens: {
+    add(token: SwappingToken): void;
+    drain(token: SwappingToken): Promise<void>;
+    undrain(token: SwappingToken): Promise<void>;
+    warnings(token: SwappingToken): readonly string[];
+    close(): Promise<void>;
+  };
+}
+
+/** Owns the PIN changes and the module swaps. The tokens are the caller's. */
+export class TokenWorkers {
+  readonly pins: PinChanges;
+  readonly modules: ModuleSwaps;
+  /** Set in a cluster: operators' commands about PINs go to its plans then. */
+  shared: WithOthers | undefined;
+  readonly #options: TokenWorkersOptions;
+  readonly #supervisors = new Map<string, Supervise>();
+  #looking: NodeJS.Timeout | undefined;
+
+  constructor(options: TokenWorkersOptions) {
+    this.#options = options;
+    this.modules = new ModuleSwaps(options.tokens, options.log, (token) => {
+      const { step, isRunning } = this.pins.describe(token);
+      return step === 'changed' && isRunning
+        ? `a fresh worker is taking over after a change of its PIN; ${lastmile`status`} shows how far that is`
+        : options.pins.objectionToWorker(token.current.config);
+    });
+    this.pins = new PinChanges({
+      ...options,
+      modules: this.modules,
+      directory: options.config.state,
+      check: (config) => this.#check(config),
+      start: (config, objection, pinReceipt) => {
+        this.#check(config);
+        const { isDrained } = this.named(config.name);
+        return this.#supervisors.get(config.name)!({
+          config: { ...config, sessions: 1 },
+          isDrained,
+          objection,
+          pinReceipt,
+        });
+      },
+    });
+  }
+
+  /** Starts the first worker of a token. Its files were looked at when lastmile.yaml was read. */
+  open(first: TokenConfig, isDrained: boolean, supervise: Supervise): SwappingToken {
+    const { pins } = this.#options;
+    this.#supervisors.set(first.name, supervise);
+    let isFirst = true;
+    const token: SwappingToken = new SwappingToken(first, isDrained, {
+      ...this.#options,
+      objectionToWorker: (config) => pins.objectionToWorker(config),
+      start: (config, isDrained, objection) => {
+        if (!isFirst) this.#check(config);
+        isFirst = false;
+        const pin = pins.pinOf(config);
+        // `reconfigure` makes `next_pin` the `pin` of a worker that goes on.
+        const now = (): TokenConfig => (token.current.adapter === adapter ? token.current.config : config);
+        const adapter = supervise({
+          config: { ...config, pin },
+          // The supervisor starts a worker again by itself, and on `unblock` and `readmit`.
+          beforeStart: () => this.#check({ ...config, pin, nextPin: undefined }),
+          isDrained,
+          objection: (found) => objection(found) ?? pins.objection(now(), pinName(pin), found.serial),
+        });
+        return adapter;
+      },
+    });
+    return token;
+  }
+
+  /** Goes on with interrupted PIN changes, and follows the module files from now on. */
+  async begin(): Promise<void> {
+    this.#looking ??= setInterval(() => this.modules.look(), LOOK_AT_MODULES_MS).unref();
+    await this.pins.resume();
+  }
+
+  /** Settings that change nothing for a worker, as a new `next_pin`, start none. @throws Failure CONFLICT */
+  async reconfigure(token: SwappingToken, config: TokenConfig, trialMs?: number): Promise<Swapped> {
+    const { pins } = this.#options;
+    const forWorker = (of: TokenConfig) => ({ ...of, pin: pins.pinOf(of), nextPin: undefined });
+    const isTaken = await token.betweenSwaps(async () => {
+      const before = token.current.config;
+      if (pinName(before.pin) === pinName(config.pin) && pinName(before.nextPin) === pinName(config.nextPin))
+        return false;
+      this.requirePinsOfPlan(config);
+      if (!isDeepStrictEqual(forWorker(before), forWorker(config))) return false;
+      token.current.config = config;
+      return true;
+    });
+    return isTaken ? { wentBack: Promise.resolve(undefined) } : await token.replaceWorker(config, trialMs);
+  }
+
+  /** @throws Failure CONFLICT when these settings would take a PIN away from a change that is under way, or make a rewritten `next_pin` the `pin` */
+  requirePinsOfPlan({ name, pin, nextPin }: TokenConfig): void {
+    const { config } = this.named(name).current;
+    const row = this.#options.pins.rowOf(config);
+    const { step, old, next } = row;
+    const why = hasChanged(row) && pinName(pin) === next ? rewritten(row, config) : undefined;
+    if (why !== undefined) throw new Failure('CONFLICT', `token ${name} keeps its \`pin\`: ${why}`);
+    if (step === 'changing' && (pinName(pin) !== old || pinName(nextPin) !== next))
+      throw new Failure(
+        'CONFLICT',
+        `token ${name} keeps \`pin\` and \`next_pin\` while its PIN is being changed; see ${lastmile`status`}`,
+      );
+  }
+
+  /** The settings to go back to. A PIN that the token has accepted since stays: the earlier one may be wrong by now. */
+  withAcceptedPin(earlier: TokenConfig): TokenConfig {
+    const { pins } = this.#options;
+    const now = this.named(earlier.name).current.config;
+    const isSame = pinName(pins.pinOf(now)) === pinName(pins.pinOf(earlier));
+    return isSame ? earlier : { ...earlier, pin: now.pin, nextPin: now.nextPin };
+  }
+
+  /** The failed login or the finding may be that of a second worker or of an upgrade, of which the token's own state shows nothing. */
+  async unblock(token: SwappingToken): Promise<void> {
+    const { serial, problem, isRunning } = this.pins.describe(token);
+    // In a cluster it may be that of another broker, whatever this one's worker is doing.
+    const isOfOthers = this.shared !== undefined && token.state !== 'blocked';
+    if (
+      serial !== '' &&
+      (isOfOthers || token.failure !== undefined || problem !== '' || (isLoggedIn(token) && !isRunning))
+    ) {
+      const ledger = this.#options.ledger(token.name);
+      await ledger.clear(serial);
+      if (isLoggedIn(token) && (await ledger.finding(serial)) !== undefined)
+        await ledger.clearFinding(serial);
+    }
+    await token.unblock();
+    this.pins.unblocked(token);
+  }
+
+  /** The ledger for the new broker of an upgrade, whose copy of the state may be older than a hold or a change of the PIN. */
+  ledgerForSuccessor(name: string): LoginLedger {
+    const ledger = this.#options.ledger(name);
+    return {
+      ...ledger,
+      recordAttempt: async (serial, pin, isUncounted, flags) => {
+        const token = this.tokens.find(({ knownSerial }) => knownSerial === serial);
+        const objection = token && this.#options.pins.objection(token.current.config, pin);
+        if (objection !== undefined) throw new Error(objection);
+        return await ledger.recordAttempt(serial, pin, isUncounted, flags);
+      },
+    };
+  }
+
+  get tokens(): readonly SwappingToken[] {
+    return this.#options.tokens();
+  }
+
+  /** By its name in lastmile.yaml, or else by its serial. @throws Failure */
+  named(word: string): SwappingToken {
+    const token =
+      this.tokens.find(({ name }) => name === word) ??
+      this.tokens.find(({ knownSerial }) => knownSerial === word);
+    if (token === undefined)
+      throw new Failure(
+        'REQUEST_INVALID',
+        `there is no token of that name or serial; ${lastmile`tokens list`} shows both`,
+      );
+    return token;
+  }
+
+  /** For `status`. */
+  warnings(): readonly string[] {
+    return this.tokens.flatMap((token) => {
+      const { problem, advice } = this.pins.describe(token);
+      const shared = this.shared?.tokens.warnings(token) ?? [];
+      return [...shared, problem, advice, this.modules.problem(token), this.modules.waiting(token)].flatMap(
+        (text) => (text === '' ? [] : `token ${token.name}: ${text}`),
+      );
+    });
+  }
+
+  close(): Promise<void> {
+    clearInterval(this.#looking);
+    this.modules.close();
+    return this.pins.close();
+  }
+
+  /** The checks of a start of the broker: a file may have changed hands since. @throws Failure CONFLICT */
+  #check({ module, directory, environment, pin, nextPin }: TokenConfig): void {
+    const places: readonly (readonly [PlaceKind, string])[] = [
+      ['module', module],
+      ['token-directory', directory],
+      ...Object.values(environment).map((value) => ['module-variable', resolve(directory, value)] as const),
+      ...[pin, nextPin].flatMap(placesOfPin),
+    ];
+    for (const [kind, path] of places) {
+      const objection = objectionTo({ kind, path, key: '', yaml: [] }, this.#options.config);
+      if (objection !== undefined) throw new Failure('CONFLICT', objection);
+    }
+  }
+}
+
+/** systemd does not change a credential while the service runs. */
+function placesOfPin(pin: PinReference | undefined): readonly (readonly [PlaceKind, string])[] {
+  return pin?.kind === 'file'
+    ? [['pin', pin.path]]
+    : pin?.kind === 'command'
+      ? [['pin-command', pin.argv[0]!]]
+      : [];
+}

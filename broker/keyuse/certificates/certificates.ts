@@ -1,0 +1,238 @@
+/** Keeps the record of issued certificates, and keeps what verifiers are told of them (CRLs, renewalInfo) in step with it. */
+
+import type { CertificateProfile } from '../../../policy/decision.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { CertificateOutlet } from '../../proto/certificate-update.ts';
+import {
+  CertificateRows,
+  type CertificateStore,
+  type IssuedCertificate,
+} from '../../state/tables/certificate-rows.ts';
+import { CrlRows } from '../../state/tables/crl-rows.ts';
+import type { UnsentCertificateRows } from '../../state/tables/unsent-certificate-rows.ts';
+import { coalesced } from './coalesced.ts';
+import { Crl, type CrlOptions, type UnstoredRevocations } from './crl.ts';
+import { Feed } from './feed.ts';
+import { IssuerKeys } from './issuer-keys.ts';
+
+const TICK_MS = 2000;
+/** How long the first certificates of a key wait for its first CRL. */
+const FIRST_CRL_MS = 2000;
+/** Rows outlive their certificates by a day, and so many go with each tick. */
+const KEPT_MS = 86_400_000;
+const PRUNED = 2000;
+/** In one record of a cluster's journal. */
+const SENT = 500;
+
+interface CertificatesOptions extends CrlOptions {
+  readonly catalog: KeyCatalog;
+  /** Kept in a cluster. A broker that has left one sends them to its own state. */
+  readonly unsent?: UnsentCertificateRows;
+  readonly profiles: () => readonly CertificateProfile[];
+  /** @returns what calls it off */
+  readonly after: (milliseconds: number, run: () => void) => () => void;
+}
+
+interface Gateway {
+  /** `https://keys.example.org`. */
+  readonly origin: string;
+  /** Another for each of its processes; undefined while none listens. */
+  readonly outlet: () => CertificateOutlet | undefined;
+}
+
+export class Certificates {
+  readonly store: CertificateStore;
+  readonly keys: IssuerKeys;
+  readonly unstored: UnstoredRevocations = new Set();
+  readonly #options: CertificatesOptions;
+  readonly #crls = new Map<string, Crl>();
+  readonly #issued: IssuedCertificate[] = [];
+  /** Keys, by `authorityKeyId`, whose certificates no longer wait for a first CRL. */
+  readonly #begun = new Set<string>();
+  /** What has failed when it was last tried, by what it is. */
+  readonly #problems = new Map<string, string>();
+  readonly #underWay = new Set<Promise<void>>();
+  /** Undefined: nothing is published, and so no CRL is signed. */
+  #gateway: Gateway | undefined;
+  #feed: Feed | undefined;
+  #callOff: () => void;
+  readonly #following = new DisposableStack();
+  readonly #write = coalesced(async () => {
+    const { cluster, unsent } = this.#options;
+    const issued = this.#issued.splice(0);
+    if (cluster === undefined || unsent === undefined) return void (await this.store.add(issued));
+    unsent.keep(issued);
+    void this.#send();
+  });
+  readonly #send = coalesced(() =>
+    this.#attempt('issued certificates are not known to the other brokers', () => this.#sendUnsent()),
+  );
+  readonly #bring = coalesced(() =>
+    this.#attempt('CRLs and renewalInfo cannot be published', () => this.#feedGateway()),
+  );
+
+  constructor(options: CertificatesOptions) {
+    this.#options = options;
+    this.store = options.store;
+    this.keys = new IssuerKeys(options.catalog);
+    options.catalog.follow(() => void this.refresh(false));
+    this.#callOff = options.after(TICK_MS, () => this.#tick());
+    const { cluster } = options;
+    if (cluster === undefined) return;
+    this.#following.use(cluster.follow(CertificateRows, () => void this.#bring()));
+    this.#following.use(cluster.follow(CrlRows, () => this.#takeCrls().then(() => void this.#bring())));
+  }
+
+  /** From now on CRLs are signed, and everything is brought to the gateway. Waits for no token. @throws what the store throws */
+  async publishTo(gateway: Gateway): Promise<void> {
+    await this.#takeCrls();
+    this.#gateway = gateway;
+    void this.refresh(false);
+  }
+
+  async #takeCrls(): Promise<void> {
+    for (const row of await this.#options.crlStore.all()) {
+      const known = this.#crls.get(row.path);
+      if (known === undefined) this.#crls.set(row.path, new Crl(this.#options, this, row, row));
+      else known.take(row);
+    }
+  }
+
+  /** Resolves when `store` has what was issued so far at any broker, as far as the database can be reached. Never rejects. */
+  async settled(): Promise<void> {
+    const { cluster } = this.#options;
+    if (cluster !== undefined) await Promise.allSettled([this.#send(), cluster.catchUp()]);
+  }
+
+  async #sendUnsent(): Promise<void> {
+    const { unsent } = this.#options;
+    if (unsent === undefined || this.#following.disposed) return;
+    // What is issued meanwhile asks for another run.
+    for (let isFull = true; isFull; ) {
+      const page = unsent.first(SENT);
+      if (page.length === 0) return;
+      await this.store.add(page.map(({ certificate }) => certificate));
+      unsent.dropUpTo(page.at(-1)!.place);
+      void this.#bring();
+      isFull = page.length === SENT;
+    }
+  }
+
+  /** To be awaited before a certificate is released, so that none is out that cannot be revoked. @throws what the store throws */
+  async issued(certificate: Omit<IssuedCertificate, 'issuedAt'>): Promise<void> {
+    const { clock, profiles } = this.#options;
+    this.#issued.push({ ...certificate, issuedAt: Math.floor(clock.now()) });
+    await this.#write();
+    void this.#bring();
+    if (this.#begun.has(certificate.authorityKeyId)) return;
+    if (!profiles().some(({ id, crl }) => id === certificate.profile && crl !== undefined)) return;
+    // A version signs no CRL before it is active, and a verifier who finds none refuses the certificate.
+    await this.refreshWithin(FIRST_CRL_MS);
+    this.#begun.add(certificate.authorityKeyId);
+  }
+
+  /** Signs the CRLs that are due; resolves when they are served, or known not to be. Never rejects. `isUrgent`: see `Crl.refresh`. */
+  refresh(isUrgent: boolean): Promise<void> {
+    return this.#attempt('the issuers that have CRLs cannot be read', async () => {
+      if (this.#gateway === undefined) return;
+      await this.#findSigners();
+      // Each by itself: a token that hangs holds up neither another issuer's CRL nor a withdrawal.
+      await Promise.all([
+        this.#bring(),
+        ...[...this.#crls.values()].map((crl) => crl.refresh(isUrgent).then(this.#bring)),
+      ]);
+    });
+  }
+
+  /** The same, urgently. False: it takes longer than that, and goes on. */
+  refreshWithin(milliseconds: number): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    void this.refresh(true).then(() => resolve(true));
+    return promise.finally(this.#options.after(milliseconds, () => resolve(false)));
+  }
+
+  /** PublishedCrl of admin.proto, for each that a profile wants, that is still served, or that is missed. */
+  crls() {
+    const isFed = this.#feed?.outlet === this.#gateway?.outlet();
+    return [...this.#crls.values()]
+      .filter(({ served, signer, problem }) => served !== undefined || signer !== undefined || problem !== '')
+      .map(({ owner: { path, ...owner }, served, problem }) => ({
+        ...owner,
+        url: `${this.#gateway?.origin}${path}`,
+        number: served?.number ?? 0,
+        revoked: served?.revoked ?? 0,
+        nextUpdate: served === undefined ? '' : new Date(served.nextUpdate).toISOString(),
+        isServed: isFed && served !== undefined && this.#feed?.numbers.has(path) === true,
+        problem,
+      }));
+  }
+
+  warnings(): readonly string[] {
+    const dropped = this.#feed?.dropped ?? 0;
+    return [
+      ...this.#problems.values(),
+      ...new Set([...this.#crls.values()].map(({ problem }) => problem)),
+      dropped === 0 ? '' : `the gateway has had no room for the renewalInfo of ${dropped} certificates`,
+    ].filter((warning) => warning !== '');
+  }
+
+  /** Resolves when nothing uses store, log or tokens any more. */
+  async close(): Promise<void> {
+    this.#gateway = undefined;
+    this.#callOff();
+    if (this.#options.cluster !== undefined) await this.#send();
+    this.#following.dispose();
+    await Promise.all(this.#underWay);
+  }
+
+  #tick(): void {
+    const { after, clock, cluster } = this.#options;
+    this.#callOff = after(TICK_MS, () => this.#tick());
+    const expiredBefore = Math.max(0, clock.now() - clock.doubtMs() - KEPT_MS);
+    void this.#attempt('expired certificates cannot be forgotten', async () => {
+      if (cluster === undefined || (cluster.isSteward && (await this.store.hasExpired(expiredBefore))))
+        await this.store.prune(expiredBefore, PRUNED);
+    });
+    void this.#send();
+    void this.refresh(false);
+  }
+
+  /** Where profiles share an issuer they share its CRL, and the one with the shortest validity decides. */
+  async #findSigners(): Promise<void> {
+    const profiles = this.#options.profiles().filter(({ crl }) => crl !== undefined);
+    const found = await this.keys.of(profiles.sort((a, b) => b.crl!.validity - a.crl!.validity));
+    const signers = new Map(found.map((signer) => [signer.issuer.crlPath, signer]));
+    for (const [path, { issuer, version }] of signers) {
+      const authorityKeyId = Buffer.from(issuer.keyIdentifier).toString('hex');
+      const owner = { path, key: version.name, version: version.version, authorityKeyId };
+      if (!this.#crls.has(path)) this.#crls.set(path, new Crl(this.#options, this, owner));
+    }
+    for (const [path, crl] of this.#crls) crl.signer = signers.get(path);
+  }
+
+  async #feedGateway(): Promise<void> {
+    const outlet = this.#gateway?.outlet();
+    if (outlet === undefined) return;
+    if (this.#feed?.outlet !== outlet)
+      this.#feed = new Feed(outlet, {
+        ...this.#options,
+        keys: this.keys,
+        crls: () => [...this.#crls.values()],
+      });
+    await this.#feed.bring();
+  }
+
+  /** Work in the background: its failure is a warning until it succeeds, and the next tick tries again. */
+  async #attempt(what: string, work: () => Promise<void>): Promise<void> {
+    const done = work().then(
+      () => void this.#problems.delete(what),
+      (error: unknown) => {
+        if (!this.#problems.has(what)) this.#options.log('error', what, { error: String(error) });
+        this.#problems.set(what, `${what}: ${String(error)}`);
+      },
+    );
+    this.#underWay.add(done);
+    await done;
+    this.#underWay.delete(done);
+  }
+}

@@ -1,0 +1,42 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { IssuingFixture, issuingPolicy } from '../../../test/fakes/issuing-fixture.ts';
+import { callerOf, callFor, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { ParentCa, webProfile } from '../../../test/fakes/parent-ca.ts';
+import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import { typedHandlers } from '../../api/workload/typed-handlers.ts';
+import type { Failure } from '../../common/errors/failure.ts';
+import { codec } from '../../proto/codec.ts';
+
+it('a request that is under way outlives changes to other keys of its issuer, and no other change of its profile', async () => {
+  using parent = await ParentCa.make();
+  const ca = await new IssuingFixture(['one']).start(parent);
+  onTestFinished(() => ca.close());
+  const spki = typedSigner('ES256').key.publicKey;
+  const [own, other] = [ca.issuers, await parent.certifyKey(typedSigner('ES256').key.publicKey)];
+  const request = codec<object, object>('lastmile.v1.SignCertificateRequest').encode({
+    key: 'ca',
+    profile: 'web',
+    publicKey: { spki, dnsNames: ['api.example'] },
+  });
+  const { SignCertificate } = typedHandlers(
+    ca.keyUse,
+    { profileOf: (id) => ca.policy.certificateProfile(id), notBeforeOf: () => 'none', now: Date.now },
+    () => ({}),
+  );
+  const outcome = async (before: string, after: string, baseUrl = 'http://a'): Promise<string> => {
+    ca.policy = policyOf(issuingPolicy(webProfile(before, 'http://a')));
+    const serial = ca.token.hold('random');
+    const answer = SignCertificate(callerOf(), callFor(), request);
+    await serial.reached;
+    ca.policy = policyOf(issuingPolicy(webProfile(after, baseUrl)), 'sha256:second');
+    serial.release();
+    return answer.then(
+      () => 'issued',
+      ({ reason }: Failure) => reason,
+    );
+  };
+  expect(await outcome(own, own + other)).toBe('issued');
+  expect(await outcome(other + own, own)).toBe('issued');
+  expect(await outcome(own + other, other)).toBe('POLICY_DENIED');
+  expect(await outcome(own, own, 'http://b')).toBe('POLICY_DENIED');
+});

@@ -1,0 +1,214 @@
+import { generateKeyPairSync, sign } from 'node:crypto';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { byCsr, CertificateFixture, issue, ROOT } from '../../../../test/fakes/certificate-fixture.ts';
+import { keyIdentifier } from './subject-key.ts';
+
+/** F8: what a CSR asks for is in the certificate, or refused by its name; it is never dropped. */
+
+let fixture: CertificateFixture;
+beforeAll(async () => {
+  fixture = await CertificateFixture.make();
+});
+afterAll(() => fixture.close());
+
+const EXTENSION_REQUEST = '1.2.840.113549.1.9.14';
+/** As Microsoft's tools spell it. */
+const CERT_EXTENSIONS = '1.3.6.1.4.1.311.2.1.14';
+const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+
+/** A DER value around others. */
+function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
+  const content = Buffer.concat(parts);
+  const { length } = content;
+  const size =
+    length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
+  return Buffer.concat([Buffer.of(tag, ...size), content]);
+}
+
+function oid(text: string): Buffer {
+  const [first = 0, second = 0, ...rest] = text.split('.').map(Number);
+  const bytes = [first * 40 + second, ...rest].flatMap((arc) => {
+    const septets = [arc & 0x7f];
+    for (let left = arc >> 7; left > 0; left >>= 7) septets.unshift((left & 0x7f) | 0x80);
+    return septets;
+  });
+  return der(0x06, Buffer.from(bytes));
+}
+
+const CRITICAL = Buffer.of(0x01, 0x01, 0xff);
+const extension = (id: string, value: Uint8Array, ...critical: readonly Uint8Array[]): Buffer =>
+  der(0x30, oid(id), ...critical, der(0x04, value));
+const attribute = (id: string, ...values: readonly Uint8Array[]): Buffer =>
+  der(0x30, oid(id), der(0x31, ...values));
+const requested = (id: string, ...extensions: readonly Uint8Array[]): Buffer =>
+  attribute(id, der(0x30, ...extensions));
+const text = (value: string): Buffer => der(0x0c, Buffer.from(value));
+
+const dnsName = (name: string): Buffer => extension('2.5.29.17', der(0x30, der(0x82, Buffer.from(name))));
+const NAME = dnsName('api.svc.example.org');
+const NULL = Buffer.of(0x05, 0x00);
+/** Bits from the left: digitalSignature is the first. */
+const keyUsage = (bits: number): Buffer => extension('2.5.29.15', der(0x03, Buffer.of(0, bits)), CRITICAL);
+const extKeyUsage = (...ids: readonly string[]): Buffer => extension('2.5.29.37', der(0x30, ...ids.map(oid)));
+const constraints = (...parts: readonly Uint8Array[]): Buffer => extension('2.5.29.19', der(0x30, ...parts));
+const identifier = (value: Uint8Array): Buffer => extension('2.5.29.14', der(0x04, value));
+const TRUE = Buffer.of(0x01, 0x01, 0xff);
+
+/** A CSR of CN=x with these attributes, and behind them whatever else. */
+function csr(attributes: readonly Uint8Array[] | undefined, ...behind: readonly Uint8Array[]): Buffer {
+  const subject = der(0x30, der(0x31, der(0x30, oid('2.5.4.3'), text('x'))));
+  const spki = publicKey.export({ format: 'der', type: 'spki' });
+  const info = der(
+    0x30,
+    Buffer.of(0x02, 0x01, 0x00),
+    subject,
+    spki,
+    ...(attributes === undefined ? [] : [der(0xa0, ...attributes)]),
+    ...behind,
+  );
+  const algorithm = der(0x30, oid('1.2.840.10045.4.3.2'));
+  return der(0x30, info, algorithm, der(0x03, Buffer.of(0), sign('sha256', info, privateKey)));
+}
+
+const refusal = async (...attributes: readonly Uint8Array[]): Promise<string> => {
+  const { reason, message } = await fixture.refusal(fixture.web(), byCsr(csr(attributes)));
+  expect(reason).toBe('REQUEST_INVALID');
+  return message;
+};
+
+describe('F8: names that are asked for', () => {
+  test.each([EXTENSION_REQUEST, CERT_EXTENSIONS])(
+    'under the attribute %s are in the certificate',
+    async (id) => {
+      const leaf = await issue(fixture.root, fixture.web(), byCsr(csr([requested(id, NAME)])));
+      expect(leaf.subjectAltName).toBe('DNS:api.svc.example.org');
+      expect(fixture.verified(leaf, fixture.rootPem)).toContain('OK');
+      expect(await refusal(requested(id, dnsName('api.example.com')))).toContain(
+        'does not allow the DNS name',
+      );
+    },
+  );
+
+  test('in both spellings, or twice in one, are refused: which of them would it be?', async () => {
+    const [one, other] = [requested(EXTENSION_REQUEST, NAME), requested(CERT_EXTENSIONS, NAME)];
+    for (const both of [
+      [one, other],
+      [other, one],
+      [one, one],
+      [other, other],
+      [attribute(CERT_EXTENSIONS, der(0x30, NAME), der(0x30, NAME))],
+      [attribute(EXTENSION_REQUEST)],
+    ]) {
+      expect(await refusal(...both)).toBe('CSR requests extensions more than once, or none where it says so');
+    }
+    expect(await refusal(requested(CERT_EXTENSIONS, NAME, NAME))).toBe(
+      'CSR requests subjectAltName more than once',
+    );
+  });
+});
+
+describe('F8: an attribute', () => {
+  test.each([
+    ['1.2.840.113549.1.9.7', 'challengePassword', [text('secret')]],
+    ['1.2.840.113549.1.9.2', 'unstructuredName', [text('another name')]],
+    ['1.2.840.113549.1.9.8', '', [der(0x31)]],
+    ['1.3.6.1.4.1.55555.1', '', [NULL]],
+  ])('%s %s is refused by its name', async (id, name, values) => {
+    const message = await refusal(requested(EXTENSION_REQUEST, NAME), attribute(id, ...values));
+    expect(message).toContain(`CSR has the attribute ${name === '' ? id : `${name} (${id})`}`);
+  });
+
+  test('that tells of the machine of who asks, and asks for nothing, is no obstacle', async () => {
+    const told = ['1.3.6.1.4.1.311.13.2.3', '1.3.6.1.4.1.311.21.20', '1.3.6.1.4.1.311.13.2.2'];
+    const attributes = [...told.map((id) => attribute(id, text('10.0'))), requested(EXTENSION_REQUEST, NAME)];
+    const leaf = await issue(fixture.root, fixture.web(), byCsr(csr(attributes)));
+    expect(leaf.subjectAltName).toBe('DNS:api.svc.example.org');
+  });
+
+  test('behind the last field is none, and is refused', async () => {
+    const { message } = await fixture.refusal(
+      fixture.web(),
+      byCsr(csr([], requested(EXTENSION_REQUEST, NAME))),
+    );
+    expect(message).toBe('CSR is not plain DER, or has something that nobody would read');
+  });
+
+  test('and the list of them may be missing, as some tools write it', async () => {
+    const leaf = await issue(fixture.root, fixture.web(), byCsr(csr(undefined)));
+    expect(leaf.subject).toContain('CN=x');
+  });
+});
+
+describe('F8: an extension that is asked for', () => {
+  test.each([
+    ['what it is not known to be', extension('1.3.6.1.4.1.55555.1', NULL), '1.3.6.1.4.1.55555.1'],
+    ['critical, what it is not known to be', extension('1.2.3.4', NULL, CRITICAL), '1.2.3.4'],
+    ['OCSP must-staple', extension('1.3.6.1.5.5.7.1.24', der(0x30)), 'tlsFeature (1.3.6.1.5.5.7.1.24)'],
+    ['a policy', extension('2.5.29.32', der(0x30)), 'certificatePolicies (2.5.29.32)'],
+    ['name constraints', extension('2.5.29.30', der(0x30)), 'nameConstraints (2.5.29.30)'],
+    ['a template', extension('1.3.6.1.4.1.311.20.2', text('WebServer')), '1.3.6.1.4.1.311.20.2'],
+    ['a Netscape comment', extension('2.16.840.1.113730.1.13', text('x')), '2.16.840.1.113730.1.13'],
+  ])('and is %s is refused by its name, in both spellings', async (_, asked, name) => {
+    for (const id of [EXTENSION_REQUEST, CERT_EXTENSIONS])
+      expect(await refusal(requested(id, NAME, asked))).toBe(
+        `CSR asks for the extension ${name}, which is not given: leave it out`,
+      );
+  });
+
+  test.each([
+    [
+      'a key usage that the profile does not give',
+      keyUsage(0x80 | 0x20),
+      'asks for the key usage keyEncipherment',
+    ],
+    [
+      'a key usage that nobody knows',
+      extension('2.5.29.15', der(0x03, Buffer.of(0, 0x80, 0x80))),
+      'key usage',
+    ],
+    [
+      'a purpose that the profile does not give',
+      extKeyUsage('1.3.6.1.5.5.7.3.3'),
+      'asks for the purpose codeSigning',
+    ],
+    ['every purpose', extKeyUsage('2.5.29.37.0'), 'asks for the purpose 2.5.29.37.0'],
+    ['to be a CA', constraints(TRUE), 'asks for a CA certificate'],
+    ['another key identifier', identifier(Buffer.alloc(20, 7)), 'asks for a subjectKeyIdentifier'],
+    ['what is no extension of its kind', extension('2.5.29.15', text('x')), 'CSR cannot be read'],
+    [
+      'followed by what nobody would read',
+      der(0x30, ...[oid('2.5.29.19'), der(0x04, der(0x30)), NULL]),
+      'not plain DER',
+    ],
+    ['one with more in it than is known', constraints(Buffer.of(0x02, 0x01, 0x00), NULL), 'not plain DER'],
+    ['a key usage twice', Buffer.concat([keyUsage(0x80), keyUsage(0x80)]), 'keyUsage more than once'],
+  ])('and is %s is refused', async (_, asked, message) => {
+    expect(await refusal(requested(EXTENSION_REQUEST, NAME, asked))).toContain(message);
+  });
+
+  test('and is what the profile gives is given', async () => {
+    const spki = publicKey.export({ format: 'der', type: 'spki' });
+    const own = keyIdentifier(spki.subarray(-65));
+    const asked = [NAME, keyUsage(0x80), extKeyUsage('1.3.6.1.5.5.7.3.1'), constraints(), identifier(own)];
+    const leaf = await issue(fixture.root, fixture.web(), byCsr(csr([requested(CERT_EXTENSIONS, ...asked)])));
+    expect(leaf.ca).toBe(false);
+    expect(leaf.keyUsage).toContain('1.3.6.1.5.5.7.3.1');
+    expect(leaf.raw.includes(own)).toBe(true);
+  });
+
+  test('of a CA is that of the profile', async () => {
+    const more = { issuer: fixture.rootPem, subject: { CN: '*' }, validity: { max: 60 } };
+    const profile = { ...ROOT, ...more, id: 'middle', ca: { pathLength: 0 } };
+    const length = (n: number): Buffer => Buffer.of(0x02, 0x01, n);
+    const asked = (...parts: readonly Uint8Array[]) =>
+      byCsr(csr([requested(EXTENSION_REQUEST, constraints(...parts))]));
+    for (const parts of [[TRUE], [TRUE, length(0)]])
+      expect((await issue(fixture.root, profile, asked(...parts))).ca).toBe(true);
+    for (const [parts, message] of [
+      [[], 'asks for a certificate that is no CA'],
+      [[TRUE, length(1)], 'asks for the path length 1, and the profile gives 0'],
+    ] as const) {
+      expect((await fixture.refusal(profile, asked(...parts))).message).toContain(message);
+    }
+  });
+});

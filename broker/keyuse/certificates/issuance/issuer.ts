@@ -1,0 +1,198 @@
+/** The authorities that a certificate profile names, and which of them can issue a certificate. */
+
+import { hash, type KeyObject, X509Certificate } from 'node:crypto';
+import { AsnConvert } from '@peculiar/asn1-schema';
+import {
+  BasicConstraints,
+  Certificate,
+  KeyUsage,
+  type Name,
+  SubjectKeyIdentifier,
+} from '@peculiar/asn1-x509';
+import { Failure } from '../../../common/errors/failure.ts';
+import { pastedDer } from '../../../common/text/pem.ts';
+import { invalid } from '../../typed/invalid.ts';
+import type { CertificateProfile } from './certificate-profile.ts';
+import { encoded } from './der.ts';
+import { keyIdentifier } from './subject-key.ts';
+
+/** One certificate of an issuer: what the certificates below it must agree with. */
+export interface Issuer {
+  readonly x509: X509Certificate;
+  readonly name: Name;
+  readonly publicKey: KeyObject;
+  /** SubjectPublicKeyInfo, DER. */
+  readonly spki: Buffer;
+  readonly keyIdentifier: Uint8Array;
+  /** That is a hash of its key (RFC 5280, section 4.2.1.2, method 1; RFC 7093, method 1), and so no other key's. */
+  readonly isIdentifierOwn: boolean;
+  /** See `nameDigestOf`. */
+  readonly nameDigest: string;
+  /** Where its CRL is served: the same for a renewed certificate, another for another name, key or key identifier. */
+  readonly crlPath: string;
+  /** It has a keyUsage, with cRLSign (RFC 5280, section 4.2.1.3). */
+  readonly signsCrls: boolean;
+  /** Milliseconds of the Unix epoch. */
+  readonly notBefore: number;
+  readonly notAfter: number;
+  /** Undefined: no limit. */
+  readonly pathLength: number | undefined;
+}
+
+const MAX_ISSUERS = 16;
+const MAX_PEM_CHARACTERS = 256 * 1024;
+const KNOWN_CRITICAL: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '2.5.29.19', '2.5.29.37']);
+const NAME_CONSTRAINTS = '2.5.29.30';
+const read = new WeakMap<CertificateProfile, readonly Issuer[]>();
+
+/**
+ * The issuers of a profile, read once for as long as its policy is in force.
+ *
+ * @throws Failure KEY_UNUSABLE: the profile names what cannot issue; the text says what
+ */
+export function issuersOf(profile: CertificateProfile): readonly Issuer[] {
+  const known = read.get(profile);
+  if (known !== undefined) return known;
+  const issuers = parseIssuers(profile.issuer);
+  const unfit = profile.crl === undefined ? undefined : issuers.find(({ signsCrls }) => !signsCrls);
+  if (unfit !== undefined)
+    throw unusable(
+      `the issuer's certificate with the serial ${unfit.x509.serialNumber} does not allow cRLSign, which \`crl\` needs`,
+    );
+  read.set(profile, issuers);
+  return issuers;
+}
+
+/** Stands for a distinguished name: 128 bits of the SHA-256 of its DER, hex. */
+export function nameDigestOf(name: Name): string {
+  return shortDigest(encoded(name));
+}
+
+function shortDigest(...parts: readonly Uint8Array[]): string {
+  return hash('sha256', Buffer.concat(parts), 'hex').slice(0, 32);
+}
+
+/** What a certificate asks of the one above it. */
+export interface Issuance {
+  /** The moment of issuing, and the end of the certificate; milliseconds of the Unix epoch. */
+  readonly now: number;
+  readonly notAfter: number;
+  readonly profile: CertificateProfile;
+}
+
+/**
+ * Those that can issue it, the one that ends last first. Which of them does is a matter of the key that signs: the others
+ * have no say.
+ *
+ * @throws Failure what is in the way of the one that comes nearest: REQUEST_INVALID where a shorter life would do,
+ *   KEY_UNUSABLE otherwise
+ */
+export function issuersFor(issuers: readonly Issuer[], issuance: Issuance): readonly Issuer[] {
+  const able = issuers.filter((issuer) => obstacle(issuer, issuance) === undefined);
+  if (able.length > 0) return able.toSorted((a, b) => b.notAfter - a.notAfter);
+  const [nearest] = issuers
+    .map((issuer) => ({ ...obstacle(issuer, issuance)!, end: issuer.notAfter }))
+    .sort((a, b) => b.nearness - a.nearness || b.end - a.end);
+  throw nearest!.failure;
+}
+
+/** Whether nothing is in the way of this one. */
+export function canIssue(issuer: Issuer, issuance: Issuance): boolean {
+  return obstacle(issuer, issuance) === undefined;
+}
+
+function obstacle(
+  { notBefore, notAfter, pathLength }: Issuer,
+  { now, notAfter: end, profile }: Issuance,
+): { readonly failure: Failure; readonly nearness: number } | undefined {
+  const unusable = (text: string): Failure =>
+    new Failure('KEY_UNUSABLE', `the certificate of the issuer in the profile ${profile.id} ${text}`, {
+      metadata: { profile: profile.id },
+    });
+  const at = (time: number): string => new Date(time).toISOString();
+  if (now > notAfter) return { failure: unusable(`ended at ${at(notAfter)}`), nearness: 0 };
+  if (now < notBefore) return { failure: unusable(`is not valid before ${at(notBefore)}`), nearness: 1 };
+  const problem = pathLengthProblem(pathLength, profile);
+  if (problem !== undefined) return { failure: unusable(`cannot issue it: ${problem}`), nearness: 2 };
+  if (end <= notAfter) return undefined;
+  const outlived = `the certificate would outlive its issuer, which ends at ${at(notAfter)}`;
+  return { failure: invalid(outlived), nearness: 3 };
+}
+
+/** RFC 5280, section 4.2.1.9. Undefined: all is well. */
+export function pathLengthProblem(
+  pathLength: Issuer['pathLength'],
+  { ca }: CertificateProfile,
+): string | undefined {
+  if (ca === undefined || pathLength === undefined) return undefined;
+  if (pathLength === 0) return 'the issuer may certify no CA: its path length is 0';
+  if (ca.pathLength !== undefined && ca.pathLength < pathLength) return undefined;
+  return `path length must be below the issuer's ${pathLength}`;
+}
+
+function parseIssuers(pem: string): readonly Issuer[] {
+  if (pem.length > MAX_PEM_CHARACTERS) throw unusable('the issuer of the profile is too long');
+  const blocks = pastedDer(pem, 'CERTIFICATE');
+  if (blocks.length === 0 || blocks.length > MAX_ISSUERS) {
+    throw unusable(`the issuer of the profile must be 1 to ${MAX_ISSUERS} certificates`);
+  }
+  return blocks.map(parseIssuer);
+}
+
+function parseIssuer(der: Buffer): Issuer {
+  let x509: X509Certificate;
+  let certificate: Certificate;
+  try {
+    x509 = new X509Certificate(der);
+    certificate = AsnConvert.parse(x509.raw, Certificate);
+  } catch (cause) {
+    throw unusable('a certificate of the issuer cannot be read', cause);
+  }
+  // The name is written again into every certificate: it must come out as it went in.
+  if (!x509.raw.equals(new Uint8Array(AsnConvert.serialize(certificate)))) {
+    throw unusable('a certificate of the issuer is not plain DER');
+  }
+  const { subject, subjectPublicKeyInfo, validity, extensions = [] } = certificate.tbsCertificate;
+  const extension = <T>(oid: string, type: new () => T): T | undefined => {
+    const found = [...extensions].find(({ extnID }) => extnID === oid);
+    return found === undefined ? undefined : AsnConvert.parse(found.extnValue.buffer, type);
+  };
+  for (const { extnID, critical } of extensions) {
+    // What they allow would have to be decided here as every verifier decides it.
+    if (extnID === NAME_CONSTRAINTS) throw unusable('an issuer with name constraints is not supported');
+    if (critical && !KNOWN_CRITICAL.has(extnID)) {
+      throw unusable(`a certificate of the issuer has the unknown critical extension ${extnID}`);
+    }
+  }
+  const constraints = extension('2.5.29.19', BasicConstraints);
+  if (constraints?.cA !== true) throw unusable('a certificate of the issuer is not one of a CA');
+  const usage = extension('2.5.29.15', KeyUsage);
+  if (usage !== undefined && !usage.toJSON().includes('keyCertSign')) {
+    throw unusable('a certificate of the issuer does not allow keyCertSign');
+  }
+  if (subject.length === 0) throw unusable('a certificate of the issuer has an empty subject');
+  const identifier = extension('2.5.29.14', SubjectKeyIdentifier);
+  const bits = new Uint8Array(subjectPublicKeyInfo.subjectPublicKey);
+  const keyId = identifier === undefined ? keyIdentifier(bits) : new Uint8Array(identifier.buffer);
+  const spki = x509.publicKey.export({ format: 'der', type: 'spki' });
+  return {
+    x509,
+    name: subject,
+    publicKey: x509.publicKey,
+    spki,
+    keyIdentifier: keyId,
+    isIdentifierOwn: [keyIdentifier(bits), hash('sha1', bits, 'buffer')].some(
+      (own) => Buffer.compare(own, keyId) === 0,
+    ),
+    nameDigest: nameDigestOf(subject),
+    crlPath: `/crl/${shortDigest(encoded(subject), spki, keyId)}.crl`,
+    signsCrls: usage?.toJSON().includes('crlSign') === true,
+    notBefore: validity.notBefore.getTime().getTime(),
+    notAfter: validity.notAfter.getTime().getTime(),
+    pathLength: constraints.pathLenConstraint,
+  };
+}
+
+function unusable(message: string, cause?: unknown): Failure {
+  return new Failure('KEY_UNUSABLE', message, cause === undefined ? {} : { cause });
+}

@@ -1,0 +1,172 @@
+/**
+ * What a CSR asks for beside its names: the profile has to give it, or it is refused by its name. Nothing is dropped, so
+ * that whoever asked can rely on what came back.
+ */
+
+import { AsnConvert } from '@peculiar/asn1-schema';
+import {
+  type Attribute,
+  BasicConstraints,
+  ExtendedKeyUsage,
+  type Extension,
+  Extensions,
+  KeyUsage,
+  SubjectAlternativeName,
+  SubjectKeyIdentifier,
+} from '@peculiar/asn1-x509';
+import { invalid } from '../../typed/invalid.ts';
+import { extendedKeyUsages } from './certificate-lint.ts';
+import { type CertificateProfile, EXTENDED_KEY_USAGES } from './certificate-profile.ts';
+
+/** RFC 2985, section 5.4.2, and the spelling of Microsoft's tools, which has the same syntax. */
+const EXTENSION_REQUESTS: ReadonlySet<string> = new Set(['1.2.840.113549.1.9.14', '1.3.6.1.4.1.311.2.1.14']);
+/** Microsoft's tools tell which machine and program made the request: version, client, key provider. They ask for nothing. */
+const TELLING: ReadonlySet<string> = new Set([
+  '1.3.6.1.4.1.311.13.2.3',
+  '1.3.6.1.4.1.311.21.20',
+  '1.3.6.1.4.1.311.13.2.2',
+]);
+const NAMES: ReadonlyMap<string, string> = new Map([
+  ['1.2.840.113549.1.9.2', 'unstructuredName'],
+  ['1.2.840.113549.1.9.7', 'challengePassword'],
+  ['1.3.6.1.5.5.7.1.24', 'tlsFeature'],
+  ['2.5.29.18', 'issuerAltName'],
+  ['2.5.29.30', 'nameConstraints'],
+  ['2.5.29.31', 'cRLDistributionPoints'],
+  ['2.5.29.32', 'certificatePolicies'],
+  ['2.5.29.35', 'authorityKeyIdentifier'],
+]);
+
+const OID = {
+  subjectAltName: '2.5.29.17',
+  keyUsage: '2.5.29.15',
+  extKeyUsage: '2.5.29.37',
+  basicConstraints: '2.5.29.19',
+  subjectKeyIdentifier: '2.5.29.14',
+} as const;
+
+/** Undefined: not asked for. */
+export interface RequestedExtensions {
+  readonly alternativeNames: SubjectAlternativeName | undefined;
+  /** Names of RFC 5280, section 4.2.1.3, such as `digitalSignature`. */
+  readonly keyUsage: readonly string[] | undefined;
+  /** Object identifiers. */
+  readonly extKeyUsage: readonly string[] | undefined;
+  readonly basicConstraints: { readonly ca: boolean; readonly pathLength: number | undefined } | undefined;
+  readonly keyIdentifier: Uint8Array | undefined;
+}
+
+/** @throws Failure REQUEST_INVALID for what is not known, by its name; whatever the parser throws for what cannot be read */
+export function requestedExtensions(attributes: readonly Attribute[]): RequestedExtensions {
+  const requests = attributes.filter(({ type }) => EXTENSION_REQUESTS.has(type));
+  const other = attributes.find(({ type }) => !EXTENSION_REQUESTS.has(type) && !TELLING.has(type));
+  if (other !== undefined)
+    throw invalid(`CSR has the attribute ${nameOf(other.type)}, which means nothing here: leave it out`);
+  const [request, ...more] = requests;
+  const [value, ...others] = request?.values ?? [];
+  if (more.length > 0 || others.length > 0 || (request !== undefined && value === undefined))
+    throw invalid('CSR requests extensions more than once, or none where it says so');
+  return read(value === undefined ? [] : [...whole(value, Extensions)]);
+}
+
+function read(extensions: readonly Extension[]): RequestedExtensions {
+  const known = new Map<string, Extension>();
+  for (const extension of extensions) {
+    const { extnID } = extension;
+    const name = Object.entries(OID).find(([, oid]) => oid === extnID)?.[0];
+    if (name === undefined)
+      throw invalid(`CSR asks for the extension ${nameOf(extnID)}, which is not given: leave it out`);
+    if (known.has(name)) throw invalid(`CSR requests ${name} more than once`);
+    known.set(name, extension);
+  }
+  const parsed = <T>(name: keyof typeof OID, type: new () => T): T | undefined => {
+    const extension = known.get(name);
+    return extension === undefined ? undefined : whole(extension.extnValue.buffer, type);
+  };
+  const constraints = parsed('basicConstraints', BasicConstraints);
+  const purposes = parsed('extKeyUsage', ExtendedKeyUsage);
+  const identifier = parsed('subjectKeyIdentifier', SubjectKeyIdentifier);
+  return {
+    alternativeNames: parsed('subjectAltName', SubjectAlternativeName),
+    keyUsage: keyUsageNames(parsed('keyUsage', KeyUsage)),
+    extKeyUsage: purposes === undefined ? undefined : [...purposes],
+    basicConstraints:
+      constraints === undefined
+        ? undefined
+        : { ca: constraints.cA, pathLength: constraints.pathLenConstraint },
+    keyIdentifier: identifier === undefined ? undefined : new Uint8Array(identifier.buffer),
+  };
+}
+
+/** The parser passes over what it has no field for: written again, it must be what it was. */
+function whole<T>(der: ArrayBuffer, type: new () => T): T {
+  const read = AsnConvert.parse(der, type);
+  if (!Buffer.from(AsnConvert.serialize(read)).equals(new Uint8Array(der)))
+    throw invalid('CSR is not plain DER, or has something that nobody would read');
+  return read;
+}
+
+/** In the order of the bits. */
+const KEY_USAGE_BITS = [
+  'digitalSignature',
+  'nonRepudiation',
+  'keyEncipherment',
+  'dataEncipherment',
+  'keyAgreement',
+  'keyCertSign',
+  'cRLSign',
+  'encipherOnly',
+  'decipherOnly',
+] as const;
+
+function keyUsageNames(usage: KeyUsage | undefined): readonly string[] | undefined {
+  if (usage === undefined) return undefined;
+  return [...new Uint8Array(usage.value)].flatMap((byte, at) =>
+    [0, 1, 2, 3, 4, 5, 6, 7]
+      .filter((bit) => (byte & (0x80 >> bit)) !== 0)
+      .map((bit) => KEY_USAGE_BITS[at * 8 + bit] ?? `of bit ${at * 8 + bit}`),
+  );
+}
+
+/**
+ * Whether the certificate will have everything that was asked for.
+ *
+ * @param own the key identifier that it will have
+ * @throws Failure REQUEST_INVALID with the first thing that it will not have
+ */
+export function checkRequested(
+  asked: RequestedExtensions,
+  profile: CertificateProfile,
+  own: Uint8Array,
+): void {
+  const usage = asked.keyUsage?.find((name) => !profile.keyUsage.some((given) => given === name));
+  if (usage !== undefined) throw notGiven(`the key usage ${usage}`);
+  const purposes = extendedKeyUsages(profile);
+  const purpose = asked.extKeyUsage?.find((oid) => !purposes.includes(oid));
+  if (purpose !== undefined) {
+    const name = Object.entries(EXTENDED_KEY_USAGES).find(([, oid]) => oid === purpose)?.[0] ?? purpose;
+    throw notGiven(`the purpose ${name}`);
+  }
+  const { basicConstraints: constraints, keyIdentifier: identifier } = asked;
+  if (constraints !== undefined) {
+    const { ca } = profile;
+    if (constraints.ca !== (ca !== undefined))
+      throw notGiven(constraints.ca ? 'a CA certificate' : 'a certificate that is no CA');
+    if (constraints.pathLength !== undefined && constraints.pathLength !== ca?.pathLength) {
+      throw invalid(
+        `CSR asks for the path length ${constraints.pathLength}, and the profile gives ${ca?.pathLength ?? 'none'}`,
+      );
+    }
+  }
+  if (identifier !== undefined && Buffer.compare(identifier, own) !== 0)
+    throw invalid('CSR asks for a subjectKeyIdentifier, which the broker makes (RFC 7093): leave it out');
+}
+
+function notGiven(what: string): ReturnType<typeof invalid> {
+  return invalid(`CSR asks for ${what}, which the profile does not give`);
+}
+
+function nameOf(oid: string): string {
+  const name = NAMES.get(oid);
+  return name === undefined ? oid : `${name} (${oid})`;
+}

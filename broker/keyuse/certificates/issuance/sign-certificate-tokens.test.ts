@@ -1,0 +1,102 @@
+import { X509Certificate } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { DAY, input, NOW, ROOT, SELF } from '../../../../test/fakes/certificate-fixture.ts';
+import {
+  API,
+  callerOf,
+  callFor,
+  failureOf,
+  KeyUseFixture,
+  policyOf,
+} from '../../../../test/fakes/key-use-fixture.ts';
+import { typedSigner } from '../../../../test/fakes/typed-signer.ts';
+import { publishKey } from '../../../keys/key-catalog.ts';
+import { distinctPublicKeys } from '../../../keys/public-keys.ts';
+import type { CertificateProfile } from './certificate-profile.ts';
+import { type Applicant, certificateRequest } from './sign-certificate.ts';
+
+/** F2: certificates of an issuer that is another key on each of its tokens. */
+
+let fixture: KeyUseFixture;
+let kids: readonly string[];
+beforeEach(async () => {
+  fixture = new KeyUseFixture(['one', 'two', 'three']);
+  fixture.policy = policyOf(`
+version: 1
+rules:
+  - id: ca
+    workloads: ["${API}"]
+    keys: ["ca"]
+    operations: [sign-certificate]
+`);
+  const version = await fixture.create('ca', 'Ed25519');
+  kids = distinctPublicKeys(version).map((spki) => publishKey(spki, []).kid);
+});
+afterEach(() => fixture.close());
+
+async function certify(profile: CertificateProfile, applicant: Applicant): Promise<X509Certificate> {
+  const request = certificateRequest(input(profile, applicant), profile, NOW);
+  return new X509Certificate((await fixture.keyUse.typedSigning.sign(callerOf(), callFor(), request)).result);
+}
+
+const self = (kid?: string): Applicant => ({ ...SELF, kid });
+const kidOf = ({ publicKey }: X509Certificate): string =>
+  publishKey(publicKey.export({ type: 'spki', format: 'der' }), []).kid;
+
+describe('F2: a self-signed certificate', () => {
+  it('F2: is of the key that is named, whichever token has it', async () => {
+    for (const kid of [...kids, ...kids]) {
+      const certificate = await certify(ROOT, self(kid));
+      expect(kidOf(certificate)).toBe(kid);
+      expect(certificate.verify(certificate.publicKey)).toBe(true);
+    }
+  });
+
+  it('F2: is refused where none is named, with all there are; and where there is none of that name', async () => {
+    const refused = await failureOf(certify(ROOT, self()));
+    expect(refused).toMatchObject({ reason: 'REQUEST_INVALID', performed: 'no' });
+    for (const kid of kids) expect(refused.message).toContain(kid);
+    expect(await failureOf(certify(ROOT, self('x')))).toMatchObject({ reason: 'REQUEST_INVALID' });
+    expect(fixture.tokens.flatMap(({ calls }) => calls).filter(({ kind }) => kind === 'sign')).toEqual([]);
+    expect(fixture.log.refusals.length).toBeGreaterThan(0);
+  });
+
+  it('F2: waits for the token of its key, and says when that is away', async () => {
+    fixture.tokenOf(fixture.catalog.find('ca', 1)!.objects[0]!.tokenSerial).setState('down');
+    const [first, ...rest] = kids;
+    expect(await failureOf(certify(ROOT, self(first)))).toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
+    expect(kidOf(await certify(ROOT, self(rest[0])))).toBe(rest[0]);
+  });
+});
+
+describe('F2: an issuer', () => {
+  const leaf = (): Applicant => ({ ...SELF, spki: typedSigner('ES256').key.publicKey });
+  const web = (issuer: string): CertificateProfile => ({
+    id: 'web',
+    issuer,
+    possession: 'none',
+    subject: { CN: 'api' },
+    names: {},
+    validity: { max: DAY },
+    keyUsage: ['digitalSignature'],
+    extKeyUsage: ['clientAuth'],
+  });
+
+  it('F2: with certificates of some of its keys issues on their tokens, every time', async () => {
+    const roots = [await certify(ROOT, self(kids[0])), await certify(ROOT, self(kids[2]))];
+    const profile = web(roots.map(String).join(''));
+    for (let i = 0; i < 9; i++) {
+      const certificate = await certify(profile, leaf());
+      expect(roots.some((root) => certificate.verify(root.publicKey))).toBe(true);
+    }
+  });
+
+  it('F2: with certificates of none of them says so', async () => {
+    const other = typedSigner('Ed25519');
+    const foreign = new X509Certificate(await other.sign(certificateRequest(input(ROOT, SELF), ROOT, NOW)));
+    expect(await failureOf(certify(web(foreign.toString()), leaf()))).toMatchObject({
+      reason: 'KEY_UNUSABLE',
+      message: expect.stringContaining('carries the key that signs'),
+    });
+  });
+});

@@ -1,0 +1,282 @@
+/** Typed signing of X.509 certificates. */
+
+import { createPublicKey, hash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import type { Facts } from '../../../../policy/decision.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { kidOf } from '../../../keys/key-catalog.ts';
+import { frozen } from '../../typed/facts.ts';
+import { invalid } from '../../typed/invalid.ts';
+import type { BuiltContent, SigningKey, TypedRequest } from '../../typed-request.ts';
+import { certificateShape, checkProfile } from './certificate-lint.ts';
+import { namesFor, subjectFor } from './certificate-names.ts';
+import type { CertificateProfile } from './certificate-profile.ts';
+import { parseCsr, type RequestedNames } from './csr.ts';
+import { signed } from './der.ts';
+import { canIssue, type Issuance, type Issuer, issuersFor, issuersOf } from './issuer.ts';
+import { checkRequested, type RequestedExtensions } from './requested-extensions.ts';
+import { type SubjectKey, subjectKey } from './subject-key.ts';
+import {
+  type CertificatePlan,
+  keyIdentifierOf,
+  SelfIssuer,
+  summaryOf,
+  tbsCertificate,
+} from './tbs-certificate.ts';
+import { algorithmIdentifier } from './x509-algorithms.ts';
+
+export type Applicant =
+  | { readonly kind: 'csr'; readonly der: Uint8Array }
+  | {
+      readonly kind: 'public-key';
+      /** SubjectPublicKeyInfo, DER; empty: the key that signs. */
+      readonly spki: Uint8Array;
+      /** RFC 7638 thumbprint of the key that signs, where it is another on each of its tokens; empty where it is one. */
+      readonly kid?: string | undefined;
+      readonly subject: readonly { readonly type: string; readonly value: string }[];
+      readonly names: RequestedNames;
+    };
+
+export interface CertificateInput {
+  readonly key: string;
+  readonly version: number;
+  readonly algorithm: string;
+  readonly profile: string;
+  readonly applicant: Applicant | undefined;
+  /** 0: the profile's default. */
+  readonly lifetimeSeconds: number;
+}
+
+/** How the applicant stands to the private key. */
+type Possession =
+  /** proven by the signature of a CSR */
+  | 'csr'
+  /** nobody has proven anything */
+  | 'none'
+  /** it is the key that signs */
+  | 'self';
+
+interface Applied {
+  readonly key: SubjectKey | undefined;
+  readonly possession: Possession;
+  /** Empty: not said. */
+  readonly kid: string;
+  readonly subject: readonly { readonly type: string; readonly value: string }[];
+  readonly names: RequestedNames;
+  /** Undefined: nothing but the names. */
+  readonly asked?: RequestedExtensions;
+}
+
+const SERIAL_BYTES = 18;
+
+/**
+ * An X.509 certificate (RFC 5280) within a profile, valid from `now` on.
+ *
+ * Conditions see `request.x509`: `profile`, `subject` (a map of `CN`, `O`, …), `dns`, `uri`, `email`, `ip` (lists),
+ * `notBefore`, `notAfter` (timestamps), `lifetime` (seconds, from now), `keyUsage`, `extKeyUsage` (lists, as in the
+ * profile), `ca`, `pathLength` (where there is one), `possession` (`csr`, `none` or `self`) and, unless it is `self`,
+ * `publicKey` with `type`, `bits` and `sha256` (hexadecimal, of the SubjectPublicKeyInfo).
+ *
+ * @param now milliseconds of the Unix epoch
+ * @throws Failure REQUEST_INVALID, or KEY_UNUSABLE when the profile's issuer cannot issue
+ */
+export function certificateRequest(
+  input: CertificateInput,
+  profile: CertificateProfile | undefined,
+  now: number,
+): TypedRequest {
+  if (profile === undefined || profile.id !== input.profile)
+    throw invalid('there is no profile of this name');
+  checkProfile(profile);
+  const isSelf = profile.issuer === 'self';
+  const applied = applicantFor(profile, input.applicant);
+  const subject = subjectFor(profile, applied.subject);
+  const names = namesFor(profile, applied.names);
+  const issuers = isSelf ? [] : issuersOf(profile);
+  const validity = validityFor(profile, input.lifetimeSeconds, now, issuers);
+  const issuance: Issuance = { now, notAfter: validity.notAfter, profile };
+  certificateShape(profile, { subject, names, key: applied.key });
+  if (applied.asked !== undefined && applied.key !== undefined)
+    checkRequested(applied.asked, profile, keyIdentifierOf(applied.key.spki));
+
+  const { keyUsage, extKeyUsage = [], ca } = profile;
+  const facts: Facts = frozen({
+    profile: profile.id,
+    subject: Object.fromEntries(subject.map(({ type, value }) => [type, value])),
+    dns: [...names.dns],
+    uri: [...names.uri],
+    email: [...names.email],
+    ip: [...names.ip],
+    notBefore: new Date(validity.notBefore),
+    notAfter: new Date(validity.notAfter),
+    lifetime: BigInt(validity.lifetimeSeconds),
+    keyUsage: [...keyUsage],
+    extKeyUsage: [...extKeyUsage],
+    ca: ca !== undefined,
+    ...(ca?.pathLength === undefined ? {} : { pathLength: BigInt(ca.pathLength) }),
+    possession: applied.possession,
+    ...(applied.key === undefined ? {} : { publicKey: keyFacts(applied.key) }),
+  });
+
+  const build = async (signer: SigningKey): Promise<BuiltContent> => {
+    const serial = positive(await signer.random(SERIAL_BYTES));
+    if (applied.kid !== '' && applied.kid !== signer.kid)
+      throw invalid(`the key has no public half with the kid ${JSON.stringify(applied.kid.slice(0, 64))}`);
+    const key = applied.key ?? subjectKey(signer.publicKey);
+    if (applied.key === undefined) certificateShape(profile, { subject, names, key });
+    const plan: CertificatePlan = {
+      serial,
+      algorithm: algorithmIdentifier(signer.algorithm),
+      issuer: isSelf ? SelfIssuer : issuerFor(issuers, issuance, signer.publicKey, applied.key),
+      notBefore: validity.notBefore,
+      notAfter: validity.notAfter,
+      subject,
+      names,
+      key,
+      profile,
+    };
+    const tbs = tbsCertificate(plan);
+    return {
+      content: { kind: 'message', bytes: tbs },
+      certificate: summaryOf(plan),
+      finish: (signature) => signed(tbs, signer.algorithm, signature),
+    };
+  };
+  const signers = (publicKeys: readonly Uint8Array[]): readonly Uint8Array[] => {
+    if (isSelf) return named(publicKeys, applied.kid);
+    const able = issuers.filter((issuer) => canIssue(issuer, issuance));
+    return publicKeys.filter((spki) => able.some((issuer) => issuer.spki.equals(spki)));
+  };
+  const { version, algorithm } = input;
+  return {
+    operation: 'sign-certificate',
+    key: input.key,
+    version,
+    algorithm,
+    type: 'x509',
+    bytes: bytesOf(input.applicant, subject, names),
+    facts,
+    expiresAt: validity.notAfter,
+    atMoment: (at) => certificateRequest(input, profile, at),
+    ...(applied.kid === '' ? {} : { forPeople: { ...facts, kid: applied.kid } }),
+    signers,
+    build,
+  };
+}
+
+/**
+ * Whether two profiles say the same of what these keys (SubjectPublicKeyInfo, DER) sign. Certificates of the issuer's other keys come
+ * and go with each rotation, and must not fail the requests that are under way.
+ */
+export function isSameFor(
+  publicKeys: readonly Uint8Array[],
+  one: CertificateProfile | undefined,
+  other: CertificateProfile | undefined,
+): boolean {
+  if (one === other) return true;
+  const keys = publicKeys.map((spki) =>
+    createPublicKey({ key: Buffer.from(spki), format: 'der', type: 'spki' }),
+  );
+  const [first, second] = [one, other].map((profile) => {
+    if (profile === undefined || profile.issuer === 'self') return profile;
+    const own = issuersOf(profile).filter(({ publicKey }) => keys.some((key) => key.equals(publicKey)));
+    return { ...profile, issuer: own.map(({ x509 }) => x509.fingerprint256) };
+  });
+  return isDeepStrictEqual(first, second);
+}
+
+/** A self-signed certificate is of one key. */
+function named(publicKeys: readonly Uint8Array[], kid: string): readonly Uint8Array[] {
+  if (kid !== '') return publicKeys.filter((spki) => kidOf(spki) === kid);
+  throw invalid(
+    `the key is another on each of its tokens, and a self-signed certificate is of one: say which by its kid, ${publicKeys.map(kidOf).join(' or ')}`,
+  );
+}
+
+/** Of the CSR; without one, of the public key and of everything that names its holder. Never none. */
+function bytesOf(
+  applicant: Applicant | undefined,
+  subject: readonly { readonly value: string }[],
+  { dns, uri, email, ip }: RequestedNames,
+): number {
+  if (applicant?.kind === 'csr') return applicant.der.length;
+  const texts = [...subject.map(({ value }) => value), ...dns, ...uri, ...email, ...ip];
+  return texts.reduce((sum, text) => sum + Buffer.byteLength(text), applicant?.spki.length ?? 0);
+}
+
+function applicantFor(profile: CertificateProfile, applicant: Applicant | undefined): Applied {
+  if (applicant === undefined) throw invalid('neither csr nor public_key is given');
+  if (applicant.kind === 'csr') {
+    if (profile.issuer === 'self') {
+      throw invalid(
+        'a self-signed certificate is asked for with an empty public_key: it is of the key that signs',
+      );
+    }
+    return { possession: 'csr', kid: '', ...parseCsr(applicant.der) };
+  }
+  const { spki, kid = '', subject, names } = applicant;
+  if (spki.length === 0) {
+    if (profile.issuer !== 'self') throw invalid('the public key is missing');
+    return { possession: 'self', key: undefined, kid, subject, names };
+  }
+  if (kid !== '')
+    throw invalid('a kid says which of the keys that sign is certified: there is a public key already');
+  if (profile.issuer === 'self') throw invalid('the profile certifies no other key than the one that signs');
+  if (profile.possession !== 'none') throw invalid('the profile wants a CSR: proof of possession of the key');
+  return { possession: 'none', key: subjectKey(spki), kid, subject, names };
+}
+
+interface ValidityPlan {
+  readonly notBefore: number;
+  readonly notAfter: number;
+  readonly lifetimeSeconds: number;
+}
+
+function validityFor(
+  profile: CertificateProfile,
+  wanted: number,
+  now: number,
+  issuers: readonly Issuer[],
+): ValidityPlan {
+  const { max, backdate = 0 } = profile.validity;
+  const lifetimeSeconds = wanted === 0 ? (profile.validity.default ?? max) : wanted;
+  if (lifetimeSeconds > max) throw invalid(`the profile allows at most ${max} seconds`);
+  const start = Math.floor(now / 1000) * 1000;
+  const notAfter = start + lifetimeSeconds * 1000;
+  const able = profile.issuer === 'self' ? [] : issuersFor(issuers, { now, notAfter, profile });
+  // Not before any that may turn out to be the one: rules look at it now, and which key signs is seen later.
+  const notBefore = Math.max(start - backdate * 1000, ...able.map((issuer) => issuer.notBefore));
+  return { notBefore, notAfter, lifetimeSeconds };
+}
+
+/** Of the issuer's certificates with the key that signs (with any other, nothing would verify) the one that ends last. */
+function issuerFor(
+  issuers: readonly Issuer[],
+  issuance: Issuance,
+  signing: Uint8Array,
+  subject: SubjectKey | undefined,
+): Issuer {
+  const publicKey = createPublicKey({ key: Buffer.from(signing), format: 'der', type: 'spki' });
+  const own = issuers.filter((candidate) => candidate.publicKey.equals(publicKey));
+  if (own.length === 0) {
+    const { id } = issuance.profile;
+    const text = `no certificate of the issuer in the profile ${id} carries the key that signs`;
+    throw new Failure('KEY_UNUSABLE', text, { metadata: { profile: id } });
+  }
+  const issuer = issuersFor(own, issuance)[0]!;
+  if (subject?.key.equals(publicKey)) throw invalid('the public key is the one of the issuer');
+  return issuer;
+}
+
+/** RFC 5280, section 4.1.2.2: positive, at most 20 octets. 142 random bits, and one encoding. */
+function positive(random: Uint8Array): Uint8Array {
+  if (random.length < SERIAL_BYTES)
+    throw new Error('the token gave fewer random bytes than it was asked for');
+  const serial = Uint8Array.from(random);
+  serial[0] = (serial[0]! & 0x3f) | 0x40;
+  return serial;
+}
+
+function keyFacts({ type, bits, spki }: SubjectKey): Facts {
+  return { type, bits: BigInt(bits), sha256: hash('sha256', spki, 'hex') };
+}

@@ -1,0 +1,216 @@
+/** The bytes of a certificate that are signed. */
+
+import { X509Certificate } from 'node:crypto';
+import { AsnConvert, OctetString } from '@peculiar/asn1-schema';
+import {
+  type AlgorithmIdentifier,
+  AttributeTypeAndValue,
+  AttributeValue,
+  AuthorityKeyIdentifier,
+  BasicConstraints,
+  CRLDistributionPoints,
+  DistributionPoint,
+  DistributionPointName,
+  ExtendedKeyUsage,
+  Extension,
+  Extensions,
+  GeneralName,
+  KeyIdentifier,
+  KeyUsage,
+  Name,
+  RelativeDistinguishedName,
+  SubjectAlternativeName,
+  SubjectKeyIdentifier,
+  SubjectPublicKeyInfo,
+  TBSCertificate,
+  Validity,
+} from '@peculiar/asn1-x509';
+import type { BuiltContent } from '../../typed-request.ts';
+import { extendedKeyUsages } from './certificate-lint.ts';
+import { type CertificateProfile, KEY_USAGES, SUBJECT_ATTRIBUTES } from './certificate-profile.ts';
+import type { RequestedNames, RequestedSubject } from './csr.ts';
+import { encoded, sequence, tagged } from './der.ts';
+import { type Issuer, nameDigestOf } from './issuer.ts';
+import { keyIdentifier, type SubjectKey } from './subject-key.ts';
+
+/** It signs itself: issuer and subject are one. */
+export const SelfIssuer: unique symbol = Symbol('self');
+
+/** Everything that is in the certificate. */
+export interface CertificatePlan {
+  readonly serial: Uint8Array;
+  readonly algorithm: AlgorithmIdentifier;
+  readonly issuer: Issuer | typeof SelfIssuer;
+  /** Milliseconds of the Unix epoch, whole seconds. */
+  readonly notBefore: number;
+  readonly notAfter: number;
+  readonly subject: readonly RequestedSubject[];
+  readonly names: RequestedNames;
+  readonly key: SubjectKey;
+  readonly profile: CertificateProfile;
+}
+
+const X509_V3 = 2;
+const MAX_BYTES = 0xffff;
+/** PrintableString is what RFC 5280, appendix A.1 has for these two; UTF8String for the rest (section 4.1.2.4). */
+const PRINTABLE: ReadonlySet<string> = new Set(['C', 'serialNumber']);
+
+/**
+ * The bytes that are signed. They are read again by OpenSSL, and what it finds must be what was planned: the signer
+ * understands what it signs, whatever the encoder does.
+ *
+ * @throws Error when it is not: a defect of ours, and nothing is signed
+ */
+export function tbsCertificate(plan: CertificatePlan): Uint8Array {
+  const subject = nameOf(plan.subject);
+  const bytes = new Uint8Array(
+    AsnConvert.serialize(
+      new TBSCertificate({
+        version: X509_V3,
+        serialNumber: copy(plan.serial),
+        signature: plan.algorithm,
+        issuer: plan.issuer === SelfIssuer ? subject : plan.issuer.name,
+        validity: new Validity({ notBefore: new Date(plan.notBefore), notAfter: new Date(plan.notAfter) }),
+        subject,
+        subjectPublicKeyInfo: AsnConvert.parse(plan.key.spki, SubjectPublicKeyInfo),
+        extensions: extensionsOf(plan, keyIdentifierOf(plan.key.spki)),
+      }),
+    ),
+  );
+  readAgain(plan, bytes);
+  return bytes;
+}
+
+/** What the certificate of a key has as its subjectKeyIdentifier. `spki`: DER */
+export function keyIdentifierOf(spki: Uint8Array): Uint8Array {
+  return keyIdentifier(new Uint8Array(AsnConvert.parse(spki, SubjectPublicKeyInfo).subjectPublicKey));
+}
+
+/** What is remembered of the certificate, so that it can be found and revoked. */
+export function summaryOf(plan: CertificatePlan): BuiltContent['certificate'] {
+  const { issuer, subject, notBefore, notAfter } = plan;
+  const isSelf = issuer === SelfIssuer;
+  return {
+    serial: Buffer.from(plan.serial).toString('hex'),
+    authorityKeyId: Buffer.from(isSelf ? keyIdentifierOf(plan.key.spki) : issuer.keyIdentifier).toString(
+      'hex',
+    ),
+    issuerName: isSelf ? nameDigestOf(nameOf(subject)) : issuer.nameDigest,
+    profile: plan.profile.id,
+    name: shownName(
+      plannedNames(plan.names)[0] ?? subject.map(({ type, value }) => `${type}=${value}`).join(', '),
+    ),
+    notBefore,
+    notAfter,
+  };
+}
+
+/** On one line, and 128 characters at most. */
+export function shownName(text: string): string {
+  return text.replaceAll('\n', ', ').slice(0, 128).toWellFormed();
+}
+
+function nameOf(subject: readonly RequestedSubject[]): Name {
+  return new Name(
+    subject.map(
+      ({ type, value: text }) =>
+        new RelativeDistinguishedName([
+          new AttributeTypeAndValue({
+            type: SUBJECT_ATTRIBUTES[type],
+            value: new AttributeValue(PRINTABLE.has(type) ? { printableString: text } : { utf8String: text }),
+          }),
+        ]),
+    ),
+  );
+}
+
+function extensionsOf(plan: CertificatePlan, own: Uint8Array): Extensions {
+  const { profile, names, issuer } = plan;
+  const { ca } = profile;
+  const constraints =
+    ca === undefined
+      ? new BasicConstraints()
+      : new BasicConstraints({
+          cA: true,
+          ...(ca.pathLength === undefined ? {} : { pathLenConstraint: ca.pathLength }),
+        });
+  const usage = profile.keyUsage.reduce((bits, name) => bits | (1 << KEY_USAGES[name]), 0);
+  const purposes = extendedKeyUsages(profile);
+  const found = [
+    extension('2.5.29.19', true, constraints),
+    extension('2.5.29.15', true, new KeyUsage(usage)),
+    extension('2.5.29.14', false, new SubjectKeyIdentifier(copy(own))),
+    extension(
+      '2.5.29.35',
+      false,
+      new AuthorityKeyIdentifier({
+        keyIdentifier: new KeyIdentifier(copy(issuer === SelfIssuer ? own : issuer.keyIdentifier)),
+      }),
+    ),
+  ];
+  if (purposes.length > 0) found.push(extension('2.5.29.37', false, new ExtendedKeyUsage([...purposes])));
+  const general = [
+    ...names.dns.map((dNSName) => new GeneralName({ dNSName })),
+    ...names.uri.map((uniformResourceIdentifier) => new GeneralName({ uniformResourceIdentifier })),
+    ...names.email.map((rfc822Name) => new GeneralName({ rfc822Name })),
+    ...names.ip.map((iPAddress) => new GeneralName({ iPAddress })),
+  ];
+  if (general.length > 0) {
+    // Critical where it is all that names the subject (RFC 5280, section 4.2.1.6).
+    found.push(extension('2.5.29.17', plan.subject.length === 0, new SubjectAlternativeName(general)));
+  }
+  if (issuer !== SelfIssuer && profile.crl?.baseUrl !== undefined) {
+    const fullName = [
+      new GeneralName({ uniformResourceIdentifier: `${profile.crl.baseUrl}${issuer.crlPath}` }),
+    ];
+    const point = new DistributionPoint({ distributionPoint: new DistributionPointName({ fullName }) });
+    found.push(extension('2.5.29.31', false, new CRLDistributionPoints([point])));
+  }
+  return new Extensions(found);
+}
+
+function extension(extnID: string, critical: boolean, content: object): Extension {
+  return new Extension({ extnID, critical, extnValue: new OctetString(AsnConvert.serialize(content)) });
+}
+
+function readAgain(plan: CertificatePlan, tbs: Uint8Array): void {
+  if (tbs.length > MAX_BYTES) throw new Error('a certificate is longer than 64 KiB');
+  const read = new X509Certificate(sequence(tbs, encoded(plan.algorithm), tagged(0x03, new Uint8Array(65))));
+  const planned: readonly (readonly [what: string, isSo: boolean])[] = [
+    ['serial', BigInt(`0x${read.serialNumber}`) === BigInt(`0x${Buffer.from(plan.serial).toString('hex')}`)],
+    ['key', read.publicKey.equals(plan.key.key)],
+    ['ca', read.ca === (plan.profile.ca !== undefined)],
+    ['notBefore', read.validFromDate.getTime() === plan.notBefore],
+    ['notAfter', read.validToDate.getTime() === plan.notAfter],
+    ['names', namesOf(read).join('\n') === plannedNames(plan.names).join('\n')],
+    [
+      'issuer',
+      plan.issuer === SelfIssuer ? read.issuer === read.subject : read.checkIssued(plan.issuer.x509),
+    ],
+  ];
+  const wrong = planned.filter(([, isSo]) => !isSo).map(([what]) => what);
+  if (wrong.length > 0) throw new Error(`a certificate does not read as it was planned: ${wrong.join(', ')}`);
+}
+
+function namesOf(read: X509Certificate): readonly string[] {
+  return read.subjectAltName === undefined ? [] : read.subjectAltName.split(', ').map(normal).sort();
+}
+
+function plannedNames({ dns, uri, email, ip }: RequestedNames): readonly string[] {
+  return [
+    ...dns.map((name) => `DNS:${name}`),
+    ...uri.map((name) => `URI:${name}`),
+    ...email.map((name) => `email:${name}`),
+    ...ip.map((name) => `IP Address:${name}`),
+  ].sort();
+}
+
+/** OpenSSL writes IPv6 addresses without `::` and in capitals. */
+function normal(name: string): string {
+  const address = /^IP Address:(.*:.*)$/.exec(name)?.[1];
+  return address === undefined ? name : `IP Address:${new URL(`http://[${address}]`).hostname.slice(1, -1)}`;
+}
+
+function copy(bytes: Uint8Array): ArrayBuffer {
+  return new Uint8Array(bytes).buffer;
+}

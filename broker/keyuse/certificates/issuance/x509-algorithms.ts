@@ -1,0 +1,116 @@
+/** Signature algorithms as X.509 names them. */
+
+import { constants, createPublicKey, type KeyObject, verify } from 'node:crypto';
+import { AsnConvert } from '@peculiar/asn1-schema';
+import { AlgorithmIdentifier, SubjectPublicKeyInfo } from '@peculiar/asn1-x509';
+import {
+  isSignatureAlgorithm,
+  SCHEMES,
+  SIGNATURE_ALGORITHMS,
+  type SignatureAlgorithm,
+  specFor,
+} from '../../../../hsm-adapters/algorithms.ts';
+import {
+  type PssParameters,
+  PssParametersError,
+  RSASSA_PSS,
+  readPssParameters,
+} from '../../../identity/x509/rsassa-pss.ts';
+import { invalid } from '../../typed/invalid.ts';
+
+const NULL = '0500';
+/** RSASSA-PSS-params (RFC 4055, section 3.1): the hash, MGF1 with the same, a salt of the hash's length. */
+const pss = (hash: string, salt: string): string =>
+  `3034a00f300d06096086480165030402${hash}0500` +
+  `a11c301a06092a864886f70d010108300d06096086480165030402${hash}0500a2030201${salt}`;
+
+/** Object identifier and parameters, hexadecimal DER. Nothing with SHA-1 or MD5; ML-DSA signs no certificates here. */
+const IDENTIFIERS: {
+  readonly [algorithm in SignatureAlgorithm]?: readonly [oid: string, parameters: string];
+} = {
+  ES256: ['1.2.840.10045.4.3.2', ''],
+  ES384: ['1.2.840.10045.4.3.3', ''],
+  ES512: ['1.2.840.10045.4.3.4', ''],
+  Ed25519: ['1.3.101.112', ''],
+  RS256: ['1.2.840.113549.1.1.11', NULL],
+  RS384: ['1.2.840.113549.1.1.12', NULL],
+  RS512: ['1.2.840.113549.1.1.13', NULL],
+  PS256: [RSASSA_PSS, pss('01', '20')],
+  PS384: [RSASSA_PSS, pss('02', '30')],
+  PS512: [RSASSA_PSS, pss('03', '40')],
+};
+
+/** AlgorithmIdentifier of a JOSE name (RFC 5758, RFC 4055, RFC 8410). @throws Failure REQUEST_INVALID */
+export function algorithmIdentifier(jose: string): AlgorithmIdentifier {
+  const identifier = isSignatureAlgorithm(jose) ? IDENTIFIERS[jose] : undefined;
+  if (identifier === undefined) throw invalid(`${jose} does not sign certificates`);
+  const [algorithm, parameters] = identifier;
+  return new AlgorithmIdentifier({
+    algorithm,
+    ...(parameters === '' ? {} : { parameters: new Uint8Array(Buffer.from(parameters, 'hex')).buffer }),
+  });
+}
+
+/**
+ * Whether a DER signature in the form of X.509 (RFC 5280, section 4.1.1.2) is one of `key`, by the parameters that its
+ * AlgorithmIdentifier names.
+ *
+ * @throws Failure REQUEST_INVALID for an algorithm or a parameter that is not accepted, by its name
+ */
+export function verifiesAsX509(
+  identifier: AlgorithmIdentifier,
+  key: KeyObject,
+  message: Uint8Array,
+  signature: Uint8Array,
+): boolean {
+  const { algorithm } = identifier;
+  const parameters =
+    identifier.parameters === undefined || identifier.parameters === null
+      ? undefined
+      : new Uint8Array(identifier.parameters);
+  if (algorithm === RSASSA_PSS) return verifiesPss(parameters, key, message, signature);
+  const found = SIGNATURE_ALGORITHMS.find((name) => IDENTIFIERS[name]?.[0] === algorithm);
+  if (found === undefined)
+    throw invalid(`signature of the CSR is of the algorithm ${algorithm}, which is not accepted`);
+  const [, expected] = IDENTIFIERS[found]!;
+  const given = parameters === undefined ? '' : Buffer.from(parameters).toString('hex');
+  // RFC 4055, section 5 lets NULL be left out of PKCS#1 v1.5; the others have none (RFC 5758, RFC 8410).
+  if (given !== expected && !(expected === NULL && given === ''))
+    throw invalid(
+      `signature of the CSR is of the algorithm ${algorithm}, with parameters that it does not have`,
+    );
+  const row = SCHEMES[found];
+  if (key.asymmetricKeyType !== specFor(found, 0).type) return false;
+  return verify('hash' in row ? row.hash : null, message, key, signature);
+}
+
+function verifiesPss(
+  parameters: Uint8Array | undefined,
+  key: KeyObject,
+  message: Uint8Array,
+  signature: Uint8Array,
+): boolean {
+  let read: PssParameters;
+  try {
+    read = readPssParameters(parameters);
+  } catch (error) {
+    if (error instanceof PssParametersError)
+      throw invalid(`signature of the CSR, RSASSA-PSS, ${error.message}`);
+    throw error;
+  }
+  if (key.asymmetricKeyType !== 'rsa') return false;
+  const { hash, saltLength } = read;
+  const padding = constants.RSA_PKCS1_PSS_PADDING;
+  return verify(hash, message, { key: pssKey(key, parameters!), padding, saltLength }, signature);
+}
+
+/** The same key, with the parameters of a signature: OpenSSL takes the hash of the mask from the key alone. */
+function pssKey(key: KeyObject, parameters: Uint8Array): KeyObject {
+  const algorithm = new AlgorithmIdentifier({
+    algorithm: RSASSA_PSS,
+    parameters: new Uint8Array(parameters).buffer,
+  });
+  const subjectPublicKey = new Uint8Array(key.export({ format: 'der', type: 'pkcs1' })).buffer;
+  const spki = AsnConvert.serialize(new SubjectPublicKeyInfo({ algorithm, subjectPublicKey }));
+  return createPublicKey({ key: Buffer.from(spki), format: 'der', type: 'spki' });
+}

@@ -1,0 +1,110 @@
+import { X509Certificate } from 'node:crypto';
+import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
+import { ROOT, spkiOf } from '../../../test/fakes/certificate-fixture.ts';
+import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { ParentCa } from '../../../test/fakes/parent-ca.ts';
+import { AuditError } from '../../audit/entry/entry.ts';
+import { distinctPublicKeys } from '../../keys/public-keys.ts';
+import { issuerWarnings } from '../../server/policy/issuer-terms.ts';
+import { parseCsr } from './issuance/csr.ts';
+import { issuerCsrs } from './issuer-csr.ts';
+
+const KEY = 'app/ca';
+const parent = await ParentCa.make();
+let fixture: KeyUseFixture;
+let issuer: string;
+beforeEach(() => {
+  fixture = new KeyUseFixture();
+});
+afterEach(() => fixture.close());
+afterAll(() => parent[Symbol.dispose]());
+
+async function prepare(algorithm = 'ES256', verify = '') {
+  issuer = await parent.certifyKey((await fixture.create(KEY, algorithm, { verify })).objects[0]!.publicKey);
+  const next = await fixture.administration.prepareNext(KEY, []);
+  fixture.forgetWhatWas();
+  return next;
+}
+const ask = (version = 0, key = KEY) =>
+  issuerCsrs(fixture.keyUse.ownSigning, [ROOT, { ...ROOT, issuer }], fixture.catalog.versions(key), version);
+const signatures = (): number => fixture.tokens.reduce((sum, token) => sum + token.count('sign'), 0);
+
+it.each(['ES256', 'ES512', 'RS256', 'PS256', 'Ed25519'])(
+  'OpenSSL verifies and certifies a request for each public key of the next version: %s',
+  async (algorithm) => {
+    const next = await prepare(algorithm);
+    const { version, requests } = await ask();
+    const certified: Buffer[] = [];
+    for (const { der } of requests) {
+      expect(await parent.openssl`req -verify -inform DER -in ${der} -noout -text`).toMatch(
+        /O ?= ?Example, CN ?= ?issuing.*CA:TRUE, pathlen:0.*Certificate Sign, CRL Sign/s,
+      );
+      expect(await parent.openssl`req -verify -inform DER -in ${der} -noout`).toContain('verify OK');
+      // The parent may be a Lastmile too.
+      expect(parseCsr(der).subject).toHaveLength(2);
+      certified.push(spkiOf(new X509Certificate(await parent.certify(der)).publicKey));
+    }
+    expect([version, certified]).toEqual([2, distinctPublicKeys(next).map((key) => Buffer.from(key))]);
+    expect(fixture.log.uses).toMatchObject(
+      requests.map(({ kid }) => ({ operation: 'sign-csr', version: 2, performed: 'yes', detail: { kid } })),
+    );
+  },
+);
+
+it("requests the key identifier in use, and warns when a key's certificates differ in it", async () => {
+  await prepare();
+  const first = issuer;
+  const warnings = (renewed: string) =>
+    issuerWarnings({ ...ROOT, issuer: first + renewed }, Date.now()).filter((line) =>
+      line.includes('identifier'),
+    );
+  const publicKey = fixture.catalog.find(KEY, 1)!.objects[0]!.publicKey;
+  const extensions = 'basicConstraints=critical,CA:TRUE\nsubjectKeyIdentifier=0a0b0c0d\n';
+  issuer =
+    await parent.openssl`x509 -new -subj /O=Example/CN=issuing -force_pubkey ${publicKey} -extfile ${extensions} -CA root.pem -CAkey root.key -days 900`;
+  const renewed = await parent.certify((await ask(1)).requests[0]!.der);
+  expect(await parent.openssl`x509 -in ${renewed} -noout -ext subjectKeyIdentifier`).toContain('0A:0B:0C:0D');
+  expect(warnings(renewed)).toEqual([expect.stringContaining('0a0b0c0d')]);
+  expect(warnings(await parent.certifyKey(publicKey))).toEqual([]);
+});
+
+it('says what is missing, and signs with no key that is not an issuer in use or to come', async () => {
+  await fixture.catalog.changeStates([await prepare()], 'compromised');
+  await fixture.create('app/other', 'ES256');
+  const ofLog = await fixture.create('lastmile/log', 'Ed25519');
+  issuer += await parent.certifyKey(ofLog.objects[0]!.publicKey);
+  expect((await failureOf(ask())).message).toContain('lastmile keys rotate app/ca');
+  expect((await failureOf(ask(2))).message).toBe('app/ca#2 is compromised');
+  expect((await failureOf(ask(3))).message).toBe('app/ca has no version 3');
+  expect((await failureOf(ask(1, 'app/other'))).message).toContain('no certificate profile');
+  expect((await failureOf(ask(1, 'lastmile/log'))).message).toContain('no key for an issuer');
+  expect(signatures()).toBe(0);
+  expect((await ask(1)).version).toBe(1);
+});
+
+it('heeds a freeze that comes while it waits for a token', async () => {
+  await prepare();
+  const refused = failureOf(ask());
+  await fixture.freezes.put({ kind: 'key', subject: KEY, reason: 'incident', by: 'alice', since: '' });
+  expect([(await refused).reason, signatures()]).toEqual(['CONFLICT', 0]);
+});
+
+it('withholds a wrong signature, whatever `verify` of the key says, and asks the other token', async () => {
+  await prepare('ES256', 'never');
+  let faults = 1;
+  for (const token of fixture.tokens) token.fault = () => (faults-- > 0 ? 'wrong-bytes' : undefined);
+  await parent.certify((await ask()).requests[0]!.der);
+  expect(fixture.log.uses).toMatchObject([{ attempts: [{ outcome: 'mismatch' }, { outcome: 'ok' }] }]);
+  expect(fixture.tokens.flatMap(({ findings }) => findings)).toHaveLength(1);
+});
+
+it('releases nothing without its entry', async () => {
+  await prepare();
+  const disk = fixture.log.hold();
+  const refused = failureOf(ask());
+  await disk.reached;
+  expect(await isSettled(refused)).toBe(false);
+  fixture.log.rejection = () => new AuditError('AUDIT_UNAVAILABLE', 'the disk is full');
+  disk.release();
+  expect(await refused).toMatchObject({ reason: 'AUDIT_UNAVAILABLE', performed: 'yes' });
+});

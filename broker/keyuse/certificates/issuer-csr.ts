@@ -1,0 +1,118 @@
+/** Certification requests (PKCS#10, RFC 2986) for an issuer's key, so that its parent CA can certify the next version. */
+
+import { AsnConvert } from '@peculiar/asn1-schema';
+import { Certificate } from '@peculiar/asn1-x509';
+import type { CertificateProfile } from '../../../policy/decision.ts';
+import { isProfileFor } from '../../../policy/tenant.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { type KeyVersion, kidOf } from '../../keys/key-catalog.ts';
+import { distinct, distinctPublicKeys } from '../../keys/public-keys.ts';
+import type { OwnSigning } from '../operations/own-signing.ts';
+import { encoded, integer, sequence, signed, tagged } from './issuance/der.ts';
+import { type Issuer, issuersOf } from './issuance/issuer.ts';
+import { keyIdentifierOf } from './issuance/tbs-certificate.ts';
+import { algorithmIdentifier } from './issuance/x509-algorithms.ts';
+
+/** keyUsage, subjectAltName, basicConstraints, extKeyUsage: what a certificate says of its subject, and not of its key or parent. */
+const COPIED: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '2.5.29.19', '2.5.29.37']);
+/** OBJECT IDENTIFIER 1.2.840.113549.1.9.14 (RFC 2985, section 5.4.2). */
+const EXTENSION_REQUEST = Buffer.from('06092a864886f70d01090e', 'hex');
+/** OBJECT IDENTIFIER 2.5.29.14. */
+const SUBJECT_KEY_IDENTIFIER = Buffer.from('0603551d0e', 'hex');
+
+interface IssuerCsr {
+  readonly der: Uint8Array;
+  readonly subject: string;
+  /** RFC 7638 thumbprint of the public key. */
+  readonly kid: string;
+}
+
+/**
+ * One request for each public key of a version, and each name under which the key issues. Name and extensions are copied from the
+ * issuer's certificate in the policy: whoever asks chooses nothing of what is signed.
+ *
+ * @param versions all of one key, the oldest first
+ * @param wanted 0: the pre-active one
+ * @throws Failure CONFLICT; what `OwnSigning.sign` throws
+ */
+export async function issuerCsrs(
+  signing: Pick<OwnSigning, 'sign'>,
+  profiles: readonly CertificateProfile[],
+  versions: readonly KeyVersion[],
+  wanted: number,
+): Promise<{ readonly version: number; readonly requests: readonly IssuerCsr[] }> {
+  const key = versions[0]?.name;
+  if (key === undefined) throw new Failure('REQUEST_INVALID', 'there is no key of that name');
+  const ofKey = profiles.filter((profile) => isProfileFor(profile, key) && profile.issuer !== 'self');
+  const issuers = ofKey.flatMap(issuersOf);
+  const templates = templatesOf(ofKey, versions);
+  if (templates.length === 0)
+    throw new Failure(
+      'CONFLICT',
+      `no certificate profile has a certificate of ${key} as its issuer, and a request copies its name from that: for a first one, see deploy/certificates.md`,
+    );
+  const version = versions.findLast((one) =>
+    wanted === 0 ? one.state === 'pre-activation' : one.version === wanted,
+  );
+  if (version === undefined && wanted !== 0)
+    throw new Failure('REQUEST_INVALID', `${key} has no version ${wanted}`);
+  if (version === undefined)
+    throw new Failure(
+      'CONFLICT',
+      `${key} has no next version yet: ${lastmile`keys rotate ${key} --reason '…'`} makes it; to renew the certificate of the one in use, name that version`,
+    );
+  const jose = version.algorithms[0]!;
+  // Refuses an algorithm that signs no certificates, before the key is used.
+  algorithmIdentifier(jose);
+  const requests: IssuerCsr[] = [];
+  for (const publicKey of distinct(version.objects)) {
+    for (const template of templates) {
+      const message = requestInfo(template, publicKey, identifierOf(publicKey, template, issuers));
+      const detail = {
+        subject: template.x509.subject.replaceAll('\n', ', '),
+        kid: kidOf(publicKey),
+      };
+      const signature = await signing.sign({
+        operation: 'sign-csr',
+        version,
+        jose,
+        publicKey,
+        message,
+        detail,
+      });
+      requests.push({ ...detail, der: signed(message, jose, signature) });
+    }
+  }
+  return { version: version.version, requests };
+}
+
+/** Of each profile, a certificate of the newest version that it has one of; each name once. */
+function templatesOf(
+  profiles: readonly CertificateProfile[],
+  versions: readonly KeyVersion[],
+): readonly Issuer[] {
+  const publicKeys = versions.flatMap(distinctPublicKeys);
+  const newest = profiles.flatMap((profile) => {
+    const issuers = issuersOf(profile).toSorted((a, b) => a.notAfter - b.notAfter);
+    return publicKeys.flatMap((publicKey) => issuers.filter(({ spki }) => spki.equals(publicKey))).slice(-1);
+  });
+  return [...new Map(newest.map((issuer) => [issuer.x509.subject, issuer])).values()];
+}
+
+/** A renewal keeps the identifier in use, because issued certificates name it in their authorityKeyIdentifier. */
+function identifierOf(publicKey: Uint8Array, { nameDigest }: Issuer, issuers: readonly Issuer[]): Uint8Array {
+  const [inUse] = issuers
+    .filter((issuer) => issuer.nameDigest === nameDigest && issuer.spki.equals(publicKey))
+    .sort((a, b) => b.notAfter - a.notAfter);
+  return inUse?.keyIdentifier ?? keyIdentifierOf(publicKey);
+}
+
+/** CertificationRequestInfo (RFC 2986, section 4.1). */
+function requestInfo({ x509, name }: Issuer, publicKey: Uint8Array, keyId: Uint8Array): Uint8Array {
+  const { extensions = [] } = AsnConvert.parse(x509.raw, Certificate).tbsCertificate;
+  const copied = [...extensions].filter(({ extnID }) => COPIED.has(extnID)).map(encoded);
+  const identifier = sequence(SUBJECT_KEY_IDENTIFIER, tagged(0x04, tagged(0x04, keyId)));
+  const attribute = sequence(EXTENSION_REQUEST, tagged(0x31, sequence(...copied, identifier)));
+  return sequence(integer('0'), encoded(name), publicKey, tagged(0xa0, attribute));
+}

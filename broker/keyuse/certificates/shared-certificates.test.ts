@@ -1,0 +1,143 @@
+import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
+import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
+import { cutOff } from '../../../test/fakes/keys-cluster.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { ParentCa } from '../../../test/fakes/parent-ca.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { CertificateRows } from '../../state/tables/certificate-rows.ts';
+import { CrlRows } from '../../state/tables/crl-rows.ts';
+import { UnsentCertificateRows } from '../../state/tables/unsent-certificate-rows.ts';
+import { Certificates } from './certificates.ts';
+
+type Broker = MemoryMember & {
+  readonly certificates: Certificates;
+  readonly audit: { size: number };
+  /** Its next signature waits for `first`. */
+  readonly signing: { first: (() => Promise<unknown>) | undefined };
+};
+
+const parent = await ParentCa.make();
+/** Signs for both brokers. */
+let ca: IssuingFixture;
+let all: MemoryCluster;
+/** The steward, with the longer log. */
+let a: Broker;
+let b: Broker;
+
+async function open(member: MemoryMember, logSize: number): Promise<Broker> {
+  const { store, cluster } = member;
+  const audit = { size: logSize };
+  const signing: Broker['signing'] = { first: undefined };
+  const { ownSigning } = ca.keyUse;
+  const certificates = new Certificates({
+    cluster,
+    store: portOf(CertificateRows, store),
+    crlStore: portOf(CrlRows, store),
+    unsent: new UnsentCertificateRows(store),
+    catalog: ca.catalog,
+    profiles: () => ca.policy.certificateProfiles,
+    signing: {
+      objection: (asked) => ownSigning.objection(asked),
+      sign: async (asked) => {
+        const { first } = signing;
+        signing.first = undefined;
+        await first?.();
+        return ownSigning.sign(asked);
+      },
+    },
+    audit,
+    clock: { now: () => ca.clock.now(), doubtMs: () => 0 },
+    after: (milliseconds, run) => ca.clock.after(milliseconds, run),
+    log: () => undefined,
+  });
+  await certificates.publishTo({ origin: 'http://pki.example.org', outlet: () => undefined });
+  return { ...member, certificates, audit, signing };
+}
+
+function at({ certificates }: Broker): IssuingFixture {
+  ca.certificates = certificates;
+  return ca;
+}
+
+const crlAt = ({ certificates }: Broker) => certificates.crls()[0];
+const known = ({ store }: Broker) => new CertificateRows(store).count({ liveAt: 0 });
+
+beforeEach(async () => {
+  ca = await new IssuingFixture().start(parent);
+  await ca.certificates.close();
+  all = new MemoryCluster(['a', 'b']);
+  const [first, second] = await all.startAll();
+  [a, b] = [await open(first!, 1000), await open(second!, 5)];
+  await once(b, () => crlAt(b)?.number === 1000);
+});
+afterEach(async () => {
+  for (const { certificates } of [a, b]) await certificates.close();
+  await all[Symbol.asyncDispose]();
+  await ca.close();
+});
+afterAll(() => parent[Symbol.dispose]());
+
+it('revokes at one broker what another has issued, on one CRL whose number rises', async () => {
+  const leaf = await at(a).issue();
+  await a.certificates.settled();
+  expect(await at(b).revoke({ serials: [leaf.serialNumber] })).toMatchObject({
+    revoked: 1,
+    crls: [{ number: 1001, revoked: 1, problem: '' }],
+  });
+  await a.cluster.catchUp();
+  expect(crlAt(a)).toMatchObject({ number: 1001, revoked: 1 });
+});
+
+it('keeps no CRL that lacks a revocation which the one before it has', async () => {
+  const [one, other] = [await at(a).issue(), await at(a).issue()];
+  await a.certificates.settled();
+  a.audit.size = 5000;
+  a.signing.first = () => at(b).revoke({ serials: [other.serialNumber] });
+  const { crls } = await at(a).revoke({ serials: [one.serialNumber] });
+  expect(crls).toMatchObject([{ revoked: 2 }]);
+  for (const broker of [a, b]) await broker.cluster.catchUp();
+  expect([crlAt(a), crlAt(b)]).toMatchObject([{ revoked: 2, problem: '' }, crlAt(a)]);
+});
+
+it('issues without the database, and tells the others later, also after a restart', async () => {
+  await cutOff(b);
+  const leaf = await at(b).issue();
+  await b.certificates.close();
+  expect(b.certificates.warnings()).toEqual([expect.stringContaining('not known to the other brokers')]);
+  b = await open(b, 5);
+  await cutOff(b, false);
+  ca.clock.advance(2000);
+  await once(a, () => known(a) === 1);
+  expect(await at(a).revoke({ serials: [leaf.serialNumber] })).toMatchObject({ revoked: 1 });
+});
+
+it('keeps a revocation that was made without the database, and says that no CRL has it yet', async () => {
+  const leaf = await at(b).issue();
+  await b.certificates.settled();
+  await cutOff(b);
+  await expect(at(b).revoke({ serials: [leaf.serialNumber] })).rejects.toMatchObject({
+    reason: 'STATE_UNAVAILABLE',
+  });
+  await cutOff(b, false);
+  await once(a, () => new CertificateRows(a.store).count({ liveAt: 0, isRevoked: true }) === 1);
+  ca.clock.advance(2000);
+  await once(b, () => crlAt(b)?.revoked === 1);
+});
+
+it('has a CRL renewed by another broker where the steward does not', async () => {
+  await a.certificates.close();
+  ca.clock.jump(13 * 3_600_000);
+  await b.certificates.refresh(false);
+  expect(crlAt(b)?.number).toBe(1000);
+  ca.clock.jump(5000);
+  await b.certificates.refresh(false);
+  expect(crlAt(b)?.number).toBe(1001);
+});
+
+it('writes nothing into the journal while nothing is due', async () => {
+  const { version } = all.database.head;
+  ca.clock.advance(10_000);
+  for (const { certificates } of [a, b])
+    await Promise.all([certificates.refresh(false), certificates.settled()]);
+  expect(all.database.head.version).toBe(version);
+});

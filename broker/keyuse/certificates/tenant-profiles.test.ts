@@ -1,0 +1,58 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { ParentCa, webProfile } from '../../../test/fakes/parent-ca.ts';
+import { withTenants } from '../../../test/fakes/tenant-policy.ts';
+import { distinctPublicKeys } from '../../keys/public-keys.ts';
+import { issuerObjection } from '../../server/policy/issuer-terms.ts';
+import { profileFindingsOf } from '../../server/policy/profile-check.ts';
+import { issuerCsrs } from './issuer-csr.ts';
+import { IssuerKeys } from './issuer-keys.ts';
+
+/** Certificates are public: a tenant can put anybody's into a profile of its own. */
+
+let fixture: KeyUseFixture;
+let parent: ParentCa;
+beforeEach(async () => {
+  fixture = new KeyUseFixture();
+  parent = await ParentCa.make();
+});
+afterEach(async () => {
+  parent[Symbol.dispose]();
+  await fixture.close();
+});
+
+const policyWith = (issuer: string): Uint8Array =>
+  withTenants({
+    shop: { certificateProfiles: [{ ...webProfile(issuer, 'http://pki.example'), id: 'shop.web' }] },
+  });
+
+it.each([
+  ['shop/ca', true],
+  ['bank/ca', false],
+])(
+  'a profile of shop with a certificate of %s has a say in its CRLs, rotations and CSRs: %s',
+  async (key, hasSay) => {
+    const version = await fixture.create(key, 'ES256');
+    const publicKeys = distinctPublicKeys(version);
+    const bytes = policyWith(await parent.certifyKey(publicKeys[0]!));
+    expect((await profileFindingsOf(bytes, 'p', Date.now())).issues).toEqual([]);
+    const profiles = policyOf(new TextDecoder().decode(bytes)).certificateProfiles;
+    expect((await new IssuerKeys(fixture.catalog).of(profiles)).length > 0).toBe(hasSay);
+    expect(issuerObjection(profiles, { id: `${key}#2`, publicKeys: [] }, publicKeys) !== undefined).toBe(
+      hasSay,
+    );
+    const { message } = await failureOf(issuerCsrs(fixture.keyUse.ownSigning, profiles, [version], 0));
+    expect(message).toContain(hasSay ? 'no next version yet' : 'no certificate profile has');
+  },
+);
+
+it("a tenant's issuer cannot choose the identifier under which revocations are kept", async () => {
+  const [publicKey] = distinctPublicKeys(await fixture.create('shop/ca', 'ES256'));
+  const extensions =
+    'basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign,cRLSign\nsubjectKeyIdentifier=0102\n';
+  const issuer =
+    await parent.openssl`x509 -new -subj /CN=i -force_pubkey ${publicKey!} -extfile ${extensions} -CA root.pem -CAkey root.key -days 900`;
+  expect((await profileFindingsOf(policyWith(issuer), 'p', Date.now())).issues).toMatchObject([
+    { file: 'p#shop', message: expect.stringContaining('subject key identifier') },
+  ]);
+});

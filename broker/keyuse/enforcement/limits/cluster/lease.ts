@@ -1,0 +1,284 @@
+/** What one broker holds of one subject of one limit: spent from memory, and filled up through the journal before it is empty. */
+
+import type { Limit } from '../../../../../policy/decision.ts';
+import type { Cluster } from '../../../../state/cluster/cluster.ts';
+import type { Port } from '../../../../state/sqlite/port.ts';
+import { type LeaseAsk, leaseMs, type WindowRows } from '../../../../state/tables/window-rows.ts';
+import type { Ages } from './ages.ts';
+
+export interface LeaseParts {
+  readonly store: Pick<Port<WindowRows>, 'lease'>;
+  /** This broker's copy. */
+  readonly copy: Pick<WindowRows, 'rows'>;
+  readonly ages: Ages;
+  readonly cluster: Pick<Cluster, 'obstacle' | 'announce'>;
+  readonly holder: string;
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+  /** Leases that wait for other brokers to give back: `look` is called for them whenever the copy changes. */
+  readonly recalling: Set<Lease>;
+  /** An ask that nobody waits for has failed. */
+  readonly onFailure: (error: unknown) => void;
+}
+
+/** To be called once, where the use provably did not run. */
+export type Undo = () => void;
+
+/** Uses that one ask tells of. */
+interface Batch {
+  used: number;
+  /** Given back after they were told of. */
+  unspent: number;
+  spentIn?: number | undefined;
+}
+
+/** What is held at least, in uses and as a share of `max`; and at most. It is lost for a window when its broker dies. */
+const LEAST_USES = 4;
+const LEAST_SHARE = 1 / 1000;
+const MOST_SHARE = 1 / 8;
+/** A lease that is half spent sooner than this becomes twice as large. */
+const BRISK_MS = 1000;
+/** How long others are waited for, and how often. */
+const RECALL_MS = 1000;
+/** What was spent within this share of a window is one row. */
+const ROW_SHARE = 1 / 64;
+const MAX_TRIES = 8;
+
+export class Lease {
+  readonly #parts: LeaseParts;
+  readonly #subject: string;
+  #limit: Limit;
+  /** By the last answer, and what is left of that. */
+  #held = 0;
+  #left = 0;
+  #untilMs = Number.NEGATIVE_INFINITY;
+  #wants = 0;
+  /** By requests that wait. */
+  #needs = 0;
+  #waiting = 0;
+  #batch: Batch = { used: 0, unspent: 0 };
+  readonly #withUnspent = new Set<Batch>();
+  #asking: Promise<void> | undefined;
+  #askedAt = Number.NEGATIVE_INFINITY;
+  #usedAt: number;
+  #isRecalled = false;
+  #recall: (PromiseWithResolvers<void> & { readonly untilMs: number }) | undefined;
+  #recalled = { upTo: 0, at: Number.NEGATIVE_INFINITY };
+
+  constructor(parts: LeaseParts, limit: Limit, subject: string) {
+    this.#parts = parts;
+    this.#limit = limit;
+    this.#subject = subject;
+    this.#usedAt = parts.now();
+  }
+
+  get #leaseMs(): number {
+    return leaseMs(this.#limit.perMs!);
+  }
+
+  /** What may be spent now without asking. */
+  get left(): number {
+    return this.#parts.now() < this.#untilMs ? this.#left : 0;
+  }
+
+  /** Undefined: it does not hold so much. @param limit as the policy has it now */
+  take(limit: Limit, amount: number): Undo | undefined {
+    if (limit.max < this.#limit.max) this.recalled();
+    this.#limit = limit;
+    this.#usedAt = this.#parts.now();
+    const least = Math.max(this.#wants, LEAST_USES * amount, limit.max * LEAST_SHARE);
+    this.#wants = Math.ceil(Math.min(least, limit.max * MOST_SHARE));
+    if (this.#isRecalled || this.left < amount) return undefined;
+    const batch = this.#batch;
+    this.#left -= amount;
+    batch.used += amount;
+    this.#fillUp();
+    return () => {
+      if (batch === this.#batch) {
+        batch.used -= amount;
+        this.#left += amount;
+      } else {
+        batch.unspent += amount;
+        this.#withUnspent.add(batch);
+      }
+    };
+  }
+
+  /**
+   * Where `take` has found too little.
+   *
+   * @returns a number: the limit is used up, for so many milliseconds
+   * @throws Failure STATE_UNAVAILABLE
+   */
+  async takeLater(limit: Limit, amount: number): Promise<Undo | number> {
+    this.#needs += amount;
+    this.#waiting++;
+    try {
+      for (let tries = 0; tries < MAX_TRIES; tries++) {
+        const next = this.#asking ?? this.#recall?.promise ?? this.#askFor(amount);
+        if (typeof next === 'number') return next;
+        await next;
+        const undo = this.take(limit, amount);
+        if (undo !== undefined) return undo;
+      }
+      // Others were faster each time.
+      return this.#standing(amount).waitMs ?? 1;
+    } finally {
+      this.#needs -= amount;
+      this.#waiting--;
+    }
+  }
+
+  /** Another broker is short of it. */
+  recalled(): void {
+    this.#wants = 0;
+    this.#isRecalled = this.#held > 0 || this.#asking !== undefined;
+    this.#fillUp();
+  }
+
+  /** Ends the wait for others once they have answered, or have had their time. */
+  look(): void {
+    const recall = this.#recall!;
+    const isAnswered = this.#standing(0).others.every(({ number }) => number > this.#recalled.upTo);
+    if (isAnswered || this.#parts.now() >= recall.untilMs) this.#endRecall();
+  }
+
+  /** To be called every second: renews what is in use, and gives back what is not. Whether nothing is left of it. */
+  tend(): boolean {
+    if (this.#asking !== undefined || this.#waiting > 0) return false;
+    const now = this.#parts.now();
+    const isIdle = now - this.#usedAt >= this.#leaseMs;
+    // Whatever it has not been able to tell has run out by then.
+    if (isIdle && now >= this.#untilMs + this.#limit.perMs!) return true;
+    const isDue = this.#held > 0 && now >= this.#untilMs - this.#leaseMs / 2;
+    if (!isDue && this.#withUnspent.size === 0) {
+      this.#fillUp();
+      return (
+        this.#held === 0 &&
+        this.#asking === undefined &&
+        (isIdle || this.#untilMs === Number.NEGATIVE_INFINITY)
+      );
+    }
+    if (this.#parts.cluster.obstacle !== undefined) return false;
+    this.#wants = isIdle ? 0 : Math.ceil(this.#wants / 2);
+    this.#left = Math.min(this.#left, 2 * this.#wants);
+    this.#ask(false).catch(this.#parts.onFailure);
+    return false;
+  }
+
+  /** Gives back what it holds. Never rejects. */
+  async close(): Promise<void> {
+    this.#endRecall();
+    while (this.#asking !== undefined) await this.#asking.catch(this.#parts.onFailure);
+    this.#left = 0;
+    this.#wants = 0;
+    if (this.#held + this.#withUnspent.size > 0) await this.#ask(false).catch(this.#parts.onFailure);
+  }
+
+  /** By this broker's copy. What it holds itself and has not used is as good as free. */
+  #standing(amount: number) {
+    const { ages, copy, holder } = this.#parts;
+    const window = ages.windowOf({ limit: this.#limit, subject: this.#subject });
+    const rows = copy
+      .rows(window)
+      .map((row) =>
+        row.holder === holder
+          ? { ...row, holder: null, amount: Math.min(row.amount, this.#batch.used) }
+          : row,
+      );
+    const others = rows.filter((row) => row.holder !== null);
+    const spent = rows.filter((row) => row.holder === null);
+    return {
+      others,
+      waitMs: ages.waitFor(amount, window, rows),
+      isSpent: ages.waitFor(amount, window, spent) !== undefined,
+    };
+  }
+
+  /** @returns what to wait for; or milliseconds, where asking would not help */
+  #askFor(amount: number): Promise<void> | number {
+    const { cluster, now, recalling } = this.#parts;
+    const { others, waitMs, isSpent } = this.#standing(amount);
+    const hasNews = this.#batch.used + this.#withUnspent.size > 0;
+    // Without the database the copy does not know what has come back, and the ask is refused at once.
+    if (waitMs === undefined || cluster.obstacle !== undefined || hasNews) return this.#ask(false);
+    // Who has not answered once is not waited for again.
+    const upTo = others.at(-1)?.number ?? 0;
+    if (isSpent || upTo <= this.#recalled.upTo) return waitMs;
+    const pauseMs = this.#recalled.at + RECALL_MS - now();
+    if (pauseMs > 0) return Math.min(waitMs, Math.ceil(pauseMs));
+    this.#recalled = { upTo, at: now() };
+    const recall = { ...Promise.withResolvers<void>(), untilMs: now() + RECALL_MS };
+    this.#recall = recall;
+    recalling.add(this);
+    return this.#ask(true);
+  }
+
+  #endRecall(): void {
+    this.#recall?.resolve();
+    this.#recall = undefined;
+    this.#parts.recalling.delete(this);
+  }
+
+  #fillUp(): void {
+    const isHalfSpent = this.#batch.used > 0 && 2 * this.#left <= this.#held;
+    if (!(isHalfSpent || this.#isRecalled) || this.#asking !== undefined) return;
+    const { cluster, now, onFailure } = this.#parts;
+    if (cluster.obstacle !== undefined) return;
+    if (now() - this.#askedAt < BRISK_MS)
+      this.#wants = Math.ceil(Math.min(2 * this.#wants, this.#limit.max * MOST_SHARE));
+    this.#ask(false).catch(onFailure);
+  }
+
+  /** One at a time. @throws Failure STATE_UNAVAILABLE */
+  #ask(isRecall: boolean): Promise<void> {
+    const { ages, cluster, holder, now, store } = this.#parts;
+    const wasRecalled = this.#isRecalled;
+    this.#isRecalled = false;
+    this.#left = wasRecalled ? 0 : this.left;
+    const told = this.#batch;
+    const ask: LeaseAsk = {
+      ...ages.windowOf({ limit: this.#limit, subject: this.#subject }),
+      holder,
+      used: told.used,
+      keeps: this.#left,
+      needs: this.#needs,
+      wants: wasRecalled ? 0 : this.#wants,
+      unspent: this.#takeUnspent(),
+      joinsAfter: ages.olderThan(this.#limit.perMs! * ROW_SHARE),
+      isRecall,
+    };
+    this.#batch = { used: 0, unspent: 0 };
+    const askedAt = now();
+    this.#askedAt = askedAt;
+    this.#asking = store.lease(ask).then(
+      ({ held, spentIn }) => {
+        this.#asking = undefined;
+        told.spentIn = spentIn;
+        this.#held = held;
+        this.#left = Math.max(0, held - this.#batch.used);
+        this.#untilMs = askedAt + this.#leaseMs;
+        ages.look();
+        if (isRecall || wasRecalled) cluster.announce();
+        this.#fillUp();
+      },
+      (error: unknown) => {
+        this.#asking = undefined;
+        // Told twice, they count twice at worst. What it keeps it has either way, for as long as before.
+        this.#batch.used += told.used;
+        this.#endRecall();
+        throw error;
+      },
+    );
+    return this.#asking;
+  }
+
+  #takeUnspent(): LeaseAsk['unspent'] {
+    const all = [...this.#withUnspent].flatMap(({ spentIn, unspent }) =>
+      spentIn === undefined ? [] : [{ spentIn, amount: unspent }],
+    );
+    for (const batch of this.#withUnspent) batch.unspent = 0;
+    this.#withUnspent.clear();
+    return all;
+  }
+}

@@ -1,0 +1,305 @@
+/** Windows over three brokers whose clocks do not agree, in a time that the test moves. */
+
+import fc from 'fast-check';
+import { afterEach, describe, expect, test } from 'vitest';
+import type { Limit } from '../../../../../policy/decision.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../../../test/fakes/memory-cluster.ts';
+import { runsOf } from '../../../../../test/fakes/property-runs.ts';
+import { Failure } from '../../../../common/errors/failure.ts';
+import { leaseMs } from '../../../../state/tables/window-rows.ts';
+import { SqliteWriter } from '../../../../state/tables/writes.ts';
+import { type Admission, MemoryLimits } from '../memory-limits.ts';
+import { SharedLimits } from './shared-limits.ts';
+
+const MINUTE = 60_000;
+const limitOf = (max: number, perMs = MINUTE): Limit => ({
+  id: 'r/limit',
+  max,
+  perMs,
+  by: 'rule',
+  unit: 'calls',
+  window: 'smooth',
+});
+
+class Broker {
+  readonly #world: World;
+  member!: MemoryMember;
+  limits!: SharedLimits;
+  #now!: () => number;
+
+  constructor(world: World, member: MemoryMember, skewMs: number) {
+    this.#world = world;
+    this.#open(member, skewMs);
+  }
+
+  #open(member: MemoryMember, skewMs: number): void {
+    const now = (): number => this.#world.time + skewMs;
+    const own = new MemoryLimits({ state: new SqliteWriter(member.store), startedMs: now() });
+    const onError = (_: string, cause: unknown) => void this.#world.errors.push(cause);
+    this.#now = now;
+    this.member = member;
+    this.limits = new SharedLimits({ ...member, own, now, maxSubjects: 20, onError });
+  }
+
+  async consume(limit: Limit, amount = 1, subject = ''): Promise<Admission | string> {
+    try {
+      return await this.limits.consume([{ limit, subject, amount }], this.#now());
+    } catch (error) {
+      if (error instanceof Failure) return error.reason;
+      throw error;
+    }
+  }
+
+  /** How many it admits, one after the other, and what it says then. */
+  async drain(limit: Limit, most = Number.POSITIVE_INFINITY): Promise<[number, (Admission | string)?]> {
+    for (let count = 0; count < most; count++) {
+      const answer = await this.consume(limit);
+      if (!isAdmitted(answer)) return [count, answer];
+    }
+    return [most];
+  }
+
+  async giveBack(admission: Admission & { ok: true }): Promise<void> {
+    admission.giveBack();
+    await new SqliteWriter(this.member.store).write(admission.returns);
+  }
+
+  async cut(isCut: boolean): Promise<void> {
+    this.member.line.isCut = isCut;
+    await once(this.member, () => (this.member.cluster.obstacle !== undefined) === isCut);
+  }
+
+  /** With no memory of its own uses, as if its log were lost too. */
+  async restart(skewMs: number, how: 'killed' | 'stopped'): Promise<void> {
+    const { all } = this.#world;
+    const { store, cluster } = this.member;
+    if (how === 'stopped') await this.limits.close();
+    await all.stop(this.member);
+    this.#open(await all.start(cluster.origin, { store }), skewMs);
+  }
+}
+
+class World {
+  readonly all = new MemoryCluster();
+  readonly errors: unknown[] = [];
+  time = 1_000_000;
+  brokers!: readonly [Broker, Broker, Broker];
+
+  static async start(): Promise<World> {
+    const world = new World();
+    const members = await world.all.startAll();
+    const broker = (i: number) => new Broker(world, members[i]!, (i - 1) * 90_000);
+    world.brokers = [broker(0), broker(1), broker(2)];
+    return world;
+  }
+
+  /** All that are in touch see what there is, the time passes, and they do what is due. */
+  async pass(ms: number): Promise<void> {
+    await this.#look();
+    this.time += ms;
+    await this.#look();
+  }
+
+  async #look(): Promise<void> {
+    const inTouch = this.brokers.filter(({ member }) => !member.line.isCut);
+    // One whose answer has just got lost is refused, and in touch again a moment later.
+    const look = ({ member }: Broker): Promise<void> =>
+      member.cluster.catchUp().catch(() => once(member, () => member.cluster.obstacle === undefined));
+    // Until nobody has anything more to write: one answer can lead to the next ask.
+    for (let quiet = 0; quiet < 2; ) {
+      const { version } = this.all.database.head;
+      await Promise.all(inTouch.map(look));
+      quiet = version === this.all.database.head.version ? quiet + 1 : 0;
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.all[Symbol.asyncDispose]();
+    expect(this.errors).toEqual([]);
+  }
+}
+
+function isAdmitted(answer: Admission | string | undefined): answer is Admission & { ok: true } {
+  return typeof answer === 'object' && answer.ok;
+}
+
+describe('a limit of several brokers', () => {
+  let world: World;
+  const start = async () => {
+    world = await World.start();
+    return world.brokers;
+  };
+  afterEach(() => world[Symbol.asyncDispose]());
+
+  test.each([10, 1000])(
+    'of %i is had in full, once in a window, and again after `retry_after`',
+    async (max) => {
+      const [a, b, c] = await start();
+      const limit = limitOf(max);
+      await a.drain(limit, 3);
+      await b.drain(limit, 2);
+      // The last takes what the others hold and do not use.
+      const [count, refusal] = await c.drain(limit);
+      expect([count, refusal]).toEqual([max - 5, { ok: false, limit, retryAfterMs: MINUTE }]);
+      await world.pass(MINUTE - 1);
+      for (const broker of [a, b, c]) expect(await broker.consume(limit)).toMatchObject({ retryAfterMs: 1 });
+      await world.pass(1);
+      expect((await a.drain(limit))[0]).toBe(max);
+    },
+  );
+
+  test('is filled up ahead of need, so that no request but the first waits', async () => {
+    const [a] = await start();
+    const limit = limitOf(1000);
+    await a.consume(limit);
+    const { version } = world.all.database.head;
+    for (let i = 0; i < 300; i++) {
+      const before = a.member.cluster.version;
+      expect(await a.consume(limit)).toMatchObject({ ok: true });
+      // No turn of the event loop has passed, and so no commit.
+      expect(a.member.cluster.version).toBe(before);
+      await a.member.cluster.catchUp();
+    }
+    expect(world.all.database.head.version - version).toBeLessThan(15);
+  });
+
+  test('goes on without the database with what is held, for the time of the lease; a small one does not', async () => {
+    const [a, b] = await start();
+    const limit = limitOf(100_000);
+    for (const broker of [a, b]) await broker.consume(limit);
+    for (const broker of [a, b]) await broker.cut(true);
+    expect(await a.consume(limitOf(64))).toBe('STATE_UNAVAILABLE');
+    expect(await a.drain(limit)).toEqual([99, 'STATE_UNAVAILABLE']);
+    await world.pass(leaseMs(MINUTE));
+    expect(await b.consume(limit)).toBe('STATE_UNAVAILABLE');
+    await a.cut(false);
+    expect(await a.consume(limit)).toMatchObject({ ok: true });
+  });
+
+  test('that a broker holds which is cut off is waited for once, and runs out', async () => {
+    const [a, b] = await start();
+    const limit = limitOf(100);
+    await a.consume(limit);
+    await a.cut(true);
+    expect((await b.drain(limit, 96))[0]).toBe(96);
+    const waiting = b.consume(limit);
+    await world.pass(1000);
+    expect([await waiting, await b.consume(limit)]).toMatchObject([{ ok: false }, { ok: false }]);
+    await world.pass(MINUTE + leaseMs(MINUTE));
+    expect((await b.drain(limit))[0]).toBe(100);
+  });
+
+  test.each([10, 200])(
+    'of %i is not new after a restart with a clock that is ahead, nor older',
+    async (max) => {
+      const [a, b, c] = await start();
+      const limit = limitOf(max);
+      await a.drain(limit);
+      await world.pass(MINUTE / 2);
+      for (const broker of [a, b, c]) await broker.restart(10 * MINUTE, broker === a ? 'killed' : 'stopped');
+      for (const broker of [a, b])
+        expect(await broker.consume(limit)).toMatchObject({ retryAfterMs: MINUTE / 2 });
+    },
+  );
+
+  test.each([10, 200])('of %i loses nothing to uses that did not run', async (max) => {
+    const [a, b] = await start();
+    const limit = limitOf(max);
+    const all = await Promise.all(Array.from({ length: max }, () => a.consume(limit)));
+    await world.pass(0);
+    for (const admission of all.filter(isAdmitted)) await a.giveBack(admission);
+    await world.pass(1000);
+    expect((await b.drain(limit))[0]).toBe(max);
+  });
+
+  test('that is lowered holds at once', async () => {
+    const [a, b] = await start();
+    await a.drain(limitOf(100_000), 60);
+    await b.drain(limitOf(100_000), 10);
+    expect(await a.consume(limitOf(65))).toMatchObject({ ok: false });
+  });
+
+  test('is kept for so many subjects, in few rows, and leaves nothing behind', async () => {
+    const [a] = await start();
+    const limit = limitOf(1_000_000);
+    const answers = await Promise.all(Array.from({ length: 21 }, (_, i) => a.consume(limit, 1, `${i}`)));
+    expect(answers.filter((answer) => !isAdmitted(answer))).toEqual(['BUSY']);
+    const rows = () => a.member.store.sql('SELECT subject FROM window_use').all();
+    for (let i = 0; i < 30; i++) await a.consume(limit, 20_000, '0');
+    expect(rows().length).toBeLessThan(23);
+    for (let i = 0; i < 5; i++) await world.pass(MINUTE / 2);
+    expect([a.limits.size, rows()]).toEqual([0, []]);
+    const { version } = world.all.database.head;
+    await world.pass(MINUTE);
+    expect(world.all.database.head.version).toBe(version);
+  });
+});
+
+test('no window sees more than `max`, whatever happens to brokers, and afterwards all of it is there', async () => {
+  const at = fc.nat(2);
+  const event = fc.oneof(
+    {
+      weight: 8,
+      arbitrary: fc.record({
+        is: fc.constant('use'),
+        at,
+        count: fc.integer({ min: 1, max: 60 }),
+        amount: fc.integer({ min: 1, max: 3 }),
+        back: fc.nat(3),
+      }),
+    },
+    {
+      weight: 5,
+      arbitrary: fc.record({
+        is: fc.constant('pass'),
+        ms: fc.constantFrom(1, 900, 9000, 19_000, 31_000, MINUTE - 1),
+      }),
+    },
+    { weight: 3, arbitrary: fc.record({ is: fc.constantFrom('cut', 'mend', 'answer lost'), at }) },
+    {
+      weight: 1,
+      arbitrary: fc.record({ is: fc.constant('kill'), at, skewMs: fc.constantFrom(-90_000, 90_000) }),
+    },
+  );
+  const history = fc.array(event, { minLength: 10, maxLength: 25 });
+  await fc.assert(
+    fc.asyncProperty(fc.constantFrom(20, 65, 200), history, async (max, events) => {
+      await using world = await World.start();
+      const limit = limitOf(max);
+      /** Each was admitted at some moment between the two times. */
+      const uses: { asked: number; answered: number; amount: number }[] = [];
+      const use = async (broker: Broker, amount: number, isGivenBack: boolean): Promise<void> => {
+        const asked = world.time;
+        const answer = await broker.consume(limit, amount);
+        if (!isAdmitted(answer)) return;
+        if (isGivenBack && answer.returns.length === 0) answer.giveBack();
+        else uses.push({ asked, answered: world.time, amount });
+      };
+      for (const one of events) {
+        if (one.is === 'pass') {
+          await world.pass(one.ms);
+          continue;
+        }
+        const broker = world.brokers[one.at]!;
+        if (one.is === 'use') {
+          // Not waited for: some wait for the time to pass.
+          for (let i = 0; i < one.count; i++) void use(broker, one.amount, i < one.back);
+          await world.pass(0);
+        } else if (one.is === 'kill') await broker.restart(one.skewMs, 'killed');
+        else if (one.is === 'answer lost') broker.member.line.mishap = 'answer lost';
+        else await broker.cut(one.is === 'cut');
+      }
+      for (const broker of world.brokers) {
+        broker.member.line.mishap = undefined;
+        await broker.cut(false);
+      }
+      for (let i = 0; i < 4; i++) await world.pass(MINUTE + leaseMs(MINUTE));
+      for (const { asked: from } of uses) {
+        const within = uses.filter(({ asked, answered }) => asked >= from && answered < from + MINUTE);
+        expect(within.reduce((sum, { amount }) => sum + amount, 0)).toBeLessThanOrEqual(max);
+      }
+      expect(await world.brokers[0].consume(limit, max)).toMatchObject({ ok: true });
+    }),
+    { numRuns: runsOf(12) },
+  );
+}, 120_000);

@@ -1,0 +1,277 @@
+/** All limits of a request at one of several brokers: windows are counted over all of them. README.md has why it holds. */
+
+import { randomUUID } from 'node:crypto';
+import { EXACT_UP_TO } from '../../../../../policy/counting/smooth-window.ts';
+import type { Limit } from '../../../../../policy/decision.ts';
+import { Failure } from '../../../../common/errors/failure.ts';
+import type { Cluster } from '../../../../state/cluster/cluster.ts';
+import type { StateStore } from '../../../../state/sqlite/database.ts';
+import { type Port, portOf } from '../../../../state/sqlite/port.ts';
+import { type WindowClaim, WindowRows } from '../../../../state/tables/window-rows.ts';
+import {
+  type ReservationStore,
+  SqliteWriter,
+  type Write,
+  WriteRows,
+} from '../../../../state/tables/writes.ts';
+import type { Charge } from '../charges.ts';
+import {
+  type Admission,
+  asBusy,
+  type LimitRefusal,
+  MAX_SUBJECTS,
+  type MemoryLimits,
+  tooMany,
+} from '../memory-limits.ts';
+import { Ages } from './ages.ts';
+import { Lease, type LeaseParts, type Undo } from './lease.ts';
+
+interface SharedLimitsOptions {
+  /** This broker's own counters, which have to have room as well: they alone know of `burst`. */
+  readonly own: Pick<MemoryLimits, 'consume' | 'refusal'>;
+  readonly store: StateStore;
+  readonly cluster: Cluster;
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+  /** Subjects of one limit that a lease is held for, and that a budget may have. */
+  readonly maxSubjects?: number;
+  readonly onError: (message: string, cause: unknown) => void;
+}
+
+const TEND_MS = 1000;
+const PRUNE_MS = 5000;
+
+/** Whether each use is a step of the journal: of budgets, and of limits too small to be parted among brokers. */
+export function isExact({ perMs, max }: Limit): boolean {
+  return perMs === undefined || max <= EXACT_UP_TO;
+}
+
+export class SharedLimits {
+  readonly #options: SharedLimitsOptions;
+  readonly #maxSubjects: number;
+  readonly #state: ReservationStore;
+  readonly #store: Port<WindowRows>;
+  readonly #copy: WindowRows;
+  readonly #ages: Ages;
+  readonly #parts: LeaseParts;
+  /** By `familyOf`, and subject. */
+  readonly #leases = new Map<string, Map<string, Lease>>();
+  readonly #following = new DisposableStack();
+  readonly #due = { tend: Number.NEGATIVE_INFINITY, prune: Number.NEGATIVE_INFINITY };
+
+  constructor(options: SharedLimitsOptions) {
+    const { store, cluster, now, onError } = options;
+    this.#options = options;
+    this.#maxSubjects = options.maxSubjects ?? MAX_SUBJECTS;
+    this.#state = new SqliteWriter(store);
+    this.#store = portOf(WindowRows, store);
+    this.#copy = new WindowRows(store);
+    this.#ages = new Ages(store, now);
+    this.#parts = {
+      store: this.#store,
+      copy: this.#copy,
+      ages: this.#ages,
+      cluster,
+      holder: randomUUID(),
+      now,
+      recalling: new Set(),
+      onFailure: (error) => {
+        // That the database is away is said where it is noticed.
+        if (!(error instanceof Failure)) onError('shared limits cannot be written', error);
+      },
+    };
+    this.#ages.look();
+    this.#following.use(cluster.follow(WriteRows, () => this.#ages.look()));
+    this.#following.use(
+      cluster.follow(WindowRows, (calls) => {
+        this.#ages.look();
+        for (const call of calls) {
+          if (call.method !== 'lease') continue;
+          const [{ isRecall, holder, perMs, counter, subject }] = call.parameters;
+          if (isRecall && holder !== this.#parts.holder)
+            this.#leases
+              .get(familyOf({ id: counter, perMs }))
+              ?.get(subject)
+              ?.recalled();
+        }
+        for (const lease of this.#parts.recalling) lease.look();
+      }),
+    );
+    this.#following.use(cluster.watch(() => this.#tend()));
+  }
+
+  /** Leases in memory. */
+  get size(): number {
+    return [...this.#leases.values()].reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /**
+   * As `MemoryLimits.consume`. What is leased is taken from memory while it lasts.
+   *
+   * @param writes what becomes durable together with what is exact
+   * @throws Failure STATE_UNAVAILABLE; BUSY
+   */
+  async consume(
+    charges: readonly Charge[],
+    nowMs: number,
+    writes: readonly Write[] = [],
+  ): Promise<Admission> {
+    const windows = charges.filter(({ limit }) => limit.perMs !== undefined);
+    const exact = charges.filter(({ limit }) => isExact(limit));
+    const own = await this.#options.own.consume(windows, nowMs);
+    if (!own.ok) return (await this.refusal(charges, nowMs)) ?? own;
+    const undos: Undo[] = [own.giveBack];
+    const giveBack = (): void => {
+      for (const undo of undos.splice(0)) undo();
+    };
+    let admission: Admission | undefined;
+    try {
+      for (const { limit, subject, amount } of windows) {
+        if (isExact(limit)) continue;
+        const lease = this.#leaseOf(limit, subject);
+        const taken = lease.take(limit, amount) ?? (await lease.takeLater(limit, amount));
+        if (typeof taken === 'number') return await this.#orNever(usedUp(limit, taken), charges);
+        undos.push(taken);
+      }
+      admission =
+        exact.length === 0 ? { ok: true, returns: [], giveBack } : await this.#claim(exact, writes, giveBack);
+      return admission;
+    } catch (cause) {
+      throw asBusy('shared limits cannot be written', cause);
+    } finally {
+      if (admission?.ok !== true) giveBack();
+    }
+  }
+
+  /** What `consume` would refuse with, by this broker's copy; undefined: nothing. What brokers hold counts as free. */
+  async refusal(charges: readonly Charge[], nowMs: number): Promise<LimitRefusal | undefined> {
+    const refusals = [
+      await this.#options.own.refusal(charges, nowMs),
+      ...charges.map((charge) => this.#full(charge)),
+    ];
+    return longest(refusals);
+  }
+
+  /** Gives back what is held. To be called when nothing is consumed any more. */
+  async close(): Promise<void> {
+    this.#following.dispose();
+    const leases = [...this.#leases.values()].flatMap((family) => [...family.values()]);
+    await Promise.all(leases.map((lease) => lease.close()));
+    this.#leases.clear();
+    this.#prune();
+  }
+
+  async #claim(exact: readonly Charge[], writes: readonly Write[], giveBack: Undo): Promise<Admission> {
+    // Those who ask on and on write nothing into the journal.
+    const full =
+      this.#options.cluster.obstacle === undefined
+        ? longest(exact.map((charge) => this.#full(charge)))
+        : undefined;
+    if (full !== undefined) return this.#orNever(full, exact);
+    const claims = exact.map((charge) => {
+      const { limit, subject, amount } = charge;
+      return limit.perMs === undefined
+        ? ({
+            kind: 'budget',
+            counter: limit.id,
+            subject,
+            amount,
+            max: limit.max,
+            maxSubjects: this.#maxSubjects,
+          } as const)
+        : ({
+            kind: 'window',
+            ...this.#ages.windowOf(charge),
+            id: randomUUID(),
+            amount,
+          } satisfies WindowClaim);
+    });
+    const refusal = await this.#state.reserve(claims, writes);
+    this.#ages.look();
+    if (refusal === undefined)
+      return { ok: true, returns: claims.map((claim) => ({ kind: 'give-back', claim })), giveBack };
+    if (refusal.why !== 'used-up') throw tooMany();
+    const charge = exact[refusal.claim]!;
+    const { limit } = charge;
+    if (limit.perMs === undefined) return usedUp(limit, Number.POSITIVE_INFINITY);
+    // Where nothing is spent, other brokers hold it under a policy with a larger limit.
+    return this.#orNever(this.#full(charge) ?? usedUp(limit, TEND_MS), exact);
+  }
+
+  /** Where too much of its window is spent. */
+  #full(charge: Charge): LimitRefusal | undefined {
+    if (charge.limit.perMs === undefined) return undefined;
+    const window = this.#ages.windowOf(charge);
+    const spent = this.#copy.rows(window).filter(({ holder }) => holder === null);
+    const waitMs = this.#ages.waitFor(charge.amount, window, spent);
+    return waitMs === undefined ? undefined : usedUp(charge.limit, waitMs);
+  }
+
+  /** Waiting for a window does not help where a budget is used up. */
+  async #orNever(refusal: LimitRefusal, charges: readonly Charge[]): Promise<LimitRefusal> {
+    const { own, now } = this.#options;
+    const budgets = charges.filter(({ limit }) => limit.perMs === undefined);
+    return (await own.refusal(budgets, now())) ?? refusal;
+  }
+
+  /** @throws Failure BUSY */
+  #leaseOf(limit: Limit, subject: string): Lease {
+    const family = this.#leases.getOrInsertComputed(familyOf(limit), () => new Map());
+    return family.getOrInsertComputed(subject, () => {
+      if (family.size >= this.#maxSubjects) throw tooMany();
+      return new Lease(this.#parts, limit, subject);
+    });
+  }
+
+  #tend(): void {
+    try {
+      for (const lease of this.#parts.recalling) lease.look();
+    } catch (error) {
+      this.#parts.onFailure(error);
+    }
+    const now = this.#options.now();
+    if (now < this.#due.tend) return;
+    this.#due.tend = now + TEND_MS;
+    for (const [name, family] of this.#leases) {
+      for (const [subject, lease] of family) if (lease.tend()) family.delete(subject);
+      if (family.size === 0) this.#leases.delete(name);
+    }
+    if (now < this.#due.prune) return;
+    this.#due.prune = now + PRUNE_MS;
+    this.#prune();
+  }
+
+  /** By any broker, not by the steward alone: the one that has run longest knows best what has run out. */
+  #prune(): void {
+    const { onFailure } = this.#parts;
+    try {
+      const oldest = this.#copy.oldest();
+      if (oldest.length === 0) return;
+      const due = oldest.flatMap(({ perMs, isHeld, number }) => {
+        const runOut = this.#ages.runOut(perMs);
+        return number <= (isHeld ? runOut.heldUpTo : runOut.spentUpTo) ? [runOut] : [];
+      });
+      if (due.length > 0) this.#store.prune(due).catch(onFailure);
+      this.#ages.keep(Math.min(...oldest.map(({ began }) => began)));
+    } catch (error) {
+      onFailure(error);
+    }
+  }
+}
+
+function familyOf({ id, perMs }: Pick<Limit, 'id' | 'perMs'>): string {
+  return `${perMs} ${id}`;
+}
+
+function usedUp(limit: Limit, waitMs: number): LimitRefusal {
+  return { ok: false, limit, retryAfterMs: Number.isFinite(waitMs) ? waitMs : undefined };
+}
+
+/** Who waits for it is admitted by all. */
+function longest(refusals: readonly (LimitRefusal | undefined)[]): LimitRefusal | undefined {
+  const waitOf = ({ retryAfterMs }: LimitRefusal): number => retryAfterMs ?? Number.MAX_VALUE;
+  return refusals
+    .filter((refusal) => refusal !== undefined)
+    .sort((a, b) => waitOf(b) - waitOf(a))
+    .at(0);
+}

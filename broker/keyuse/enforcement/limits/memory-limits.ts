@@ -1,0 +1,386 @@
+/**
+ * All limits of a request in one step: windows are counted in this process, budgets for life at the store.
+ */
+
+import RateLimiterRes from 'rate-limiter-flexible/lib/RateLimiterRes.js';
+import { FixedWindowCounter } from '../../../../policy/counting/fixed-window.ts';
+import { burstOf, SmoothWindow, type UsageSpan } from '../../../../policy/counting/smooth-window.ts';
+import type { Limit } from '../../../../policy/decision.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { BudgetClaim } from '../../../state/tables/budget-rows.ts';
+import type { Refusal, ReservationStore, Write } from '../../../state/tables/writes.ts';
+import type { Charge } from './charges.ts';
+import { FixedWindowLimiter } from './fixed-window.ts';
+
+export type Admission =
+  | {
+      readonly ok: true;
+      /** What gives budgets back, to be written once, and only when the operation provably did not run. */
+      readonly returns: readonly Write[];
+      /** Gives windows back, once, in the same case. */
+      giveBack(): void;
+    }
+  | {
+      readonly ok: false;
+      readonly limit: Limit;
+      /** Undefined: never (a budget for life, or an amount above the limit itself). */
+      readonly retryAfterMs: number | undefined;
+    };
+
+export type LimitRefusal = Admission & { readonly ok: false };
+
+/** What earlier lives of this broker consumed. */
+export interface UsageHistory {
+  /** Of the last `perMs`, oldest first. @throws when it cannot be read */
+  usage(counter: string, subject: string, perMs: number, nowMs: number): readonly UsageSpan[];
+}
+
+export interface MemoryLimitsOptions {
+  /** Where budgets for life are. */
+  readonly state: Pick<ReservationStore, 'reserve' | 'refusal'>;
+  /** Left out: nothing was consumed before `startedMs`. */
+  readonly history?: UsageHistory | undefined;
+  /** The time of `consume` at which this life began. */
+  readonly startedMs: number;
+  /** Subjects that one limit counts at a time; 65,536. */
+  readonly maxSubjectsPerLimit?: number | undefined;
+  /** Subjects of all limits together; 262,144. */
+  readonly maxSubjects?: number | undefined;
+  /** Something could not be given back: it stays used. */
+  readonly onError?: ((message: string, cause: unknown) => void) | undefined;
+}
+
+type Counter = { readonly family: string } & (
+  | { readonly kind: 'smooth'; readonly smooth: SmoothWindow }
+  | { readonly kind: 'fixed'; readonly fixed: FixedWindowCounter }
+);
+
+/** What does not depend on the request, made once for a limit of a policy. */
+interface Plan {
+  readonly family: string;
+  readonly burst: number | undefined;
+  readonly limiter: FixedWindowLimiter | undefined;
+}
+
+/** One charge of a window, with its counter. `before`: what the same request takes from the same counter ahead of it. */
+interface Step {
+  readonly charge: Charge;
+  readonly plan: Plan;
+  readonly counter: Counter;
+  readonly before: number;
+}
+
+export const MAX_SUBJECTS = 65_536;
+const NO_WRITES: readonly Write[] = [];
+const NOTHING: Admission = { ok: true, returns: NO_WRITES, giveBack: () => undefined };
+// How long to wait before all counters are looked through again for idle ones, when there were none.
+const FULL_FOR_MS = 1000;
+
+/**
+ * The counters of one broker. All windows of a request are checked and counted in one turn of the event loop, so that no
+ * other request comes between; budgets are checked and taken in one step of their store. While that answers, the windows
+ * are counted already: another request may be refused for it, and none is let through.
+ *
+ * A limit is counted under its id, length and kind: who changes `max` keeps the count, who changes `per` or `window`
+ * starts a new one. Counters that are as full as new ones are dropped. When too many are in use, new subjects are
+ * refused (BUSY) rather than not counted; no limit can use up the places of all the others.
+ */
+export class MemoryLimits {
+  readonly #options: MemoryLimitsOptions;
+  readonly #maxSubjectsPerLimit: number;
+  readonly #maxSubjects: number;
+  readonly #plans = new WeakMap<Limit, Plan>();
+  readonly #counters = new Map<string, Counter>();
+  readonly #subjects = new Map<string, number>();
+  #hand: MapIterator<[string, Counter]> = this.#counters.entries();
+  #latestMs = Number.NEGATIVE_INFINITY;
+  #fullUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: MemoryLimitsOptions) {
+    this.#options = options;
+    this.#maxSubjectsPerLimit = options.maxSubjectsPerLimit ?? MAX_SUBJECTS;
+    this.#maxSubjects = options.maxSubjects ?? 262_144;
+  }
+
+  /** Counters in memory. */
+  get size(): number {
+    return this.#counters.size;
+  }
+
+  /**
+   * Checks all and consumes all, or consumes nothing. `nowMs` is monotonic time mapped to the epoch: it never goes back,
+   * whatever the wall clock does.
+   *
+   * @param writes what becomes durable together with what budgets lose; not where there are none
+   * @throws Failure BUSY when a store is away: a limit that cannot be counted is not ignored
+   */
+  consume(
+    charges: readonly Charge[],
+    nowMs: number,
+    writes: readonly Write[] = NO_WRITES,
+  ): Admission | Promise<Admission> {
+    if (charges.length === 0) return NOTHING;
+    const now = this.#advance(nowMs);
+    const steps = this.#steps(charges, now);
+    const refusal = this.#refusal(steps, now);
+    const budgets = charges.filter(isForLife);
+    if (refusal !== undefined) return budgets.length === 0 ? refusal : this.#orNever(refusal, charges);
+    const undo: (() => void)[] = [];
+    const answers: Promise<RateLimiterRes>[] = [];
+    for (const { charge, plan, counter } of steps) {
+      const { limit, amount } = charge;
+      if (counter.kind === 'smooth') {
+        const consumed = counter.smooth.consume(amount, limit.max, plan.burst, now);
+        undo.push(() => counter.smooth.giveBack(consumed));
+      } else {
+        const window = counter.fixed.windowAt(now);
+        answers.push(plan.limiter!.consumeFrom(window, amount));
+        undo.push(() => {
+          plan.limiter!.giveBackTo(window, amount).catch((cause: unknown) => {
+            this.#options.onError?.('a limit could not be given back and stays used', cause);
+          });
+        });
+      }
+    }
+    const giveBack = (): void => {
+      for (const step of undo.splice(0)) step();
+    };
+    const counted: Admission = { ok: true, returns: NO_WRITES, giveBack };
+    if (answers.length === 0 && budgets.length === 0) return counted;
+    return this.#answer(answers, steps, counted, budgets, writes);
+  }
+
+  /** What `consume` would refuse with; undefined: nothing. Consumes nothing. */
+  async refusal(charges: readonly Charge[], nowMs: number): Promise<LimitRefusal | undefined> {
+    const now = this.#advance(nowMs);
+    const refusal = this.#refusal(this.#steps(charges, now), now);
+    return charges.some(isForLife) ? this.#orNever(refusal, charges) : refusal;
+  }
+
+  async #answer(
+    answers: readonly Promise<RateLimiterRes>[],
+    steps: readonly Step[],
+    counted: Admission & { readonly ok: true },
+    budgets: readonly Charge[],
+    writes: readonly Write[],
+  ): Promise<Admission> {
+    const settled = await Promise.allSettled(answers);
+    const failed = settled.find((answer) => answer.status === 'rejected');
+    if (failed !== undefined) {
+      counted.giveBack();
+      // There was room in the same turn of the event loop: the limiter and we disagree, and nobody can say who is right.
+      const cause: unknown = failed.reason;
+      throw new Failure('BUSY', 'the limits cannot be counted', {
+        cause:
+          cause instanceof RateLimiterRes
+            ? new Error(`limiter of \`${steps[0]?.charge.limit.id}\` refused what fits: ${cause.toString()}`)
+            : cause,
+      });
+    }
+    if (budgets.length === 0) return counted;
+    const claims = budgets.map((charge) => this.#claim(charge));
+    let refusal: LimitRefusal | undefined;
+    try {
+      refusal = usedUp(budgets, await this.#options.state.reserve(claims, writes));
+    } catch (cause) {
+      // Windows are ours to give back. The budgets may be taken, and stay that: nobody knows.
+      counted.giveBack();
+      throw asBusy('budgets cannot be written', cause);
+    }
+    if (refusal !== undefined) {
+      counted.giveBack();
+      return refusal;
+    }
+    return { ...counted, returns: claims.map((claim) => ({ kind: 'give-back', claim })) };
+  }
+
+  /** Waiting for a window does not help where a budget is used up. */
+  async #orNever<T extends LimitRefusal | undefined>(
+    refusal: T,
+    charges: readonly Charge[],
+  ): Promise<LimitRefusal | T> {
+    const budgets = charges.filter(isForLife);
+    let never: LimitRefusal | undefined;
+    try {
+      never = usedUp(
+        budgets,
+        await this.#options.state.refusal(budgets.map((charge) => this.#claim(charge))),
+      );
+    } catch (cause) {
+      throw asBusy('budgets cannot be read', cause);
+    }
+    if (never === undefined) return refusal;
+    // Of several that never have room, the first is named.
+    const first = charges.find(({ limit }) => limit === never.limit || limit === refusal?.limit);
+    return refusal !== undefined && refusal.retryAfterMs === undefined && first?.limit === refusal.limit
+      ? refusal
+      : never;
+  }
+
+  #claim({ limit, subject, amount }: Charge): BudgetClaim {
+    const maxSubjects = this.#maxSubjectsPerLimit;
+    return { kind: 'budget', counter: limit.id, subject, amount, max: limit.max, maxSubjects };
+  }
+
+  /** Time never goes back, whatever a caller says. */
+  #advance(nowMs: number): number {
+    if (!Number.isFinite(nowMs)) throw new TypeError('limits need a finite time');
+    this.#latestMs = Math.max(this.#latestMs, nowMs);
+    this.#dropIdle(2);
+    return this.#latestMs;
+  }
+
+  #steps(charges: readonly Charge[], nowMs: number): Step[] {
+    // Room first: making it drops idle counters, and those of this request are idle until they are counted in.
+    for (const { limit, subject } of charges) {
+      const { family } = this.#plan(limit);
+      if (limit.perMs !== undefined && !this.#counters.has(nameOf(family, subject)))
+        this.#makeRoom(family, nowMs);
+    }
+    const steps: Step[] = [];
+    for (const charge of charges) {
+      if (!Number.isSafeInteger(charge.amount) || charge.amount < 0)
+        throw new TypeError('an amount is a whole number');
+      const plan = this.#plan(charge.limit);
+      if (isForLife(charge)) continue;
+      const counter = this.#counter(charge, plan, nowMs);
+      let before = 0;
+      for (const other of steps) {
+        if (other.plan.family === plan.family && other.charge.subject === charge.subject)
+          before += other.charge.amount;
+      }
+      steps.push({ charge, plan, counter, before });
+    }
+    return steps;
+  }
+
+  #refusal(steps: readonly Step[], nowMs: number): LimitRefusal | undefined {
+    let longestMs = 0;
+    let refusing: Limit | undefined;
+    for (const step of steps) {
+      const waitMs = this.#waitFor(step, nowMs);
+      // The longest of all: who waits for it is admitted by every limit.
+      if (waitMs !== undefined && (refusing === undefined || waitMs > longestMs)) {
+        longestMs = waitMs;
+        refusing = step.charge.limit;
+      }
+    }
+    if (refusing === undefined) return undefined;
+    return {
+      ok: false,
+      limit: refusing,
+      retryAfterMs: longestMs === Number.POSITIVE_INFINITY ? undefined : longestMs,
+    };
+  }
+
+  #waitFor({ charge, plan, counter, before }: Step, nowMs: number): number | undefined {
+    const { limit } = charge;
+    const amount = before + charge.amount;
+    return counter.kind === 'smooth'
+      ? counter.smooth.waitFor(amount, limit.max, plan.burst, nowMs)
+      : counter.fixed.waitFor(amount, limit.max, nowMs);
+  }
+
+  #plan(limit: Limit): Plan {
+    let plan = this.#plans.get(limit);
+    if (plan === undefined) {
+      const { perMs, window } = limit;
+      if (!(limit.max >= 0) || (perMs !== undefined && !(perMs >= 1)))
+        throw new TypeError(`limit \`${limit.id}\` has no usable numbers`);
+      plan = {
+        family: `${perMs ?? 'life'} ${window} ${limit.id}`,
+        burst: burstOf(limit),
+        limiter:
+          window === 'fixed' && perMs !== undefined ? new FixedWindowLimiter(limit.max, perMs) : undefined,
+      };
+      this.#plans.set(limit, plan);
+    }
+    return plan;
+  }
+
+  #counter({ limit, subject }: Charge, { family }: Plan, nowMs: number): Counter {
+    const name = nameOf(family, subject);
+    const known = this.#counters.get(name);
+    if (known !== undefined) return known;
+    const perMs = limit.perMs!;
+    // Later, what this life consumed is all that there is, and it is in memory.
+    const isRemembered = nowMs - this.#options.startedMs < perMs;
+    const history = isRemembered ? this.#usage(limit.id, subject, perMs, nowMs) : undefined;
+    const counter: Counter =
+      limit.window === 'smooth'
+        ? { family, kind: 'smooth', smooth: new SmoothWindow(perMs, history, nowMs) }
+        : { family, kind: 'fixed', fixed: new FixedWindowCounter(perMs, history, nowMs) };
+    this.#counters.set(name, counter);
+    this.#subjects.set(family, (this.#subjects.get(family) ?? 0) + 1);
+    return counter;
+  }
+
+  #makeRoom(family: string, nowMs: number): void {
+    if (this.#hasRoom(family)) return;
+    if (nowMs >= this.#fullUntilMs) {
+      this.#dropIdle(this.#counters.size + 1);
+      if (this.#hasRoom(family)) return;
+      // Looking through all of them for every new subject would be an attack of its own.
+      this.#fullUntilMs = nowMs + FULL_FOR_MS;
+    }
+    throw tooMany();
+  }
+
+  #hasRoom(family: string): boolean {
+    return (
+      this.#counters.size < this.#maxSubjects && (this.#subjects.get(family) ?? 0) < this.#maxSubjectsPerLimit
+    );
+  }
+
+  /** Looks at the next few counters, going round. */
+  #dropIdle(count: number): void {
+    for (let i = 0; i < count; i++) {
+      const next = this.#hand.next();
+      if (next.done === true) {
+        this.#hand = this.#counters.entries();
+        continue;
+      }
+      const [name, counter] = next.value;
+      const isIdle =
+        counter.kind === 'smooth'
+          ? counter.smooth.isIdle(this.#latestMs)
+          : counter.fixed.isIdle(this.#latestMs);
+      if (!isIdle) continue;
+      this.#counters.delete(name);
+      const left = this.#subjects.get(counter.family)! - 1;
+      if (left === 0) this.#subjects.delete(counter.family);
+      else this.#subjects.set(counter.family, left);
+    }
+  }
+
+  #usage(...of: Parameters<UsageHistory['usage']>): readonly UsageSpan[] | undefined {
+    try {
+      return this.#options.history?.usage(...of);
+    } catch (cause) {
+      throw asBusy('limits cannot be read', cause);
+    }
+  }
+}
+
+function isForLife({ limit }: Charge): boolean {
+  return limit.perMs === undefined;
+}
+
+/** @throws Failure BUSY when it is not the budget that has no room */
+function usedUp(budgets: readonly Charge[], refusal: Refusal | undefined): LimitRefusal | undefined {
+  if (refusal === undefined) return undefined;
+  if (refusal.why !== 'used-up') throw tooMany();
+  return { ok: false, limit: budgets[refusal.claim]!.limit, retryAfterMs: undefined };
+}
+
+function nameOf(family: string, subject: string): string {
+  return `${family}\n${subject}`;
+}
+
+export function tooMany(): Failure {
+  return new Failure('BUSY', 'too many callers are counted at once');
+}
+
+export function asBusy(what: string, cause: unknown): Failure {
+  return cause instanceof Failure ? cause : new Failure('BUSY', what, { cause });
+}

@@ -1,0 +1,65 @@
+/**
+ * The stores of what a use costs, for one that nobody makes: decided over them as over the real ones, it gets the same
+ * answer, and takes nothing.
+ */
+
+import { quorumWords } from '../../../policy/rule/quorum-words.ts';
+import type { ApprovalUse, Petition } from '../../approvals/request/petition.ts';
+import { termsOf } from '../../approvals/request/terms.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { ConsumptionOptions } from './consumption.ts';
+
+const nothing = (): undefined => undefined;
+const NOT_USED: ApprovalUse = {
+  id: '',
+  use: 0,
+  votes: [],
+  isEmergency: false,
+  record: {},
+  objection: nothing,
+  giveBack: async () => undefined,
+  keep: nothing,
+};
+
+export function lookingAt({
+  limits,
+  state,
+  refusals,
+  approvals,
+  now,
+}: ConsumptionOptions): ConsumptionOptions {
+  return {
+    limits: {
+      consume: async (charges, nowMs) =>
+        (await limits.refusal(charges, nowMs)) ?? { ok: true, returns: [], giveBack: nothing },
+      refusal: (charges, nowMs) => limits.refusal(charges, nowMs),
+    },
+    state: {
+      reserve: (claims) => state.refusal(claims),
+      refusal: (claims) => state.refusal(claims),
+      write: async () => undefined,
+    },
+    refusals: { refused: nothing, penalty: (spiffeId, nowMs) => refusals.penalty(spiffeId, nowMs) },
+    approvals: {
+      takenBefore: (petition, used) => approvals.takenBefore(petition, used),
+      approved: (id, signal) => approvals.approved(id, signal),
+      isApproved: (petition) => approvals.isApproved(petition),
+      take: async (petition) => {
+        if (await approvals.isApproved(petition)) return NOT_USED;
+        throw notApproved(petition);
+      },
+    },
+    now,
+  };
+}
+
+function notApproved(petition: Petition): Failure {
+  try {
+    // What nobody can be asked about is refused for good.
+    termsOf(petition, () => '');
+  } catch (error) {
+    if (error instanceof Failure) return error;
+    throw error;
+  }
+  return new Failure('APPROVAL_REQUIRED', `needs ${quorumWords(petition.allowance.quorum!)}`);
+}

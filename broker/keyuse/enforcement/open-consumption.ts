@@ -1,0 +1,298 @@
+/** Opens limits, windows and guards, and brings them to where the log is. */
+
+import { join } from 'node:path';
+import type { Approvals } from '../../approvals/request/petition.ts';
+import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { LogReader } from '../../audit/reader/log-reader.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { BudgetRows, type BudgetStore } from '../../state/tables/budget-rows.ts';
+import { GuardRows } from '../../state/tables/guard-rows.ts';
+import { requireSeen } from '../../state/tables/log-rows.ts';
+import { RequestRows } from '../../state/tables/request-rows.ts';
+import { SqliteWriter } from '../../state/tables/writes.ts';
+import type { RequestMemory } from '../idempotency/request-use.ts';
+import { budgetsInCluster, guardsInCluster, pruneRequests } from './among-brokers.ts';
+import { BrokerClock } from './clock.ts';
+import { Consumption } from './consumption.ts';
+import { decodeGuards, decodeSnapshot, snapshotsOf } from './guards/guard-entries.ts';
+import { checkGuards, type GuardCheck, type GuardedEntry } from './guards/guards-against-log.ts';
+import { decodeCharges, type LoggedCharge } from './limits/charges.ts';
+import { isExact, SharedLimits } from './limits/cluster/shared-limits.ts';
+import { MemoryLimits } from './limits/memory-limits.ts';
+import { RefusalLimiter } from './limits/refusal-limiter.ts';
+import { type LoggedUsage, UsageIndex } from './limits/usage-index.ts';
+
+export interface OpenConsumption {
+  readonly clock: BrokerClock;
+  readonly consumption: Consumption;
+  /** What is known of requests that carry an id. */
+  readonly requests: RequestMemory;
+  /** For the operator, in words. */
+  warnings(): string[];
+  close(): Promise<void>;
+}
+
+/** The log, as far as it tells of what was consumed. */
+interface CountedLog extends Pick<AuditLog, 'origin' | 'size' | 'failure' | 'append'> {
+  readonly reader: Pick<LogReader, 'read' | 'getEntry'>;
+}
+
+const FLUSH_MS = 1000;
+const GUARD_SNAPSHOT_ENTRIES = 100_000;
+
+/**
+ * Brings counters and histories to where the log is: the log is the truth, what lies beside it may be older or gone.
+ *
+ * @throws when the log cannot be read: a broker that does not know what was signed must not sign
+ */
+export async function openConsumption(options: {
+  readonly audit: CountedLog;
+  readonly store: StateStore;
+  /** Undefined: this broker is alone. */
+  readonly cluster?: Cluster | undefined;
+  readonly stateDirectory: string;
+  readonly approvals: Approvals;
+  /** What was found to be older than the log is said there, with what others have found. */
+  /** Collects the differences between the state and the audit log that are found at start-up. */
+  readonly differences: {
+    isAheadOfLog: boolean;
+    lacksPrunedUsage: boolean;
+    add(kind: 'budget' | 'guard', name: string, entry: GuardCheck['firstMissing'], count: number): void;
+  };
+  readonly log: Log;
+}): Promise<OpenConsumption> {
+  const { audit, store, cluster, differences, log } = options;
+  const lastEntryTimeMs = await timeOfLastEntry(audit);
+  const clock = new BrokerClock({
+    lastEntryTimeMs,
+    onEvent: (event) =>
+      log(event.kind === 'doubt-over' || event.kind === 'synchronised' ? 'info' : 'warn', 'clock', {
+        event: event.kind,
+        ...('byMs' in event ? { byMs: Math.round(event.byMs) } : {}),
+      }),
+  });
+
+  const guards = portOf(GuardRows, store);
+  const budgetRows = portOf(BudgetRows, store);
+  const budgets = cluster === undefined ? budgetRows : budgetsInCluster(budgetRows);
+  // Of budgets too: they are put right before guards are.
+  const progress = await guards.progress();
+  const onGap = (end: number): void => {
+    // A cluster's journal has what was used, whichever entries of one log this copy has been held against.
+    if (cluster === undefined) requireSeen(progress, end);
+  };
+  using opening = new DisposableStack();
+  const index = opening.adopt(new UsageIndex(join(options.stateDirectory, 'limits.db')), (open) =>
+    open.close(open.size, clock.steadyNow()),
+  );
+  const caughtUp = await index.catchUp(
+    {
+      origin: audit.origin,
+      size: audit.size,
+      read: (fromLeaf) => usages(audit, fromLeaf, () => index.noteGap()),
+      // Entries have no index by time that is quick to ask: the whole log is right, and read once.
+      firstLeafSince: () => 0,
+    },
+    clock.steadyNow(),
+  );
+  if (caughtUp.rebuilt !== undefined)
+    log('info', 'usage of limits was counted again from the log', {
+      why: caughtUp.rebuilt,
+      entries: caughtUp.counted,
+    });
+  differences.lacksPrunedUsage = index.hasGap && cluster === undefined;
+  if (index.hasGap)
+    index.closeGap(cluster === undefined ? await budgetsAfter(budgets, usages(audit, progress, onGap)) : []);
+  // A state put back from an old copy has used less of a budget than the log says.
+  const raised = await budgets.raise(index.budgetTotals());
+  if (raised > 0) differences.add('budget', 'of limits', undefined, raised);
+  const writer = new SqliteWriter(store);
+  const onError = (message: string, cause: unknown): void => log('error', message, { error: String(cause) });
+  const own = new MemoryLimits({ state: writer, history: index, startedMs: clock.steadyNow(), onError });
+
+  const check = await checkGuards(cluster === undefined ? guards : guardsInCluster(guards), {
+    size: audit.size,
+    read: (fromLeaf) => guardedIn(audit.reader.read(fromLeaf, onGap), cluster === undefined),
+  });
+  if (check.firstMissing !== undefined)
+    differences.add('guard', 'of rules', check.firstMissing, check.missing);
+  differences.isAheadOfLog ||= check.isAheadOfLog;
+
+  const now = (): number => clock.steadyNow();
+  const shared = cluster && new SharedLimits({ own, store, cluster, now, onError });
+  opening.move();
+  const requests = portOf(RequestRows, store);
+  const prune = cluster === undefined ? requests.prune : pruneRequests(requests, cluster);
+  let snapshotAt = audit.size;
+  const keepUp = async (): Promise<void> => {
+    clock.observe();
+    try {
+      index.flush(audit.size, clock.steadyNow());
+      index.prune(clock.steadyNow());
+      // They agree with all that is durable: a value is reserved before its entry is written.
+      await guards.absorb([], audit.size);
+      await prune(clock.now());
+    } catch (error) {
+      log('warn', 'counters could not be written, and will be counted again from the log', {
+        error: String(error),
+      });
+    }
+    if (audit.size - snapshotAt < GUARD_SNAPSHOT_ENTRIES) return;
+    snapshotAt = audit.size;
+    snapshot().catch((error) => log('error', 'guards are not on record', { error: String(error) }));
+  };
+  let keptUp = Promise.resolve();
+  const timer = setInterval(() => {
+    keptUp = keptUp.then(keepUp);
+  }, FLUSH_MS);
+
+  /** Where all guards stand: what a lost state is put right with. */
+  async function snapshot(): Promise<void> {
+    for (const heads of snapshotsOf(await guards.heads())) {
+      await audit.append({
+        kind: 'log',
+        subject: 'lastmile',
+        operation: 'guards.snapshot',
+        decision: 'allow',
+        performed: 'yes',
+        detail: { heads },
+      });
+    }
+  }
+
+  return {
+    clock,
+    consumption: new Consumption({
+      limits: shared ?? own,
+      isLasting: shared && isExact,
+      state: writer,
+      refusals: new RefusalLimiter(),
+      approvals: options.approvals,
+      now,
+      onCounted: (timeMs, charges) => index.recordUnlogged(timeMs, charges),
+      onUsed: (leafIndex, timeMs, entry) => {
+        const usage = usageOf(leafIndex, timeMs, entry);
+        if (usage !== undefined) index.record(usage);
+      },
+      onError,
+    }),
+    requests: {
+      store: requests,
+      isShared: cluster !== undefined,
+      writer,
+      logged: index,
+      secret: await requests.secret(),
+    },
+    warnings: () => {
+      const doubt = clock.doubtMs();
+      return doubt === 0
+        ? []
+        : [
+            Number.isFinite(doubt)
+              ? `the clock may be wrong by ${doubt} ms: windows are closed where the policy's maxDoubt is less`
+              : 'the clock is not synchronised: windows are closed',
+          ];
+    },
+    close: async () => {
+      clearInterval(timer);
+      await keptUp;
+      await shared?.close();
+      if (audit.failure === undefined) await snapshot();
+      try {
+        index.close(audit.size, clock.steadyNow());
+      } catch (error) {
+        log('warn', 'counters could not be written, and will be counted again from the log', {
+          error: String(error),
+        });
+      }
+    },
+  };
+}
+
+/** Budgets for life where the log cannot be summed from its beginning. Uses of the state's last second may count twice. */
+async function budgetsAfter(budgets: BudgetStore, unseen: AsyncIterable<LoggedUsage>) {
+  const totals = new Map((await budgets.all()).map((row) => [`${row.counter}\n${row.subject}`, row]));
+  for await (const { charges } of unseen)
+    for (const { counter, subject, amount } of charges.filter(({ perMs }) => perMs === undefined)) {
+      const name = `${counter}\n${subject}`;
+      totals.set(name, { counter, subject, amount: amount + (totals.get(name)?.amount ?? 0) });
+    }
+  return totals.values();
+}
+
+async function timeOfLastEntry(audit: CountedLog): Promise<number | undefined> {
+  if (audit.size === 0) return undefined;
+  const bytes = await audit.reader.getEntry(audit.size - 1);
+  if (bytes === undefined) return undefined;
+  const { time } = JSON.parse(Buffer.from(bytes).toString('utf8')) as { readonly time: string };
+  return Date.parse(time);
+}
+
+/** Inputs that were too long for their entry are no reason to count less. @throws Error */
+function requireWhole(leafIndex: number, inputs: Entry['inputs']): void {
+  if (inputs !== undefined && 'omittedBytes' in inputs)
+    throw new Error(`entry ${leafIndex} does not say what it consumed`);
+}
+
+async function* usages(
+  audit: CountedLog,
+  fromLeaf: number,
+  onGap: (end: number) => void,
+): AsyncGenerator<LoggedUsage> {
+  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, onGap)) {
+    requireWhole(leafIndex, entry.inputs);
+    if (entry.kind !== 'key-use' || entry.performed === 'no') continue;
+    const usage = usageOf(leafIndex, Date.parse(entry.time), entry);
+    if (usage !== undefined) yield usage;
+  }
+}
+
+/** What the entry of a use consumed, and for which request; undefined: nothing that has to be known. */
+function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUsage | undefined {
+  const { subject, key = '', rule = '', inputs, request } = entry;
+  const { charges: encoded, guards, approval, request: digest } = inputs ?? {};
+  if (encoded === undefined && digest === undefined) return undefined;
+  const charges: readonly LoggedCharge[] =
+    encoded === undefined ? [] : decodeCharges(encoded, subject, key, entry.attested?.onBehalfOf?.subject);
+  if (request === undefined || typeof digest !== 'string') return { leafIndex, timeMs, charges };
+  const isLasting =
+    guards !== undefined ||
+    approval !== undefined ||
+    encoded === undefined ||
+    charges.some(({ perMs }) => perMs === undefined);
+  return { leafIndex, timeMs, charges, request: { subject, id: request, digest, rule, isLasting } };
+}
+
+/**
+ * Those of the entries that tell of guarded values.
+ *
+ * @param withSnapshots in a cluster they have numbers that another broker had only reserved, and may have given back since
+ * @throws Error
+ */
+export async function* guardedIn(
+  entries: AsyncIterable<{ readonly leafIndex: number; readonly entry: Entry }>,
+  withSnapshots = true,
+): AsyncGenerator<GuardedEntry> {
+  for await (const { leafIndex, entry } of entries) {
+    if (withSnapshots && entry.kind === 'log' && entry.operation === 'guards.snapshot') {
+      for (const { key, ...head } of decodeSnapshot(entry.detail?.['heads']))
+        yield { leafIndex, time: entry.time, key, guards: [head] };
+      continue;
+    }
+    const encoded = entry.inputs?.['guards'];
+    requireWhole(leafIndex, entry.inputs);
+    if (entry.kind !== 'key-use' || encoded === undefined || entry.performed === 'no') continue;
+    const digest = entry.input?.sha256;
+    yield {
+      leafIndex,
+      time: entry.time,
+      key: entry.key ?? '',
+      guards: decodeGuards(encoded),
+      ...(digest === undefined ? {} : { content: Buffer.from(digest, 'base64url') }),
+    };
+  }
+}

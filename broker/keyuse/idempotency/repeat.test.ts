@@ -1,0 +1,483 @@
+// Longer than most: wherever an answer gets lost, the same requests are made again, and have the same answers.
+
+import { generateKeyPairSync, randomBytes } from 'node:crypto';
+import { decodeJwt } from 'jose';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { type Person, SETTLE } from '../../../test/fakes/approval-fixture.ts';
+import { API, failureOf } from '../../../test/fakes/key-use-fixture.ts';
+import { type CrashPoint, RepeatFixture } from '../../../test/fakes/repeat-fixture.ts';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+
+/** What a lost answer costs: nothing, when the request is made again under its id (`request_id`). */
+
+const KEY = 'treasury/settlement';
+const PLAIN = 'treasury/plain';
+const BOX = 'treasury/box';
+
+const CA = 'treasury/ca';
+
+const policyText = (people: readonly Person[]): string => `
+version: 1
+approvers:
+${people.map(({ id, key, spiffeId }) => `  - {id: ${id}, spiffeId: "${spiffeId}", keys: [{method: jws, publicKey: '${key.publicKey}'}]}`).join('\n')}
+certificateProfiles:
+  - id: self
+    issuer: self
+    subject: {CN: treasury}
+    names: {}
+    validity: {max: 1d}
+    keyUsage: [digitalSignature]
+groups: {treasury: [${people.map(({ id }) => id).join(', ')}]}
+rules:
+  - id: settles
+    workloads: ["${SETTLE}"]
+    keys: ["${KEY}"]
+    operations: [sign-jwt]
+    guards: [{monotonic: request.jwt.seq}]
+    limits: [{max: 1, per: life, by: key}, {max: 100, per: 1h, by: workload}]
+    quorum: {approvals: 2, of: treasury, within: 15m, uses: 1}
+  - id: plain
+    workloads: ["${SETTLE}", "${API}"]
+    keys: ["${PLAIN}"]
+    operations: [sign, verify]
+  - id: certifies
+    workloads: ["${SETTLE}"]
+    keys: ["${CA}"]
+    operations: [sign-certificate]
+  - id: box
+    workloads: ["${SETTLE}"]
+    keys: ["${BOX}"]
+    operations: [encrypt, decrypt, generate-data-key]
+    limits: [{max: 3, per: 1h, by: workload}]
+`;
+
+let fixture: RepeatFixture;
+beforeEach(async () => {
+  fixture = await RepeatFixture.start(policyText);
+  for (const [key, algorithm] of [
+    [KEY, 'ES256'],
+    [PLAIN, 'ES256'],
+    [BOX, 'A256GCM'],
+    [CA, 'ES256'],
+  ] as const) {
+    const made = { key, purpose: '', algorithms: [algorithm], tokens: [], modulusBits: 0, verify: '' };
+    await fixture.administration.create(made);
+  }
+  fixture.signed.length = 0;
+});
+afterEach(async () => {
+  await fixture.close();
+  fixture.remove();
+});
+
+const ID = Buffer.from('a request of 16+');
+const jwt = (seq: number, more: object = {}): object => ({
+  key: KEY,
+  claims: Buffer.from(`{"seq":${seq}}`),
+  lifetimeSeconds: 60,
+  requestId: ID,
+  ...more,
+});
+const sign = (message: string, more: object = {}): object => ({
+  key: PLAIN,
+  algorithm: 'ES256',
+  message: Buffer.from(message),
+  requestId: ID,
+  ...more,
+});
+const usesIn = ({ log }: RepeatFixture): readonly EntryDraft[] => log.uses;
+
+async function approved(of: RepeatFixture, request: object): Promise<string> {
+  const { reason, metadata } = await failureOf(of.call('SignJwt', request));
+  expect(reason).toBe('APPROVAL_REQUIRED');
+  const id = metadata['approval']!;
+  await of.approve(id);
+  return id;
+}
+
+describe('L1: a request that is made again under its id', () => {
+  test('has the very same answer, and its use is told once', async () => {
+    const first = await fixture.call('Sign', sign('m'));
+    expect(await fixture.call('Sign', sign('m'))).toEqual(first);
+    expect(fixture.signed).toHaveLength(1);
+    const [use, again] = usesIn(fixture);
+    expect(use).toMatchObject({ performed: 'yes', request: ID.toString('base64url') });
+    expect(use).not.toHaveProperty('repeats');
+    expect(again).toMatchObject({
+      decision: 'allow',
+      performed: 'no',
+      request: ID.toString('base64url'),
+      repeats: fixture.log.entries.indexOf(use!),
+    });
+    expect(usesIn(fixture)).toHaveLength(2);
+  });
+
+  test.each([
+    ['another message', sign('another')],
+    ['another key', sign('m', { key: KEY })],
+    ['another form', sign('m', { signatureFormat: 1 })],
+    ['emergency access', sign('m', { emergency: true })],
+  ])('and is another one (%s) is refused, by name', async (_, other) => {
+    await fixture.call('Sign', sign('m'));
+    const failure = await failureOf(fixture.call('Sign', other));
+    expect(failure).toMatchObject({ reason: 'REQUEST_INVALID', performed: 'no' });
+    expect(failure.message).toContain('request_id');
+    expect(fixture.log.refusals).toMatchObject([{ operation: 'KeyUse.Sign', reason: 'REQUEST_INVALID' }]);
+  });
+
+  test('is the same however its client writes it, and whether it would wait', async () => {
+    const first = await fixture.call('Sign', sign('m', { version: 0, emergency: false }));
+    expect(await fixture.call('Sign', sign('m', { waitForApproval: true }))).toEqual(first);
+    const empty = { key: PLAIN, algorithm: 'ES256', digest: Buffer.alloc(32), requestId: randomBytes(64) };
+    const digest = await fixture.call('Sign', empty);
+    expect(await fixture.call('Sign', { ...empty, version: 0 })).toEqual(digest);
+  });
+
+  test('is another workload’s own', async () => {
+    await fixture.call('Sign', sign('m'));
+    await fixture.call('Sign', sign('m'), { as: API });
+    expect(fixture.signed).toHaveLength(2);
+  });
+
+  test('is refused where the id has a wrong length, and needs none', async () => {
+    for (const requestId of [Buffer.alloc(15), Buffer.alloc(65)]) {
+      const failure = await failureOf(fixture.call('Sign', sign('m', { requestId })));
+      expect(failure).toMatchObject({ reason: 'REQUEST_INVALID' });
+      expect(failure.message).toContain('16 to 64 bytes');
+    }
+    await fixture.call('Sign', sign('m', { requestId: Buffer.alloc(0) }));
+    await fixture.call('Sign', sign('m', { requestId: Buffer.alloc(0) }));
+    expect(fixture.signed).toHaveLength(2);
+    expect(usesIn(fixture).every((entry) => entry.request === undefined)).toBe(true);
+  });
+
+  test('waits for the first, which is under way, and asks no token', async () => {
+    const held = fixture.tokens.map((token) => token.hold('sign'));
+    const first = fixture.call('Sign', sign('m'));
+    await Promise.race(held.map(({ reached }) => reached));
+    const second = fixture.call('Sign', sign('m'));
+    for (const { release } of held) release();
+    expect(await second).toEqual(await first);
+    expect(fixture.signed).toHaveLength(1);
+  });
+
+  test('is not answered once its workload is frozen, or the policy takes it away', async () => {
+    await fixture.call('Sign', sign('m'));
+    const policy = fixture.policy;
+    fixture.policy = (await import('../../../test/fakes/key-use-fixture.ts')).policyOf(
+      'version: 1\nrules: []\n',
+      'sha256:empty',
+    );
+    expect(await failureOf(fixture.call('Sign', sign('m')))).toMatchObject({ reason: 'POLICY_DENIED' });
+    fixture.policy = policy;
+    fixture.freezes.put({ kind: 'workload', subject: SETTLE, reason: 'r', by: 'b', since: '2026-01-01' });
+    expect(await failureOf(fixture.call('Sign', sign('m')))).toMatchObject({ reason: 'CREDENTIAL_FROZEN' });
+    expect(fixture.log.refusals.map(({ reason }) => reason)).toEqual(['POLICY_DENIED', 'CREDENTIAL_FROZEN']);
+  });
+
+  test.each([
+    ['deactivated', undefined],
+    ['compromised', { reason: 'KEY_UNUSABLE', message: 'this version of the key is compromised' }],
+  ] as const)('has what a %s version made, unless that cannot be trusted', async (state, refusal) => {
+    const first = await fixture.call('Sign', sign('m'));
+    const next = await fixture.administration.prepareNext(PLAIN, []);
+    await fixture.catalog.changeStates([next], 'active');
+    await fixture.catalog.changeStates([fixture.catalog.find(PLAIN, 1)!], state);
+    const again = fixture.call('Sign', sign('m'));
+    if (refusal === undefined) expect(await again).toEqual(first);
+    else expect(await failureOf(again)).toMatchObject(refusal);
+  });
+
+  test('of which nothing was released gets the version in use, where nobody agreed to the one before', async () => {
+    for (const token of fixture.tokens)
+      token.fault = ({ kind }) =>
+        kind === 'sign' ? { reason: 'TOKEN_UNREACHABLE', performed: 'unknown' } : undefined;
+    expect(await failureOf(fixture.call('Sign', sign('m')))).toMatchObject({ performed: 'unknown' });
+    for (const token of fixture.tokens) token.fault = () => undefined;
+    const next = await fixture.administration.prepareNext(PLAIN, []);
+    await fixture.catalog.changeStates([next], 'active');
+    await fixture.catalog.changeStates([fixture.catalog.find(PLAIN, 1)!], 'compromised');
+    expect(await fixture.call('Sign', sign('m'))).toMatchObject({ version: 2 });
+  });
+
+  test('after a try of which nobody knows what became is finished with the same bytes, as the same use', async () => {
+    let isFirst = true;
+    for (const token of fixture.tokens)
+      token.fault = ({ kind }) => {
+        if (kind !== 'sign') return undefined;
+        if (!isFirst) return undefined;
+        return { reason: 'TOKEN_UNREACHABLE', performed: 'unknown' };
+      };
+    const id = await approved(fixture, jwt(7));
+    expect(await failureOf(fixture.call('SignJwt', jwt(7)))).toMatchObject({ performed: 'unknown' });
+    isFirst = false;
+    await fixture.call('SignJwt', jwt(7));
+    expect(new Set(fixture.signed).size).toBe(1);
+    expect(fixture.usesOf(id)).toBe(1);
+    const [lost, finished] = usesIn(fixture);
+    expect(lost).toMatchObject({ performed: 'unknown', reason: 'TOKEN_UNREACHABLE' });
+    expect(finished).toMatchObject({ performed: 'yes', repeats: fixture.log.entries.indexOf(lost!) });
+    expect(lost!.inputs).toHaveProperty('charges');
+    expect(finished!.inputs).not.toHaveProperty('charges');
+    expect(finished!.inputs).toHaveProperty('approval');
+  });
+
+  describe('whose key has another version meanwhile', () => {
+    let id: string;
+    beforeEach(async () => {
+      id = await approved(fixture, jwt(7));
+      let isLost = true;
+      for (const token of fixture.tokens)
+        token.fault = ({ kind }) =>
+          kind === 'sign' && isLost ? { reason: 'TOKEN_UNREACHABLE', performed: 'unknown' } : undefined;
+      expect(await failureOf(fixture.call('SignJwt', jwt(7)))).toMatchObject({ performed: 'unknown' });
+      isLost = false;
+      const built = [...fixture.signed];
+      const next = await fixture.administration.prepareNext(KEY, []);
+      await fixture.catalog.changeStates([next], 'active');
+      // Without what proved the new version.
+      fixture.signed.splice(0, Infinity, ...built);
+    });
+
+    test('is finished with the one that it was built for, also after a restart', async () => {
+      const later = await fixture.restartedAt(policyText);
+      for (const broker of [fixture, later]) {
+        expect(await broker.call('SignJwt', jwt(7))).toMatchObject({ version: 1 });
+        expect(broker.usesOf(id)).toBe(1);
+      }
+      expect(new Set([...fixture.signed, ...later.signed]).size).toBe(1);
+      await later.close();
+    });
+
+    test('makes nothing else where that one makes nothing more', async () => {
+      await fixture.catalog.changeStates([fixture.catalog.find(KEY, 1)!], 'compromised');
+      const asked = fixture.signed.length;
+      expect(await failureOf(fixture.call('SignJwt', jwt(7)))).toMatchObject({
+        reason: 'KEY_UNUSABLE',
+        performed: 'unknown',
+      });
+      expect(fixture.signed).toHaveLength(asked);
+    });
+  });
+
+  test.each([
+    ['done and not answered', true],
+    ['not done', false],
+  ])('goes on with an approval of which taking a use was %s', async (_, isDone) => {
+    const id = await approved(fixture, jwt(7));
+    const takeUses = ApprovalRows.prototype.takeUses;
+    vi.spyOn(ApprovalRows.prototype, 'takeUses').mockImplementationOnce(function (this: ApprovalRows, all) {
+      if (isDone) takeUses.call(this, all);
+      throw new Error('the answer got lost');
+    });
+    expect(await failureOf(fixture.call('SignJwt', jwt(7)))).toMatchObject({ reason: 'BUSY' });
+    await fixture.call('SignJwt', jwt(7));
+    expect(fixture.usesOf(id)).toBe(1);
+    // Nothing is out any more that a rejection could stop.
+    const rejected = fixture.approvals.reject(id, 'too late', fixture.people[0]!.voter);
+    expect((await failureOf(rejected)).message).toBe('the approval is used already');
+  });
+
+  test('can be made after a restart when a token was lost before anything was built', async () => {
+    const id = await approved(fixture, jwt(7));
+    for (const token of fixture.tokens)
+      token.fault = ({ kind }) =>
+        kind === 'random' ? { reason: 'TOKEN_UNREACHABLE', performed: 'unknown' } : undefined;
+    expect(await failureOf(fixture.call('SignJwt', jwt(7)))).toMatchObject({ performed: 'no' });
+    const later = await fixture.restartedAt(policyText);
+    await later.call('SignJwt', jwt(7));
+    expect(later.usesOf(id)).toBe(1);
+    await later.close();
+  });
+
+  test('after a try that did nothing is a new one, which other content may be', async () => {
+    fixture.tokens.forEach((token) => {
+      token.fault = ({ kind }) =>
+        kind === 'sign' ? { reason: 'TOKEN_UNREACHABLE', performed: 'no' } : undefined;
+    });
+    expect(await failureOf(fixture.call('Sign', sign('m')))).toMatchObject({ performed: 'no' });
+    fixture.tokens.forEach((token) => {
+      token.fault = () => undefined;
+    });
+    await fixture.call('Sign', sign('another'));
+  });
+
+  test('never says that nothing was done, when an earlier try may have done it', async () => {
+    fixture.tokens.forEach((token) => {
+      token.fault = ({ kind }) =>
+        kind === 'sign' ? { reason: 'TOKEN_UNREACHABLE', performed: 'unknown' } : undefined;
+    });
+    expect(await failureOf(fixture.call('Sign', sign('m')))).toMatchObject({ performed: 'unknown' });
+    for (const token of fixture.tokens) token.setState('down');
+    expect(await failureOf(fixture.call('Sign', sign('m')))).toMatchObject({
+      reason: 'TOKEN_UNREACHABLE',
+      performed: 'unknown',
+    });
+  });
+
+  test.each(['Encrypt', 'GenerateDataKey'] as const)(
+    'has the same secret from memory (%s), counted once, and none of it is on disk',
+    async (method) => {
+      const request =
+        method === 'Encrypt'
+          ? { key: BOX, plaintext: Buffer.from('4929 1234 5678 9012'), requestId: ID }
+          : { key: BOX, requestId: ID };
+      const first = await fixture.call(method, request);
+      for (let i = 0; i < 5; i++) expect(await fixture.call(method, request)).toEqual(first);
+      await fixture.call(method, { ...request, requestId: randomBytes(16) });
+      await fixture.call(method, { ...request, requestId: randomBytes(16) });
+      const refused = fixture.call(method, { ...request, requestId: randomBytes(16) });
+      expect(await failureOf(refused)).toMatchObject({ reason: 'RATE_LIMITED' });
+    },
+  );
+
+  test('is forgotten by its own workload first, and by nobody else’s flood', async () => {
+    const mine = sign('mine', { requestId: randomBytes(16) });
+    const first = await fixture.call('Sign', mine, { as: API });
+    fixture.signed.length = 0;
+    // More than one workload's share of answers, of which none stands for a use that took something.
+    for (let i = 0; i < 200; i++) await fixture.call('Sign', sign(`${i}`, { requestId: randomBytes(16) }));
+    expect(await fixture.call('Sign', mine, { as: API })).toEqual(first);
+  });
+});
+
+/** Dies at every step of a request, each time with the state as it was then, and goes on with what `then` does. */
+async function dyingAtEveryStep(
+  of: RepeatFixture,
+  method: 'SignJwt' | 'SignCertificate' | 'Encrypt',
+  request: object,
+  then: (later: RepeatFixture, point: CrashPoint, released: Record<string, unknown>) => Promise<void>,
+): Promise<readonly string[]> {
+  of.recordCrashPoints();
+  const released = await of.call(method, request);
+  const points = [...of.crashPoints];
+  for (const point of points) {
+    const later = await of.restartedAt(policyText, point);
+    try {
+      await then(later, point, released);
+    } catch (error) {
+      throw new Error(`died ${point.step}, with ${point.entries.length} entries`, { cause: error });
+    } finally {
+      await later.close();
+    }
+  }
+  return points.map(({ step }) => step);
+}
+
+const takingIn = (later: RepeatFixture): readonly EntryDraft[] =>
+  usesIn(later).filter(({ inputs }) => inputs !== undefined && 'charges' in inputs);
+
+describe('L1: when the broker dies, at every step', () => {
+  /** Of a use that people approved once, with a guard and a budget. */
+  async function finishes(
+    later: RepeatFixture,
+    approval: string,
+    signedBefore: number,
+    released: Record<string, unknown>,
+  ): Promise<void> {
+    const told = usesIn(later).filter(({ operation }) => operation === 'sign-jwt').length;
+    const answer = await later.call('SignJwt', jwt(7));
+    const { jti, iat } = decodeJwt(String(released['jwt']));
+    // From the moment a token was asked, there is one JWT and no other.
+    if (signedBefore > 0) expect(decodeJwt(String(answer['jwt']))).toMatchObject({ jti, iat });
+    expect(later.usesOf(approval)).toBe(1);
+    expect(takingIn(later)).toHaveLength(1);
+    const tries = usesIn(later).flatMap(({ attempts = [] }) => attempts);
+    expect(tries.filter(({ outcome }) => outcome === 'ok')).toHaveLength(told + 1);
+    // Each frame that left for a token is told, whatever became of it; and one that was about to leave, for it may have.
+    expect(tries.length - signedBefore).toBeOneOf([1, 2]);
+
+    // Another request under the same id, and the same one under another, are what they were.
+    expect(await failureOf(later.call('SignJwt', jwt(8)))).toMatchObject({ reason: 'REQUEST_INVALID' });
+    expect(await failureOf(later.call('SignJwt', jwt(7, { requestId: randomBytes(16) })))).toMatchObject({
+      reason: 'RATE_LIMITED',
+    });
+    // And once more it is an answer from memory.
+    const asked = later.signed.length;
+    expect(await later.call('SignJwt', jwt(7))).toEqual(answer);
+    expect(later.signed).toHaveLength(asked);
+    const [first, ...others] = usesIn(later).filter(({ operation }) => operation === 'sign-jwt');
+    for (const other of others) expect(other.repeats).toBe(later.log.entries.indexOf(first!));
+  }
+
+  test('an approved use is finished once, and the log tells of every try', async () => {
+    const approval = await approved(fixture, jwt(7));
+    const steps = await dyingAtEveryStep(fixture, 'SignJwt', jwt(7), (later, point, released) =>
+      finishes(later, approval, point.signed.length, released),
+    );
+    for (const step of [
+      'after a transaction',
+      'when the token is asked for random bytes',
+      'when the token is asked to sign',
+      'when the token has signed',
+      'before the entry of sign-jwt',
+      'after the entry of sign-jwt',
+    ])
+      expect(steps).toContain(step);
+  });
+
+  test('also when it dies again while it finishes what it was at when it died', async () => {
+    const approval = await approved(fixture, jwt(7));
+    fixture.recordCrashPoints();
+    const released = await fixture.call('SignJwt', jwt(7));
+    const first = fixture.crashPoints.find(({ step }) => step === 'when the token is asked to sign')!;
+    const second = await fixture.restartedAt(policyText, first);
+    await dyingAtEveryStep(second, 'SignJwt', jwt(7), (third, point) =>
+      finishes(third, approval, 1 + point.signed.length, released),
+    );
+    await second.close();
+  });
+
+  test('a use that nobody approved yet is asked for once', async () => {
+    fixture.recordCrashPoints();
+    await failureOf(fixture.call('SignJwt', jwt(7)));
+    for (const point of [...fixture.crashPoints]) {
+      const later = await fixture.restartedAt(policyText, point);
+      expect(await failureOf(later.call('SignJwt', jwt(7)))).toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+      expect(later.signed).toEqual([]);
+      await later.close();
+    }
+  });
+
+  test('what a limit counted is counted once, also after the restart', async () => {
+    const encrypt = { key: BOX, plaintext: Buffer.from('a'), requestId: ID };
+    await dyingAtEveryStep(fixture, 'Encrypt', encrypt, async (later) => {
+      await later.call('Encrypt', encrypt);
+      expect(takingIn(later)).toHaveLength(1);
+      for (let i = 0; i < 2; i++) await later.call('Encrypt', { ...encrypt, requestId: randomBytes(16) });
+      const refused = later.call('Encrypt', { ...encrypt, requestId: randomBytes(16) });
+      expect(await failureOf(refused)).toMatchObject({ reason: 'RATE_LIMITED' });
+    });
+  });
+
+  test('a certificate is signed once, and had again whole', async () => {
+    const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+    const request = {
+      key: CA,
+      profile: 'self',
+      publicKey: { spki: publicKey.export({ type: 'spki', format: 'der' }).subarray(0, 0) },
+      requestId: ID,
+    };
+    await dyingAtEveryStep(fixture, 'SignCertificate', request, async (later, point, released) => {
+      const { certificate } = await later.call('SignCertificate', request);
+      const isKept = point.keptResults > 0;
+      expect(later.signed).toHaveLength(isKept ? 0 : 1);
+      if (isKept) expect(certificate).toEqual(released['certificate']);
+      const told = usesIn(later).filter(({ performed }) => performed === 'yes');
+      expect(told).toHaveLength(1);
+      expect(told[0]).toMatchObject({ output: { kind: 'signature' }, input: { kind: 'message' } });
+      expect(told[0]?.detail).toMatchObject({ certificate: { profile: 'self' } });
+    });
+  });
+
+  test('a certificate is of the version that signed it, whichever is in use then', async () => {
+    const request = { key: CA, profile: 'self', publicKey: { spki: Buffer.alloc(0) }, requestId: ID };
+    const { certificate } = await fixture.call('SignCertificate', request);
+    const later = await fixture.restartedAt(policyText);
+    const next = await later.administration.prepareNext(CA, []);
+    await later.catalog.changeStates([next], 'active');
+    expect(await later.call('SignCertificate', request)).toMatchObject({ certificate, version: 1 });
+    await later.close();
+  });
+});

@@ -1,0 +1,27 @@
+/** Backups and restores, as the command line calls them. */
+
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { createBackup } from './create.ts';
+import type { Backups } from './reports.ts';
+import { restore } from './restore.ts';
+import { verifyBackup } from './verify.ts';
+
+export const BACKUPS: Backups = {
+  create: (options) => withFiles(() => createBackup(options)),
+  verify: (directory, keys) => withFiles(async () => (await verifyBackup(directory, keys)).report),
+  restore: (options) => withFiles(() => restore(options)),
+};
+
+/** A full disk, a read-only one or another user's file is told without a stack. */
+async function withFiles<T>(work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (cause) {
+    if (!(cause instanceof Error && ('syscall' in cause || cause.name === 'StorageError'))) throw cause;
+    throw new CliError(EXIT.failed, cause.message, {
+      advice:
+        "look at the path, its owner and the room there, and run the same command again as the broker's user",
+      cause,
+    });
+  }
+}

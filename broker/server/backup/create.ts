@@ -1,0 +1,201 @@
+/**
+ * `backup create`. The state is copied first and the log after it, so that the log has all that the state has seen: a restore
+ * puts right from it what changed in between.
+ */
+
+import { hash } from 'node:crypto';
+import { copyFile, mkdir, open, rm, stat } from 'node:fs/promises';
+import { dirname, join, sep } from 'node:path';
+import { CHECKPOINT, TREE_HEAD } from '../../audit/publish/publisher.ts';
+import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
+import { TlogError } from '../../audit/tlog/hash.ts';
+import { snapshotPath } from '../../audit/tlog/heads/snapshot.ts';
+import { PRUNED, parsePruned } from '../../audit/tlog/pruned.ts';
+import { requireTile } from '../../audit/tlog/published.ts';
+import { TILE_WIDTH, type TileName, tilePath, tileWidth } from '../../audit/tlog/tile.ts';
+import { WITNESSED } from '../../audit/tlog/witness/cosignature.ts';
+import { lockDirectory } from '../../audit/write/directory-lock.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import { EVIDENCE, EVIDENCE_FILE } from '../../audit/write/kept-evidence.ts';
+import { SEGMENTS } from '../../audit/write/segment.ts';
+import { filesIn, readIfPresent, type Storage } from '../../audit/write/storage.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { createFile, isFileMissing, syncDirectory } from '../../common/fs/replace-file.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { OF_BACKUP } from '../recovery/restored.ts';
+import { SNAPSHOT_FILE, sha256OfFile, writeSnapshot } from '../recovery/snapshots.ts';
+import { FORMAT, MANIFEST, type Manifest, STATE_FILE } from './manifest.ts';
+import type { BackupReport, CreateOptions } from './reports.ts';
+import { verifyBackup } from './verify.ts';
+
+/** Leaves no directory where it fails, and one without a manifest where it is killed. @throws CliError, and what loads the configuration */
+export async function createBackup({
+  configPath,
+  directory,
+  snapshot,
+}: CreateOptions): Promise<BackupReport> {
+  const config = loadConfig(configPath);
+  for (const own of [config.state, config.audit.directory])
+    if (directory.startsWith(own + sep))
+      throw new CliError(EXIT.usage, `${directory} is inside ${own}, and would be lost with it`, {
+        advice: 'name a directory on another disk',
+      });
+  await mkdir(directory, { mode: 0o700 }).catch((cause: unknown) => {
+    if ((cause as NodeJS.ErrnoException).code !== 'EEXIST') throw cause;
+    throw new CliError(EXIT.usage, `${directory} exists, and no backup is written over`, {
+      advice: 'name a new directory',
+      cause,
+    });
+  });
+  try {
+    const createdAt = new Date().toISOString();
+    const copy = new Copy(directory);
+    const snapshotEntry = await (snapshot === undefined
+      ? copyStopped(config, copy)
+      : copyServing(config, copy, snapshot));
+    const { origin } = config.audit;
+    await copy.finish({ format: FORMAT, lastmile: VERSION, createdAt, origin, snapshotEntry });
+    return (await verifyBackup(directory, undefined)).report;
+  } catch (cause) {
+    await rm(directory, { recursive: true, force: true });
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(EXIT.failed, `the log cannot be copied: ${cause.message}`, {
+      advice: `if it was pruned just then, run this again; otherwise ${lastmile`audit fsck --directory ${config.audit.directory}`}`,
+      cause,
+    });
+  }
+}
+
+async function copyServing(
+  config: LastmileConfig,
+  copy: Copy,
+  snapshot: NonNullable<CreateOptions['snapshot']>,
+): Promise<number> {
+  const { file, leafIndex } = await snapshot();
+  // The name came through a gateway, and what it names is removed.
+  if (!SNAPSHOT_FILE.test(file)) throw new CliError(EXIT.failed, 'the answer names no snapshot of the state');
+  const source = join(config.state, file);
+  await copy
+    .state((target) => copyFile(source, target))
+    .catch((cause: unknown) => {
+      if (!isFileMissing(cause)) throw cause;
+      throw new CliError(
+        EXIT.failed,
+        `the broker's snapshot is not in ${config.state}: it has another state, or another backup began meanwhile`,
+        {
+          advice: "run this on the broker's machine with its lastmile.yaml, one backup at a time",
+          cause,
+        },
+      );
+    })
+    .finally(() => rm(source, { force: true }));
+  await copyRest(config, copy, []);
+  return leafIndex;
+}
+
+async function copyStopped(config: LastmileConfig, copy: Copy): Promise<undefined> {
+  const file = join(config.state, 'state.db');
+  // Opening would make one.
+  await stat(file);
+  using _lock = lockDirectory(config.audit.directory);
+  using opened = new DisposableStack();
+  const store = opened.adopt(new StateStore(file, 'as it is'), (open) => open.close());
+  await copy.state((target) => writeSnapshot(store, target));
+  // What a crash has left unpublished was acknowledged all the same.
+  await copyRest(config, copy, await pathsIn(new FileStorage(config.audit.directory), SEGMENTS));
+  return undefined;
+}
+
+/** @param more paths in the log's directory */
+async function copyRest(config: LastmileConfig, copy: Copy, more: readonly string[]): Promise<void> {
+  const log = new FileStorage(config.audit.directory);
+  // In this order each of them is covered by the next, however the log grows.
+  const pruned = await copy.ifPresent('log', log, PRUNED);
+  for (const path of [WITNESSED, CHECKPOINT]) await copy.ifPresent('log', log, path);
+  const head = await copy.ifPresent('log', log, TREE_HEAD);
+  if (head === undefined) throw new TlogError(`it has no ${TREE_HEAD}`);
+  const prunedBefore = pruned === undefined ? 0 : parsePruned(pruned).size;
+  for (const tile of tilesOf(parseTreeHead(Buffer.from(head).toString()).treeSize, prunedBefore))
+    await copy.put(`log/${tilePath(tile)}`, await requireTile(filesIn(log), tile));
+  const evidence = (await pathsIn(log, EVIDENCE)).filter((path) => EVIDENCE_FILE.test(path));
+  for (const path of ['format', snapshotPath(prunedBefore), ...evidence, ...more])
+    await copy.ifPresent('log', log, path);
+  await copy.put(`log/${OF_BACKUP}`, Buffer.from('This log is part of a backup. No broker writes to it.\n'));
+  // After the log, whose entries name them.
+  const state = new FileStorage(config.state);
+  for (const path of await filesBesideState(state)) await copy.ifPresent('state', state, path);
+}
+
+/** What of a state's directory is neither its database nor made again from the log: policies, fetched trust bundles, PIN changes. */
+export async function filesBesideState(state: Storage): Promise<readonly string[]> {
+  const notices = (await state.list('.')).filter((name) => /^pin-notice-\w+\.json$/.test(name));
+  return [...(await pathsIn(state, 'policies')), ...(await pathsIn(state, 'bundles')), ...notices];
+}
+
+/** Hidden files are being written. */
+async function pathsIn(storage: Storage, directory: string): Promise<readonly string[]> {
+  return (await storage.list(directory))
+    .filter((name) => name[0] !== '.')
+    .map((name) => `${directory}/${name}`);
+}
+
+function* tilesOf(treeSize: number, prunedBefore: number): Generator<TileName> {
+  for (let level = 0; treeSize >= TILE_WIDTH ** level; level++)
+    for (let index = 0; tileWidth(treeSize, level, index) > 0; index++) {
+      const width = tileWidth(treeSize, level, index);
+      yield { level, index, width };
+      if (level === 0 && index * TILE_WIDTH >= prunedBefore) yield { level: 'entries', index, width };
+    }
+}
+
+/** The backup's directory while it is written. */
+class Copy {
+  readonly #directory: string;
+  readonly #files: Manifest['files'] = {};
+  readonly #directories = new Set<string>();
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  async state(write: (target: string) => Promise<void>): Promise<void> {
+    const target = await this.#place(STATE_FILE);
+    await write(target);
+    await using handle = await open(target);
+    await handle.sync();
+    this.#files[STATE_FILE] = { bytes: (await handle.stat()).size, sha256: await sha256OfFile(target) };
+  }
+
+  async ifPresent(part: 'log' | 'state', storage: Storage, path: string): Promise<Uint8Array | undefined> {
+    const bytes = await readIfPresent(storage, path);
+    if (bytes !== undefined) await this.put(`${part}/${path}`, bytes);
+    return bytes;
+  }
+
+  async put(path: string, bytes: Uint8Array): Promise<void> {
+    await using handle = await open(await this.#place(path), 'wx', 0o600);
+    await handle.writeFile(bytes);
+    await handle.sync();
+    this.#files[path] = { bytes: bytes.length, sha256: hash('sha256', bytes) };
+  }
+
+  /** All is durable before the manifest says that it is there. */
+  async finish(about: Omit<Manifest, 'files'>): Promise<void> {
+    for (const directory of this.#directories) await syncDirectory(join(this.#directory, directory));
+    await createFile(
+      join(this.#directory, MANIFEST),
+      `${JSON.stringify({ ...about, files: this.#files }, null, 1)}\n`,
+    );
+    await syncDirectory(dirname(this.#directory));
+  }
+
+  async #place(path: string): Promise<string> {
+    const place = join(this.#directory, path);
+    if (!this.#directories.has(dirname(path))) await mkdir(dirname(place), { recursive: true, mode: 0o700 });
+    for (let above = dirname(path); above !== '.'; above = dirname(above)) this.#directories.add(above);
+    return place;
+  }
+}

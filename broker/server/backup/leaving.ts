@@ -1,0 +1,86 @@
+/** `lastmile cluster leave`: makes the state of a cluster's broker that of one that is alone, on record, while it does not run. */
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { recordedChange } from '../../audit/entry/recorded-change.ts';
+import { sumsOf } from '../../audit/publish/pruned-sums.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { createLog } from '../../common/telemetry/log.ts';
+import { KeyCatalog } from '../../keys/key-catalog.ts';
+import { isOfCluster, LEAVE_OPERATION } from '../../state/cluster/of-cluster.ts';
+import { Replica } from '../../state/cluster/replica.ts';
+import { openState } from '../../state/open-state.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
+import { PolicyRows } from '../../state/tables/policy-rows.ts';
+import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
+import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { PolicyHistory, readPolicyFile } from '../policy/history.ts';
+import { countingOf, loaded, usingUp } from '../recovery/used-up.ts';
+import { checkLogFormat } from '../upgrade/log-format.ts';
+import { openSignedLog } from '../wiring/signed-log.ts';
+import type { LeaveOptions, UsedUp } from './reports.ts';
+
+const MAX_REASON_BYTES = 256;
+
+/** All or nothing. @throws CliError, ConfigError, PolicyError, StateError, AuditError */
+export async function leaveCluster(options: LeaveOptions): Promise<UsedUp & { readonly leafIndex: number }> {
+  const { configPath, reason, isNothingLost } = options;
+  if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
+    throw new CliError(EXIT.usage, `--reason says why, in at most ${MAX_REASON_BYTES} bytes`);
+  const config = loadConfig(configPath);
+  const file = join(config.state, 'state.db');
+  // Opening would make one.
+  if (!existsSync(file)) throw new CliError(EXIT.usage, `there is no state in ${config.state}`);
+  await using opened = new AsyncDisposableStack();
+  const store = opened.adopt(await openState(config.state), (open) => open.close());
+  if (!isOfCluster(store)) throw new CliError(EXIT.failed, `the state in ${config.state} is of no cluster`);
+  const counting = isNothingLost ? undefined : countingOf(await rulesOf(config, store));
+  await checkLogFormat(config.audit.directory);
+  const catalog = await KeyCatalog.open(portOf(KeyRows, store));
+  const signedLog = await openSignedLog({ config, store, catalog, log: createLog() });
+  opened.defer(() => signedLog.close());
+
+  const replica = new Replica(store);
+  const restores = new RestoreRows(store);
+  const at = new Date().toISOString();
+  const leave = (): UsedUp => {
+    replica.leave();
+    // Lists of key states are numbered by this log from now on, and have to stay above those of the cluster.
+    const before = restores.last();
+    const sums = before?.sums ?? JSON.stringify(sumsOf(undefined));
+    restores.put({
+      origin: config.audit.origin,
+      predecessor: '',
+      at,
+      numberFloor: numberFloorAt(at, before),
+      sums,
+    });
+    if (counting === undefined) return { voidApprovals: 0, spentRules: [], frozenRules: [] };
+    const { calls, usedUp } = usingUp(store, counting, {
+      ofApprovals: 'this broker has left its cluster',
+      ofFreezes: 'this broker has left its cluster: its guards do not know what the others have signed since',
+      at,
+    });
+    for (const call of calls) replica.run(call);
+    restores.stopEncrypting();
+    return usedUp;
+  };
+  const detail = { why: reason, nothingLost: isNothingLost, version: replica.position.version };
+  const { value, leafIndex } = await recordedChange(
+    signedLog.audit,
+    { kind: 'method', subject: 'lastmile', operation: LEAVE_OPERATION, decision: 'allow', detail },
+    () => store.transaction(leave),
+  );
+  return { ...value, leafIndex };
+}
+
+/** Of the policy that was in force here, and of the file, which may be so from the next start on. */
+async function rulesOf(config: LastmileConfig, store: StateStore) {
+  const { inForce } = new PolicyRows(store).known();
+  const kept =
+    inForce && (await (await PolicyHistory.open(join(config.state, 'policies'))).read(inForce.hash));
+  const { rules } = loaded(await readPolicyFile(config.policy), config.policy);
+  return kept === undefined ? rules : [...rules, ...loaded(kept, 'the policy in force').rules];
+}

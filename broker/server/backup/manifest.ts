@@ -1,0 +1,67 @@
+/** The file `manifest.json`, which is written last and names everything else in a backup. deploy/backup.md has the format. */
+
+import { join } from 'node:path';
+import { z } from 'zod';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { isFileMissing } from '../../common/fs/replace-file.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import { readBytes } from '../../common/text/read-file.ts';
+
+export const MANIFEST = 'manifest.json';
+export const FORMAT = 'lastmile-backup-v1';
+export const STATE_FILE = 'state/state.db';
+export const ANOTHER_COPY = 'take another copy of this backup, or the backup before it';
+/** A manifest has a record for each tile of the log. This is just below the longest string that V8 can parse. */
+const MAX_MANIFEST_BYTES = 500 << 20;
+
+const manifestSchema = z.object({
+  format: z.literal(FORMAT),
+  /** The version that made it. */
+  lastmile: z.string(),
+  createdAt: z.iso.datetime(),
+  origin: z.string(),
+  /** Leaf index of the entry that has the digest of the state; absent: no broker ran. */
+  snapshotEntry: z.int().nonnegative().optional(),
+  files: z.record(
+    // No part begins with a dot, so that no path leads out of where it is restored to.
+    z.string().regex(/^(state|log)(\/[\w%-][\w.%-]*)+$/),
+    z.object({ bytes: z.int().nonnegative(), sha256: z.string() }),
+  ),
+});
+
+export type Manifest = z.infer<typeof manifestSchema>;
+
+/** @throws CliError */
+export async function readManifest(directory: string): Promise<Manifest> {
+  const file = join(directory, MANIFEST);
+  let value: unknown;
+  try {
+    value = JSON.parse((await readBytes(file, MAX_MANIFEST_BYTES)).toString());
+  } catch (cause) {
+    if (isFileMissing(cause))
+      throw new CliError(
+        EXIT.incomplete,
+        `${directory} has no ${MANIFEST}: it is no backup, or was not made or copied to its end`,
+        { advice: ANOTHER_COPY, cause },
+      );
+    if (!(cause instanceof SyntaxError)) throw cause;
+  }
+  const parsed = manifestSchema.safeParse(value);
+  if (parsed.success && STATE_FILE in parsed.data.files) return parsed.data;
+  const head = z
+    .object({ format: z.string().startsWith('lastmile-backup-'), lastmile: z.string() })
+    .safeParse(value).data;
+  if (head !== undefined && head.format !== FORMAT)
+    throw ofNewerVersion(head.lastmile, `its format is ${head.format}`);
+  throw new CliError(EXIT.unverified, `${file} is damaged`, { advice: ANOTHER_COPY });
+}
+
+export function ofNewerVersion(version: string, what: string): CliError {
+  return new CliError(
+    EXIT.failed,
+    `the backup was made by Lastmile ${version}: ${what}, which ${VERSION} does not know`,
+    {
+      advice: `use ${version} or a later version`,
+    },
+  );
+}

@@ -1,0 +1,318 @@
+/**
+ * `lastmile restore`. No backup can show that nothing was signed after it, so its log never goes on: a new one begins, under an
+ * origin that is drawn here, and no two restores have the same.
+ */
+
+import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { chmod, copyFile, mkdir, readFile, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import { TREE_HEAD } from '../../audit/publish/publisher.ts';
+import { recover } from '../../audit/recovery.ts';
+import { LOG_SUBJECT, openAuditLog, type Sequencer } from '../../audit/sequencer.ts';
+import { parseTreeHead, type TreeHead } from '../../audit/tlog/checkpoint.ts';
+import { encodeBase64, TlogError } from '../../audit/tlog/hash.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { putApplicationId } from '../../common/fs/own-database.ts';
+import { createFile } from '../../common/fs/replace-file.ts';
+import { readText } from '../../common/text/read-file.ts';
+import { KeyCatalog } from '../../keys/key-catalog.ts';
+import { verifierKeyOf } from '../../keys/log-key/log-signers.ts';
+import { isOfCluster } from '../../state/cluster/of-cluster.ts';
+import { Replica } from '../../state/cluster/replica.ts';
+import { STATE_IDS, StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
+import { LogRows } from '../../state/tables/log-rows.ts';
+import { RestoreRows } from '../../state/tables/restore-rows.ts';
+import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { RESTORE_ENTRY, requireOwnLog } from '../recovery/restored.ts';
+import { sha256OfFile } from '../recovery/snapshots.ts';
+import { BUNDLE_ENTRY } from '../reload/bundle-record.ts';
+import { checkLogFormat, claimLogFormat } from '../upgrade/log-format.ts';
+import { configureRetention } from '../wiring/retaining.ts';
+import { verifierKeysIn } from '../wiring/signed-log.ts';
+import { filesBesideState } from './create.ts';
+import { type Manifest, STATE_FILE } from './manifest.ts';
+import { type OldLog, SignedPart } from './old-log.ts';
+import type { RestoreOptions, RestoreReport } from './reports.ts';
+import { type Succession, succeed } from './succession.ts';
+import { intoTarget } from './target.ts';
+import { changed, requireSoundLog, verifyBackup } from './verify.ts';
+
+const MAX_REASON_BYTES = 256;
+/** Of the origin before: with what a restore adds it has at most the 255 characters of `audit.origin`. */
+const MAX_STEM = 220;
+/** Stretches that the entry names; all are counted. */
+const NAMED_GAPS = 100;
+
+interface Restoring {
+  readonly options: RestoreOptions;
+  readonly config: LastmileConfig;
+  readonly manifest: Manifest;
+  /** Where the backup's log ends. */
+  readonly tree: TreeHead;
+  readonly store: StateStore;
+  /** Of the backup's log, by the state. */
+  readonly verifierKeys: readonly string[];
+}
+
+/** All or nothing; the backup is only read. @throws CliError, ConfigError, StateError, AuditError */
+export async function restore(options: RestoreOptions): Promise<RestoreReport> {
+  const { backup, reason, keepLog } = options;
+  if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
+    throw new CliError(EXIT.usage, `--reason says why, in at most ${MAX_REASON_BYTES} bytes`);
+  const config = loadConfig(options.configPath);
+  const { manifest, report } = await verifyBackup(backup, options.verifierKeys);
+  if (report.signed === 'log' && options.state === undefined)
+    throw new CliError(
+      EXIT.unverified,
+      'the given key has signed the log of this backup, and not its state',
+      {
+        advice:
+          'so it is when no broker ran, or the key was away: if you trust where it was kept, leave --verifier-key out',
+      },
+    );
+  const stem = manifest.origin.replace(/\/restored-[0-9a-f]{16}$/, '').slice(0, MAX_STEM);
+  const origin = `${stem}/restored-${randomBytes(8).toString('hex')}`;
+  return await intoTarget(config, keepLog ? 'kept' : { origin }, async () => {
+    await placeState(options, config, manifest);
+    using opened = new DisposableStack();
+    const store = opened.adopt(new StateStore(join(config.state, 'state.db')), (open) => open.close());
+    const verifierKeys = verifierKeysIn(await catalogOf(store), {
+      audit: { ...config.audit, origin: manifest.origin },
+    });
+    const restoring = {
+      options,
+      config,
+      manifest,
+      tree: await treeOf(join(backup, 'log')),
+      store,
+      verifierKeys,
+    };
+    return await (keepLog ? goOnWithLog(restoring) : beginLog(restoring, origin));
+  });
+}
+
+async function placeState(
+  { backup, state }: RestoreOptions,
+  config: LastmileConfig,
+  { files }: Manifest,
+): Promise<void> {
+  const file = join(config.state, 'state.db');
+  if (state === undefined) {
+    await copyFile(join(backup, STATE_FILE), file);
+    await chmod(file, 0o600);
+    // Whoever keeps the backup can still write it.
+    if ((await sha256OfFile(file)) !== files[STATE_FILE]?.sha256)
+      throw changed(`${STATE_FILE} has changed since it was verified`);
+    await putApplicationId(file, STATE_IDS.live);
+  } else {
+    // Opening would make one.
+    await stat(join(state, 'state.db'));
+    const survivor = new StateStore(join(state, 'state.db'), 'as it is');
+    await survivor.copyTo(file).finally(() => survivor.close());
+  }
+  const from = state ?? join(backup, 'state');
+  for (const path of await filesBesideState(new FileStorage(from))) {
+    if (state === undefined && !(`state/${path}` in files)) continue;
+    await mkdir(dirname(join(config.state, path)), { recursive: true, mode: 0o700 });
+    await createFile(join(config.state, path), await readFile(join(from, path)));
+  }
+}
+
+async function beginLog(restoring: Restoring, origin: string): Promise<RestoreReport> {
+  const { options, config, store } = restoring;
+  if (isOfCluster(store)) {
+    if (config.cluster !== undefined)
+      throw new CliError(
+        EXIT.usage,
+        'this backup is of a broker of a cluster, whose other brokers may know more',
+        {
+          advice:
+            'while one of them has its state, let a new broker join (deploy/runbooks/broker-lost.md); when none has, take `cluster` out of lastmile.yaml, and restore one broker that is alone',
+        },
+      );
+    new Replica(store).leave();
+  }
+  const old = await openOldLog(restoring);
+  const at = new Date().toISOString();
+  const succession = await succeed(config, store, old, { origin, at });
+  const { restricted, knownUntil, gaps } = succession;
+
+  await claimLogFormat(config.audit.directory);
+  const log = await openLog(config, origin);
+  const { edge, checkpoint } = old.recovered.published;
+  const detail = {
+    ...aboutBackup(restoring),
+    predecessor: {
+      origin: old.origin,
+      treeSize: edge.size,
+      rootHash: encodeBase64(edge.root()),
+      checkpoint: checkpoint?.note ?? '',
+    },
+    knownUntil,
+    gaps: { count: gaps.length, first: gaps.slice(0, NAMED_GAPS) },
+    from: (['state', 'log', 'entries'] as const).filter((source) => options[source] !== undefined),
+    voidApprovals: restricted.voidApprovals,
+  };
+  const drafts = [
+    { ...RESTORE_ENTRY, subject: LOG_SUBJECT, decision: 'allow', detail } as const,
+    ...inForce(store, succession),
+  ];
+  const [first] = await Promise.all(drafts.map((draft) => log.append(draft))).finally(() => log.close());
+  // A state that remembers no tree of this origin would begin it once more in an empty directory.
+  const begun = await treeOf(config.audit.directory);
+  new LogRows(store).putSignedTree(origin, begun.treeSize, encodeBase64(begun.rootHash));
+  const [key] = (await catalogOf(store)).find(config.audit.key, 0)?.objects ?? [];
+  const verifierKey = key === undefined ? '' : verifierKeyOf(origin, key);
+  return {
+    origin,
+    leafIndex: first!.leafIndex,
+    newLog: { predecessor: old.origin, verifierKey, knownUntil, gaps, ...restricted },
+  };
+}
+
+/** So that the new log tells by itself what holds at its beginning. */
+function inForce(store: StateStore, { policy, bundles }: Succession): readonly EntryDraft[] {
+  const own = { subject: LOG_SUBJECT, decision: 'allow', performed: 'yes' } as const;
+  const freezes = new FreezeRows(store).all().map(
+    ({ kind, subject, reason, by, since }): EntryDraft => ({
+      ...own,
+      kind: 'freeze',
+      operation: 'Admin.Freeze',
+      detail: { what: kind, whom: subject, why: reason, by, since },
+    }),
+  );
+  const drafts = [
+    ...freezes,
+    ...[...bundles].map(
+      ([credential, detail]): EntryDraft => ({ ...own, ...BUNDLE_ENTRY, credential, detail }),
+    ),
+  ];
+  if (policy === undefined) return drafts;
+  const detail = {
+    before: '',
+    after: policy.hash,
+    rules: policy.rules,
+    ...(policy.isGoverned ? { governed: true } : {}),
+  };
+  return [{ ...own, kind: 'policy', operation: 'activate', policy: policy.hash, detail }, ...drafts];
+}
+
+async function openOldLog({
+  options,
+  manifest: { origin },
+  tree,
+  store,
+  verifierKeys,
+}: Restoring): Promise<OldLog> {
+  const directory = options.log ?? join(options.backup, 'log');
+  const advice = 'name a whole copy of the same log that is newer than the backup, or leave --log out';
+  if (options.log !== undefined) {
+    await checkLogFormat(directory);
+    await requireSoundLog(directory, advice, { verifierKeys: options.verifierKeys });
+  }
+  // The marks of a state that has gone on to another log are places in that one.
+  if (
+    options.state !== undefined &&
+    (new LogRows(store).signedTree(origin) === undefined || new RestoreRows(store).hasEnded(origin))
+  )
+    throw new CliError(EXIT.usage, `the state in ${options.state} is not that of the log ${origin}`, {
+      advice: 'leave --state out',
+    });
+  const isSignedAlone = options.verifierKeys !== undefined && options.log === undefined;
+  const storage = isSignedAlone ? new SignedPart(directory) : new FileStorage(directory);
+  const signedTree = isSignedAlone ? undefined : tree;
+  try {
+    const recovered = await recover({ storage, origin, verifierKeys, signedTree, isReadOnly: true });
+    return { origin, storage, recovered, lines: options.entries };
+  } catch (cause) {
+    if (!(cause instanceof TlogError)) throw cause;
+    throw new CliError(
+      EXIT.unverified,
+      `the log in ${directory} does not go with the state: ${cause.message}`,
+      {
+        advice: options.log === undefined ? 'look whether audit.key in lastmile.yaml is what it was' : advice,
+        cause,
+      },
+    );
+  }
+}
+
+/** The state alone was lost. The start holds the restored one against the log, as it does any that is older. */
+async function goOnWithLog(restoring: Restoring): Promise<RestoreReport> {
+  const { config, manifest, tree, store, verifierKeys } = restoring;
+  const { origin, directory } = config.audit;
+  const refused = (what: string): CliError =>
+    new CliError(EXIT.failed, `the log in ${directory} cannot go on: ${what}`, {
+      advice:
+        'take a later backup of it; or begin a new log: move the directory aside, and give --log with its new name in place of --keep-log',
+    });
+  if (manifest.origin !== origin)
+    throw refused(`audit.origin is ${origin}, and the backup is of ${manifest.origin}`);
+  // Opening would begin one.
+  if (!existsSync(join(directory, TREE_HEAD)))
+    throw new CliError(EXIT.usage, `${directory} holds no log that could be kept`, {
+      advice: 'leave --keep-log out',
+    });
+  requireOwnLog(directory);
+  await checkLogFormat(directory);
+  const log = await openLog(config, origin, { verifierKeys, signedTree: tree });
+  try {
+    if (log.failure !== undefined) throw refused(log.failure.message);
+    configureRetention(log, config.audit.retention);
+    const progress = new LogRows(store).leastProgress();
+    const onGap = (end: number): void => {
+      throw refused(
+        `entry ${end - 1} is pruned and in no archive, and the backup's state has seen only ${progress}`,
+      );
+    };
+    for await (const { leafIndex } of log.reader.read(progress, onGap))
+      if (leafIndex >= log.reader.prunedBefore) break;
+    const detail = aboutBackup(restoring);
+    const { leafIndex } = await log.append({
+      kind: 'log',
+      subject: LOG_SUBJECT,
+      operation: 'state.restore',
+      decision: 'allow',
+      detail,
+    });
+    return { origin, leafIndex };
+  } finally {
+    await log.close();
+  }
+}
+
+function aboutBackup({ options, manifest, tree }: Restoring) {
+  const stateSha256 = manifest.files[STATE_FILE]?.sha256 ?? '';
+  return {
+    why: options.reason,
+    backup: { createdAt: manifest.createdAt, treeSize: tree.treeSize, stateSha256 },
+  };
+}
+
+/** Without a key: the broker signs at its start. */
+function openLog(
+  { audit, state }: LastmileConfig,
+  origin: string,
+  known: { readonly verifierKeys?: readonly string[]; readonly signedTree?: TreeHead } = {},
+): Promise<Sequencer> {
+  return openAuditLog({
+    ...known,
+    storage: new FileStorage(audit.directory),
+    origin,
+    indexPath: join(state, 'audit-index.db'),
+  });
+}
+
+function catalogOf(store: StateStore): Promise<KeyCatalog> {
+  return KeyCatalog.open(portOf(KeyRows, store));
+}
+
+async function treeOf(directory: string): Promise<TreeHead> {
+  return parseTreeHead(await readText(join(directory, TREE_HEAD)));
+}

@@ -1,0 +1,262 @@
+/**
+ * Takes a state from the log that it knew to a new one. What can be read of the old log puts it right, as at any start. Whatever
+ * came after that is unknown, so everything that can be used up counts as used up.
+ */
+
+import { rm } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import { joinSums, sumsOf } from '../../audit/publish/pruned-sums.ts';
+import { Remains } from '../../audit/retention/remains.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { decodeGuards } from '../../keyuse/enforcement/guards/guard-entries.ts';
+import { checkGuards } from '../../keyuse/enforcement/guards/guards-against-log.ts';
+import { decodeCharges } from '../../keyuse/enforcement/limits/charges.ts';
+import { guardedIn } from '../../keyuse/enforcement/open-consumption.ts';
+import { Replica } from '../../state/cluster/replica.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { DestructionRows } from '../../state/tables/destruction-rows.ts';
+import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+import { GuardRows } from '../../state/tables/guard-rows.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
+import { LogRows } from '../../state/tables/log-rows.ts';
+import { PlanRows } from '../../state/tables/plan-rows.ts';
+import { type KnownPolicy, PolicyRows } from '../../state/tables/policy-rows.ts';
+import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
+import { RotationRows } from '../../state/tables/rotation-rows.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { PolicyHistory, policyHash, readPolicyFile } from '../policy/history.ts';
+import { Differences } from '../recovery/differences.ts';
+import { replayersOf } from '../recovery/state-replay.ts';
+import { type Counting, countingOf, loaded, ruleOf, usingUp } from '../recovery/used-up.ts';
+import { BUNDLE_ENTRY } from '../reload/bundle-record.ts';
+import { labelsOf } from '../wiring/state-in-step.ts';
+import { type OldEntry, type OldLog, oldEntries } from './old-log.ts';
+import type { Restricted } from './reports.ts';
+
+export interface Succession {
+  readonly restricted: Restricted;
+  /** The last entry of the old log that was read. */
+  readonly knownUntil: { readonly leafIndex: number; readonly time: string };
+  readonly gaps: readonly (readonly [number, number])[];
+  /** In force in the new log; undefined: the file decides at the first start. */
+  readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
+  /** `detail` of the last entry about each fetched trust bundle, by its `credential`: every start holds the bundles against them. */
+  readonly bundles: ReadonlyMap<string, NonNullable<Entry['detail']>>;
+}
+
+interface Activation extends KnownPolicy {
+  /** No checkpoint covers its entry. */
+  readonly isUnsigned?: boolean;
+}
+
+/** The uses that another log tells of cite no software generation of this one. */
+const NO_GENERATION = Number.MAX_SAFE_INTEGER;
+
+/** The states that can follow `destroy-scheduled`, at once or later, other than `destroying`. */
+const TAKEN_OUT: readonly string[] = ['deactivated', 'compromised', 'compromised-decrypts', 'destroyed'];
+
+/** @param next the log that begins, and when (RFC 3339) @throws CliError as `oldEntries` does */
+export async function succeed(
+  config: LastmileConfig,
+  store: StateStore,
+  old: OldLog,
+  next: { readonly origin: string; readonly at: string },
+): Promise<Succession> {
+  const { sums, activations, lostVersions, used, ...read } = await replayOldLog(config, store, old);
+  const { policy, lostPolicy, rules } = await policiesOf(config, store, activations);
+  // Nothing signs these files, and without an entry nothing would narrow one.
+  for (const name of await new FileStorage(config.state).list('bundles'))
+    if (!read.bundles.has(basename(name, '.json'))) await rm(join(config.state, 'bundles', name));
+  const restores = new RestoreRows(store);
+  const before = restores.last();
+  const restricted = store.transaction(() => {
+    const taken = { ...closeWhatCounts(store, countingOf(rules, used), next.at), ...holdWhatGoesOn(store) };
+    new PolicyRows(store).settle(policy);
+    restores.stopEncrypting();
+    restores.leaveLog();
+    const uses = sums.uses.map((use) => ({ ...use, generation: NO_GENERATION }));
+    restores.put({
+      ...next,
+      predecessor: old.origin,
+      numberFloor: numberFloorAt(next.at, before),
+      sums: JSON.stringify(
+        joinSums(before === undefined ? sumsOf(undefined) : JSON.parse(before.sums), { ...sums, uses }),
+      ),
+    });
+    return { ...taken, decryptOnly: restores.keysToRotate(), lostVersions, lostPolicy };
+  });
+  return { ...read, restricted, policy };
+}
+
+async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldLog) {
+  const { pruned, checkpoint } = old.recovered.published;
+  const progress = new LogRows(store).progress('state');
+  const replayers = replayersOf(store, labelsOf(config));
+  const keys = new KeyRows(store);
+  const remains = new Remains(pruned);
+  const gaps: (readonly [number, number])[] = [];
+  const lost = new Map<string, unknown>();
+  /** Those that the state has not seen. */
+  const activations: Activation[] = [];
+  const bundles = new Map<string, NonNullable<Entry['detail']>>();
+  /** By entries that the state has not seen: the policy that allowed them may be lost. */
+  const used: Counting = { budgets: new Set(), guarded: new Set() };
+  let knownUntil = { leafIndex: -1, time: '' };
+  const look = ({ leafIndex, entry, bytes }: OldEntry): void => {
+    const isPruned = leafIndex < (pruned?.size ?? 0);
+    if (!isPruned) {
+      remains.add(entry, bytes);
+      const expected = Math.max(progress, knownUntil.leafIndex + 1);
+      if (leafIndex > expected) gaps.push([expected, leafIndex - 1]);
+      knownUntil = { leafIndex, time: entry.time };
+    }
+    const { kind, operation, decision, credential, detail = {} } = entry;
+    const isBundle =
+      kind === BUNDLE_ENTRY.kind &&
+      operation === BUNDLE_ENTRY.operation &&
+      decision === BUNDLE_ENTRY.decision;
+    if (isBundle && credential !== undefined) bundles.set(credential, detail);
+    if (leafIndex < progress) return;
+    noteUse(entry, used);
+    for (const replayer of replayers) replayer.look(entry);
+    const isUnsigned = leafIndex >= (checkpoint?.treeSize ?? 0);
+    activations.push(...activatedBy(entry).map((policy) => ({ ...policy, isUnsigned })));
+    const { version, state } = (detail['settings'] ?? {}) as { version?: unknown; state?: unknown };
+    if (
+      entry.key !== undefined &&
+      typeof version === 'number' &&
+      keys.settings(entry.key, version) === undefined
+    )
+      lost.set(`${entry.key}#${version}`, state);
+  };
+  // One reading serves guards and the rest: a sink's lines may come through a pipe.
+  async function* looked(fromLeaf: number): AsyncGenerator<OldEntry> {
+    for await (const one of oldEntries(old)) {
+      look(one);
+      if (one.leafIndex >= fromLeaf) yield one;
+    }
+  }
+  await checkGuards(portOf(GuardRows, store), {
+    size: Number.MAX_SAFE_INTEGER,
+    read: (fromLeaf) => guardedIn(looked(fromLeaf)),
+  });
+  store.transaction(() =>
+    new RestoreRows(store).keepingNumbersFree(() => {
+      const differences = new Differences();
+      keepingDestructionsBack(keys, () => {
+        for (const replayer of replayers) replayer.settle(differences);
+      });
+    }),
+  );
+  return {
+    sums: remains.sums(),
+    activations,
+    bundles,
+    used,
+    knownUntil,
+    gaps,
+    lostVersions: [...lost].map(([id, state]) => `${id} (${state})`),
+  };
+}
+
+/**
+ * Runs `replay` of entries that anybody may have written. A version that they call `destroying` would be off its tokens at the first
+ * start, so it waits; and one that was to be destroyed never goes into use again, whatever they say.
+ */
+function keepingDestructionsBack(keys: KeyRows, replay: () => void): void {
+  const before = keys.all();
+  replay();
+  for (const { name, version, state, stateSince } of before) {
+    const now = keys.settings(name, version);
+    if (now === undefined || now.state === state) continue;
+    if (now.state === 'destroying' || (state === 'destroy-scheduled' && !TAKEN_OUT.includes(now.state)))
+      keys.putSettings({ ...now, state: 'destroy-scheduled' }, stateSince);
+  }
+}
+
+function noteUse({ kind, subject, key = '', rule = '', inputs, attested }: Entry, used: Counting): void {
+  if (kind !== 'key-use') return;
+  const { charges = [], guards = [] } = inputs ?? {};
+  for (const { counter, perMs } of decodeCharges(charges, subject, key, attested?.onBehalfOf?.subject))
+    if (perMs === undefined) used.budgets.add(counter);
+  // A long name is cut short.
+  for (const { guard } of decodeGuards(guards)) used.guarded.add(guard.includes('/') ? ruleOf(guard) : rule);
+}
+
+function activatedBy({ kind, operation, decision, detail }: Entry): readonly KnownPolicy[] {
+  if (kind !== 'policy' || operation !== 'activate' || decision !== 'allow') return [];
+  return [{ hash: String(detail?.['after']), isGoverned: detail?.['governed'] === true }];
+}
+
+/** The newest policy whose text is at hand, and the rules of every policy that may have been in force since the backup. */
+async function policiesOf(config: LastmileConfig, store: StateStore, activations: readonly Activation[]) {
+  const history = await PolicyHistory.open(join(config.state, 'policies'));
+  const file = await readPolicyFile(config.policy);
+  const { inForce } = new PolicyRows(store).known();
+  const known: readonly Activation[] = inForce === undefined ? activations : [inForce, ...activations];
+  let { rules } = loaded(file, config.policy);
+  let policy: Succession['policy'];
+  /** Those after `policy`. */
+  let missing: KnownPolicy[] = [];
+  for (const one of known) {
+    // Whoever could add an entry could add a text beside it: such a one counts with the operator's own file alone.
+    const kept = one.isUnsigned === true ? undefined : await history.read(one.hash);
+    const bytes = one.hash === policyHash(file) ? file : kept;
+    if (bytes === undefined) {
+      missing.push(one);
+      continue;
+    }
+    const own = loaded(bytes, one.hash);
+    rules = [...rules, ...own.rules];
+    await history.keep(bytes);
+    policy = { hash: one.hash, isGoverned: own.governance !== undefined, rules: own.rules.length };
+    missing = [];
+  }
+  const last = missing.at(-1);
+  // To go on with the file would be a way around governance.
+  if (last?.isGoverned === true && policy?.isGoverned !== true)
+    throw new CliError(
+      EXIT.usage,
+      `the policy ${last.hash} came into force with \`governance\`, and its text is not in the backup`,
+      {
+        advice: `put that text into ${config.policy}, and run this again`,
+      },
+    );
+  return { policy, rules, lostPolicy: last?.hash ?? '' };
+}
+
+function closeWhatCounts(store: StateStore, counting: Counting, at: string) {
+  const { calls, usedUp } = usingUp(store, counting, {
+    ofApprovals: 'the state was restored from a backup',
+    ofFreezes: 'restored from a backup: its guards do not know what was signed since',
+    at,
+  });
+  const replica = new Replica(store);
+  for (const call of calls) replica.run(call);
+  return { ...usedUp, freezes: new FreezeRows(store).all().length };
+}
+
+/** What the broker would go on with by itself, and an operator may have stopped since. */
+function holdWhatGoesOn(store: StateStore) {
+  const rotations = new RotationRows(store);
+  // The last step takes a version out of use, and a queued key waits for its plan.
+  const running = rotations.all().filter(({ step }) => step === 'prepare' || step === 'activate');
+  for (const row of running) rotations.change({ ...row, isPaused: true });
+  const plans = new Set(
+    rotations.all().flatMap(({ plan, step }) => (plan === '' || step === 'deactivate' ? [] : [plan])),
+  );
+  for (const id of plans) new PlanRows(store).pause(id, true);
+  const destructions = new DestructionRows(store);
+  // By their state: one that entries have scheduled has no plan yet.
+  const due = new KeyRows(store).all().filter(({ state }) => state === 'destroy-scheduled');
+  // Without a plan the broker makes one, with the whole time to take it back.
+  for (const { name, version } of due) destructions.end(name, version);
+  return {
+    pausedRotations: running.map(({ key }) => key),
+    pausedPlans: [...plans],
+    delayedDestructions: due.map(({ name, version }) => `${name}@${version}`),
+  };
+}

@@ -1,0 +1,38 @@
+import { cpSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { LOCK } from '../../audit/write/directory-lock.ts';
+import { type LastmileConfig, parseConfig } from '../config/config.ts';
+import { intoTarget } from './target.ts';
+
+const YAML = `${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]\n`;
+let directory: string;
+let config: LastmileConfig;
+
+const at = (name: string) => join(directory, name);
+const inLog = async () => readdirSync(at('log')).filter((name) => name !== LOCK);
+const head = (origin: string) => `${origin}\n1\n${Buffer.alloc(32).toString('base64')}\n`;
+
+/** Leaves the state's directory as a restore does that is killed. */
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-target-'));
+  const parsed = parseConfig(Buffer.from(YAML), { file: at('lastmile.yaml') });
+  config = { ...parsed, state: at('state'), audit: { ...parsed.audit, directory: at('log') } };
+  await intoTarget(config, { origin: 'killed' }, async () =>
+    cpSync(at('state'), at('left'), { recursive: true }),
+  );
+  cpSync(at('left'), at('state'), { recursive: true });
+});
+afterEach(() => rmSync(directory, { recursive: true }));
+
+it.each(['format', 'treehead'])('removes the log of a restore that was killed after its %s', async (file) => {
+  writeFileSync(at(`log/${file}`), head('killed'));
+  expect(await intoTarget(config, { origin: 'next' }, inLog)).toEqual([]);
+});
+
+it.each(['treehead', 'checkpoint'])('keeps a log with another %s that was put there since', async (file) => {
+  writeFileSync(at(`log/${file}`), head('old'));
+  expect(await intoTarget(config, 'kept', inLog)).toEqual([file]);
+});

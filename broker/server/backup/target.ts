@@ -1,0 +1,118 @@
+/** The directories that a restore writes: empty before it, and of no use to a broker until it has ended. */
+
+import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { CHECKPOINT, TREE_HEAD } from '../../audit/publish/publisher.ts';
+import { Archive } from '../../audit/retention/archive.ts';
+import { LOCK, lockDirectory } from '../../audit/write/directory-lock.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import { readIfPresent } from '../../audit/write/storage.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { isLeftover, replaceFile, syncDirectory } from '../../common/fs/replace-file.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { RESTORING } from '../recovery/restored.ts';
+
+/**
+ * Runs `write` with the log's lock held. Where it throws, what it wrote is removed; where it is killed, by the next restore.
+ * Nothing else is ever removed or written over.
+ *
+ * @param log the origin of the log that `write` begins; `kept`: the log's directory stays as it is
+ * @throws CliError, AuditError when a broker runs
+ */
+export async function intoTarget<T>(
+  config: LastmileConfig,
+  log: { readonly origin: string } | 'kept',
+  write: () => Promise<T>,
+): Promise<T> {
+  const { state, audit } = config;
+  const marker = join(state, RESTORING);
+  for (const directory of [state, audit.directory]) await requireOwn(directory);
+  using _lock = lockDirectory(audit.directory);
+  const undo = async (): Promise<void> => {
+    const [origin = '', ...path] = (await readFile(marker, 'utf8')).split('\n');
+    if (path.join('\n') === audit.directory && !(await holdsAnotherLog(audit.directory, origin)))
+      await empty(audit.directory, config);
+    await empty(state, config);
+    await rm(marker);
+  };
+  if ((await readdir(state)).includes(RESTORING)) await undo();
+  await requireEmpty(state, config, 'move it aside; if it is the newer one, name it then by --state');
+  if (log !== 'kept') {
+    await requireEmpty(
+      audit.directory,
+      config,
+      "if it is the broker's own log and whole, add --keep-log; otherwise move it aside, and name it by --log",
+    );
+    await requireNewArchive(config);
+  }
+  await replaceFile(marker, log === 'kept' ? '' : `${log.origin}\n${audit.directory}`);
+  let result: T;
+  try {
+    result = await write();
+  } catch (error) {
+    await undo();
+    throw error;
+  }
+  await syncDirectory(state);
+  await rm(marker);
+  await syncDirectory(state);
+  return result;
+}
+
+/** The old log may have been put back since a restore was killed, and be the only copy. */
+async function holdsAnotherLog(directory: string, origin: string): Promise<boolean> {
+  const storage = new FileStorage(directory);
+  const heads = await Promise.all([TREE_HEAD, CHECKPOINT].map((path) => readIfPresent(storage, path)));
+  return heads.some((head) => head !== undefined && !Buffer.from(head).toString().startsWith(`${origin}\n`));
+}
+
+/** Files are for their owner alone: those of another user would keep the broker out. */
+async function requireOwn(directory: string): Promise<void> {
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  const { uid } = await stat(directory);
+  if (uid !== (process.geteuid?.() ?? uid))
+    throw new CliError(
+      EXIT.usage,
+      `${directory} belongs to uid ${uid}, and this is uid ${process.geteuid?.()}`,
+      {
+        advice: 'run this as the user who starts the broker, and give the directory to that user',
+      },
+    );
+}
+
+/** Without what a file system, the lock and a restore have put there, and the other directory where it lies inside. */
+async function contentOf(directory: string, { state, audit }: LastmileConfig): Promise<readonly string[]> {
+  return (await readdir(directory)).filter(
+    (name) =>
+      ![LOCK, RESTORING, 'lost+found'].includes(name) &&
+      !isLeftover(name, (whole) => whole === RESTORING) &&
+      ![state, audit.directory].includes(join(directory, name)),
+  );
+}
+
+async function requireEmpty(directory: string, config: LastmileConfig, advice: string): Promise<void> {
+  const [first] = await contentOf(directory, config);
+  if (first !== undefined)
+    throw new CliError(
+      EXIT.usage,
+      `${directory} is not empty (it has ${first}), and a restore writes over nothing`,
+      { advice },
+    );
+}
+
+async function empty(directory: string, config: LastmileConfig): Promise<void> {
+  for (const name of await contentOf(directory, config)) await rm(join(directory, name), { recursive: true });
+  await syncDirectory(directory);
+}
+
+async function requireNewArchive({ audit: { retention } }: LastmileConfig): Promise<void> {
+  const owner = retention && (await new Archive(new FileStorage(retention.archive)).origin());
+  if (owner !== undefined)
+    throw new CliError(
+      EXIT.usage,
+      `${retention?.archive} is the archive of ${owner}, and the new log needs its own`,
+      {
+        advice: 'keep it with the backup, and name an empty directory in audit.retention.archive',
+      },
+    );
+}

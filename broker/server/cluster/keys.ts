@@ -1,0 +1,44 @@
+/** Joins the keys of a cluster's broker to those of the others: its tokens, its log's signers, and what it knows of uses. */
+
+import { agreementsNeeded } from '../../api/control/keys/key-agreement.ts';
+import { SharedKeys } from '../../keys/cluster/shared-keys.ts';
+import type { EncryptionCounter } from '../../keys/gcm-uses.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { LogSigners } from '../../keys/log-key/log-signers.ts';
+import type { TokenKeys } from '../../keys/token-keys.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { PolicyHolder } from '../policy/policy-in-force.ts';
+
+/** No rotation of this broker's tries a hand-over again that a token's trouble has ended. */
+const SIGN_AGAIN_MS = 15_000;
+
+/** @returns undefined for a broker that is alone. `opened` closes it. */
+export function shareKeys(
+  opened: Pick<AsyncDisposableStack, 'use' | 'adopt'>,
+  parts: {
+    readonly keys: TokenKeys;
+    readonly encryptions: EncryptionCounter;
+    readonly cluster: Cluster | undefined;
+    readonly catalog: KeyCatalog;
+    readonly signedLog: { readonly signers: LogSigners; connectSigner(keys: TokenKeys): Promise<void> };
+    readonly policy: Pick<PolicyHolder, 'current'>;
+  },
+): SharedKeys | undefined {
+  const { cluster, keys, signedLog, policy } = parts;
+  if (cluster === undefined) return undefined;
+  const { signers } = signedLog;
+  signers.isShared = true;
+  const signAgain = () => signers.outcome === 'failed' && void signedLog.connectSigner(keys);
+  opened.adopt(setInterval(signAgain, SIGN_AGAIN_MS).unref(), clearInterval);
+  return opened.use(
+    new SharedKeys({
+      ...parts,
+      cluster,
+      // The first time is the start's, which asks the log's witnesses before.
+      onProven: (key) => {
+        if (key === signers.key && signers.outcome !== undefined) void signedLog.connectSigner(keys);
+      },
+      isReplacedAtOnce: (key) => agreementsNeeded(policy.current, 'Admin.RotateKey', key).length === 0,
+    }),
+  );
+}

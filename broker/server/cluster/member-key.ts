@@ -1,0 +1,41 @@
+/** The key with which a broker signs what it tells the others, as lastmile.yaml names it. */
+
+import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { writeFile } from 'node:fs/promises';
+import { readText } from '../../common/text/read-file.ts';
+import { StateError } from '../../state/sqlite/database.ts';
+
+/** Makes it unless the file is there. @returns its `public_key` @throws StateError */
+export async function memberKey(file: string): Promise<string> {
+  const pem = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
+  await writeFile(file, pem, { mode: 0o600, flag: 'wx', flush: true }).catch(
+    (cause: NodeJS.ErrnoException) => {
+      if (cause.code !== 'EEXIST')
+        throw new StateError(`the key cannot be written: ${cause.message}`, { cause });
+    },
+  );
+  return publicKeyText(await readMemberKey(file));
+}
+
+/** @throws StateError */
+export async function readMemberKey(file: string): Promise<KeyObject> {
+  try {
+    const key = createPrivateKey(await readText(file));
+    if (key.asymmetricKeyType !== 'ed25519')
+      throw new Error(`its key is of the type ${key.asymmetricKeyType}`);
+    return key;
+  } catch (cause) {
+    throw new StateError(`${file} holds no Ed25519 private key in PEM: ${(cause as Error).message}`, {
+      cause,
+    });
+  }
+}
+
+export function publicKeyText(privateKey: KeyObject): string {
+  return Buffer.from(privateKey.export({ format: 'jwk' }).x!, 'base64url').toString('base64');
+}
+
+export function publicKeyOf(text: string): KeyObject {
+  const x = Buffer.from(text, 'base64').toString('base64url');
+  return createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x } });
+}

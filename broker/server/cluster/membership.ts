@@ -1,0 +1,102 @@
+/** A broker's place in its cluster, by `cluster` of lastmile.yaml as it is in force. Loaded only where there is one. */
+
+import type { KeyObject } from 'node:crypto';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import type { Repairs } from '../../api/control/repair-service.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { Member } from '../../state/cluster/member/member.ts';
+import { PostgresJournal } from '../../state/cluster/postgres/postgres-journal.ts';
+import { StateError, type StateStore } from '../../state/sqlite/database.ts';
+import type { ClusterConfig } from '../config/cluster.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import type { ConfigPart } from '../config/config-part.ts';
+import { publicKeyOf, publicKeyText, readMemberKey } from './member-key.ts';
+import { repairsOf } from './repairs.ts';
+
+interface MembershipOptions {
+  readonly config: Pick<LastmileConfig, 'state' | 'audit'>;
+  readonly cluster: ClusterConfig;
+  readonly store: StateStore;
+  /** The highest version that this broker's log says it has gone by. */
+  readonly seenVersion: number;
+  readonly log: Log;
+}
+
+export interface Membership extends ConfigPart {
+  readonly member: Member;
+  readonly repairs: (policyText: () => Promise<Uint8Array | undefined>) => Repairs;
+}
+
+type Keys = Pick<ClusterConfig, 'key' | 'members'>;
+
+function otherKeys({ members }: Keys, origin: string, privateKey: KeyObject): readonly string[] {
+  const own = publicKeyText(privateKey);
+  return members.some((one) => one.origin === origin && one.publicKey !== own)
+    ? [`cluster.members has another key for ${origin} than this broker's, whose public_key is ${own}`]
+    : [];
+}
+
+/** @returns that of `cluster.key` @throws StateError unless it is the one that the others know */
+export async function requireOwnKey(cluster: Keys, origin: string): Promise<KeyObject> {
+  const privateKey = await readMemberKey(cluster.key);
+  const [objection] = otherKeys(cluster, origin, privateKey);
+  if (objection !== undefined) throw new StateError(objection);
+  return privateKey;
+}
+
+/** @throws StateError */
+export async function openMembership(options: MembershipOptions): Promise<Membership> {
+  const { config, cluster, store, seenVersion, log } = options;
+  const { origin } = config.audit;
+  const privateKey = await requireOwnKey(cluster, origin);
+  const keysOf = ({ members }: ClusterConfig) =>
+    new Map(members.map((one) => [one.origin, publicKeyOf(one.publicKey)]));
+  let { database, acceptsLoss } = cluster;
+  let members = keysOf(cluster);
+  const member = await Member.open({
+    store,
+    journal: new PostgresJournal(() => database),
+    name: cluster.name,
+    origin,
+    privateKey,
+    members: () => members,
+    acceptsLoss: () => acceptsLoss,
+    scratchFile: join(config.state, 'cluster-snapshot.db'),
+    seenVersion,
+    log,
+  });
+  return {
+    member,
+    repairs: (policyText) => repairsOf({ cluster: member, store, policyText }),
+    // To come and go, `cluster` needs a restart.
+    objections: async ({ cluster: next = cluster }) => [
+      ...otherKeys(next, origin, privateKey),
+      // The wait would end as if that broker had said that nothing is lost.
+      ...member
+        .awaited()
+        .filter((awaited) => !next.members.some((one) => one.origin === awaited))
+        .map(
+          (awaited) =>
+            `${awaited} is waited for, and stays in cluster.members until it has answered, or until ${lastmile`cluster go-on --without ${awaited} --reason '…'`}`,
+        ),
+    ],
+    prepare: async ({ cluster: next = cluster }) => {
+      const keys = keysOf(next);
+      const isChanged = !isDeepStrictEqual(next.database, database);
+      const problem = isChanged
+        ? await member.checkReplacement(new PostgresJournal(() => next.database))
+        : undefined;
+      if (problem !== undefined) throw new Error(`cluster.database: ${problem}`);
+      return {
+        commit: () => {
+          members = keys;
+          acceptsLoss = next.acceptsLoss;
+          // Another object is another connection.
+          if (isChanged) database = next.database;
+        },
+      };
+    },
+  };
+}

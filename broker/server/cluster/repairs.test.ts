@@ -1,0 +1,71 @@
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { BudgetRows } from '../../state/tables/budget-rows.ts';
+import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+import { repairsOf } from './repairs.ts';
+
+const POLICY = `version: 1
+rules:
+  - { id: releases, workloads: ["spiffe://example.org/a"], keys: [k], operations: [sign], limits: [{ max: 3, per: life, by: key }] }
+  - { id: settles, workloads: ["spiffe://example.org/a"], keys: [j], operations: [sign-jwt], guards: [{ monotonic: request.jwt.seq }] }
+`;
+/** Of a rule that is in the policy no more. */
+const CLAIM = { kind: 'budget', counter: 'gone/0', subject: '', amount: 1, max: 9, maxSubjects: 1 } as const;
+const APPROVAL = {
+  id: 'open',
+  requestKey: '',
+  act: '{}',
+  catalogEntry: '',
+  quorum: '{}',
+  why: '',
+  openedAt: 1,
+  notAfter: 2,
+};
+
+let all: MemoryCluster;
+let a: MemoryMember;
+let b: MemoryMember;
+beforeEach(async () => {
+  all = new MemoryCluster();
+  const members = await all.startAll();
+  [a, b] = members as [MemoryMember, MemoryMember];
+  await portOf(ApprovalRows, b.store).insert(APPROVAL, undefined);
+  await portOf(BudgetRows, b.store).take(CLAIM);
+  await all.stop(members[2]!);
+  all.database.restore(all.database.backup());
+  for (const member of [a, b]) await once(member, () => member.cluster.awaited().join() === 'c');
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+const repairs = (policy: string | null = POLICY) =>
+  repairsOf({ ...a, policyText: async () => (policy === null ? undefined : Buffer.from(policy)) });
+
+/** At the broker that was not asked, as soon as it spends again. */
+async function found(): Promise<readonly unknown[]> {
+  await once(b, () => b.cluster.obstacle === undefined);
+  return [
+    new ApprovalRows(b.store).find('open')?.state,
+    new FreezeRows(b.store).all().map(({ subject }) => subject),
+    await portOf(BudgetRows, b.store).take(CLAIM),
+  ];
+}
+
+test('to go on without a broker uses up whatever it may have used, before another spends', async () => {
+  const usedUp = await repairs().goOnWithout(['c'], false);
+  expect(usedUp).toEqual({ voidApprovals: 1, spentRules: ['releases'], frozenRules: ['settles'] });
+  expect(await found()).toEqual(['expired', ['settles'], 'used-up']);
+});
+
+test('unless the operator says that nothing is lost', async () => {
+  await repairs().goOnWithout(['c'], true);
+  expect(await found()).toEqual(['open', [], undefined]);
+});
+
+test('the wait goes on for a broker that is not named, a name that is wrong, and a policy that is not known', async () => {
+  await expect(repairs().goOnWithout([], true)).rejects.toThrow('c is waited for too');
+  await expect(repairs().goOnWithout(['c', 'd'], true)).rejects.toThrow('d is none of the other brokers');
+  await expect(repairs(null).goOnWithout(['c'], false)).rejects.toThrow('is not kept here');
+  expect(a.cluster.awaited()).toEqual(['c']);
+});

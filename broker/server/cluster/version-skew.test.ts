@@ -1,0 +1,46 @@
+import { expect, it } from 'vitest';
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { SameSoftware } from './version-skew.ts';
+
+type Sources = ConstructorParameters<typeof SameSoftware>[1];
+
+function running(
+  { cluster }: MemoryMember,
+  build: string,
+  administrators: string[],
+  modules: Record<string, string>,
+) {
+  const attestation = { issuers: [{ name: 'ci', jwks: { file: `/${cluster.origin}/jwks.json` } }] };
+  const software = new SameSoftware(cluster, {
+    program: { build },
+    configuration: {
+      current: { administrators, attestation } as unknown as Sources['configuration']['current'],
+    },
+    tls: { bundleSha256: '00' },
+    tokens: {
+      all: Object.entries(modules).map(([serial, moduleSha256]) => ({
+        info: { serial, moduleSha256 } as TokenAdapter['info'],
+      })),
+    },
+  });
+  cluster.announce();
+  return software;
+}
+
+it('a broker names what another decides with otherwise, for as long as that runs', async () => {
+  await using all = new MemoryCluster();
+  const [a, b, c] = (await all.startAll()) as [MemoryMember, MemoryMember, MemoryMember];
+  using own = running(a, 'one', ['x', 'y'], { 1: 'old', 2: 'old' });
+  using _same = running(b, 'one', ['y', 'x'], { 1: 'old' });
+  using _other = running(c, 'two', ['x'], { 1: 'old', 2: 'new' });
+  await once(a, () => a.cluster.peers().every(({ isLive, reports }) => isLive && 'software' in reports));
+  expect(own.warnings()).toEqual([
+    expect.stringContaining(
+      'c differs from this broker in its build, `administrators`, the module of token 2:',
+    ),
+  ]);
+  await all.stop(c);
+  await once(a, () => a.cluster.peers().some(({ hasStopped }) => hasStopped));
+  expect(own.warnings()).toEqual([]);
+});

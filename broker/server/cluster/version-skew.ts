@@ -1,0 +1,76 @@
+/**
+ * Tells the other brokers what this one decides with, and says where theirs is another. Build, modules and configuration change one
+ * broker at a time, so that a difference is no fault: it is one when it stays.
+ */
+
+import { hash } from 'node:crypto';
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { LastmileConfig } from '../config/config.ts';
+
+interface SoftwareSources {
+  /** Of the software generation. */
+  readonly program: Readonly<Record<string, string>>;
+  readonly configuration: {
+    readonly current: Pick<LastmileConfig, 'administrators' | 'attestation' | 'limits' | 'cluster'>;
+  };
+  readonly tls: { readonly bundleSha256: string };
+  readonly tokens: { readonly all: readonly Pick<TokenAdapter, 'info'>[] };
+}
+
+const REPORT = 'software';
+
+export class SameSoftware implements Disposable {
+  readonly #cluster: Pick<Cluster, 'report' | 'peers'>;
+  readonly #sources: SoftwareSources;
+  readonly #reporting: Disposable;
+
+  constructor(cluster: Pick<Cluster, 'report' | 'peers'>, sources: SoftwareSources) {
+    this.#cluster = cluster;
+    this.#sources = sources;
+    this.#reporting = cluster.report(REPORT, () => this.#digests());
+  }
+
+  warnings(): readonly string[] {
+    const own = Object.entries(this.#digests());
+    return this.#cluster.peers().flatMap(({ origin, isLive, reports }) => {
+      const theirs = new Map(Object.entries(reports[REPORT] ?? {}));
+      // A token that one of the two lacks is no difference.
+      const other = own.filter(([name, digest]) => theirs.has(name) && theirs.get(name) !== digest);
+      if (!isLive || other.length === 0) return [];
+      const names = other.map(([name]) => name).join(', ');
+      return [
+        `${origin} differs from this broker in ${names}: finish the change at all brokers, or take it back`,
+      ];
+    });
+  }
+
+  [Symbol.dispose](): void {
+    this.#reporting[Symbol.dispose]();
+  }
+
+  /** By names for people. Of lastmile.yaml what decides, and has no path or address of one machine in it. */
+  #digests(): Record<string, string> {
+    const { program, configuration, tls, tokens } = this.#sources;
+    const { administrators, attestation, limits, cluster } = configuration.current;
+    const parts: (readonly [string, unknown])[] = [
+      ['its build', [program['build'], program['lockfile']]],
+      ['its Node', program['node']],
+      ['the trust bundle', tls.bundleSha256],
+      ['`administrators`', administrators.toSorted()],
+      [
+        '`attestation`',
+        { ...attestation, issuers: attestation.issuers.map((one) => ({ ...one, jwks: undefined })) },
+      ],
+      ['`limits`', limits],
+      ['`cluster.members`', cluster?.members],
+      ['`cluster.grace`', cluster?.graceMs],
+      ...tokens.all.flatMap(({ info }) =>
+        info === undefined ? [] : [[`the module of token ${info.serial}`, info.moduleSha256] as const],
+      ),
+    ];
+    return Object.fromEntries(
+      parts.map(([name, value]) => [name, hash('sha256', JSON.stringify([value])).slice(0, 16)]),
+    );
+  }
+}

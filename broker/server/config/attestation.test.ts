@@ -1,0 +1,84 @@
+import { readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import { parse as parseYaml } from 'yaml';
+import { AUDIENCE, FakeIssuer } from '../../../test/fakes/issuers.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { PRESETS } from '../../identity/oidc/issuer.ts';
+import { changesBetween } from './changes.ts';
+import { parseConfig } from './config.ts';
+
+const [github, people] = [new FakeIssuer('github'), new FakeIssuer('people')];
+const parse = (issuers: readonly object[], more: object = { audience: AUDIENCE }, after = '') =>
+  parseConfig(
+    Buffer.from(`${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]
+attestation: ${JSON.stringify({ issuers, ...more })}
+${after}`),
+    { file: '/etc/lastmile.yaml' },
+  );
+const url = (address?: string) => ({ jwks_file: undefined, jwks_url: address });
+
+test('by default nothing is accepted', () => {
+  expect(parse([], {}).attestation).toMatchObject({
+    selfSigned: false,
+    jwtSvid: false,
+    credentialLifetimeMs: 600_000,
+  });
+});
+
+test('GitHub needs only an owner', () => {
+  expect(parse([github.settings(url())]).attestation.issuers[0]).toMatchObject({
+    spiffeId: 'spiffe://example.org/github/{repository_owner_id}/{repository_id}',
+    strength: 'observed',
+    jwks: { url: 'https://token.actions.githubusercontent.com/.well-known/jwks' },
+  });
+});
+
+test.each([
+  [{ require: { repository_owner: ['acme'] } }, 'name yours under `require`'],
+  [{ type: 'oidc' }, 'needs `issuer`'],
+  [{ jwks_url: 'https://a.example' }, 'exactly one of'],
+  [url('http://a.example'), 'must begin with https://'],
+  [{ ...url(), issuer: 'http://a.example' }, 'must begin with https://'],
+  [url('https://me:secret@a.example'), 'without user and password'],
+  [{ jwks_ca: 'ca.pem' }, '`jwks_url` only'],
+  [{ jwks_max_age: '1m' }, 'longer than `jwks_refresh`'],
+  [{ spiffe_id: 'spiffe://other.org/ci/{sub}' }, 'must begin with spiffe://example.org/'],
+  [{ spiffe_id: 'spiffe://example.org/{actor}/{ref}' }, 'a fixed segment'],
+  [{ spiffe_id: 'spiffe://example.org/ci/{actor}-{ref}' }, 'a whole segment'],
+  [{ spiffe_id: 'spiffe://example.org/people/{actor}' }, 'subjects need IDs of their own'],
+  [{ rebind: 'same-pod' }, '`type: kubernetes` only'],
+  [{ name: 'people' }, 'another issuer is named'],
+  [{ issuer: 'https://login.example.org' }, 'the same `issuer`'],
+  [{ strength: 'hardware-signed' }, 'strength'],
+])('refuses %j', (settings, message) => {
+  expect(() => parse([people.settings(), github.settings(settings)])).toThrow(message);
+});
+
+test('no JWT is accepted without an audience', () => {
+  expect(() => parse([], { jwt_svid: true })).toThrow('needs `audience`');
+  expect(() => parse([github.settings()], {})).toThrow('needs `audience`');
+});
+
+test('issuers change live, by name', () => {
+  const after = parse([people.settings(), github.settings({ require: { repository_id: ['74'] } })]);
+  expect(changesBetween(parse([github.settings()]).settings, after.settings).map(Object.values)).toEqual([
+    ['attestation.issuers[github].require', '{"repository_owner_id":["65"]} -> {"repository_id":["74"]}', ''],
+    ['attestation.issuers[people]', 'added', ''],
+  ]);
+});
+
+test('the documented issuers load, and the documented types match the presets', () => {
+  const page = readFileSync(
+    new URL('../../../docs/reference/credentials-and-proofs.md', import.meta.url),
+    'utf8',
+  );
+  const example = parseYaml(/```yaml([^`]*)/.exec(page)![1]!) as { attestation: object };
+  expect(parse([], example.attestation).attestation.issuers).toHaveLength(4);
+  for (const [type, { path, record }] of Object.entries(PRESETS))
+    expect(page).toContain(`| \`${type}\` | \`${path}\` | ${record.join(', ') || 'none'} |`);
+});
+
+test('no issuer has the name of a trust domain, which rules and freezes could not tell from it', () => {
+  const more = `trust_domains: [{ name: github, bundle_file: other.pem }]`;
+  expect(() => parse([github.settings()], undefined, more)).toThrow('is the name of a trust domain');
+});

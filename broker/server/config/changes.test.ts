@@ -1,0 +1,53 @@
+import { expect, it, vi } from 'vitest';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { changesBetween } from './changes.ts';
+import { parseConfig } from './config.ts';
+import { workerUsers } from './process-users.ts';
+
+const token = (name: string, more = '') =>
+  `{ name: ${name}, module: /m.so, label: ${name}, pin: { file: pin }${more} }`;
+const file = (tokens = [token('a'), token('b')]) => `${SMALLEST_CONFIG}tokens: [${tokens}]\n`;
+const parse = (text: string) => parseConfig(Buffer.from(text), { file: '/nowhere/lastmile.yaml' });
+const changes = (after: string, before = file()) =>
+  changesBetween(parse(before).settings, parse(after).settings).map(
+    ({ key, change, needsRestart }) => `${key}: ${change}${needsRestart && ' (restart)'}`,
+  );
+
+it('comments, order, units and defaults that are written out change nothing', () => {
+  expect(
+    changes(`# A word.\n${file([token('b', ', sessions: 8'), token('a')])}limits: { max_deadline: 30000ms }`),
+  ).toEqual([]);
+});
+
+it('names tokens by their names, and shows values as they are written', () => {
+  expect(changes(file([token('b', ', hang_limit: 1m'), token('c')]).replace('alice', 'bob'))).toEqual([
+    'administrators: +spiffe://example.org/operator/bob -spiffe://example.org/operator/alice',
+    'tokens[a]: removed',
+    'tokens[b].hang_limit: (default) -> 1m',
+    'tokens[c]: added',
+  ]);
+});
+
+it('tells a listener from its certificate', () => {
+  const pages = `${file()}listen: { pages: { name: one, certificate: one.pem, key: k } }`;
+  expect(changes(pages)).toEqual(['listen.pages: added (restart)']);
+  expect(changes(pages.replaceAll('one', 'two'), pages)).toEqual([
+    'listen.pages.name: one -> two (restart)',
+    'listen.pages.certificate: one.pem -> two.pem',
+  ]);
+});
+
+it('shows no value that may hold a credential', () => {
+  const before = `${file([token('a', ', environment: { X: one }').replace('file: pin', 'command: [/bin/one]')])}courier:
+  destinations: [{ name: w, webhook: { url: "https://chat/one", secret: { file: s } } }, { name: h, hook: [/bin/one] }]`;
+  expect(changes(before.replaceAll('one', 'two'), before)).toEqual(
+    Array(4).fill(expect.stringMatching(/: changed$/)),
+  );
+});
+
+it('a token that is added gets a user id that no worker has had', async () => {
+  using _root = vi.spyOn(process as { getuid(): number }, 'getuid').mockReturnValue(0);
+  const taken = await workerUsers(parse(file()));
+  const added = await workerUsers(parse(file([token('c'), token('d'), token('e')])), taken);
+  expect([...taken, ...added].map((user) => user?.uid)).toEqual([64_010, 64_011, 64_013, 64_014, 64_012]);
+});

@@ -1,0 +1,284 @@
+/** Compares two versions of lastmile.yaml key by key, and says which keys can change while the broker serves. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { ListenAddress } from '../../common/config/values.ts';
+import type { ConfigDocument } from './schema.ts';
+
+/** An item of a list that is told from the others by one of its values. */
+type Named = { name: string } | { origin: string };
+
+/** The keys of a document as the reference writes them. A group is a key of its own only where it can come and go. */
+type KeysOf<Group, Prefix extends string = ''> = {
+  [Name in keyof Group & string]-?: KeysAt<Group[Name], `${Prefix}${Name}`>;
+}[keyof Group & string];
+type KeysAt<Value, Key extends string> = Value extends readonly (infer Item extends Named)[]
+  ? `${Key}[]` | KeysOf<Item, `${Key}[].`>
+  : Value extends string | number | boolean | undefined | readonly unknown[] | ListenAddress
+    ? Key
+    : string extends keyof Value
+      ? Key
+      : KeysOf<Value, `${Key}.`>;
+
+const LIVE = '';
+const LISTENER = 'listeners are opened at the start';
+const PASSKEYS = 'passkeys are bound to the address of the pages';
+const ISSUERS = 'issuers are named by the address of what is published';
+const LOG = 'it says which log this is';
+const CLUSTER = 'a state joins and leaves a cluster while no broker has it open';
+const USERS = 'a process cannot change its user';
+
+/** Why a key needs a restart. A key that is added to the schema does not compile until it is here. */
+const NEEDS_RESTART: Readonly<Record<string, string>> = {
+  version: 'it says how the file is read',
+  profile: 'everything that runs was checked under it',
+  region: 'a broker stands where its machine does',
+  trust_domain: 'every connection and the policy belong to it',
+  trust_bundle: LIVE,
+  'trust_domains[]': LIVE,
+  'trust_domains[].name': LIVE,
+  'trust_domains[].bundle_file': LIVE,
+  'trust_domains[].endpoint': LIVE,
+  'trust_domains[].endpoint.url': LIVE,
+  'trust_domains[].endpoint.profile': LIVE,
+  'trust_domains[].endpoint.ca': LIVE,
+  'trust_domains[].endpoint.spiffe_id': LIVE,
+  workload_api: LIVE,
+  'workload_api.socket': LIVE,
+  'workload_api.spiffe_id': LIVE,
+  'broker.certificate': LIVE,
+  'broker.key': LIVE,
+  'broker.dns_name': LIVE,
+  'listen.workloads': LISTENER,
+  'listen.gateways': LISTENER,
+  'listen.balancers': LIVE,
+  'listen.control': LISTENER,
+  'listen.pages': LISTENER,
+  'listen.pages.address': LISTENER,
+  'listen.pages.name': PASSKEYS,
+  'listen.pages.public_port': PASSKEYS,
+  'listen.pages.certificate': LIVE,
+  'listen.pages.key': LIVE,
+  'listen.publication': LISTENER,
+  'listen.publication.address': LISTENER,
+  'listen.publication.name': ISSUERS,
+  'listen.publication.public_port': ISSUERS,
+  'listen.publication.certificate': LIVE,
+  'listen.publication.key': LIVE,
+  'listen.metrics': LISTENER,
+  administrators: LIVE,
+  'attestation.self_signed': LIVE,
+  'attestation.audience': LIVE,
+  'attestation.credential_lifetime': LIVE,
+  'attestation.jwt_svid': LIVE,
+  'attestation.issuers[]': LIVE,
+  'attestation.issuers[].name': LIVE,
+  'attestation.issuers[].type': LIVE,
+  'attestation.issuers[].issuer': LIVE,
+  'attestation.issuers[].audience': LIVE,
+  'attestation.issuers[].extra_audiences': LIVE,
+  'attestation.issuers[].extra_headers': LIVE,
+  'attestation.issuers[].jwks_file': LIVE,
+  'attestation.issuers[].jwks_url': LIVE,
+  'attestation.issuers[].jwks_ca': LIVE,
+  'attestation.issuers[].jwks_token_file': LIVE,
+  'attestation.issuers[].jwks_refresh': LIVE,
+  'attestation.issuers[].jwks_max_age': LIVE,
+  'attestation.issuers[].spiffe_id': LIVE,
+  'attestation.issuers[].require': LIVE,
+  'attestation.issuers[].record': LIVE,
+  'attestation.issuers[].strength': LIVE,
+  'attestation.issuers[].vouches_for': LIVE,
+  'attestation.issuers[].max_lifetime': LIVE,
+  'attestation.issuers[].rebind': LIVE,
+  'attestation.issuers[].rebinds_per_hour': LIVE,
+  policy: 'the policy changes through its own file',
+  state: 'the state is open and locked',
+  'audit.directory': LOG,
+  'audit.origin': LOG,
+  'audit.key': LOG,
+  'audit.checkpoint_interval': LIVE,
+  'audit.heads_interval': LIVE,
+  'audit.public_tiles': LIVE,
+  'audit.witnesses': LIVE,
+  'audit.witnesses.policy': LIVE,
+  'audit.witnesses.ca': LIVE,
+  'audit.witnesses.timeout': LIVE,
+  'audit.retention': LIVE,
+  'audit.retention.keep': LIVE,
+  'audit.retention.archive': LIVE,
+  'audit.refusal_window': LIVE,
+  'audit.refusal_quota': LIVE,
+  'audit.sinks[]': LIVE,
+  'audit.sinks[].name': LIVE,
+  'audit.sinks[].format': LIVE,
+  'audit.sinks[].url': LIVE,
+  'audit.sinks[].file': LIVE,
+  'audit.sinks[].ca': LIVE,
+  'audit.sinks[].certificate': LIVE,
+  'audit.sinks[].key': LIVE,
+  'audit.sinks[].headers_file': LIVE,
+  'audit.sinks[].facility': LIVE,
+  'audit.sinks[].max_message': LIVE,
+  'audit.sinks[].first_entry': LIVE,
+  'audit.sinks[].mandatory': LIVE,
+  'audit.sinks[].max_lag': LIVE,
+  'audit.sinks[].interval': LIVE,
+  'audit.sinks[].timeout': LIVE,
+  'audit.sinks[].queue_size': LIVE,
+  courier: LIVE,
+  'courier.destinations[]': LIVE,
+  'courier.destinations[].name': LIVE,
+  'courier.destinations[].events': LIVE,
+  'courier.destinations[].webhook': LIVE,
+  'courier.destinations[].webhook.url': LIVE,
+  'courier.destinations[].webhook.secret.file': LIVE,
+  'courier.destinations[].webhook.secret.credential': LIVE,
+  'courier.destinations[].webhook.ca': LIVE,
+  'courier.destinations[].hook': LIVE,
+  'courier.destinations[].timeout': LIVE,
+  'courier.give_up_after': LIVE,
+  egress: LIVE,
+  'egress.proxy': LIVE,
+  'egress.no_proxy': LIVE,
+  'tokens[]': LIVE,
+  'tokens[].name': LIVE,
+  'tokens[].module': LIVE,
+  'tokens[].profile': LIVE,
+  'tokens[].serial': LIVE,
+  'tokens[].label': LIVE,
+  'tokens[].pin.file': LIVE,
+  'tokens[].pin.credential': LIVE,
+  'tokens[].pin.command': LIVE,
+  'tokens[].next_pin': LIVE,
+  'tokens[].next_pin.file': LIVE,
+  'tokens[].next_pin.credential': LIVE,
+  'tokens[].next_pin.command': LIVE,
+  'tokens[].require': LIVE,
+  'tokens[].require.firmware': LIVE,
+  'tokens[].require.mode': LIVE,
+  'tokens[].region': LIVE,
+  'tokens[].sessions': LIVE,
+  'tokens[].directory': LIVE,
+  'tokens[].environment': LIVE,
+  'tokens[].groups': LIVE,
+  'tokens[].hang_limit': LIVE,
+  'reconciliation.interval': LIVE,
+  'reconciliation.tokens[]': LIVE,
+  'reconciliation.tokens[].name': LIVE,
+  'reconciliation.tokens[].log': LIVE,
+  'reconciliation.tokens[].counter': LIVE,
+  'reconciliation.tokens[].delay': LIVE,
+  'reconciliation.tokens[].without_other_brokers': LIVE,
+  cluster: CLUSTER,
+  'cluster.name': CLUSTER,
+  'cluster.key': 'records that are under way are signed with it',
+  'cluster.members[]': LIVE,
+  'cluster.members[].origin': LIVE,
+  'cluster.members[].public_key': LIVE,
+  'cluster.database.hosts': LIVE,
+  'cluster.database.name': LIVE,
+  'cluster.database.user': LIVE,
+  'cluster.database.password': LIVE,
+  'cluster.database.password.file': LIVE,
+  'cluster.database.password.credential': LIVE,
+  'cluster.database.tls': LIVE,
+  'cluster.database.ca': LIVE,
+  'cluster.database.server_name': LIVE,
+  'cluster.database.certificate': LIVE,
+  'cluster.database.key': LIVE,
+  'cluster.database.never_promoted': LIVE,
+  'cluster.database.timeout': LIVE,
+  'cluster.grace': LIVE,
+  'cluster.accept': LIVE,
+  'isolation.mode': USERS,
+  'isolation.uid_base': USERS,
+  'limits.max_deadline': LIVE,
+  'limits.max_connections': LIVE,
+  'limits.max_connections_per_address': LIVE,
+  'limits.max_streams_per_connection': 'the HTTP/2 server of a gateway takes it at its start',
+  'limits.max_stream_in_flight': LIVE,
+  'limits.max_requests_per_workload': LIVE,
+  'telemetry.metrics_file': LIVE,
+  'telemetry.interval': LIVE,
+  'telemetry.otlp': LIVE,
+  'telemetry.otlp.url': LIVE,
+  'telemetry.otlp.ca': LIVE,
+  'telemetry.otlp.certificate': LIVE,
+  'telemetry.otlp.key': LIVE,
+  'telemetry.otlp.headers_file': LIVE,
+  'telemetry.otlp.timeout': LIVE,
+  'telemetry.otlp.metrics': LIVE,
+  'telemetry.traces': LIVE,
+  'telemetry.traces.ratio': LIVE,
+  'telemetry.traces.follow_callers': LIVE,
+  'telemetry.traces.per_workload': LIVE,
+  'telemetry.log_level': LIVE,
+} satisfies Record<KeysOf<ConfigDocument>, string>;
+
+/** People put credentials into URLs, arguments and variables: these values reach neither the log nor a caller. */
+const NOT_SHOWN = /\.(url|jwks_url|hook|command|environment)$/;
+
+/** Why a key, such as `tokens[].sessions`, needs a restart. Empty: it changes live. Undefined: it only groups others. */
+export function needsRestart(key: string): string | undefined {
+  return NEEDS_RESTART[key];
+}
+
+/** lastmile.yaml, or a part of it. */
+export interface Settings {
+  /** With defaults and units applied: `60s` and `1m` are the same. */
+  readonly parsed: unknown;
+  readonly written: unknown;
+}
+
+/** ConfigurationChange of admin.proto. */
+export interface ConfigChange {
+  /** Tokens and destinations by their names: `tokens[a].sessions`. */
+  readonly key: string;
+  /** For people: `4 -> 8`, `added`, `removed`. */
+  readonly change: string;
+  /** Why; empty when it changes live. */
+  readonly needsRestart: string;
+}
+
+/** Comments, the order of keys, and the order of tokens and of destinations make no difference. */
+export function changesBetween(before: Settings, after: Settings, key = ''): readonly ConfigChange[] {
+  if (isDeepStrictEqual(before.parsed, after.parsed)) return [];
+  const general = key.replace(/\[.*?\]/g, '[]');
+  const one = (change: string) => [{ key, change, needsRestart: NEEDS_RESTART[general]! }];
+  const isList = `${general}[]` in NEEDS_RESTART;
+  if (key !== '' && !isList && !Object.keys(NEEDS_RESTART).some((other) => other.startsWith(`${general}.`)))
+    return one(NOT_SHOWN.test(key) ? 'changed' : describe(before, after));
+  if (before.parsed === undefined) return one('added');
+  if (after.parsed === undefined) return one('removed');
+  const member = ({ parsed, written }: Settings, name: string): Settings => ({
+    parsed: membersOf(parsed).get(name),
+    written: membersOf(written).get(name),
+  });
+  const names = new Set([...membersOf(before.parsed).keys(), ...membersOf(after.parsed).keys()]);
+  return [...names].flatMap((name) => {
+    const inner = isList ? `${key}[${name}]` : key === '' ? name : `${key}.${name}`;
+    return changesBetween(member(before, name), member(after, name), inner);
+  });
+}
+
+function membersOf(value: unknown): ReadonlyMap<string, unknown> {
+  if (Array.isArray(value))
+    return new Map(value.map((item: Named) => ['name' in item ? item.name : item.origin, item]));
+  return new Map(Object.entries(value ?? {}));
+}
+
+function describe(before: Settings, after: Settings): string {
+  if (Array.isArray(before.parsed) && Array.isArray(after.parsed)) {
+    const only = (mark: string, these: unknown[], others: unknown[]) =>
+      these.filter((item) => !others.includes(item)).map((item) => `${mark}${item}`);
+    return (
+      [...only('+', after.parsed, before.parsed), ...only('-', before.parsed, after.parsed)].join(' ') ||
+      'reordered'
+    );
+  }
+  const shown = ({ parsed, written }: Settings) =>
+    typeof written === 'object'
+      ? JSON.stringify(written)
+      : String(written ?? (parsed === undefined ? '(none)' : '(default)'));
+  return `${shown(before)} -> ${shown(after)}`;
+}

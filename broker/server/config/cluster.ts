@@ -1,0 +1,215 @@
+/** `cluster` of lastmile.yaml: which brokers share their state, and through which database. The descriptions are the reference. */
+
+import { isIP } from 'node:net';
+import { z } from 'zod';
+import type { Findings } from '../../common/config/file-checks.ts';
+import { credential, credentialFile, path } from '../../common/config/paths.ts';
+import { duration, isLoopback, logOrigin } from '../../common/config/values.ts';
+
+const HOST = /^(?:([A-Za-z0-9._-]{1,253})|\[([0-9A-Fa-f:.]{2,45})\])(?::([1-9]\d{0,4}))?$/;
+const POSTGRES_PORT = 5432;
+
+const member = z.strictObject({
+  origin: logOrigin().describe('Its `audit.origin`.'),
+  public_key: z
+    .string()
+    .regex(
+      /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/,
+      'must be the 32 bytes of an Ed25519 public key in base64',
+    )
+    .describe('The public half of its `cluster.key`: 32 bytes in base64.'),
+});
+
+const database = z.strictObject({
+  hosts: z
+    .array(z.string().regex(HOST, 'must be a name or an IP address, and a port unless that is 5432'))
+    .min(1)
+    .max(8)
+    .describe(
+      'The primary and its standbys, such as `db1.example.org:5432`. The one that takes writes is used.',
+    ),
+  name: z.string().min(1).max(63).default('lastmile').describe('Of a database that is this cluster’s alone.'),
+  user: z
+    .string()
+    .min(1)
+    .max(63)
+    .default('lastmile')
+    .describe('A role that owns it, the same at all brokers.'),
+  password: z
+    .strictObject({
+      file: path('password')
+        .optional()
+        .describe('A file of mode 0400 or 0600. One trailing newline is not part of the password.'),
+      credential: credential('password-credential')
+        .optional()
+        .describe(
+          'The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.',
+        ),
+    })
+    .optional()
+    .describe(
+      'The role’s password, read at each connection. Exactly one of the two. Optional with `certificate`.',
+    ),
+  tls: z
+    .enum(['verify', 'verify-ca', 'none'])
+    .default('verify')
+    .describe(
+      '`verify`: check the server certificate’s chain and name. `verify-ca`: check only the chain, for a `ca` that certifies no other server. `none`: on loopback only.',
+    ),
+  ca: path('roots').optional().describe('PEM: the roots of that certificate. Default: those of Node.'),
+  server_name: z
+    .string()
+    .regex(/^[A-Za-z0-9._:-]{1,253}$/, 'must be a host name, an IP address or PROJECT:INSTANCE')
+    .optional()
+    .describe('The name that `tls: verify` expects in the certificate. Default: the name in `hosts`.'),
+  certificate: path('certificate')
+    .optional()
+    .describe('PEM: a client certificate and its intermediates, read at each connection.'),
+  key: path('private-key').optional().describe('PEM file with its private key, of mode 0400 or 0600.'),
+  never_promoted: z
+    .array(z.string().min(1).max(63))
+    .max(64)
+    .default([])
+    .describe(
+      'Application names or replication slots of WAL receivers that never become the primary, such as read replicas. They do not count as asynchronous standbys.',
+    ),
+  timeout: duration({ min: '200ms', max: '30s' })
+    .prefault('2s')
+    .describe('For a connection and for a statement. Then the database counts as away.'),
+});
+
+export const clusterSchema = z
+  .strictObject({
+    name: z
+      .string()
+      .regex(/^[a-z0-9][a-z0-9.-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9, dot and dash')
+      .describe('The same at all brokers.'),
+    key: path('private-key').describe(
+      'PEM file of mode 0400 or 0600: the Ed25519 key with which this broker signs what it tells the others.',
+    ),
+    members: z
+      .array(member)
+      .min(1)
+      .max(32)
+      .describe(
+        'All brokers, this one too, in the same order everywhere. The first founds the cluster with its state.',
+      ),
+    database: database.describe(
+      'PostgreSQL 14 or later. It orders what brokers have signed, and is believed nothing.',
+    ),
+    grace: duration({ min: '2s', max: '7d' })
+      .prefault('1h')
+      .describe(
+        'How long a broker without the database goes on under rules that say no `freshness` of their own.',
+      ),
+    accept: z
+      .array(z.enum(['fail-over-may-lose-spends']))
+      .max(1)
+      .default([])
+      .describe(
+        '`fail-over-may-lose-spends`: in production too, spend on a database that has a standby and no synchronous one.',
+      ),
+  })
+  .optional()
+  .describe('Makes this broker one of several ([cluster.md](cluster.md)). Without it the broker is alone.');
+
+export interface ClusterConfig {
+  readonly name: string;
+  readonly key: string;
+  /** Public keys in base64. */
+  readonly members: readonly { readonly origin: string; readonly publicKey: string }[];
+  readonly database: {
+    readonly hosts: readonly { readonly host: string; readonly port: number }[];
+    readonly name: string;
+    readonly user: string;
+    readonly passwordFile: string | undefined;
+    readonly tls:
+      | {
+          readonly caFile: string | undefined;
+          readonly serverName: string | undefined;
+          readonly skipsNameCheck: boolean;
+          readonly client: { readonly certificateFile: string; readonly keyFile: string } | undefined;
+        }
+      | undefined;
+    readonly neverPromoted: readonly string[];
+    readonly timeoutMs: number;
+  };
+  readonly graceMs: number;
+  /** Whether to spend on a database whose fail-over may lose that. */
+  readonly acceptsLoss: boolean;
+}
+
+interface Document {
+  readonly profile: 'development' | 'production';
+  readonly audit: { readonly origin: string };
+  readonly cluster?: z.output<typeof clusterSchema>;
+}
+
+export function checkCluster({ cluster, audit }: Document, findings: Findings): void {
+  if (cluster === undefined) return;
+  const { members, database } = cluster;
+  if (!members.some(({ origin }) => origin === audit.origin))
+    findings.add(['cluster', 'members'], `lacks this broker, whose \`audit.origin\` is ${audit.origin}`);
+  for (const [i, one] of members.entries())
+    for (const key of ['origin', 'public_key'] as const)
+      if (members.findIndex((other) => other[key] === one[key]) < i)
+        findings.add(['cluster', 'members', i, key], 'is listed twice: each broker has its own');
+  const refuse = (why: string, ...at: readonly (string | number)[]) =>
+    findings.add(['cluster', 'database', ...at], why);
+  const { password, tls, certificate } = database;
+  if (password === undefined && certificate === undefined) refuse('needs `password`, `certificate` or both');
+  if (password !== undefined && (password.file === undefined) === (password.credential === undefined))
+    refuse('needs exactly one of `file` and `credential`', 'password');
+  if ((certificate === undefined) !== (database.key === undefined))
+    refuse('needs both `certificate` and `key`, or neither');
+  for (const key of ['ca', 'server_name', 'certificate'] as const)
+    if (tls === 'none' && database[key] !== undefined) refuse('is of no use with `tls: none`', key);
+  if (tls === 'verify-ca' && database.ca === undefined)
+    refuse('`verify-ca` needs `ca`: without it, any publicly trusted certificate would pass', 'tls');
+  if (tls === 'verify-ca' && database.server_name !== undefined)
+    refuse('is not checked with `tls: verify-ca`: use `tls: verify`', 'server_name');
+  for (const [i, text] of database.hosts.entries()) {
+    const { host, port } = hostOf(text);
+    if (port > 65_535 || (text.startsWith('[') && isIP(host) !== 6))
+      refuse('is no address and port', 'hosts', i);
+    else if (tls === 'none' && !isLoopback(host))
+      refuse('is no loopback address, and so needs `tls: verify`', 'hosts', i);
+  }
+}
+
+/** Of a document that `checkCluster` has passed. `at` makes a path absolute. */
+export function toCluster(
+  { cluster, profile }: Document,
+  at: (path: string) => string,
+): ClusterConfig | undefined {
+  if (cluster === undefined) return undefined;
+  const { hosts, name, user, password, tls, ca, certificate, key, timeout } = cluster.database;
+  const client =
+    certificate === undefined ? undefined : { certificateFile: at(certificate), keyFile: at(key!) };
+  const serverName = cluster.database.server_name;
+  return {
+    name: cluster.name,
+    key: at(cluster.key),
+    members: cluster.members.map(({ origin, public_key: publicKey }) => ({ origin, publicKey })),
+    database: {
+      hosts: hosts.map(hostOf),
+      name,
+      user,
+      passwordFile:
+        password && (password.file === undefined ? credentialFile(password.credential!) : at(password.file)),
+      tls:
+        tls === 'none'
+          ? undefined
+          : { caFile: ca && at(ca), serverName, skipsNameCheck: tls === 'verify-ca', client },
+      neverPromoted: cluster.database.never_promoted,
+      timeoutMs: timeout,
+    },
+    graceMs: cluster.grace,
+    acceptsLoss: profile === 'development' || cluster.accept.includes('fail-over-may-lose-spends'),
+  };
+}
+
+function hostOf(text: string): { readonly host: string; readonly port: number } {
+  const [, name, address = '', port = POSTGRES_PORT] = HOST.exec(text) ?? [];
+  return { host: name ?? address, port: Number(port) };
+}

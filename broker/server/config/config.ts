@@ -1,0 +1,337 @@
+/** Reads lastmile.yaml and checks it: what the broker is configured with. */
+
+import { createHash } from 'node:crypto';
+import { dirname, resolve } from 'node:path';
+import type { PinReference, TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import { parseYamlSource, type YamlPath, type YamlSource } from '../../../policy/source/source.ts';
+import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { readSource } from '../../../policy/source/source-schema.ts';
+import type { Destination } from '../../api/egress/protocol.ts';
+import type { SinkConfig } from '../../api/egress/sink-protocol.ts';
+import { readWitnessPolicyFile, type WitnessPolicyFile } from '../../audit/witness/policy-file.ts';
+import { commandName } from '../../common/command-hint.ts';
+import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
+import { lookAtPlaces } from '../../common/config/file-checks.ts';
+import { type Place, placesOf } from '../../common/config/paths.ts';
+import type { ListenAddress } from '../../common/config/values.ts';
+import type { Egress } from '../../common/http/proxy.ts';
+import type { LogLevel } from '../../common/telemetry/log.ts';
+import { readBytesSync } from '../../common/text/read-file.ts';
+import { type ReconciliationConfig, toReconciliation } from '../../incident/reconciliation/config.ts';
+import { type AttestationConfig, toAttestation } from './attestation.ts';
+import type { Settings } from './changes.ts';
+import { checkDocument } from './checks.ts';
+import { type ClusterConfig, toCluster } from './cluster.ts';
+import { toEgress } from './egress.ts';
+import { type HttpsListenerConfig, toDestination, toHttpsListener } from './pages-and-courier.ts';
+import { type ConfigDocument, configSchema } from './schema.ts';
+import { type OtlpConfig, toOtlp, toSink } from './sinks.ts';
+import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
+
+/** lastmile.yaml, read and checked. All paths are absolute. */
+export interface LastmileConfig {
+  /** The file itself. */
+  readonly file: string;
+  /** Relative paths start here. */
+  readonly directory: string;
+  /** SHA-256 of the file's bytes, hex: part of the software generation. */
+  readonly sha256: string;
+  readonly profile: 'development' | 'production';
+  /** Undefined: nor has any token one. */
+  readonly region?: string | undefined;
+  readonly trustDomain: string;
+  readonly trustBundle: string | undefined;
+  /** All that are served, `trustDomain` first. */
+  readonly trustDomains: readonly TrustDomainConfig[];
+  readonly workloadApi:
+    | { readonly socket: string | undefined; readonly spiffeId: string | undefined }
+    | undefined;
+  readonly broker: {
+    /** Undefined, with `key`: they come from the Workload API. */
+    readonly certificate: string | undefined;
+    readonly key: string | undefined;
+    readonly dnsName: string | undefined;
+  };
+  readonly listen: {
+    readonly workloads: ListenAddress;
+    readonly gateways: number;
+    /** Addresses and networks. */
+    readonly balancers: readonly string[];
+    readonly control: ListenAddress;
+    /** The approvers' pages. */
+    readonly pages: HttpsListenerConfig | undefined;
+    /** Where public keys are published, for verifiers who are no clients. */
+    readonly publication: HttpsListenerConfig | undefined;
+    /** Where scrapers and probes ask, in plain HTTP. */
+    readonly metrics?: ListenAddress | undefined;
+  };
+  /** Who is told; undefined: nobody. */
+  readonly courier:
+    | { readonly destinations: readonly Destination[]; readonly giveUpAfterMs: number }
+    | undefined;
+  /** Undefined: outbound connections are direct. */
+  readonly egress?: Egress | undefined;
+  /** SPIFFE IDs. */
+  readonly administrators: readonly string[];
+  readonly attestation: AttestationConfig;
+  readonly policy: string;
+  readonly state: string;
+  readonly audit: {
+    readonly directory: string;
+    readonly origin: string;
+    readonly key: string;
+    readonly checkpointIntervalMs: number;
+    readonly headsIntervalMs: number;
+    readonly hasPublicTiles: boolean;
+    readonly retention: { readonly keepMs: number; readonly archive: string } | undefined;
+    readonly refusalWindowMs: number;
+    readonly refusalQuotaBytesPerHour: number;
+    readonly sinks: readonly SinkConfig[];
+  };
+  /** `audit.witnesses` with its policy read, which `loadConfig` does and `parseConfig` does not. */
+  readonly witnesses?: {
+    readonly policy: WitnessPolicyFile;
+    readonly caFile: string | undefined;
+    readonly timeoutMs: number;
+  };
+  readonly tokens: readonly TokenConfig[];
+  readonly reconciliation: ReconciliationConfig;
+  /** Undefined: this broker is alone. */
+  readonly cluster?: ClusterConfig | undefined;
+  readonly isolation: {
+    /** `users`: refuse to start where it cannot be. */
+    readonly mode: 'users' | 'shared' | 'auto';
+    readonly uidBase: number;
+  };
+  readonly limits: {
+    readonly maxDeadlineMs: number;
+    readonly maxConnections: number;
+    readonly maxConnectionsPerAddress: number;
+    readonly maxStreamsPerConnection: number;
+    readonly maxStreamInFlight: number;
+    readonly maxRequestsPerWorkload: number;
+  };
+  readonly telemetry: {
+    /** Absolute. Undefined: no metrics. */
+    readonly metricsFile: string | undefined;
+    readonly intervalMs: number;
+    readonly otlp: OtlpConfig | undefined;
+  };
+  readonly logLevel: LogLevel;
+  /** Every path above, and the file itself, with what each leads to. */
+  readonly places: readonly Place[];
+  /** To compare it with another file. */
+  readonly settings: Settings;
+}
+
+/** A configuration that is refused: everything found wrong in it, each with file, line and column. */
+export class ConfigError extends Error {
+  override readonly name = 'ConfigError';
+  readonly issues: readonly SourceIssue[];
+  constructor(issues: readonly SourceIssue[], cause?: unknown) {
+    super(issues.map(formatSourceIssue).join('\n'), cause === undefined ? undefined : { cause });
+    this.issues = issues;
+  }
+}
+
+export const MAX_CONFIG_BYTES: number = 1024 * 1024;
+
+/**
+ * Reads the file and looks at what it refers to: missing files, secrets that others can read, development keys in
+ * production. A PIN file that is missing is that token's trouble, not the broker's: it is found by its worker.
+ *
+ * @param bytes of the file, where the caller has read it
+ * @throws ConfigError
+ */
+export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
+  const { config, source, document } = parse(bytes, resolve(path), path);
+  const findings = new Issues(source);
+  lookAtPlaces(config.places, config, findings);
+  findings.throwIfAny();
+  const { witnesses } = document.audit;
+  if (witnesses === undefined) return config;
+  const at = (file: string): string => resolve(config.directory, file);
+  try {
+    const policy = readWitnessPolicyFile(at(witnesses.policy));
+    return {
+      ...config,
+      witnesses: { policy, caFile: witnesses.ca && at(witnesses.ca), timeoutMs: witnesses.timeout },
+    };
+  } catch (cause) {
+    const message = `${witnesses.policy}: ${(cause as Error).message}`;
+    throw new ConfigError([source.issue(['audit', 'witnesses', 'policy'], message)], cause);
+  }
+}
+
+function readBytes(path: string): Uint8Array {
+  try {
+    return readBytesSync(resolve(path), MAX_CONFIG_BYTES);
+  } catch (cause) {
+    const why = cause instanceof Error ? cause.message : String(cause);
+    throw new ConfigError(
+      [{ file: path, line: 1, column: 1, path: '', message: `cannot be read: ${why}${remedyFor(cause)}` }],
+      cause,
+    );
+  }
+}
+
+/** An issue about a file that the configuration names, at the key that names it. */
+export function issueAt({ file }: LastmileConfig, { key, yaml }: Place, message: string): SourceIssue {
+  return parse(readBytes(file), file, file).source.issue(yaml, `${key}: ${message}`);
+}
+
+function remedyFor(cause: unknown): string {
+  const { code } = cause as NodeJS.ErrnoException;
+  if (code === 'EACCES')
+    return `; this is user id ${process.getuid?.()}: run the command as the file's owner, or as root`;
+  if (code !== 'ENOENT') return '';
+  return `; put it there (in a container: mount its directory), or have ${commandName('init')} write one: with --production, or for development without`;
+}
+
+/**
+ * As `loadConfig`, without looking at any file but the bytes given. `shown`: what messages call the file.
+ *
+ * @throws ConfigError
+ */
+export function parseConfig(bytes: Uint8Array, options: { file: string; shown?: string }): LastmileConfig {
+  return parse(bytes, resolve(options.file), options.shown ?? options.file).config;
+}
+
+function parse(
+  bytes: Uint8Array,
+  file: string,
+  shown: string,
+): { config: LastmileConfig; source: YamlSource; document: ConfigDocument } {
+  const parsed = parseYamlSource(bytes, { file: shown, maxBytes: MAX_CONFIG_BYTES });
+  if (!parsed.ok) throw new ConfigError(parsed.issues);
+  const { source } = parsed;
+  const read = readSource(source, configSchema);
+  if (!read.ok) throw new ConfigError(read.issues);
+  const findings = new Issues(source);
+  checkDocument(read.value, findings);
+  findings.throwIfAny();
+  return {
+    config: toConfig(read.value, source.value, file, createHash('sha256').update(bytes).digest('hex')),
+    source,
+    document: read.value,
+  };
+}
+
+/** Collects everything that is wrong, each with its place in the file. */
+class Issues implements Findings {
+  readonly #issues: SourceIssue[] = [];
+  readonly #source: YamlSource;
+
+  constructor(source: YamlSource) {
+    this.#source = source;
+  }
+
+  add(path: YamlPath, message: FileFinding, expected?: string): void {
+    if (message !== undefined) this.#issues.push(this.#source.issue(path, message, { expected }));
+  }
+
+  throwIfAny(): void {
+    if (this.#issues.length > 0) throw new ConfigError(this.#issues);
+  }
+}
+
+function toConfig(document: ConfigDocument, written: unknown, file: string, sha256: string): LastmileConfig {
+  const directory = dirname(file);
+  const at = (path: string): string => resolve(directory, path);
+  const { broker, listen, audit, isolation, limits, telemetry } = document;
+  return {
+    file,
+    directory,
+    sha256,
+    profile: document.profile,
+    region: document.region,
+    trustDomain: document.trust_domain,
+    trustBundle: document.trust_bundle && at(document.trust_bundle),
+    trustDomains: toTrustDomains(document, at),
+    workloadApi: document.workload_api && {
+      socket: document.workload_api.socket,
+      spiffeId: document.workload_api.spiffe_id,
+    },
+    broker: {
+      certificate: broker.certificate && at(broker.certificate),
+      key: broker.key && at(broker.key),
+      dnsName: broker.dns_name,
+    },
+    listen: {
+      ...listen,
+      pages: listen.pages && toHttpsListener(listen.pages, at),
+      publication: listen.publication && toHttpsListener(listen.publication, at),
+    },
+    courier: document.courier && {
+      destinations: document.courier.destinations.map((destination) => toDestination(destination, at)),
+      giveUpAfterMs: document.courier.give_up_after,
+    },
+    egress: toEgress(document.egress),
+    administrators: document.administrators,
+    attestation: toAttestation(document, at),
+    policy: at(document.policy),
+    state: at(document.state),
+    audit: {
+      directory: at(audit.directory),
+      origin: audit.origin,
+      key: audit.key,
+      checkpointIntervalMs: audit.checkpoint_interval,
+      headsIntervalMs: audit.heads_interval,
+      hasPublicTiles: audit.public_tiles,
+      retention: audit.retention && { keepMs: audit.retention.keep, archive: at(audit.retention.archive) },
+      refusalWindowMs: audit.refusal_window,
+      refusalQuotaBytesPerHour: audit.refusal_quota,
+      sinks: audit.sinks.map((sink) => toSink(sink, at)),
+    },
+    tokens: document.tokens.map((token) => ({
+      name: token.name,
+      module: token.module,
+      profile: token.profile,
+      serial: token.serial,
+      label: token.label,
+      pin: pinReference(token.pin, at),
+      nextPin: token.next_pin && pinReference(token.next_pin, at),
+      require: token.require,
+      region: token.region,
+      sessions: token.sessions,
+      directory: at(token.directory),
+      environment: token.environment,
+      groups: token.groups,
+      hangLimitMs: token.hang_limit,
+    })),
+    reconciliation: toReconciliation(document, at),
+    cluster: toCluster(document, at),
+    isolation: {
+      mode: isolation.mode ?? (document.profile === 'production' ? 'users' : 'auto'),
+      uidBase: isolation.uid_base,
+    },
+    limits: {
+      maxDeadlineMs: limits.max_deadline,
+      maxConnections: limits.max_connections,
+      maxConnectionsPerAddress: limits.max_connections_per_address,
+      maxStreamsPerConnection: limits.max_streams_per_connection,
+      maxStreamInFlight: limits.max_stream_in_flight,
+      maxRequestsPerWorkload: limits.max_requests_per_workload,
+    },
+    telemetry: {
+      metricsFile: telemetry.metrics_file === undefined ? undefined : at(telemetry.metrics_file),
+      intervalMs: telemetry.interval,
+      otlp: toOtlp(telemetry, at),
+    },
+    logLevel: telemetry.log_level,
+    settings: { parsed: document, written },
+    places: [
+      { kind: 'configuration', key: '', yaml: [], path: file },
+      ...placesOf(configSchema, document, directory),
+    ],
+  };
+}
+
+function pinReference(
+  pin: ConfigDocument['tokens'][number]['pin'],
+  at: (path: string) => string,
+): PinReference {
+  if (pin.file !== undefined) return { kind: 'file', path: at(pin.file) };
+  if (pin.credential !== undefined) return { kind: 'credential', name: pin.credential };
+  return { kind: 'command', argv: pin.command ?? [] };
+}

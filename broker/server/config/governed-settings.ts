@@ -1,0 +1,58 @@
+/** Under `governance`, neither a reload nor an upgrade may widen who can authenticate. Removing a setting is always allowed. */
+
+import { canonicalize } from '../../audit/entry/canonical.ts';
+import type { LastmileConfig } from './config.ts';
+import type { ConfigPart } from './config-part.ts';
+
+/** Canonical JSON by configuration key. An upgrade passes it between versions, so it must not depend on defaults. */
+export type AuthenticationSettings = Readonly<Record<string, string>>;
+
+/** The settings that let somebody authenticate. The content of the files that they name is not included. */
+export function authenticationSettings(config: LastmileConfig): AuthenticationSettings {
+  const { attestation, trustDomains, workloadApi, settings } = config;
+  const written = settings.written as { attestation?: { issuers?: readonly { name: string }[] } };
+  const entries: (readonly [string, unknown])[] = [
+    ...trustDomains.map(({ name, file, endpoint }) => {
+      const sources = [file?.path, endpoint?.url, endpoint?.ca?.path, endpoint?.spiffeId];
+      const socket = (file ?? endpoint) === undefined ? workloadApi?.socket : undefined;
+      return [
+        `the source of the trust bundle of ${name}`,
+        [...sources, socket].map((one) => one ?? ''),
+      ] as const;
+    }),
+    // The whole issuer, so that a key that is added to the schema is covered too.
+    ...(written.attestation?.issuers ?? []).map(
+      (one) => [`attestation.issuers[${one.name}]`, { ...one }] as const,
+    ),
+    ['attestation.audience', attestation.audience],
+    ['attestation.self_signed', attestation.selfSigned],
+    ['attestation.jwt_svid', attestation.jwtSvid],
+  ];
+  return Object.fromEntries(entries.flatMap(([key, value]) => (value ? [[key, canonicalize(value)]] : [])));
+}
+
+/** One rejection reason for each setting that `next` adds or changes. */
+export function checkGovernedSettings(active: AuthenticationSettings, next: LastmileConfig): string[] {
+  return Object.entries(authenticationSettings(next))
+    .filter(([key, value]) => active[key] !== value)
+    .map(
+      ([key]) =>
+        `${key} decides who can authenticate, and the policy has \`governance\`, so a reload or an upgrade cannot add or change it: undo the change, or restart the broker`,
+    );
+}
+
+export function governedSettings(active: () => LastmileConfig, isGoverned: () => boolean): ConfigPart {
+  const reasons = (next: LastmileConfig) =>
+    isGoverned() ? checkGovernedSettings(authenticationSettings(active()), next) : [];
+  return {
+    objections: async (next) => reasons(next),
+    prepare: async (next) => ({
+      // A governed policy may have been activated while the other parts prepared.
+      check: () => {
+        const found = reasons(next);
+        if (found.length > 0) throw new Error(found.join('; '));
+      },
+      commit: () => undefined,
+    }),
+  };
+}

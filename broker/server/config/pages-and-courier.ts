@@ -1,0 +1,148 @@
+/** The parts of lastmile.yaml about what people and receivers outside see: the approvers' pages, and who is told. */
+
+import { isAbsolute, resolve } from 'node:path';
+import { z } from 'zod';
+import { quoteSource } from '../../../policy/source/source-issue.ts';
+import { NOTICE_TYPES } from '../../api/egress/notice.ts';
+import type { Destination } from '../../api/egress/protocol.ts';
+import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
+import { credential, path, program } from '../../common/config/paths.ts';
+import { duration, isLoopback, type ListenAddress } from '../../common/config/values.ts';
+import type { ConfigDocument } from './schema.ts';
+
+const secret = z
+  .strictObject({
+    file: path('webhook-secret').optional().describe('A file of mode 0400 or 0600.'),
+    credential: credential('webhook-credential')
+      .optional()
+      .describe('The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.'),
+  })
+  .describe(
+    'Where the secret for signatures is: one a line, `whsec_` and base64, or text of at least 24 bytes. Exactly one of the two.',
+  );
+
+export const destinationSchema = z.strictObject({
+  name: z
+    .string()
+    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
+    .describe('What the log calls it.'),
+  events: z
+    .array(z.enum(NOTICE_TYPES))
+    .min(1)
+    .max(NOTICE_TYPES.length)
+    .default([...NOTICE_TYPES])
+    .describe('What it is told.'),
+  webhook: z
+    .strictObject({
+      url: z
+        .string()
+        .min(1)
+        .max(2048)
+        .describe(
+          '`https://…`; `http://` for loopback addresses in development. Redirects are not followed.',
+        ),
+      secret,
+      ca: path('roots')
+        .optional()
+        .describe('PEM file with the roots that this receiver is trusted by, instead of the public ones.'),
+    })
+    .optional()
+    .describe('JSON by POST, signed (broker/courier/README.md). This or `hook`.'),
+  hook: program('hook')
+    .optional()
+    .describe(
+      'A program by its absolute path, and its arguments. No shell; JSON comes on standard input. This or `webhook`.',
+    ),
+  timeout: duration({ min: '100ms', max: '2m' }).prefault('10s').describe('For one attempt.'),
+});
+
+export const witnessesSchema = z
+  .strictObject({
+    policy: path('witness-policy').describe(
+      'A c2sp.org/tlog-policy file: the witnesses with their URLs, and the quorum. Read again at every reload.',
+    ),
+    ca: path('roots')
+      .optional()
+      .describe('PEM: the roots of their TLS certificates. Default: those of Node.'),
+    timeout: duration({ min: '100ms', max: '20s' }).prefault('5s').describe('For one request.'),
+  })
+  .optional()
+  .describe('Who cosigns checkpoints, so that not even the holder of the log’s key can rewrite it.');
+
+/** A listener for whoever shows no certificate: of the approvers' pages, or of what is published. */
+export interface HttpsListenerConfig {
+  readonly address: ListenAddress;
+  readonly name: string;
+  readonly publicPort: number | undefined;
+  readonly certificate: string;
+  readonly key: string;
+}
+
+export function toHttpsListener(
+  {
+    address,
+    name,
+    public_port: publicPort,
+    certificate,
+    key,
+  }: NonNullable<ConfigDocument['listen']['pages']>,
+  at: (path: string) => string,
+): HttpsListenerConfig {
+  return { address, name, publicPort, certificate: at(certificate), key: at(key) };
+}
+
+export function checkCourier({ courier, profile }: ConfigDocument, findings: Findings): void {
+  const names = new Set<string>();
+  for (const [i, { name, webhook, hook }] of (courier?.destinations ?? []).entries()) {
+    const path = ['courier', 'destinations', i];
+    if (names.has(name)) findings.add([...path, 'name'], `another destination is named ${quoteSource(name)}`);
+    names.add(name);
+    if ((webhook === undefined) === (hook === undefined))
+      findings.add(
+        path,
+        `the destination ${quoteSource(name)} needs exactly one of \`webhook\` and \`hook\``,
+      );
+    if (webhook !== undefined) {
+      findings.add([...path, 'webhook', 'url'], webhookFinding(webhook.url, profile));
+      if ((webhook.secret.file === undefined) === (webhook.secret.credential === undefined))
+        findings.add([...path, 'webhook', 'secret'], 'needs exactly one of `file` and `credential`');
+    }
+    const program = hook?.[0];
+    if (program !== undefined && (!isAbsolute(program) || program.includes('=')))
+      findings.add([...path, 'hook', 0], `${quoteSource(program)} must be an absolute path without \`=\``);
+  }
+}
+
+function webhookFinding(text: string, profile: ConfigDocument['profile']): FileFinding {
+  const url = URL.parse(text);
+  if (url === null) return `${quoteSource(text)} is not a URL`;
+  if (url.username !== '' || url.password !== '') return 'holds a secret: deliveries are signed instead';
+  if (url.hash !== '') return `${quoteSource(text)} has a fragment, which no receiver is told`;
+  if (url.protocol === 'https:') return undefined;
+  const host = url.hostname.replace(/^\[|\]$/g, '');
+  const isAllowed = url.protocol === 'http:' && profile === 'development' && isLoopback(host);
+  return isAllowed ? undefined : `${quoteSource(text)} must begin with https://`;
+}
+
+type DestinationDocument = NonNullable<ConfigDocument['courier']>['destinations'][number];
+
+export function toDestination(
+  { name, events, timeout, webhook, hook }: DestinationDocument,
+  at: (path: string) => string,
+): Destination {
+  if (webhook === undefined) return { kind: 'hook', name, events, command: hook ?? [], timeoutMs: timeout };
+  const { url, secret, ca } = webhook;
+  const secretFile =
+    secret.credential === undefined
+      ? at(secret.file ?? '')
+      : resolve(process.env['CREDENTIALS_DIRECTORY'] ?? '/run/credentials', secret.credential);
+  return {
+    kind: 'webhook',
+    name,
+    events,
+    url,
+    secretFile,
+    ...(ca === undefined ? {} : { caFile: at(ca) }),
+    timeoutMs: timeout,
+  };
+}

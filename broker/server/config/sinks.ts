@@ -1,0 +1,254 @@
+/**
+ * Where the courier carries copies of the log, traces and metrics: `audit.sinks`, `telemetry.otlp` and `telemetry.traces` of
+ * lastmile.yaml. Their schemas, what has to hold between their keys, and what broker and courier get of them.
+ */
+
+import { z } from 'zod';
+import { quoteSource } from '../../../policy/source/source-issue.ts';
+import type { CollectorConfig } from '../../api/egress/otlp-protocol.ts';
+import type { SinkConfig } from '../../api/egress/sink-protocol.ts';
+import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
+import { leadsTo, type PlaceKind } from '../../common/config/paths.ts';
+import { duration, isLoopback, size } from '../../common/config/values.ts';
+import type { Sampling } from '../../common/telemetry/traces/sampler.ts';
+
+/** RFC 5424, 6.2.1. */
+const FACILITIES = {
+  user: 1,
+  daemon: 3,
+  auth: 4,
+  authpriv: 10,
+  audit: 13,
+  local0: 16,
+  local1: 17,
+  local2: 18,
+  local3: 19,
+  local4: 20,
+  local5: 21,
+  local6: 22,
+  local7: 23,
+} as const;
+/** Below the 8,096 at which rsyslog cuts unless it is told otherwise. */
+const DEFAULT_MESSAGE_BYTES = 8_000;
+/** A sink that works is up to an interval behind, and more after one failed attempt. */
+const MIN_INTERVALS_OF_LAG = 4;
+const SCHEMES = { otlp: ['https', 'http'], syslog: ['tls', 'tcp'], jsonl: ['https', 'tls', 'http', 'tcp'] };
+
+const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096)).optional();
+
+/** How the courier and a receiver know each other. */
+const CREDENTIAL_KEYS = {
+  ca: path('roots').describe(
+    'PEM file with the roots that the receiver is trusted by, instead of the public ones.',
+  ),
+  certificate: path('certificate').describe(
+    'PEM file: a client certificate for the receiver, and intermediates.',
+  ),
+  key: path('private-key').describe('PEM file with its private key, of mode 0400 or 0600.'),
+  headers_file: path('webhook-secret').describe(
+    'For HTTP: a file of mode 0400 or 0600 with lines such as `Authorization: Bearer …`.',
+  ),
+};
+
+const sink = z.strictObject({
+  name: z
+    .string()
+    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
+    .describe('How far the sink has come is kept under this name: with a new one it starts over.'),
+  format: z
+    .enum(['otlp', 'jsonl', 'syslog'])
+    .describe('OpenTelemetry logs (OTLP/HTTP), JSON lines, or syslog (RFC 5424, octet-counted).'),
+  url: z
+    .string()
+    .min(1)
+    .max(2048)
+    .optional()
+    .describe(
+      '`https://…` for `otlp` and `jsonl`, `tls://HOST:PORT` for `syslog` and `jsonl`; `http://` and `tcp://` to loopback addresses. This or `file`.',
+    ),
+  file: path('sink-file').describe(
+    'For `jsonl`: a file to append to, in a directory that the courier’s user can write.',
+  ),
+  ...CREDENTIAL_KEYS,
+  facility: z
+    .enum(Object.keys(FACILITIES) as (keyof typeof FACILITIES)[])
+    .optional()
+    .describe('For `syslog`. Default: `local0`.'),
+  max_message: size({ min: '1KiB', max: '1MiB' })
+    .optional()
+    .describe(
+      `For \`syslog\`: the longest message that the receiver takes whole. Longer entries go in parts. Default: \`${DEFAULT_MESSAGE_BYTES}B\`.`,
+    ),
+  first_entry: z.int().min(0).default(0).describe('Entries before this leaf index are not sent.'),
+  mandatory: z
+    .boolean()
+    .default(false)
+    .describe('Key use stops while the sink is further behind than `max_lag`.'),
+  max_lag: duration({ min: '1s', max: '1d' })
+    .prefault('60s')
+    .describe('The sink is behind, which is a warning, when an entry has waited for it this long.'),
+  interval: duration({ min: '100ms', max: '5m' }).prefault('1s').describe('How often new entries are sent.'),
+  timeout: duration({ min: '1s', max: '2m' }).prefault('10s').describe('For one attempt over the network.'),
+  queue_size: size({ min: '1MiB', max: '1GiB' })
+    .prefault('64MiB')
+    .describe('Of its queue on disk. What has no room there waits in the log.'),
+});
+
+export const sinksSchema = z
+  .array(sink)
+  .max(16)
+  .default([])
+  .describe('Other systems that get a copy of every entry ([how](audit/sinks.md)).');
+
+type SinkDocument = z.output<typeof sink>;
+
+export function checkSinks(sinks: readonly SinkDocument[], findings: Findings): void {
+  for (const [i, one] of sinks.entries()) {
+    const at = ['audit', 'sinks', i];
+    for (const key of ['name', 'file'] as const)
+      if (one[key] !== undefined && sinks.slice(0, i).some((other) => other[key] === one[key]))
+        findings.add([...at, key], `another sink has the ${key} ${quoteSource(one[key])}`);
+    if ((one.url === undefined) === (one.file === undefined))
+      findings.add(at, `the sink ${quoteSource(one.name)} needs exactly one of \`url\` and \`file\``);
+    if (one.url !== undefined) findings.add([...at, 'url'], urlFinding(one.url, one.format));
+    if ((one.certificate === undefined) !== (one.key === undefined))
+      findings.add(at, '`certificate` and `key` go together');
+    if (one.max_lag < MIN_INTERVALS_OF_LAG * one.interval)
+      findings.add(at, `\`max_lag\` must be at least ${MIN_INTERVALS_OF_LAG} times \`interval\``);
+    const onlyFor = (what: string, applies: boolean, ...keys: (keyof SinkDocument)[]): void => {
+      for (const key of keys)
+        if (!applies && one[key] !== undefined) findings.add([...at, key], `is only for ${what}`);
+    };
+    onlyFor('the format `jsonl`', one.format === 'jsonl', 'file');
+    onlyFor('the format `syslog`', one.format === 'syslog', 'facility', 'max_message');
+    onlyFor('https:// and tls://', /^(https|tls):/i.test(one.url ?? ''), 'ca', 'certificate', 'key');
+    onlyFor('https:// and http://', /^https?:/i.test(one.url ?? ''), 'headers_file');
+  }
+}
+
+/** Never quotes the URL: people put credentials into them. */
+function urlFinding(text: string, format: SinkDocument['format'], what = 'entries'): FileFinding {
+  const url = URL.parse(text);
+  const scheme = url?.protocol.slice(0, -1) ?? '';
+  if (url === null || !SCHEMES[format].includes(scheme)) {
+    const why = scheme === 'udp' ? ': UDP loses and cuts messages unnoticed' : '';
+    return `must be a URL that begins with ${SCHEMES[format].map((one) => `${one}://`).join(' or ')}${why}`;
+  }
+  if (url.username !== '' || url.password !== '') return 'holds a secret: that belongs into `headers_file`';
+  if (!scheme.startsWith('http') && (Number(url.port) === 0 || url.href !== `${scheme}://${url.host}`))
+    return `must be ${scheme}://HOST:PORT`;
+  if (scheme === 'https' || scheme === 'tls' || isLoopback(url.hostname.replace(/^\[|\]$/g, '')))
+    return undefined;
+  return `${scheme}:// is only for loopback addresses such as 127.0.0.1: ${what} leave the machine over TLS`;
+}
+
+export function toSink(one: SinkDocument, at: (path: string) => string): SinkConfig {
+  return {
+    name: one.name,
+    format: one.format,
+    url: one.url,
+    file: one.file && at(one.file),
+    ...toCredentialFiles(one, at),
+    facility: FACILITIES[one.facility ?? 'local0'],
+    maxMessageBytes: one.max_message ?? DEFAULT_MESSAGE_BYTES,
+    firstLeaf: one.first_entry,
+    isMandatory: one.mandatory,
+    maxLagMs: one.max_lag,
+    intervalMs: one.interval,
+    timeoutMs: one.timeout,
+    queueBytes: one.queue_size,
+  };
+}
+
+function toCredentialFiles(
+  one: Pick<SinkDocument, keyof typeof CREDENTIAL_KEYS>,
+  at: (path: string) => string,
+) {
+  return {
+    caFile: one.ca && at(one.ca),
+    certificateFile: one.certificate && at(one.certificate),
+    keyFile: one.key && at(one.key),
+    headersFile: one.headers_file && at(one.headers_file),
+  };
+}
+
+export const otlpSchema = z
+  .strictObject({
+    url: z
+      .string()
+      .min(1)
+      .max(2048)
+      .describe(
+        'OTLP/HTTP, such as `https://collector.example.org:4318`; `http://` to loopback addresses. `/v1/traces` and `/v1/metrics` are appended.',
+      ),
+    ...CREDENTIAL_KEYS,
+    timeout: duration({ min: '1s', max: '2m' }).prefault('10s').describe('For one attempt.'),
+    metrics: z.boolean().default(true).describe('Metrics are sent too, at every `telemetry.interval`.'),
+  })
+  .optional()
+  .describe('An OpenTelemetry collector, which the courier sends traces and metrics to ([how](tracing.md)).');
+
+export const tracesSchema = z
+  .strictObject({
+    ratio: z.number().min(0).max(1).default(0.01).describe('The share of requests that is traced by chance.'),
+    follow_callers: z
+      .boolean()
+      .default(true)
+      .describe('The sampled flag of a caller’s `traceparent` decides whether its request is traced.'),
+    per_workload: z
+      .int()
+      .min(1)
+      .max(10_000)
+      .default(100)
+      .describe(
+        'Requests a second that one workload can have traced by that flag, beyond `ratio`. All workloads together: ten times as many.',
+      ),
+  })
+  .optional()
+  .describe('Turns tracing on; `{}` will do. Needs `otlp`.');
+
+interface TelemetryDocument {
+  readonly otlp?: z.output<typeof otlpSchema>;
+  readonly traces?: z.output<typeof tracesSchema>;
+}
+
+export interface OtlpConfig {
+  readonly collector: CollectorConfig;
+  readonly sendsMetrics: boolean;
+  /** Undefined: nothing is traced. */
+  readonly traces: Sampling | undefined;
+}
+
+export function checkOtlp({ otlp, traces }: TelemetryDocument, findings: Findings): void {
+  if (otlp === undefined) {
+    if (traces !== undefined)
+      findings.add(['telemetry', 'traces'], 'needs `telemetry.otlp`: the collector that they are sent to');
+    return;
+  }
+  const at = ['telemetry', 'otlp'];
+  findings.add([...at, 'url'], urlFinding(otlp.url, 'otlp', 'traces and metrics'));
+  if ((otlp.certificate === undefined) !== (otlp.key === undefined))
+    findings.add(at, '`certificate` and `key` go together');
+  for (const key of ['ca', 'certificate', 'key'] as const)
+    if (otlp[key] !== undefined && !/^https:/i.test(otlp.url))
+      findings.add([...at, key], 'is only for https://');
+  if (!otlp.metrics && traces === undefined)
+    findings.add(at, 'would be sent nothing: add `telemetry.traces`, or take `metrics: false` out');
+}
+
+export function toOtlp(
+  { otlp, traces }: TelemetryDocument,
+  at: (path: string) => string,
+): OtlpConfig | undefined {
+  return (
+    otlp && {
+      collector: { url: otlp.url, ...toCredentialFiles(otlp, at), timeoutMs: otlp.timeout },
+      sendsMetrics: otlp.metrics,
+      traces: traces && {
+        ratio: traces.ratio,
+        followsCallers: traces.follow_callers,
+        perWorkload: traces.per_workload,
+      },
+    }
+  );
+}

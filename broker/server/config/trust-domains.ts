@@ -1,0 +1,176 @@
+/** The keys of lastmile.yaml that say which trust domains are served, and where their bundles and the broker's SVID come from. */
+
+import { z } from 'zod';
+import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
+import type { Findings } from '../../common/config/file-checks.ts';
+import { leadsTo } from '../../common/config/paths.ts';
+import type { Egress } from '../../common/http/proxy.ts';
+import { type egressSchema, toEgress } from './egress.ts';
+
+const file = () => leadsTo('trust-bundle', z.string().min(1).max(4096)).optional();
+const spiffeId = () =>
+  z
+    .string()
+    .refine((id) => trustDomainOf(id) !== undefined, 'must be a SPIFFE ID with a path')
+    .optional();
+
+export const trustDomainName = () =>
+  z.string().regex(/^[a-z0-9._-]{1,255}$/, 'must be 1 to 255 of a-z, 0-9, dot, dash and underscore');
+
+const endpoint = z.strictObject({
+  url: z
+    .string()
+    .max(2048)
+    .refine(
+      (url) => /^https:\/\/[^/@\s\\]+(\/\S*)?$/.test(url) && URL.canParse(url),
+      'must be an https URL without user or password',
+    )
+    .describe('`https://…`. Redirects are not followed.'),
+  profile: z
+    .enum(['https_web', 'https_spiffe'])
+    .describe('How the server is verified: by its host name, or by its X.509-SVID.'),
+  ca: file().describe('For `https_web`: PEM file with the roots of the server, instead of the public ones.'),
+  spiffe_id: spiffeId().describe('For `https_spiffe`: the SPIFFE ID of the server.'),
+});
+
+export const trustDomainsSchema = z
+  .array(
+    z.strictObject({
+      name: trustDomainName().describe(
+        'The trust domain. It may be `trust_domain` itself, in place of `trust_bundle`.',
+      ),
+      bundle_file: file().describe(
+        'Its bundle, as for `trust_bundle`. Beside `endpoint`: the bundle that counts until the first one is fetched.',
+      ),
+      endpoint: endpoint.optional().describe('Its SPIFFE bundle endpoint.'),
+    }),
+  )
+  .max(32)
+  .default([])
+  .describe(
+    'More trust domains whose workloads are served (broker/identity/README.md). One with neither `bundle_file` nor `endpoint` gets its bundle from `workload_api`.',
+  );
+
+export const workloadApiSchema = z
+  .strictObject({
+    socket: z
+      .string()
+      .regex(/^(unix:\/|tcp:\/\/)\S{1,4096}$/, 'must be unix:///path or tcp://IP:port')
+      .optional()
+      .describe('`unix:///path` or `tcp://IP:port`. Default: `$SPIFFE_ENDPOINT_SOCKET`.'),
+    spiffe_id: spiffeId().describe(
+      'Which X.509-SVID the broker shows, where the agent gives it several. Default: the first.',
+    ),
+  })
+  .optional()
+  .describe(
+    'The SPIFFE Workload API. It supplies every bundle that has no other source, and the broker’s X.509-SVID where `broker.certificate` is left out.',
+  );
+
+interface Document {
+  readonly egress?: z.output<typeof egressSchema>;
+  readonly trust_domain: string;
+  readonly trust_bundle?: string | undefined;
+  readonly trust_domains: z.output<typeof trustDomainsSchema>;
+  readonly workload_api?: z.output<typeof workloadApiSchema>;
+  readonly broker: { readonly certificate?: string | undefined; readonly key?: string | undefined };
+}
+
+/** Paths are absolute. With neither `file` nor `endpoint`, the bundle comes from the Workload API. */
+export interface TrustDomainConfig {
+  readonly name: string;
+  readonly file: { readonly key: string; readonly path: string } | undefined;
+  /** With `spiffeId` the profile is `https_spiffe`. */
+  readonly endpoint?:
+    | {
+        readonly url: string;
+        readonly ca: TrustDomainConfig['file'];
+        readonly spiffeId: string | undefined;
+        readonly egress: Egress | undefined;
+      }
+    | undefined;
+}
+
+/** The broker's own comes first. */
+export function toTrustDomains(
+  document: Document,
+  at: (path: string) => string,
+): readonly TrustDomainConfig[] {
+  const named = (key: string, path?: string) => (path === undefined ? undefined : { key, path: at(path) });
+  const listed = document.trust_domains.map(({ name, bundle_file, endpoint }) => ({
+    name,
+    file: named(`trust_domains[${name}].bundle_file`, bundle_file),
+    endpoint: endpoint && {
+      url: endpoint.url,
+      ca: named(`trust_domains[${name}].endpoint.ca`, endpoint.ca),
+      spiffeId: endpoint.spiffe_id,
+      egress: toEgress(document.egress),
+    },
+  }));
+  const own = listed.find(({ name }) => name === document.trust_domain) ?? {
+    name: document.trust_domain,
+    file: named('trust_bundle', document.trust_bundle),
+  };
+  return [own, ...listed.filter((domain) => domain !== own)];
+}
+
+export function checkTrustDomains(document: Document, findings: Findings): void {
+  const { trust_domain: own, trust_domains: listed, trust_bundle, workload_api: api, broker } = document;
+  const names = listed.map(({ name }) => name);
+  if (trust_bundle === undefined && !names.includes(own) && api === undefined)
+    findings.add(['trust_domain'], 'has no bundle: add `trust_bundle` or `workload_api`');
+  if (
+    [broker.certificate, broker.key].includes(undefined) &&
+    (api === undefined || broker.certificate !== broker.key)
+  )
+    findings.add(
+      ['broker'],
+      '`broker` needs both `certificate` and `key`, or neither of them and `workload_api`',
+    );
+  if (
+    api?.spiffe_id !== undefined &&
+    (broker.certificate !== undefined || trustDomainOf(api.spiffe_id) !== own)
+  )
+    findings.add(
+      ['workload_api', 'spiffe_id'],
+      `must be of ${own}, and stands in place of \`broker.certificate\``,
+    );
+  if (
+    api !== undefined &&
+    broker.certificate !== undefined &&
+    toTrustDomains(document, String).every((one) => one.file ?? one.endpoint)
+  )
+    findings.add(
+      ['workload_api'],
+      'supplies nothing: leave out `trust_bundle`, or `broker.certificate` and `broker.key`',
+    );
+  for (const [i, { name, bundle_file, endpoint }] of listed.entries()) {
+    const add = (message: string, ...path: string[]) => findings.add(['trust_domains', i, ...path], message);
+    if (names.indexOf(name) < i || (name === own && trust_bundle !== undefined))
+      add(`${name} has a bundle already: bundles are never merged`, 'name');
+    if ((bundle_file ?? endpoint ?? api) === undefined)
+      add(`${name} needs \`bundle_file\`, \`endpoint\` or \`workload_api\``);
+    if (endpoint === undefined) continue;
+    const server = trustDomainOf(endpoint.spiffe_id ?? '');
+    if (endpoint.profile === 'https_web') {
+      if (server !== undefined) add('`https_web` takes no `spiffe_id`', 'endpoint');
+    } else if (server === undefined || endpoint.ca !== undefined)
+      add('`https_spiffe` needs `spiffe_id` and takes no `ca`', 'endpoint');
+    else if (name === own && server !== own)
+      add(`the server must be of ${own}: ${server} could otherwise make itself an administrator`, 'endpoint');
+    else if (server === name && bundle_file === undefined)
+      add(`the server is of ${name} itself: the first fetch needs \`bundle_file\``, 'endpoint');
+    else if (server !== own && !names.includes(server))
+      add(`the server is of ${server}: add that to \`trust_domains\``, 'endpoint');
+  }
+}
+
+function trustDomainOf(id: string): string | undefined {
+  try {
+    const { trustDomain, segments } = parseSpiffeId(id);
+    return segments.length === 0 ? undefined : trustDomain;
+  } catch (error) {
+    if (!(error instanceof SpiffeIdError)) throw error;
+    return undefined;
+  }
+}

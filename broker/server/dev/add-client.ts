@@ -1,0 +1,83 @@
+/** `lastmile client add`: one more identity of a development instance. */
+
+import { access, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
+import { createFile, isFileMissing } from '../../common/fs/replace-file.ts';
+import { createClientProfile, type Reach } from './client-profiles.ts';
+import { InitError } from './init-error.ts';
+import { requireDevelopmentInstance } from './instance.ts';
+import { requireAuthority } from './renew.ts';
+
+/**
+ * Issues an X.509-SVID for one more workload or person of a development instance, with a client profile for
+ * `--as NAME`. Makes new files only: a key that is there already is never written over, whoever made it.
+ *
+ * @throws InitError
+ */
+export async function addClient(
+  directory: string,
+  client: { readonly name: string; readonly spiffeId: string },
+  reach: Reach,
+  now: number = Date.now(),
+): Promise<void> {
+  await requireDevelopmentInstance(directory);
+  const { name, spiffeId } = client;
+  if (!/^[a-z0-9][a-z0-9-]{0,63}$/.test(name)) {
+    throw new InitError(
+      'NAME_INVALID',
+      'a client name is 1 to 64 of a-z, 0-9 and dash, and does not begin with a dash',
+    );
+  }
+  for (const file of [`pki/${name}.crt`, `pki/${name}.key`, `client/${name}.json`])
+    if (await isThere(join(directory, file))) throw taken(file);
+  const authority = await requireAuthority(directory, now);
+  const { issueX509Svid, trustDomainOf } = await import('./pki.ts');
+  checkSpiffeId(spiffeId, trustDomainOf(authority.certificatePem), reach.brokerId);
+  const svid = await issueX509Svid(authority, { spiffeId }, now);
+  const written: string[] = [];
+  try {
+    // The certificate last of the two: one is only ever there with its key.
+    for (const [file, pem] of [
+      [`pki/${name}.key`, svid.keyPem],
+      [`pki/${name}.crt`, svid.certificatePem],
+    ] as const) {
+      if (!(await createFile(join(directory, file), pem))) throw taken(file);
+      written.push(file);
+    }
+    await createClientProfile(directory, name, reach);
+  } catch (error) {
+    for (const file of written) await rm(join(directory, file));
+    throw error;
+  }
+}
+
+/** @throws InitError when nobody but the broker, or nobody at all, is to have it */
+function checkSpiffeId(text: string, trustDomain: string, brokerId: string): void {
+  const invalid = (why: string): InitError => new InitError('SPIFFE_ID_INVALID', `the SPIFFE ID ${why}`);
+  let id: SpiffeId;
+  try {
+    id = parseSpiffeId(text);
+  } catch (error) {
+    if (!(error instanceof SpiffeIdError)) throw error;
+    throw invalid(`is none: ${error.message}`);
+  }
+  if (id.trustDomain !== trustDomain)
+    throw invalid(`is of ${id.trustDomain}, and this instance serves spiffe://${trustDomain}/…`);
+  if (id.segments.length === 0) throw invalid('names a trust domain, and nobody in it: it needs a path');
+  if (id.id === brokerId) throw invalid('is that of the broker: whoever had it could pose as the broker');
+}
+
+function taken(file: string): InitError {
+  return new InitError('NAME_TAKEN', `there is a file ${file} already: choose another name`);
+}
+
+async function isThere(file: string): Promise<boolean> {
+  try {
+    await access(file);
+    return true;
+  } catch (error) {
+    if (isFileMissing(error)) return false;
+    throw error;
+  }
+}

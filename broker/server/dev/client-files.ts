@@ -1,0 +1,94 @@
+/** Writes the files by which the clients of an instance reach the broker. */
+
+import { X509Certificate } from 'node:crypto';
+import { isAbsolute, join, relative } from 'node:path';
+import { formatAddress } from '../../common/config/values.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { readText } from '../../common/text/read-file.ts';
+import { parseCertificate } from '../../identity/x509/certificate.ts';
+import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { addClient } from './add-client.ts';
+import { followReach, maintainedAddresses, type Reach } from './client-profiles.ts';
+import { InitError } from './init-error.ts';
+import { requireDevelopmentInstance } from './instance.ts';
+
+/** The profiles of a development instance say how the broker is reached now, whatever lastmile.yaml said before. */
+export async function keepProfilesCurrent(
+  config: LastmileConfig,
+  listening: { readonly workloads: string; readonly control: string },
+  log: Log,
+): Promise<void> {
+  const names = await followReach(config.directory, await reachOf(config, listening));
+  if (names.length > 0) log('info', 'client profiles follow the configuration', { names: names.join(' ') });
+}
+
+/**
+ * One more identity, which reaches the broker as those that are there do.
+ *
+ * @throws InitError, ConfigError
+ */
+export async function addClientTo({
+  directory,
+  name,
+  spiffeId,
+}: {
+  readonly directory: string;
+  readonly name: string;
+  readonly spiffeId: string;
+}): Promise<{ readonly certificate: string; readonly key: string; readonly profile: string }> {
+  // First: what makes nothing in a production instance is no fault in its configuration.
+  await requireDevelopmentInstance(directory).catch((cause: unknown) => {
+    if (!(cause instanceof InitError)) throw cause;
+    throw new InitError(
+      cause.reason,
+      `${cause.message}: here identities come from your SPIFFE issuer, and a profile names their files (deploy/clients.md)`,
+      cause,
+    );
+  });
+  const config = loadConfig(join(directory, 'lastmile.yaml'));
+  const { workloads, control } = config.listen;
+  // A port that the system chooses stands in the profiles alone.
+  const addresses = (await maintainedAddresses(directory)) ?? {
+    workloads: formatAddress(workloads),
+    control: formatAddress(control),
+  };
+  await addClient(directory, { name, spiffeId }, await reachOf(config, addresses));
+  const file = (path: string): string => join(directory, path);
+  return {
+    certificate: file(`pki/${name}.crt`),
+    key: file(`pki/${name}.key`),
+    profile: file(`client/${name}.json`),
+  };
+}
+
+/** How clients reach a broker with this configuration. */
+async function reachOf(
+  config: LastmileConfig,
+  { workloads, control }: Readonly<Record<'workloads' | 'control', string>>,
+): Promise<Reach> {
+  const { trustBundle, broker } = config;
+  // Clients read PEM files. Where the broker has none, theirs stays the CA that has issued their SVIDs.
+  const isPem = trustBundle !== undefined && !(await readText(trustBundle)).trimStart().startsWith('{');
+  return {
+    target: workloads,
+    control,
+    brokerId: await brokerIdOf(config),
+    ...(broker.dnsName === undefined ? {} : { brokerDnsName: broker.dnsName }),
+    trustBundle: isPem ? withinInstance(config.directory, trustBundle) : 'pki/ca.crt',
+  };
+}
+
+async function brokerIdOf({ broker, workloadApi, trustDomain }: LastmileConfig): Promise<string> {
+  if (broker.certificate === undefined)
+    return workloadApi?.spiffeId ?? `spiffe://${trustDomain}/lastmile/broker`;
+  const { raw } = new X509Certificate(await readText(broker.certificate));
+  return (
+    parseCertificate(raw).alternativeNames.flatMap((name) => name.uniformResourceIdentifier ?? [])[0] ?? ''
+  );
+}
+
+/** Relative to the instance where it is in there, so that an instance can be moved. */
+function withinInstance(directory: string, file: string): string {
+  const path = relative(directory, file);
+  return path.startsWith('..') || isAbsolute(path) ? file : path;
+}

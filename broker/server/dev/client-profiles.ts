@@ -1,0 +1,144 @@
+/** Client profiles: where a broker is met, and as whom, for `--as NAME`. */
+
+import { readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { createFile, isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
+import { decodeText, InputFileError } from '../../common/text/decode.ts';
+import { readBytes } from '../../common/text/read-file.ts';
+import { BROKER_DNS_NAME, BROKER_ID } from './demo-identities.ts';
+import { InitError } from './init-error.ts';
+
+/** Where a broker is met, and what it must prove: the same for everybody who connects to it. */
+export interface Reach {
+  /** `host:port` of KeyUse. */
+  readonly target: string;
+  /** `host:port` of Admin, Audit and Approvals. */
+  readonly control: string;
+  /** The exact SPIFFE ID that the broker must prove. */
+  readonly brokerId: string;
+  /** For TLS stacks that check names and know no SPIFFE; absent: the broker's certificate has none for that. */
+  readonly brokerDnsName?: string | undefined;
+  /** Relative to the instance, or absolute. */
+  readonly trustBundle: string;
+}
+
+/**
+ * `client/<name>.json`: how one identity reaches the broker, for `--as NAME`, the demonstration and whoever writes
+ * a client of their own. Paths are relative to the instance.
+ */
+export interface ClientProfile extends Reach {
+  readonly certificate: string;
+  readonly key: string;
+  /** There as long as the file is the broker's to keep up to date. */
+  readonly maintained?: string;
+}
+
+/** Whoever takes this line out of a profile has taken the file over. */
+const MAINTAINED =
+  'rewritten when lastmile.yaml says something else: take this line out, and the file is yours alone';
+
+/** Of an instance as `lastmile init` makes it, listening on the loopback. */
+export function loopbackReach(ports: {
+  readonly workloadsPort: number;
+  readonly controlPort: number;
+}): Reach {
+  return {
+    target: `127.0.0.1:${ports.workloadsPort}`,
+    control: `127.0.0.1:${ports.controlPort}`,
+    brokerId: BROKER_ID,
+    brokerDnsName: BROKER_DNS_NAME,
+    trustBundle: 'pki/ca.crt',
+  };
+}
+
+/**
+ * Writes the profile of an identity whose certificate is `pki/<name>.crt`.
+ *
+ * @throws InitError (`NAME_TAKEN`) when there is a file of that name, which is left as it is
+ */
+export async function createClientProfile(directory: string, name: string, reach: Reach): Promise<void> {
+  const profile: ClientProfile = {
+    ...reach,
+    certificate: `pki/${name}.crt`,
+    key: `pki/${name}.key`,
+    maintained: MAINTAINED,
+  };
+  if (!(await createFile(fileOf(directory, name), text(profile)))) {
+    throw new InitError('NAME_TAKEN', `there is a profile client/${name}.json already: choose another name`);
+  }
+}
+
+/**
+ * Has every profile that is ours say how the broker is reached now, and leaves all others alone. A profile is ours as
+ * long as it says so; one of a version that did not, when it has the members and the values that were written then.
+ *
+ * @returns the names of those that were changed
+ */
+export async function followReach(directory: string, reach: Reach): Promise<readonly string[]> {
+  const changed: string[] = [];
+  for (const name of await profileNames(directory)) {
+    const bytes = await readBytes(fileOf(directory, name));
+    const profile = parseOurs(bytes, name);
+    if (profile === undefined) continue;
+    const { target, control, brokerId, brokerDnsName, trustBundle, maintained, ...own } = profile;
+    const next = text({ ...reach, ...own, maintained: MAINTAINED });
+    if (next === bytes.toString('utf8')) continue;
+    if (await replaceFile(fileOf(directory, name), next, { expected: bytes })) changed.push(name);
+  }
+  return changed;
+}
+
+/** Where the profiles that are ours say that the broker listens; undefined: there is none. */
+export async function maintainedAddresses(
+  directory: string,
+): Promise<{ readonly workloads: string; readonly control: string } | undefined> {
+  for (const name of await profileNames(directory)) {
+    const { target, control } = parseOurs(await readBytes(fileOf(directory, name)), name) ?? {};
+    if (typeof target === 'string' && typeof control === 'string') return { workloads: target, control };
+  }
+  return undefined;
+}
+
+function fileOf(directory: string, name: string): string {
+  return join(directory, 'client', `${name}.json`);
+}
+
+async function profileNames(directory: string): Promise<readonly string[]> {
+  try {
+    const files = await readdir(join(directory, 'client'), { withFileTypes: true });
+    return files
+      .filter((file) => file.isFile() && file.name.endsWith('.json'))
+      .map((file) => file.name.slice(0, -'.json'.length));
+  } catch (error) {
+    if (isFileMissing(error)) return [];
+    throw error;
+  }
+}
+
+function parseOurs(bytes: Buffer, name: string): Record<string, unknown> | undefined {
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(decodeText(bytes, name));
+  } catch (error) {
+    if (!(error instanceof SyntaxError || error instanceof InputFileError)) throw error;
+    return undefined;
+  }
+  if (typeof parsed !== 'object' || parsed === null) return undefined;
+  const profile = parsed as Record<string, unknown>;
+  return typeof profile['maintained'] === 'string' || isOfOldVersion(profile, name) ? profile : undefined;
+}
+
+/** Written before profiles said whose they are: nothing in them but the ports could differ. */
+function isOfOldVersion(profile: Record<string, unknown>, name: string): boolean {
+  const { target, control, ...rest } = profile;
+  const { target: _, control: __, ...expected } = loopbackReach({ workloadsPort: 0, controlPort: 0 });
+  return (
+    [target, control].every((address) => /^127\.0\.0\.1:\d{1,5}$/.test(String(address))) &&
+    isDeepStrictEqual(rest, { ...expected, certificate: `pki/${name}.crt`, key: `pki/${name}.key` })
+  );
+}
+
+function text(profile: ClientProfile | Record<string, unknown>): string {
+  return `${JSON.stringify(profile, null, 2)}\n`;
+}

@@ -1,0 +1,22 @@
+import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { DEVELOPMENT_MARKER, findDevelopmentMarker } from '../../common/config/file-checks.ts';
+import { findSoftHsm2 } from './module-path.ts';
+
+test('C8: what cannot be looked at is not taken for missing', () => {
+  const directory = mkdtempSync(join(tmpdir(), 'lastmile-places-'));
+  // A circle of links stands for a closed directory, which is open to root.
+  const circle = (name: string): string => {
+    symlinkSync(name, join(directory, name));
+    return join(directory, name);
+  };
+  const there = join(directory, 'there.so');
+  writeFileSync(there, '');
+  expect(findSoftHsm2([join(directory, 'missing.so'), there])).toBe(there);
+  expect(() => findSoftHsm2([circle('libsofthsm2.so'), there])).toThrow('ELOOP');
+  circle(DEVELOPMENT_MARKER);
+  expect(() => findDevelopmentMarker(there)).toThrow('ELOOP');
+  rmSync(directory, { recursive: true });
+});

@@ -1,0 +1,181 @@
+/** Renews the certificates of a development instance before they expire. */
+
+import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto';
+import { readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
+import { InputFileError } from '../../common/text/decode.ts';
+import { pemBlocks } from '../../common/text/pem.ts';
+import { readBytes, readText } from '../../common/text/read-file.ts';
+import { InitError } from './init-error.ts';
+import { requireDevelopmentInstance } from './instance.ts';
+import type { PemPair } from './pki.ts';
+
+const DAY_MS = 24 * 60 * 60 * 1000;
+/** A third of an SVID's life: whoever starts the instance now and then never meets an expired one. */
+const RENEWED_BEFORE_MS = 10 * DAY_MS;
+
+interface Renewal {
+  /** Names of the files in `pki/` that were issued anew, without `.crt`. */
+  readonly renewed: readonly string[];
+  /** Files in `pki/` that are due, and are somebody else's to renew. */
+  readonly left: readonly { readonly name: string; readonly why: string }[];
+}
+
+/**
+ * Issues anew every certificate of a development instance that expires within ten days, and that the CA beside it
+ * has issued: that is told by its signature. A certificate of any other issuer, whatever its place and its names, is
+ * left as it is, byte for byte, and so is whatever is not exactly one certificate.
+ *
+ * Key pair, subject and extensions stay as they are. One file changes, so that a client that reads in between never
+ * has a certificate beside the wrong key; a crash leaves the old certificate or the new one.
+ *
+ * @throws InitError for an instance that `lastmile init` did not make
+ */
+export async function renewSvids(directory: string, now: number = Date.now()): Promise<Renewal> {
+  await requireDevelopmentInstance(directory);
+  const renewed: string[] = [];
+  const left: { name: string; why: string }[] = [];
+  let authority: Promise<Authority | string> | undefined;
+  const issuer = (): Promise<Authority | string> => {
+    authority ??= readAuthority(directory, now);
+    return authority;
+  };
+  for (const name of await certificateNames(directory)) {
+    const outcome = await renewIfDue(join(directory, 'pki', `${name}.crt`), issuer, now);
+    if (outcome === 'renewed') renewed.push(name);
+    else if (outcome !== 'not due') left.push({ name, ...outcome });
+  }
+  return { renewed, left };
+}
+
+type Outcome = 'renewed' | 'not due' | { readonly why: string };
+
+async function renewIfDue(
+  file: string,
+  issuer: () => Promise<Authority | string>,
+  now: number,
+): Promise<Outcome> {
+  const content = await readBytes(file).catch(systemError);
+  if (typeof content === 'string') return { why: content };
+  const certificates = certificatesIn(content);
+  if (typeof certificates === 'string') return { why: certificates };
+  const [certificate, ...others] = certificates;
+  if (certificate.validToDate.getTime() - now > RENEWED_BEFORE_MS) return 'not due';
+  if (others.length > 0) return { why: 'it holds a chain, and this CA issues single certificates' };
+  const authority = await issuer();
+  if (typeof authority === 'string') return { why: authority };
+  const why = objection(certificate, authority);
+  if (why !== undefined) return { why };
+
+  const { issueAgain } = await import('./pki.ts');
+  const pem = await issueAgain(authority, certificate.toString(), now);
+  const text = content.toString('utf8').replace(PEM_CERTIFICATE, () => pem.trimEnd());
+  if (await replaceFile(file, text, { expected: content })) return 'renewed';
+  return { why: 'somebody else has just written it' };
+}
+
+/** The CA of a development instance, to issue with. @throws InitError when there is none, or none that is valid */
+export async function requireAuthority(directory: string, now: number): Promise<PemPair> {
+  const authority = await readAuthority(directory, now);
+  if (typeof authority !== 'string') return authority;
+  throw new InitError('CERTIFICATE_AUTHORITY_UNUSABLE', `nothing can be issued here: ${authority}`);
+}
+
+interface Authority extends PemPair {
+  readonly certificate: X509Certificate;
+}
+
+/** The block that a renewal replaces in place. Its BEGIN starts a line, as `pemBlocks` requires. */
+const PEM_CERTIFICATE = /(?<=^\ufeff?)-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/m;
+
+/** An entry is undefined if its block cannot be parsed. */
+function parseCertificates(text: string): (X509Certificate | undefined)[] {
+  return [...pemBlocks(text, ['CERTIFICATE'])].flatMap((block) =>
+    'problem' in block || block.body === undefined ? [] : parseCertificate(Buffer.from(block.body, 'base64')),
+  );
+}
+
+/** The CA that init made, or why there is none to issue with. Its certificate may stand in `ca.crt` among others. */
+async function readAuthority(directory: string, now: number): Promise<Authority | string> {
+  const keyPem = await readIfPresent(join(directory, 'pki', 'ca.key'));
+  if (keyPem === undefined) return 'the key of the development CA, pki/ca.key, is not there';
+  const publicKey = publicKeyOf(keyPem);
+  if (publicKey === undefined) return 'pki/ca.key is not a private key';
+  const { DEVELOPMENT_CA_NAME } = await import('./pki.ts');
+  for (const certificate of parseCertificates(
+    (await readIfPresent(join(directory, 'pki', 'ca.crt'))) ?? '',
+  )) {
+    if (certificate === undefined || !certificate.publicKey.equals(publicKey)) continue;
+    if (!certificate.ca || !certificate.subject.split('\n').includes(`CN=${DEVELOPMENT_CA_NAME}`)) {
+      return `the CA in pki/ is not the one that ${commandName('init')} made`;
+    }
+    if (certificate.validToDate.getTime() <= now) {
+      return `the development CA has expired: move the instance away and make a new one with ${lastmile`init`}`;
+    }
+    return { certificate, certificatePem: certificate.toString(), keyPem };
+  }
+  return 'pki/ca.crt holds no certificate of the key pki/ca.key';
+}
+
+/** Why a certificate is not this CA's to issue anew; undefined: it is. */
+function objection(certificate: X509Certificate, authority: Authority): string | undefined {
+  if (
+    !certificate.checkIssued(authority.certificate) ||
+    !certificate.verify(authority.certificate.publicKey)
+  ) {
+    return 'it was not issued by the CA of this instance: renew it where it comes from';
+  }
+  return certificate.ca ? 'it is the certificate of a CA' : undefined;
+}
+
+/** At least one, or what the file holds instead. */
+function certificatesIn(bytes: Buffer): readonly [X509Certificate, ...X509Certificate[]] | string {
+  const parsed = parseCertificates(bytes.toString('utf8'));
+  const readable = parsed.filter((certificate) => certificate !== undefined);
+  if (readable.length < parsed.length) return 'it holds a certificate that cannot be read';
+  const [first, ...others] = readable;
+  return first === undefined ? 'it holds no certificate in PEM' : [first, ...others];
+}
+
+/** Why a file could not be read: one that is not there for us is no reason not to serve. */
+function systemError(error: unknown): string {
+  if (error instanceof InputFileError) return error.message;
+  if (!(error instanceof Error && 'syscall' in error && 'code' in error)) throw error;
+  return `it cannot be read: ${String(error.code)}`;
+}
+
+function parseCertificate(der: Buffer): X509Certificate | undefined {
+  try {
+    return new X509Certificate(der);
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error)) throw error;
+    return undefined;
+  }
+}
+
+function publicKeyOf(keyPem: string): ReturnType<typeof createPublicKey> | undefined {
+  try {
+    return createPublicKey(createPrivateKey(keyPem));
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error)) throw error;
+    return undefined;
+  }
+}
+
+async function certificateNames(directory: string): Promise<readonly string[]> {
+  const files = await readdir(join(directory, 'pki'), { withFileTypes: true });
+  return files
+    .filter((file) => !file.isDirectory() && file.name.endsWith('.crt') && file.name !== 'ca.crt')
+    .map((file) => file.name.slice(0, -'.crt'.length));
+}
+
+async function readIfPresent(file: string): Promise<string | undefined> {
+  try {
+    return await readText(file);
+  } catch (error) {
+    if (isFileMissing(error)) return undefined;
+    throw error;
+  }
+}

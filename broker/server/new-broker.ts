@@ -1,0 +1,69 @@
+/** The new broker's side of an upgrade: see ../upgrade/messages.ts. */
+
+import { removeStateCopy } from '../state/sqlite/database.ts';
+import type { LastmileConfig } from './config/config.ts';
+import { within } from './process/within.ts';
+import { beginServing, type Serving, type Surroundings } from './serving.ts';
+import { openStandby } from './standby.ts';
+import { type Offer, reached } from './upgrade/messages.ts';
+import { Relay } from './upgrade/relay.ts';
+import { whyNoWayBack } from './upgrade/way-back.ts';
+import { openCore } from './wiring/broker.ts';
+import { Gateways } from './wiring/listening.ts';
+
+/** Longer than the old publication gateway is given. An old broker that hangs must not keep operators out for good. */
+const UNPUBLISH_MS = 5_000;
+
+/**
+ * If the old broker dies, this one goes on from wherever it is, and recovers the log as any start does.
+ *
+ * @returns undefined when it was told to stop before it held requests
+ * @throws why it cannot take over; it has let go of everything then
+ */
+export async function takeOver(
+  config: LastmileConfig,
+  offer: Offer,
+  around: Surroundings,
+): Promise<Serving | undefined> {
+  const { link, sockets, control, log } = around;
+  const { peer } = link;
+  control.cameBy(offer, await whyNoWayBack(offer));
+  const relay = new Relay(peer, () => reached('logging-in', log));
+  await using opened = new AsyncDisposableStack();
+  const standby = opened.use(await openStandby(config, offer, relay, around));
+  // Not cut short by a stop, and before anything else can fail: a login that was begun gets its outcome on record.
+  const proving = () => Promise.race([standby.report(), peer.gone.then(() => [])]);
+  await proving();
+  around.metricsListener?.starting({ isWaiting: true });
+  const gateways = opened.adopt(
+    await Gateways.start({ config, tls: standby.tls, sockets, isWaiting: true, log }),
+    (open) => open.stop(),
+  );
+  await standby.tls.startWatching();
+  await standby.catchUp();
+  peer.send('ready', { tokens: await proving() });
+  reached('ready', log);
+  await Promise.race([peer.expect('accept'), link.stopped]);
+  if (link.isStopped) return undefined;
+
+  relay.pause();
+  gateways.accept();
+  peer.send('holding', {});
+  reached('holding', log);
+  const released = await peer.expect('released');
+  const prepared = await standby.lock(released?.logSize);
+  reached('locked', log);
+  const core = opened.adopt(await openCore(config, log, { control, prepared }), (open) => open.close());
+  if (released?.credentials !== undefined) core.attesting.credentials.takeOver(released.credentials);
+  await core.announce();
+  gateways.answer('workload', core);
+  reached('answering', log);
+  await removeStateCopy(offer.stateCopy);
+  const serving = await beginServing(core, gateways, around);
+  opened.move();
+  peer.on('consumers', ({ looks }) => core.consumers.takeOver(looks));
+  peer.send('serving', {});
+  await within(UNPUBLISH_MS, peer.expect('unpublished'));
+  gateways.answer('control', core);
+  return serving;
+}

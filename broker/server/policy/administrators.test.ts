@@ -1,0 +1,44 @@
+import { writeFile } from 'node:fs/promises';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { ALICE, BOB, GovernanceFixture, policy, UNGOVERNED } from '../../../test/fakes/governance-fixture.ts';
+import type { PolicyHolder } from './policy-in-force.ts';
+
+const EVE = 'spiffe://example.org/human/eve';
+let fixture: GovernanceFixture;
+beforeEach(async () => {
+  fixture = await GovernanceFixture.make();
+});
+afterEach(() => fixture.close());
+
+const allowed = ({ current }: PolicyHolder) =>
+  [ALICE, BOB, EVE].filter(
+    (spiffeId) => current.decideMethod({ spiffeId, method: 'Admin.Unfreeze' }).effect === 'allow',
+  );
+
+it('under governance an administrator is taken away at once, and none is added', async () => {
+  const held = await fixture.open();
+  await expect(held.prepareAdministrators([ALICE, EVE])).rejects.toThrow(/governance.*eve cannot be added/);
+  (await held.prepareAdministrators([ALICE])).commit();
+  expect(allowed(held)).toEqual([ALICE]);
+  await expect(held.prepareAdministrators([ALICE, BOB])).rejects.toThrow('governance');
+});
+
+it('a workload that uses keys does not become one', async () => {
+  await writeFile(fixture.file, UNGOVERNED);
+  await expect((await fixture.open()).prepareAdministrators(['spiffe://example.org/w'])).rejects.toThrow(
+    /administrators: .*no identity may both use keys and operate/,
+  );
+});
+
+it.each([
+  ['commit', [EVE]],
+  ['undo', [ALICE, BOB]],
+] as const)('a policy that changes meanwhile waits for %s', async (end, expected) => {
+  await writeFile(fixture.file, UNGOVERNED);
+  const held = await fixture.open();
+  await writeFile(fixture.file, policy('verify', ''));
+  const [prepared, reloaded] = [held.prepareAdministrators([EVE]), held.reload()];
+  (await prepared)[end]();
+  expect(await reloaded).toBe(held.current);
+  expect(allowed(held)).toEqual(expected);
+});

@@ -1,0 +1,80 @@
+/**
+ * Whether the approvers that one policy asks for have signed its replacement by another: by their signatures, and not by
+ * the word of the broker that counted them. Who was frozen then, and what time it was, only that broker knows.
+ */
+
+import { governanceQuorum } from '../../../../policy/decide/rule-quorum.ts';
+import { type ApprovalPolicy, type ApproverKey, GOVERNANCE_RULE } from '../../../../policy/quorum.ts';
+import { pageOf } from '../../../approvals/audit/logged-use.ts';
+import {
+  type Act,
+  ActError,
+  approvalId,
+  contentProblem,
+  parseAct,
+  type VoteSignature,
+} from '../../../approvals/request/act.ts';
+import { type CastVote, countingVotes, isQuorate } from '../../../approvals/signatures/tally.ts';
+import {
+  type VerifiedVote,
+  VoteFormatError,
+  verifyVote,
+} from '../../../approvals/signatures/vote-signature.ts';
+import type { Activation, Agreement } from '../../../state/tables/activated-rows.ts';
+import { changeHeading, POLICY_ACTIVATE } from '../proposal.ts';
+
+/** @returns what is wrong, in words that follow `the activation`; undefined: they have, or nobody has to */
+export async function lackOfAgreement(
+  inForce: ApprovalPolicy,
+  { hash, by, agreement }: Pick<Activation, 'hash' | 'by' | 'agreement'>,
+): Promise<string | undefined> {
+  if (inForce.governance === undefined) return undefined;
+  const quorum = governanceQuorum(inForce.governance);
+  if (agreement === undefined) return 'has no approval, which `governance` asks for';
+  let act: Act;
+  try {
+    act = parseAct(agreement.act);
+  } catch (error) {
+    if (error instanceof ActError) return `has an approval whose act ${error.message}`;
+    throw error;
+  }
+  const isOfThis =
+    approvalId(agreement.act) === agreement.id &&
+    act.operation === POLICY_ACTIVATE &&
+    act.rule === GOVERNANCE_RULE &&
+    act.requester === by &&
+    shownIn(act, agreement).startsWith(changeHeading(inForce.hash, hash));
+  if (!isOfThis) return 'has an approval of something else';
+  const verified = await verifiedVotes(agreement);
+  const context = { policy: inForce, isFrozen: () => false, isBrokersOwn: () => false };
+  const counting = countingVotes([...verified.keys()], quorum, act, context, (vote) => verified.get(vote));
+  return isQuorate(counting, quorum)
+    ? undefined
+    : `has ${counting.length} of the ${quorum.approvals} signatures that \`governance\` asks for`;
+}
+
+function shownIn({ content }: Act, { attached = '' }: Agreement): string {
+  if (content.kind === 'shown') return content.text;
+  const bytes = Buffer.from(attached, 'base64');
+  const isAttached = content.kind === 'attached' && contentProblem(content, bytes) === undefined;
+  return isAttached ? bytes.toString() : '';
+}
+
+async function verifiedVotes({ act, votes }: Agreement): Promise<ReadonlyMap<CastVote, VerifiedVote>> {
+  const verified = new Map<CastVote, VerifiedVote>();
+  for (const row of votes) {
+    const key = JSON.parse(row.key) as ApproverKey;
+    const signature = JSON.parse(row.signature) as VoteSignature;
+    // The pages of another broker may have another name.
+    const page = pageOf(signature);
+    try {
+      const party = page && { id: page.hostname, origins: [page.origin] };
+      const verification = await verifyVote(signature, key, act, party);
+      if (verification !== undefined)
+        verified.set({ approver: row.approver, key, signature, leafIndex: 0 }, verification);
+    } catch (error) {
+      if (!(error instanceof VoteFormatError)) throw error;
+    }
+  }
+  return verified;
+}

@@ -1,0 +1,223 @@
+/** What operators ask of the policy of a cluster: that another be kept and agreed to, and come into force in one of three ways. */
+
+import { randomUUID } from 'node:crypto';
+import { governedChange } from '../../../../policy/decide/governance.ts';
+import type { ApprovalUse, AskedApprovals, Petition } from '../../../approvals/request/petition.ts';
+import { commandName } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Activated, Activation, Agreement, StagePlan } from '../../../state/tables/activated-rows.ts';
+import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
+import { firstDifferences } from '../activations.ts';
+import { policyHash } from '../history.ts';
+import { asRequest, type PolicyProposal } from '../policy-in-force.ts';
+import { policyPetition } from '../proposal.ts';
+import { compileInSlices } from '../reader.ts';
+import type { Believed } from './chain.ts';
+import { type Following, type FollowingOptions, underWay } from './following.ts';
+import { after } from './staging.ts';
+import { activatedText, pack } from './texts.ts';
+
+export interface ChangingOptions extends FollowingOptions {
+  /** Undefined until they are open. */
+  readonly approvals: () => AskedApprovals | undefined;
+  readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
+}
+
+/** Undefined: at once if it only takes away, and otherwise not at all. */
+export type Rollout = StagePlan | 'at-once' | undefined;
+
+/** Among the differences that approvers sign: an approval of a change in stages is none of the same change at once. */
+const AT_ONCE = 'may come into force at all brokers at once, without stages';
+/** A stage that is shorter, or asks for no traffic, needs the approval of a change at once. */
+const LEAST_HOLD_MS = 60_000;
+/** A tenant's file reaches its own keys alone, which may see no traffic at all; and nobody else's change gets by meanwhile. */
+const AMENDMENT: StagePlan = { steps: [1], holdMs: LEAST_HOLD_MS, minRequests: 0, expectsDenials: false };
+
+interface Wish {
+  readonly by: string;
+  readonly why: string;
+  readonly rollout: Rollout;
+  /** Of a tenant, who does not end the stage of another. */
+  readonly isAmendment: boolean;
+}
+
+interface Change {
+  readonly differences: readonly string[];
+  /** Why it is not proven to be narrower; undefined: it is. */
+  readonly gain: string | undefined;
+  readonly governed: { readonly petition: Petition; readonly approvals: AskedApprovals } | undefined;
+}
+
+export class Changing {
+  readonly #options: ChangingOptions;
+  readonly #following: Following;
+
+  constructor(options: ChangingOptions, following: Following) {
+    this.#options = options;
+    this.#following = following;
+  }
+
+  /** @throws Failure REQUEST_INVALID with every mistake in it; STATE_UNAVAILABLE */
+  async propose(bytes: Uint8Array, by: string, why: string, isAtOnce: boolean): Promise<PolicyProposal> {
+    const { inForce } = await this.#believed();
+    const hash = policyHash(bytes);
+    if (hash === inForce.hash) throw new Failure('REQUEST_INVALID', 'this policy is in force');
+    const { differences, gain, governed } = await this.#examine(bytes, inForce, by, isAtOnce);
+    const { id, isApproved } = (await governed?.approvals.ask({ ...governed.petition, why })) ?? NOBODY_ASKED;
+    await this.#options.store.propose(await pack(bytes));
+    return { policyHash: hash, differences, approval: id, isApproved, possibleGain: gain };
+  }
+
+  /**
+   * Resolves when it is in force here, or its stage has begun.
+   *
+   * @throws Failure CONFLICT, REQUEST_INVALID, APPROVAL_REQUIRED, STATE_UNAVAILABLE
+   */
+  async activate(bytes: Uint8Array, by: string, why: string, rollout: Rollout): Promise<Activation> {
+    return this.#activate(await this.#believed(), bytes, { by, why, rollout, isAmendment: false });
+  }
+
+  /** The same of what `edit` makes of the policy in force: at once if it only takes away, otherwise in a short stage. */
+  async amend(edit: (inForce: Uint8Array) => Uint8Array, by: string, why: string): Promise<Activation> {
+    const believed = await this.#believed();
+    refuseDuringStage(believed.latest);
+    // Whether they may is decided by the policy in force here.
+    if (this.#options.holder.current.hash !== believed.inForce.hash)
+      throw new Failure('CONFLICT', 'another policy is coming into force');
+    const bytes = edit(await activatedText(this.#options.store, believed.inForce.hash));
+    return this.#activate(believed, bytes, { by, why, rollout: undefined, isAmendment: true });
+  }
+
+  async #activate(
+    { latest, inForce, objection }: Believed,
+    bytes: Uint8Array,
+    wish: Wish,
+  ): Promise<Activation> {
+    const { by, why, rollout, isAmendment } = wish;
+    const hash = policyHash(bytes);
+    if (hash === inForce.hash && objection === undefined) {
+      refuseDuringStage(latest);
+      return inForce;
+    }
+    const isHasty =
+      typeof rollout !== 'object' || rollout.holdMs < LEAST_HOLD_MS || rollout.minRequests === 0;
+    const { differences, gain, governed } = await this.#examine(bytes, inForce, by, isHasty);
+    const chosen = rollout ?? (gain === undefined ? 'at-once' : isAmendment ? AMENDMENT : undefined);
+    if (chosen === undefined)
+      throw new Failure(
+        'REQUEST_INVALID',
+        `somebody may gain by this policy (${gain}), so it goes in stages: say --stage 1,all, or --at-once`,
+      );
+    const plan = chosen === 'at-once' ? undefined : chosen;
+    const way = plan !== undefined ? 'staged' : gain === undefined ? 'narrower' : 'at-once';
+    const overtakes = way === 'narrower' && !isAmendment;
+    if (!overtakes) refuseDuringStage(latest);
+    if (way === 'staged' && !this.#options.cluster.peers().some(({ isLive }) => isLive))
+      throw new Failure(
+        'CONFLICT',
+        'no other broker is there to compare a stage with: start one, or say --at-once',
+      );
+    const { origin } = this.#options.cluster;
+    const asked = { id: randomUUID(), hash, before: inForce.hash, way, by, why, origin } as const;
+    const approval = await governed?.approvals.take(governed.petition);
+    let activation: Activation;
+    try {
+      const agreement = approval && (await this.#agreement(approval.id, governed!.petition));
+      activation = { ...asked, ...firstDifferences(differences), agreement };
+      // What the others would refuse is not sent to them.
+      const lack = await this.#options.chain.objection(inForce, activation, latest.number + 1);
+      if (lack !== undefined) throw new Failure('CONFLICT', lack);
+      if (approval !== undefined) this.#following.approvals.set(activation.id, approval);
+      await this.#commit(latest.inForce, activation, { plan, overtakes, bytes, approval });
+    } catch (error) {
+      if (error instanceof Failure && error.performed === 'no') await approval?.giveBack();
+      else approval?.keep();
+      throw error;
+    }
+    approval?.keep();
+    await this.#following.catchUp().catch((cause: unknown) => {
+      const message = `the cluster has activated it, and this broker does not go by it yet: ${commandName('status')} says why`;
+      throw new Failure('STATE_UNAVAILABLE', message, { performed: 'yes', cause });
+    });
+    return activation;
+  }
+
+  async #believed(): Promise<Believed> {
+    await this.#options.store.freshNumber();
+    return this.#options.chain.read();
+  }
+
+  async #examine(bytes: Uint8Array, inForce: Activation, by: string, isAtOnce: boolean): Promise<Change> {
+    const { store, chain, holder } = this.#options;
+    const hash = policyHash(bytes);
+    const reading = await holder.examine(bytes, await activatedText(store, inForce.hash));
+    await compileInSlices(reading.loaded, hash).catch(asRequest);
+    if (!reading.isCompared)
+      throw new Failure('CONFLICT', 'this broker cannot read the policy in force: ask another');
+    const { differences, possibleGain: gain } = reading;
+    const allowance = governedChange(await chain.policy(inForce.hash), { hash });
+    if (allowance === undefined) return { differences, gain, governed: undefined };
+    const approvals = this.#options.approvals();
+    if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
+    const shown = isAtOnce && gain !== undefined ? [AT_ONCE, ...differences] : differences;
+    const petition = policyPetition({ by, before: inForce.hash, after: hash, differences: shown, allowance });
+    return { differences: shown, gain, governed: { petition, approvals } };
+  }
+
+  async #agreement(id: string, { attachment }: Petition): Promise<Agreement> {
+    const { votes: rows } = this.#options;
+    const act = (await rows.find(id))?.act ?? '';
+    const votes = (await rows.votes([id])).map(({ approver, key, signature }) => ({
+      approver,
+      key,
+      signature,
+    }));
+    // It may be cut within a character.
+    return { id, act, votes, attached: attachment && Buffer.from(attachment).toString('base64') };
+  }
+
+  /** Again for as long as nothing but a stage has moved meanwhile. */
+  async #commit(
+    seen: Activation,
+    activation: Activation,
+    how: {
+      readonly plan: StagePlan | undefined;
+      readonly overtakes: boolean;
+      readonly bytes: Uint8Array;
+      readonly approval: ApprovalUse | undefined;
+    },
+  ): Promise<void> {
+    const { plan, overtakes, bytes, approval } = how;
+    const { store } = this.#options;
+    const text = await pack(bytes);
+    for (let isDone = false; !isDone; ) {
+      const latest = (await store.from(await store.number())).at(-1)!;
+      const { id, hash, by, origin } = latest.inForce;
+      if (id !== seen.id)
+        throw new Failure('CONFLICT', `${by} has activated ${hash} at ${origin} meanwhile: it is in force`);
+      if (!overtakes) refuseDuringStage(latest);
+      const objection = approval?.objection();
+      if (objection !== undefined) throw objection;
+      isDone = await store.change(changed(latest, activation, plan), text);
+    }
+  }
+}
+
+const NOBODY_ASKED = { id: '', isApproved: true } as const;
+
+function changed(latest: Activated, activation: Activation, plan: StagePlan | undefined): Activated {
+  if (plan !== undefined) return after(latest, { activation, plan, step: 0, brokers: [], finding: '' });
+  const stage = underWay(latest);
+  if (stage === undefined) return { ...latest, number: latest.number + 1, inForce: activation };
+  const finding = `by the narrower policy ${activation.hash}`;
+  return { ...after(latest, { ...stage, outcome: 'overtaken', finding }), inForce: activation };
+}
+
+function refuseDuringStage(latest: Activated): void {
+  const staged = underWay(latest)?.activation;
+  if (staged !== undefined)
+    throw new Failure(
+      'CONFLICT',
+      `${latest.inForce.hash} is in force, and ${staged.by} is staging ${staged.hash}: wait for its end, or end it by ${commandName('policy abort')}`,
+    );
+}

@@ -1,0 +1,242 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { Person } from '../../../../test/fakes/approval-fixture.ts';
+import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
+import {
+  APPROVERS,
+  OPERATOR,
+  type PolicyBroker,
+  PolicyCluster,
+  signing,
+  WORKLOAD,
+} from '../../../../test/fakes/policy-cluster.ts';
+import { StateStore } from '../../../state/sqlite/database.ts';
+import { portOf } from '../../../state/sqlite/port.ts';
+import { ActivatedRows, type Agreement } from '../../../state/tables/activated-rows.ts';
+import { FollowedRows } from '../../../state/tables/policy-cursor-rows.ts';
+import { PolicyRows } from '../../../state/tables/policy-rows.ts';
+import { pack } from './texts.ts';
+
+const [NONE, ONE, TWO] = [signing([]), signing(['k']), signing(['k', 'l'])];
+const has = (broker: PolicyBroker, text: string) => broker.until(() => broker.hash === hashOf(text));
+const isTroubled = ({ policy }: PolicyBroker) => policy.warnings().length > 0;
+
+describe('the policy of a cluster', () => {
+  it("is the founder's, whatever the file of another says, at a start or later", async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = all.brokers;
+    writeFileSync(b.file, TWO);
+    await all.start([a, b]);
+    expect([b.hash, b.policy.holder.refusal]).toEqual([
+      hashOf(ONE),
+      expect.stringContaining('no file changes'),
+    ]);
+    expect(b.recorded('activate')).toMatchObject([{ after: hashOf(ONE), way: 'founded', origin: 'a' }]);
+
+    writeFileSync(a.file, TWO);
+    await expect(a.policy.holder.reload()).rejects.toThrow('not the policy of the cluster');
+    await a.stop();
+    const journal = all.members.database.connect();
+    journal.isCut = true;
+    await a.start({ journal });
+    expect([a.hash, a.recorded('activate').length]).toEqual([hashOf(ONE), 1]);
+    await expect(a.activate(NONE)).rejects.toMatchObject({ reason: 'STATE_UNAVAILABLE' });
+  });
+
+  it('comes to all at once where it only takes away, and to one that was away when it is back', async () => {
+    await using all = new PolicyCluster(TWO);
+    const [a, b, c] = all.brokers;
+    await all.start();
+    await c.stop();
+    writeFileSync(a.file, 'an edit');
+    const proposal = await a.policy.propose(Buffer.from(ONE), OPERATOR, '', false);
+    expect(proposal.possibleGain).toBeUndefined();
+    await b.policy.activate(proposal.policyHash, OPERATOR, 'INC-1', undefined);
+    expect(b.hash).toBe(hashOf(ONE));
+    await has(a, ONE);
+    await c.start();
+    for (const broker of all.brokers) {
+      expect(broker.recorded('activate').slice(1)).toMatchObject([
+        {
+          before: hashOf(TWO),
+          after: hashOf(ONE),
+          by: OPERATOR,
+          why: 'INC-1',
+          way: 'narrower',
+          origin: 'b',
+          differences: proposal.differences,
+        },
+      ]);
+      expect(String(await broker.policy.holder.read(''))).toBe(ONE);
+    }
+    await a.stop();
+    expect(all.brokers.map(({ file }) => readFileSync(file, 'utf8'))).toEqual(['an edit', ONE, ONE]);
+    await expect(b.activate(TWO)).rejects.toThrow('somebody may gain by this policy (the rule `l` is new)');
+  });
+
+  it('is changed by one of two who ask at once', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = all.brokers;
+    await all.start([a, b]);
+    // Neither gets as far as the journal before both have seen what is in force.
+    const both = Promise.withResolvers<void>();
+    let arrived = 0;
+    for (const {
+      policy: { holder },
+    } of [a, b]) {
+      const examine = holder.examine.bind(holder);
+      holder.examine = async (...asked) => {
+        if (++arrived === 2) both.resolve();
+        await both.promise;
+        return examine(...asked);
+      };
+    }
+    const ends = await Promise.allSettled([a.activate(TWO, 'at-once'), b.activate(NONE)]);
+    expect(ends.filter(({ status }) => status === 'rejected')).toMatchObject([
+      { reason: { reason: 'CONFLICT' } },
+    ]);
+    await Promise.all([a, b].map((one) => has(one, ends[0].status === 'fulfilled' ? TWO : NONE)));
+  });
+
+  it('is not confirmed by a broker that cannot load it, until another comes', async () => {
+    await using all = new PolicyCluster(NONE);
+    const [a, b] = all.brokers;
+    b.administrators = [WORKLOAD];
+    await all.start([a, b]);
+    await a.activate(ONE, 'at-once');
+    await b.until(() => isTroubled(b));
+    expect([b.hash, b.policy.warnings()]).toEqual([
+      hashOf(NONE),
+      [expect.stringContaining('no identity may both')],
+    ]);
+    await expect(b.member.cluster.catchUp()).rejects.toMatchObject({ reason: 'STATE_UNAVAILABLE' });
+    expect(a.member.cluster.peers()[0]!.version).toBeLessThan(a.member.cluster.version);
+    await a.activate(NONE);
+    await a.until(() => a.member.cluster.peers()[0]!.version === a.member.cluster.version);
+    expect(b.policy.warnings()).toEqual([]);
+  });
+
+  it('is forgotten by a broker that goes on alone', async () => {
+    const store = new StateStore(':memory:');
+    const [rows, followed] = [new ActivatedRows(store), new FollowedRows(store)];
+    rows.found(forged(ONE, undefined), await pack(Buffer.from(ONE)));
+    followed.put(1);
+    followed.forgetCluster();
+    expect([rows.number(), rows.text(hashOf(ONE)), followed.number()]).toEqual([0, undefined, undefined]);
+  });
+});
+
+function forged(text: string, agreement: Agreement | undefined) {
+  const told = { by: OPERATOR, why: '', origin: 'c', differences: [], furtherDifferences: 0 };
+  return {
+    id: crypto.randomUUID(),
+    hash: hashOf(text),
+    before: '',
+    way: 'at-once',
+    ...told,
+    agreement,
+  } as const;
+}
+
+describe('under governance', () => {
+  const [ONE, TWO, THREE] = [signing(['k'], true), signing(['k', 'l'], true), signing(['m'], true)];
+
+  it('a change at once needs an approval that says so', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = all.brokers;
+    await all.start([a, b]);
+    const inStages = await a.policy.propose(Buffer.from(TWO), OPERATOR, '', false);
+    await all.signers.approve(inStages.approval);
+    const hasty = { steps: [1], holdMs: 1000, minRequests: 100, expectsDenials: false };
+    for (const rollout of ['at-once', hasty] as const)
+      await expect(b.activate(TWO, rollout)).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+    const [id, act] = [...all.signers.acts][1]!;
+    expect(act).toContain('at all brokers at once, without stages');
+    await all.signers.approve(id);
+    await b.activate(TWO, 'at-once');
+    await has(a, TWO);
+    expect(b.recorded('activate').at(-1)).toMatchObject({ way: 'at-once', approval: { id }, approvalId: id });
+    expect(a.recorded('activate').at(-1)).toMatchObject({ approvalId: id });
+    expect(a.recorded('activate').at(-1)).not.toHaveProperty('approval');
+  });
+
+  it('a broker goes by the signatures, and not by the word of another', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b, c] = all.brokers;
+    await all.start([a, b]);
+    await b.stop();
+    const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
+    const send = async (text: string, agreement?: Agreement) => {
+      const inForce = forged(text, agreement);
+      await rogue.change({ number: (await rogue.freshNumber()) + 1, inForce }, await pack(Buffer.from(text)));
+    };
+    const refused = (words: string) => a.until(() => a.policy.warnings().some((one) => one.includes(words)));
+    const { approval } = await a.policy.propose(Buffer.from(TWO), OPERATOR, '', true);
+
+    await send(signing(['k', 'l']));
+    await refused('has no approval');
+    // Nor is what follows a refused one any better, though that had no governance.
+    await send(TWO, await all.signers.approve(approval, [APPROVERS[0]!, new Person('ben')]));
+    await refused('has 1 of the 2 signatures');
+    const agreement = await all.signers.approve(approval);
+    await send(TWO, agreement);
+    await refused('was used before');
+    const other = await a.policy.propose(Buffer.from(TWO), OPERATOR, '', false);
+    await send(THREE, await all.signers.approve(other.approval));
+    await refused('an approval of something else');
+    expect(a.recorded('activate')).toHaveLength(1);
+    await expect(b.start()).rejects.toThrow('an approval of something else');
+    await all.members.stop(b.member);
+
+    await a.activate(ONE, 'at-once');
+    await b.start();
+    expect([a.hash, b.hash, a.policy.warnings()]).toEqual([hashOf(ONE), hashOf(ONE), []]);
+  });
+
+  it.each([
+    ['of the activation in force', 'has no approval'],
+    ['and the approval of an earlier activation', 'was used before'],
+  ])('a broker is not taken in by the id %s', async (_what, words) => {
+    await using all = new PolicyCluster(ONE);
+    const [a, , c] = all.brokers;
+    await all.start([a]);
+    for (const text of [TWO, ONE]) {
+      await all.signers.approve((await a.policy.propose(Buffer.from(text), OPERATOR, '', true)).approval);
+      await a.activate(text, 'at-once');
+    }
+    const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
+    const number = (await rogue.freshNumber()) + 1;
+    const [earlier, last] = await rogue.from(2);
+    const inForce =
+      words === 'was used before' ? earlier!.inForce : { ...forged(TWO, undefined), id: last!.inForce.id };
+    await rogue.change({ number, inForce });
+    await a.until(() => isTroubled(a) || a.hash === hashOf(TWO));
+    expect([a.hash, a.policy.warnings()]).toEqual([hashOf(ONE), [expect.stringContaining(words)]]);
+  });
+
+  it('a broker refuses the approval of an aborted stage', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b, c] = all.brokers;
+    await all.start([a, b]);
+    await all.signers.approve((await a.policy.propose(Buffer.from(TWO), OPERATOR, '', false)).approval);
+    await a.activate(TWO, { steps: [1], holdMs: 60_000, minRequests: 10, expectsDenials: false });
+    await a.policy.abort(OPERATOR, 'called off');
+    const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
+    const [last] = await rogue.from(await rogue.freshNumber());
+    await rogue.change({ number: last!.number + 1, inForce: last!.stage!.activation });
+    await a.until(() => isTroubled(a) || a.hash === hashOf(TWO));
+    expect([a.hash, a.policy.warnings()]).toEqual([
+      hashOf(ONE),
+      [expect.stringContaining('was used before')],
+    ]);
+  });
+
+  it('a broker does not get rid of its policy by joining a cluster', async () => {
+    await using all = new PolicyCluster(signing(['k']));
+    const [a, b] = all.brokers;
+    await a.start();
+    const store = new StateStore(':memory:');
+    new PolicyRows(store).settle({ hash: hashOf(ONE), isGoverned: true });
+    await expect(b.start({ store })).rejects.toThrow('was never that of the cluster');
+  });
+});

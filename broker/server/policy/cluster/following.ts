@@ -1,0 +1,249 @@
+/** Keeps the policy in force at one broker what its cluster has activated, or has staged there. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Log } from '../../../common/telemetry/log.ts';
+import type { Cluster } from '../../../state/cluster/cluster.ts';
+import {
+  type Activated,
+  ActivatedRows,
+  type ActivatedStore,
+  type Activation,
+  type Stage,
+} from '../../../state/tables/activated-rows.ts';
+import type { ActivationNote, PolicyLog } from '../activations.ts';
+import type { PolicyHolder } from '../policy-in-force.ts';
+import { compileInSlices, compileWhileServing } from '../reader.ts';
+import type { Believed, Chain } from './chain.ts';
+import { activatedText } from './texts.ts';
+import { foresee, Trial } from './trial.ts';
+
+export interface FollowingOptions {
+  readonly cluster: Cluster;
+  readonly store: ActivatedStore;
+  readonly chain: Chain;
+  readonly holder: PolicyHolder;
+  readonly audit: PolicyLog & { readonly size: number };
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+  readonly log: Log;
+}
+
+/** The name of a broker's `StageReport` in its heartbeat. */
+export const STAGE_REPORT = 'policyStage';
+/** A staged broker that is out of touch for so long goes back by itself, and the others take the stage back without it. */
+export const SILENT_MS = 10_000;
+/** `Cluster.catchUp` waits no longer than this for a large policy to load. */
+const LOAD_MS = 500;
+/** One that could not be loaded is not read again at every look. */
+const RETRY_MS = 2000;
+const LOADING = 'the policy that was activated is still being read';
+const STAGE_ENTRY = { kind: 'policy', subject: 'lastmile', operation: 'stage', decision: 'allow' } as const;
+
+export function underWay({ stage }: Activated): Stage | undefined {
+  return stage?.outcome === undefined ? stage : undefined;
+}
+
+/** @param own hash of what this broker has in force */
+export function noteOf(
+  activation: Activation,
+  { stage }: Activated,
+  own: string | undefined,
+): ActivationNote {
+  const { by, why, way, origin, agreement, differences, furtherDifferences } = activation;
+  const isBack =
+    stage !== undefined && own === stage.activation.hash && activation.hash === stage.activation.before;
+  if (isBack) return { by: 'lastmile', differences: [], cluster: { way: 'went-back', origin } };
+  return {
+    by,
+    // They are those from the policy before it, which a broker that was away may never have had.
+    ...(activation.before === own ? { differences, furtherDifferences } : { differences: [] }),
+    cluster: { way, origin, why, ...(agreement === undefined ? {} : { approvalId: agreement.id }) },
+  };
+}
+
+export class Following {
+  readonly #options: FollowingOptions;
+  readonly #ended = new AbortController();
+  believed: Believed;
+  trial: Trial | undefined;
+  /** Why this broker does not go by what the cluster has activated; undefined: it does. */
+  trouble: string | undefined;
+  /** What the entry of an activation that was asked for here cites of its approval, once. */
+  readonly approvals = new Map<string, NonNullable<ActivationNote['approval']>>();
+  #tail: Promise<unknown> = Promise.resolve();
+  #preparing: Promise<unknown> = Promise.resolve();
+  /** Turns that wait or run. */
+  #open = 0;
+  #restsUntil = 0;
+  #listening: Disposable | undefined;
+  /** Number of the last change that the log tells of, as far as it is of a stage. */
+  #recorded: number;
+  #recordedStage: string;
+
+  constructor(options: FollowingOptions, believed: Believed) {
+    this.#options = options;
+    this.believed = believed;
+    this.#recorded = believed.latest.number;
+    this.#recordedStage = placeOf(believed.latest.stage);
+  }
+
+  /** @throws when this broker cannot go by the policy of its cluster */
+  async start(): Promise<void> {
+    const stage = underWay(this.believed.latest);
+    // It may have died of the staged policy, and has lost what it had counted.
+    if (stage?.brokers.includes(this.#options.cluster.origin) === true)
+      this.#trialOf(stage).fault = 'was restarted during the stage';
+    await this.#inTurn();
+    this.#listen();
+  }
+
+  /** After a change that this broker has made itself, of which nobody tells it. */
+  async catchUp(): Promise<void> {
+    try {
+      await this.#inTurn();
+    } catch (error) {
+      // Told anew, so that it is tried again, and the view ages meanwhile.
+      this.#listen();
+      throw error;
+    } finally {
+      this.#options.cluster.announce();
+    }
+  }
+
+  /** This broker goes back, and says why until the stage has ended. */
+  giveUp(trial: Trial, fault: string): void {
+    if (trial.fault !== undefined || this.#ended.signal.aborted) return;
+    trial.fault = fault;
+    this.#options.log('warn', 'a staged policy is given up here', { why: fault });
+    // What fails is in `trouble`.
+    void Promise.allSettled([this.catchUp()]);
+  }
+
+  async close(): Promise<void> {
+    this.#ended.abort();
+    this.#listening?.[Symbol.dispose]();
+    await Promise.all([this.#tail, this.#preparing]);
+  }
+
+  #listen(): void {
+    this.#listening?.[Symbol.dispose]();
+    if (this.#ended.signal.aborted) return;
+    const { cluster, store } = this.#options;
+    this.#listening = cluster.follow(ActivatedRows, async () => {
+      const isSame = (await store.number()) === this.believed.latest.number && this.#open === 0;
+      if (isSame && this.trouble === undefined) return;
+      if (isSame && performance.now() < this.#restsUntil) throw new Error(this.trouble);
+      if (this.#open > 1) throw new Error(LOADING);
+      const done = new AbortController();
+      const turn = this.#inTurn().finally(() => done.abort());
+      const isLate = sleep(LOAD_MS, true, { signal: done.signal }).catch(() => false);
+      if (await Promise.race([turn, isLate])) throw new Error(LOADING);
+      await turn;
+    });
+  }
+
+  #inTurn(): Promise<void> {
+    this.#open++;
+    const turn = this.#tail.then(async () => {
+      try {
+        if (!this.#ended.signal.aborted) await this.#follow();
+        this.trouble = undefined;
+      } catch (error) {
+        this.trouble = error instanceof Error ? error.message : String(error);
+        this.#restsUntil = performance.now() + RETRY_MS;
+        throw error;
+      } finally {
+        this.#open--;
+      }
+    });
+    this.#tail = Promise.allSettled([turn]);
+    return turn;
+  }
+
+  async #follow(): Promise<void> {
+    const { cluster, store, chain, holder } = this.#options;
+    const believed = await chain.read();
+    const { latest, inForce, objection } = believed;
+    const stage = objection === undefined ? underWay(latest) : undefined;
+    const trial = stage && this.#trialOf(stage, believed);
+    if (trial === undefined) this.trial = undefined;
+    const isStaged = stage?.brokers.includes(cluster.origin) === true;
+    if (isStaged && trial !== undefined) trial.fault ??= await this.#refusal(inForce, stage, latest);
+    const wanted = isStaged && trial?.fault === undefined ? stage.activation : inForce;
+    try {
+      if (wanted.hash !== holder.current.hash) {
+        const note = {
+          ...noteOf(wanted, latest, holder.current.hash),
+          approval: this.approvals.get(wanted.id),
+        };
+        await holder.adopt(await activatedText(store, wanted.hash), note);
+        this.approvals.clear();
+      }
+      if (stage !== undefined) trial?.enter(stage.step);
+    } finally {
+      // A steward that cannot load a policy still has to take stages back.
+      this.believed = believed;
+    }
+    await holder.goWithCluster(inForce.hash);
+    await this.#recordStages();
+    if (objection !== undefined) throw new Error(objection);
+  }
+
+  async #refusal(
+    inForce: Activation,
+    { activation }: Stage,
+    { number }: Activated,
+  ): Promise<string | undefined> {
+    const objection = await this.#options.chain.objection(inForce, activation, number);
+    return objection && `refuses it: ${objection}`;
+  }
+
+  #trialOf(stage: Stage, believed: Believed = this.believed): Trial {
+    if (this.trial?.id === stage.activation.id) return this.trial;
+    const trial = new Trial(stage.activation.id, this.#options.now);
+    this.trial = trial;
+    this.#preparing = this.#preparing
+      .then(() => this.#prepare(trial, stage, believed))
+      .catch((error) => this.giveUp(trial, `cannot take it up: ${String(error).slice(0, 512)}`));
+    return trial;
+  }
+
+  /** Reads it as a policy that is new here, with this broker's own issuers and administrators. */
+  async #prepare(trial: Trial, stage: Stage, { inForce: before, latest }: Believed): Promise<void> {
+    const { cluster, store, holder, audit } = this.#options;
+    if (trial !== this.trial || trial.fault !== undefined) return;
+    const refusal = await this.#refusal(before, stage, latest);
+    if (refusal !== undefined) return this.giveUp(trial, refusal);
+    const { hash } = stage.activation;
+    const { loaded } = await holder.examine(await activatedText(store, hash));
+    const staged = await compileInSlices(loaded, hash);
+    const inForce =
+      holder.current.hash === before.hash
+        ? holder.current
+        : (await compileWhileServing(await activatedText(store, before.hash), {})).policy;
+    trial.foreseen = await foresee(audit, { inForce, staged }, this.#ended.signal);
+    cluster.announce();
+  }
+
+  /** Every broker tells of every step: whichever has decided it may be dead a moment later. */
+  async #recordStages(): Promise<void> {
+    const { store, audit, log } = this.#options;
+    for (const { number, stage } of await store.from(this.#recorded + 1)) {
+      if (stage !== undefined && placeOf(stage) !== this.#recordedStage) {
+        const { activation, plan, step, brokers, outcome } = stage;
+        const { hash: after, before, by, why, origin, agreement } = activation;
+        const detail = { before, after, by, why, origin, approvalId: agreement?.id, ...plan, step, brokers };
+        const finding = { outcome, finding: stage.finding.slice(0, 1024) };
+        await audit.append({ ...STAGE_ENTRY, detail: { ...detail, ...finding } });
+        if (outcome === 'went-back')
+          log('warn', 'a staged policy has gone back', { hash: after, why: stage.finding });
+      }
+      this.#recorded = number;
+      this.#recordedStage = placeOf(stage);
+    }
+  }
+}
+
+function placeOf(stage: Stage | undefined): string {
+  return stage === undefined ? '' : `${stage.activation.id} ${stage.step} ${stage.outcome}`;
+}

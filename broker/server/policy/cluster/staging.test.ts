@@ -1,0 +1,193 @@
+import { readFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { PolicyError } from '../../../../policy/source/source-issue.ts';
+import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
+import {
+  OPERATOR,
+  type PolicyBroker,
+  PolicyCluster,
+  signing,
+  WORKLOAD,
+} from '../../../../test/fakes/policy-cluster.ts';
+import type { Reason } from '../../../proto/reasons.ts';
+
+const [NONE, ONE, TWO] = [signing([]), signing(['k']), signing(['k', 'l'])];
+const PLAN = { steps: [1], holdMs: 60_000, minRequests: 10, expectsDenials: false };
+
+const isIn = (broker: PolicyBroker, state: string, step?: number) =>
+  broker.until(() => {
+    const stage = broker.policy.stage();
+    return stage?.state === state && (step ?? stage.step) === stage.step;
+  });
+const allIn = (brokers: readonly PolicyBroker[], state: string, step?: number) =>
+  Promise.all(brokers.map((one) => isIn(one, state, step)));
+
+function serve({ policy }: PolicyBroker, reason?: Reason, method = 'Sign'): void {
+  for (let i = 0; i < 10; i++) policy.count(method, reason, 1);
+}
+
+/** `TWO` is in force at the second broker, and `ONE` at the first. */
+async function staged(all: PolicyCluster): Promise<readonly [PolicyBroker, PolicyBroker]> {
+  const [a, b] = all.brokers;
+  await all.start([a, b]);
+  await b.activate(TWO, PLAN);
+  await allIn([a, b], 'holding');
+  expect([a.hash, b.hash]).toEqual([hashOf(ONE), hashOf(TWO)]);
+  return [a, b];
+}
+
+// Each policy that is new is read in a thread of its own, at each broker.
+describe('a stage', { timeout: 90_000 }, () => {
+  it('goes on step by step, on record at all, and each checks the signatures', async () => {
+    const [before, next] = [signing(['k'], true), signing(['k', 'l'], true)];
+    await using all = new PolicyCluster(before);
+    const [a, b, c] = all.brokers;
+    await all.start();
+    const { approval } = await c.policy.propose(Buffer.from(next), OPERATOR, '', false);
+    await all.signers.approve(approval);
+    expect(await c.activate(next, { ...PLAN, steps: [1, 2] })).toMatchObject({
+      stage: { policyHash: hashOf(next) },
+    });
+    for (const [step, texts] of [
+      [1, [before, before, next]],
+      [2, [next, before, next]],
+    ] as const) {
+      await allIn(all.brokers, 'holding', step);
+      expect([a.hash, b.hash, c.hash]).toEqual(texts.map(hashOf));
+      expect(readFileSync(c.file, 'utf8')).toBe(before);
+      serve(c);
+      all.now += PLAN.holdMs;
+    }
+    await allIn(all.brokers, 'completed');
+    expect(c.recorded('activate').at(-1)).toMatchObject({ approval: { id: approval } });
+    for (const broker of all.brokers) {
+      await broker.stop();
+      expect(broker.recorded('activate').slice(1)).toMatchObject([{ after: hashOf(next), way: 'staged' }]);
+      expect(broker.recorded('stage')).toMatchObject([
+        { step: 0, by: OPERATOR, why: 'CHG-1' },
+        { step: 1, brokers: ['c'] },
+        { step: 2, brokers: ['c', 'a'] },
+        { outcome: 'completed', finding: expect.stringContaining('0 of 10 requests denied at c, a') },
+      ]);
+      expect(readFileSync(broker.file, 'utf8')).toBe(next);
+    }
+  });
+
+  it.each<[string, (staged: PolicyBroker, all: PolicyCluster) => unknown, string]>([
+    ['it refuses more', (b) => serve(b, 'POLICY_DENIED'), '10 of 10 requests denied at b'],
+    [
+      'nothing but reads has tried it',
+      (b, all) => {
+        serve(b, undefined, 'ListKeys');
+        all.now += PLAN.holdMs;
+      },
+      'too little traffic to show anything: 0 requests',
+    ],
+    [
+      'its broker is restarted',
+      async (b) => {
+        // As after a kill, the others hear nothing of an end.
+        b.member.line.isCut = true;
+        await b.stop();
+        await b.start();
+        expect(b.hash).toBe(hashOf(ONE));
+      },
+      'b ',
+    ],
+    [
+      'its broker is out of touch',
+      (b) => {
+        b.awayMs = 10_001;
+      },
+      'b was out of touch',
+    ],
+  ])('goes back when %s', async (_what, happens, words) => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = await staged(all);
+    await happens(b, all);
+    await allIn([a, b], 'went-back');
+    expect([a.hash, b.hash, a.policy.stage()?.finding]).toEqual([
+      hashOf(ONE),
+      hashOf(ONE),
+      expect.stringContaining(words),
+    ]);
+    expect(b.recorded('activate').at(-1)).toMatchObject({
+      before: hashOf(TWO),
+      by: 'lastmile',
+      way: 'went-back',
+    });
+  });
+
+  it('is taken back by another when the broker that was asked, and is steward, ends', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = all.brokers;
+    await all.start([a, b]);
+    await a.activate(TWO, PLAN);
+    await isIn(a, 'holding');
+    await a.stop();
+    await isIn(b, 'went-back');
+    await a.start();
+    expect([a.hash, b.policy.stage()?.finding]).toEqual([hashOf(ONE), 'a has stopped or is silent']);
+  });
+
+  it('comes to no broker when a simulation at one of them refuses what is served', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = all.brokers;
+    await all.start([a, b]);
+    const use = {
+      kind: 'key-use',
+      subject: WORKLOAD,
+      operation: 'sign',
+      algorithm: 'ES256',
+      decision: 'allow',
+    } as const;
+    // The policy in force refuses the second as well.
+    const entries = ['k', 'gone'].map((key, leafIndex) => ({
+      leafIndex,
+      entry: { ...use, key, leaf: leafIndex, time: new Date().toISOString() },
+    }));
+    await b.log.append(use);
+    b.log.read = async function* () {
+      yield* entries;
+    };
+    await a.activate(NONE, PLAN);
+    await isIn(a, 'went-back');
+    expect(a.policy.stage()?.finding).toContain('a simulation at b refuses 1 of its last 2 requests');
+    expect(a.recorded('activate')).toHaveLength(1);
+  });
+
+  it('lets nothing pass but a narrower policy, which ends it', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = await staged(all);
+    await expect(a.activate(signing(['m']), 'at-once')).rejects.toMatchObject({ reason: 'CONFLICT' });
+    await a.activate(NONE);
+    await isIn(b, 'overtaken');
+    expect([a.hash, b.hash]).toEqual([hashOf(NONE), hashOf(NONE)]);
+  });
+
+  it("is begun by a tenant's change that gives, and ended by none", async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = all.brokers;
+    await all.start([a, b]);
+    const amend = (text: string) => b.policy.amend(() => Buffer.from(text), OPERATOR, 'CHG-2');
+    await expect(amend('rules: 7')).rejects.toBeInstanceOf(PolicyError);
+    await expect(b.policy.holder.amend(() => Buffer.from(TWO), OPERATOR)).rejects.toThrow(
+      'changes its policy alone',
+    );
+    expect(await amend(TWO)).toEqual({ hash: hashOf(TWO), isStaged: true });
+    await allIn([a, b], 'holding');
+    await expect(amend(NONE)).rejects.toThrow(/^another change of the policy is under way/);
+    all.now += 60_000;
+    await allIn([a, b], 'completed');
+    expect(await amend(NONE)).toEqual({ hash: hashOf(NONE), isStaged: false });
+  });
+
+  it('is aborted at any broker, once', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = await staged(all);
+    await a.policy.abort(OPERATOR, 'called off');
+    await isIn(b, 'aborted');
+    expect([b.hash, b.policy.stage()?.finding]).toEqual([hashOf(ONE), `by ${OPERATOR}: called off`]);
+    await expect(b.policy.abort(OPERATOR, 'again')).rejects.toMatchObject({ reason: 'CONFLICT' });
+  });
+});

@@ -1,0 +1,140 @@
+/** Takes a stage on or back. Any broker does while it is steward: nothing of it depends on the one that was asked. */
+
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Activated, Stage } from '../../../state/tables/activated-rows.ts';
+import { type Following, type FollowingOptions, SILENT_MS, STAGE_REPORT, underWay } from './following.ts';
+import { judge, reportOf, typicalMs, type Verdict, type Witness } from './verdict.ts';
+
+/** PolicyStage of admin.proto. */
+export interface StageView {
+  readonly id: string;
+  readonly policyHash: string;
+  readonly before: string;
+  readonly by: string;
+  readonly reason: string;
+  readonly state: 'preparing' | 'holding' | NonNullable<Stage['outcome']>;
+  readonly step: number;
+  readonly steps: readonly number[];
+  readonly holdSeconds: number;
+  readonly since: string;
+  readonly finding: string;
+  readonly waitsFor: string;
+  readonly brokers: readonly object[];
+}
+
+export class Staging {
+  readonly #options: FollowingOptions;
+  readonly #following: Following;
+  readonly #open = new DisposableStack();
+  #deciding: Promise<void> | undefined;
+
+  constructor(options: FollowingOptions, following: Following) {
+    this.#options = options;
+    this.#following = following;
+    this.#open.use(options.cluster.report(STAGE_REPORT, () => following.trial?.report() ?? null));
+    this.#open.use(options.cluster.watch(() => this.#look()));
+  }
+
+  /** The last stage; undefined: there was none. */
+  view(): StageView | undefined {
+    const { stage } = this.#following.believed.latest;
+    if (stage === undefined) return undefined;
+    const { activation, plan, step, since, outcome, finding } = stage;
+    const brokers = outcome === undefined ? this.#witnesses(stage) : [];
+    return {
+      id: activation.id,
+      policyHash: activation.hash,
+      before: activation.before,
+      by: activation.by,
+      reason: activation.why,
+      state: outcome ?? (step === 0 ? 'preparing' : 'holding'),
+      step,
+      steps: plan.steps,
+      holdSeconds: Math.ceil(plan.holdMs / 1000),
+      since,
+      finding,
+      waitsFor: outcome === undefined ? (this.#options.cluster.obstacle ?? this.#verdict(stage).why) : '',
+      brokers: brokers.map(({ origin, isGone, report }) => ({
+        origin,
+        isStaged: stage.brokers.includes(origin),
+        isGone,
+        requests: report?.traffic.requests,
+        denied: report?.traffic.denied,
+        failed: report?.traffic.failed,
+        typicalMs: report && typicalMs(report.traffic),
+        simulated: report?.foreseen?.requests,
+        nowDenied: report?.foreseen?.nowDenied,
+      })),
+    };
+  }
+
+  /** @throws Failure CONFLICT when none is under way; STATE_UNAVAILABLE */
+  async abort(by: string, why: string): Promise<void> {
+    const { store } = this.#options;
+    for (let isDone = false; !isDone; ) {
+      const [latest] = await store.from(await store.freshNumber());
+      const stage = latest && underWay(latest);
+      if (stage === undefined) throw new Failure('CONFLICT', 'no policy is being staged');
+      isDone = await store.change(
+        after(latest!, { ...stage, outcome: 'aborted', finding: `by ${by}: ${why}` }),
+      );
+    }
+    await this.#following.catchUp();
+  }
+
+  async close(): Promise<void> {
+    this.#open.dispose();
+    await this.#deciding;
+  }
+
+  #look(): void {
+    const { cluster, log } = this.#options;
+    const { trial, believed } = this.#following;
+    const stage = underWay(believed.latest);
+    if (stage === undefined || trial?.id !== stage.activation.id) return;
+    // It would not hear that the stage was taken back.
+    if (stage.brokers.includes(cluster.origin) && cluster.viewAgeMs() > SILENT_MS)
+      this.#following.giveUp(trial, 'was out of touch during the stage');
+    if (!cluster.isSteward) return;
+    this.#deciding ??= this.#decide(believed.latest, stage)
+      .catch((error) => log('warn', 'a staged policy is not taken on or back yet', { error: String(error) }))
+      .finally(() => {
+        this.#deciding = undefined;
+      });
+  }
+
+  async #decide(latest: Activated, stage: Stage): Promise<void> {
+    const verdict = this.#verdict(stage);
+    if (verdict.is === 'wait') return;
+    const judged = { ...stage, finding: verdict.why };
+    const next =
+      verdict.is === 'next'
+        ? after(latest, { ...judged, step: stage.step + 1, brokers: verdict.brokers })
+        : verdict.is === 'all'
+          ? { ...after(latest, { ...judged, outcome: 'completed' }), inForce: stage.activation }
+          : after(latest, { ...judged, outcome: 'went-back' });
+    // Refused when an operator or another steward was faster.
+    if (await this.#options.store.change(next)) await this.#following.catchUp();
+  }
+
+  #verdict(stage: Stage): Verdict {
+    return judge(stage, this.#witnesses(stage), this.#following.trial?.report().heldMs ?? 0);
+  }
+
+  #witnesses(stage: Stage): readonly Witness[] {
+    const { cluster } = this.#options;
+    return [
+      { origin: cluster.origin, isGone: false, report: reportOf(this.#following.trial?.report(), stage) },
+      ...cluster.peers().map(({ origin, hasStopped, silentMs, reports }) => ({
+        origin,
+        isGone: hasStopped || silentMs > SILENT_MS,
+        report: reportOf(reports[STAGE_REPORT], stage),
+      })),
+    ];
+  }
+}
+
+/** The change that follows `latest`, with its stage as given and from now on. */
+export function after(latest: Activated, stage: Omit<Stage, 'since'>): Activated {
+  return { ...latest, number: latest.number + 1, stage: { ...stage, since: new Date().toISOString() } };
+}

@@ -1,0 +1,29 @@
+/** Policies as they travel between brokers: compressed, and believed only when they are what their hash says. */
+
+import { promisify } from 'node:util';
+import { gunzip, gzip } from 'node:zlib';
+import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
+import { StateError } from '../../../state/sqlite/database.ts';
+import type { ActivatedStore, PackedPolicy } from '../../../state/tables/activated-rows.ts';
+import { policyHash } from '../history.ts';
+
+export async function pack(bytes: Uint8Array): Promise<PackedPolicy> {
+  return { hash: policyHash(bytes), packed: await promisify(gzip)(bytes) };
+}
+
+/** Undefined: the cluster has none of this hash. */
+export async function sharedText(
+  store: Pick<ActivatedStore, 'text'>,
+  hash: string,
+): Promise<Uint8Array | undefined> {
+  const packed = await store.text(hash);
+  const bytes = packed && (await promisify(gunzip)(packed, { maxOutputLength: MAX_POLICY_BYTES }));
+  return bytes !== undefined && policyHash(bytes) === hash ? bytes : undefined;
+}
+
+/** @throws StateError */
+export async function activatedText(store: Pick<ActivatedStore, 'text'>, hash: string): Promise<Uint8Array> {
+  const bytes = await sharedText(store, hash);
+  if (bytes === undefined) throw new StateError(`the cluster has activated ${hash} and lacks its text`);
+  return bytes;
+}

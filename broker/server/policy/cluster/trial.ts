@@ -1,0 +1,95 @@
+/** One broker's part in a stage: what it foresees, and what it counts. */
+
+import type { PolicySet } from '../../../../policy/decision.ts';
+import { Simulation } from '../../../../policy/replay/replay.ts';
+import type { Reason } from '../../../proto/reasons.ts';
+import type { ActivationReader } from '../activations.ts';
+import { inSlices } from '../in-slices.ts';
+import type { Foreseen, StageReport, Traffic } from './verdict.ts';
+
+const DENIALS: ReadonlySet<Reason> = new Set(['POLICY_DENIED', 'RATE_LIMITED', 'APPROVAL_REQUIRED']);
+/** The caller's own doing, whatever the policy. */
+const NO_FAILURES: ReadonlySet<Reason> = new Set(['CANCELLED', 'CIPHERTEXT_REJECTED']);
+const RECENT = { entries: 10_000, ms: 86_400_000, slice: 256 } as const;
+
+const nothing = (): Traffic => ({ requests: 0, denied: 0, failed: 0, served: 0, logMs: 0 });
+
+export class Trial {
+  /** Of the activation. */
+  readonly id: string;
+  /** Once it is set, this broker does not go by the staged policy any more. */
+  fault: string | undefined;
+  foreseen: Foreseen | undefined;
+  readonly #now: () => number;
+  #step = 0;
+  #since: number;
+  #traffic = nothing();
+
+  /** @param now monotonic milliseconds */
+  constructor(id: string, now: () => number) {
+    this.id = id;
+    this.#now = now;
+    this.#since = now();
+  }
+
+  /** Once the policy of this step is in force here. */
+  enter(step: number): void {
+    if (step === this.#step) return;
+    this.#step = step;
+    this.#since = this.#now();
+    this.#traffic = nothing();
+  }
+
+  /** @param reason undefined: it was served */
+  count(reason: Reason | undefined, milliseconds: number): void {
+    const traffic = this.#traffic;
+    if (reason !== undefined && NO_FAILURES.has(reason)) return;
+    traffic.requests++;
+    if (reason !== undefined) traffic[DENIALS.has(reason) ? 'denied' : 'failed']++;
+    else {
+      traffic.served++;
+      traffic.logMs += Math.log1p(milliseconds);
+    }
+  }
+
+  report(): StageReport {
+    const { id, fault, foreseen } = this;
+    const heldMs = Math.floor(this.#now() - this.#since);
+    return { id, step: this.#step, heldMs, fault, foreseen, traffic: { ...this.#traffic } };
+  }
+}
+
+/** Puts the recent requests of this broker's log to both policies. */
+export async function foresee(
+  audit: { readonly size: number; readonly reader: Pick<ActivationReader, 'read'> },
+  policies: { readonly inForce: PolicySet; readonly staged: PolicySet },
+  signal: AbortSignal,
+): Promise<Foreseen> {
+  // No flips are told apart: explaining one looks at every rule.
+  const inForce = new Simulation(policies.inForce, { maxFlips: 0 });
+  const staged = new Simulation(policies.staged, { maxFlips: 0 });
+  const since = Date.now() - RECENT.ms;
+  const { size } = audit;
+  const waiting: object[] = [];
+  const play = (): Promise<void> =>
+    inSlices(waiting.splice(0), (entry) => {
+      inForce.add(entry);
+      staged.add(entry);
+    });
+  for await (const { leafIndex, entry } of audit.reader.read(
+    Math.max(0, size - RECENT.entries),
+    () => undefined,
+  )) {
+    signal.throwIfAborted();
+    if (leafIndex >= size) break;
+    if (Date.parse(entry.time) >= since && waiting.push(entry) >= RECENT.slice) await play();
+  }
+  await play();
+  const { requests, stillDenied, nowDenied } = staged.report();
+  // What an earlier policy allowed and the one in force does not is not the staged one's doing.
+  return {
+    requests,
+    denied: stillDenied + nowDenied,
+    nowDenied: Math.max(0, nowDenied - inForce.report().nowDenied),
+  };
+}

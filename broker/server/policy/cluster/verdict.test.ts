@@ -1,0 +1,106 @@
+import { describe, expect, it } from 'vitest';
+import type { Activation, Stage } from '../../../state/tables/activated-rows.ts';
+import { judge, reportOf, type StageReport, type Traffic, type Witness } from './verdict.ts';
+
+const HOLD = 600_000;
+const stageAt = (step: number, brokers: string[], plan: Partial<Stage['plan']> = {}): Stage => ({
+  activation: { id: 'x', origin: 'b' } as Activation,
+  plan: { steps: [1], holdMs: HOLD, minRequests: 100, expectsDenials: false, ...plan },
+  step,
+  brokers,
+  since: '',
+  finding: '',
+});
+
+function seen(
+  origin: string,
+  counted: Partial<Traffic> & { ms?: number } = {},
+  more: Partial<StageReport> = {},
+): Witness {
+  const { requests = 1000, denied = 0, failed = 0, ms = 2 } = counted;
+  const served = requests - denied - failed;
+  const traffic = { requests, denied, failed, served, logMs: served * Math.log1p(ms) };
+  const foreseen = { requests: 1000, denied: 0, nowDenied: 0 };
+  return { origin, isGone: false, report: { id: 'x', step: 1, heldMs: HOLD, foreseen, traffic, ...more } };
+}
+const gone = (origin: string): Witness => ({ ...seen(origin), isGone: true });
+const mute = (origin: string): Witness => ({ origin, isGone: false, report: undefined });
+const refusing = { foreseen: { requests: 1000, denied: 200, nowDenied: 200 } };
+
+describe('before any broker goes by the policy', () => {
+  const stage = stageAt(0, []);
+
+  it('all that run have to have read it, and the one that was asked is first', () => {
+    expect(judge(stage, [seen('a'), seen('b'), mute('c')], 0)).toMatchObject({ is: 'wait' });
+    expect(judge(stage, [seen('a'), seen('b'), mute('c')], 120_001)).toMatchObject({ is: 'back' });
+    expect(judge(stage, [seen('a'), seen('b'), gone('c')], 0)).toMatchObject({ is: 'next', brokers: ['b'] });
+    expect(judge(stage, [seen('a'), gone('b'), seen('c')], 0)).toMatchObject({ is: 'next', brokers: ['a'] });
+    expect(judge(stage, [seen('a'), gone('b')], 0)).toMatchObject({ is: 'back' });
+  });
+
+  it('what a simulation at any of them refuses has to be expected', () => {
+    const brokers = [seen('a', {}, refusing), seen('b')];
+    expect(judge(stage, brokers, 0).why).toContain('a simulation at a refuses 200 of its last 1000');
+    expect(judge(stageAt(0, [], { expectsDenials: true }), brokers, 0)).toMatchObject({ is: 'next' });
+  });
+});
+
+describe('a step', () => {
+  const stage = stageAt(1, ['b'], { expectsDenials: true });
+  const early = { heldMs: 1 };
+
+  it.each<[string, Witness, Witness, string, string]>([
+    [
+      'like the others',
+      seen('b'),
+      seen('a'),
+      'all',
+      '0 of 1000 requests denied at b, 0 of 1000 at the others',
+    ],
+    ['not yet over', seen('b', {}, early), seen('a'), 'wait', 'held at b for 10m'],
+    ['not yet begun', seen('b', {}, { step: 0 }), seen('a'), 'wait', 'b does not go by the policy yet'],
+    ['with more denials', seen('b', { denied: 50 }, early), seen('a'), 'back', '50 of 1000 requests denied'],
+    ['with two denials', seen('b', { requests: 2, denied: 2 }, early), seen('a'), 'wait', 'held'],
+    ['with denials by chance', seen('b', { denied: 125 }), seen('a', { denied: 100 }), 'all', '125'],
+    ['with the denials foreseen', seen('b', { denied: 210 }, refusing), seen('a'), 'all', '210'],
+    [
+      'with more than foreseen',
+      seen('b', { denied: 300 }, refusing),
+      seen('a'),
+      'back',
+      '200 of 1000 in a simulation',
+    ],
+    ['with more errors', seen('b', { failed: 50 }, early), seen('a'), 'back', '50 of 1000 requests failed'],
+    ['with the errors of all', seen('b', { failed: 500 }), seen('a', { failed: 500 }), 'all', '500'],
+    ['that is slow', seen('b', { ms: 15 }), seen('a'), 'back', '15.0 ms at b, 2.0 ms at the others'],
+    ['that is a little slower', seen('b', { ms: 13 }), seen('a'), 'all', '13.0 ms'],
+    ['beside idle others', seen('b', { ms: 99 }), seen('a', { requests: 0 }), 'all', 'too few served'],
+    ['with too little traffic', seen('b', { requests: 99 }), seen('a'), 'back', 'too little traffic'],
+    ['whose broker is gone', gone('b'), seen('a'), 'back', 'b has stopped or is silent'],
+    ['that another cannot take', seen('b'), seen('a', {}, { fault: 'cannot' }), 'back', 'a cannot'],
+  ])('%s', (_what, staged, other, is, words) => {
+    expect(judge(stage, [other, staged], HOLD)).toEqual({ is, why: expect.stringContaining(words) });
+  });
+
+  it('is followed by the next, which leaves a broker to compare with', () => {
+    const longer = stageAt(1, ['b'], { steps: [1, 9] });
+    expect(
+      judge(
+        longer,
+        ['a', 'b', 'c'].map((origin) => seen(origin)),
+        HOLD,
+      ),
+    ).toMatchObject({ is: 'next', brokers: ['b', 'a'] });
+  });
+
+  it('that is the last names who does not get the policy now', () => {
+    expect(judge(stage, [seen('a'), seen('b'), gone('c')], HOLD).why).toContain('not in force at c until');
+  });
+
+  it('is judged by no report of another stage or of another shape', () => {
+    const { report } = seen('a');
+    expect(reportOf(report, stage)).toEqual(report);
+    for (const said of [null, { ...report, id: 'y' }, { ...report, heldMs: '1' }])
+      expect(reportOf(said, stage)).toBeUndefined();
+  });
+});

@@ -1,0 +1,184 @@
+/** What becomes of a stage, by what the brokers say of it. Pure. */
+
+import { z } from 'zod';
+import { formatDuration } from '../../../../policy/names/duration.ts';
+import type { Stage } from '../../../state/tables/activated-rows.ts';
+
+const amount = z.number().min(0);
+
+/** Of the uses of keys that ended at a broker during one step. */
+const traffic = z.object({
+  requests: amount,
+  denied: amount,
+  failed: amount,
+  served: amount,
+  /** Sum over those served of ln(1 + milliseconds): a few that wait for people do not move its mean. */
+  logMs: amount,
+});
+
+/** What a simulation makes of a broker's recent requests under the staged policy. */
+const foreseen = z.object({
+  requests: amount,
+  denied: amount,
+  /** Of `denied`: what the policy in force allows. */
+  nowDenied: amount,
+});
+
+const report = z.object({
+  /** Of the activation. */
+  id: z.string(),
+  step: amount,
+  /** By this broker's monotonic clock. */
+  heldMs: amount,
+  /** Why it does not go by the staged policy, in words that follow its origin. */
+  fault: z.string().optional(),
+  foreseen: foreseen.optional(),
+  traffic,
+});
+
+export type Traffic = z.infer<typeof traffic>;
+export type Foreseen = z.infer<typeof foreseen>;
+export type StageReport = z.infer<typeof report>;
+
+export interface Witness {
+  readonly origin: string;
+  /** It has ended, or has been silent for too long to be waited for. */
+  readonly isGone: boolean;
+  readonly report: StageReport | undefined;
+}
+
+export type Verdict =
+  | { readonly is: 'wait' | 'back' | 'all'; readonly why: string }
+  | { readonly is: 'next'; readonly why: string; readonly brokers: readonly string[] };
+
+/** For brokers that run and do not say what they have to. */
+const PATIENCE_MS = 120_000;
+/** A share is higher when it is by this, by three standard deviations and by three requests. */
+const SLACK = 0.01;
+/** Latency is compared from so many served on each side, and is higher when it is twice the others' and this. */
+const LATENCY = { served: 100, slackMs: 10 } as const;
+
+/** Undefined: it is of another stage, or of a version that says it otherwise. */
+export function reportOf(said: unknown, { activation }: Stage): StageReport | undefined {
+  const { data } = report.safeParse(said);
+  return data?.id === activation.id ? data : undefined;
+}
+
+/** The geometric mean of those served. */
+export function typicalMs({ served, logMs }: Traffic): number {
+  return served === 0 ? 0 : Math.expm1(logMs / served);
+}
+
+/**
+ * @param brokers all that are listed
+ * @param waitedMs since whoever judges has seen this step
+ */
+export function judge(stage: Stage, brokers: readonly Witness[], waitedMs: number): Verdict {
+  const there = brokers.filter(({ isGone }) => !isGone);
+  const lost = stage.brokers.find((origin) => !there.some((one) => one.origin === origin));
+  if (lost !== undefined) return { is: 'back', why: `${lost} has stopped or is silent` };
+  const faulty = there.find(({ report }) => report?.fault !== undefined);
+  if (faulty !== undefined) return { is: 'back', why: `${faulty.origin} ${faulty.report?.fault}` };
+  const surprised = there.find(({ report }) => (report?.foreseen?.nowDenied ?? 0) > 0);
+  if (surprised !== undefined && !stage.plan.expectsDenials) {
+    const { nowDenied, requests } = surprised.report!.foreseen!;
+    return {
+      is: 'back',
+      why: `a simulation at ${surprised.origin} refuses ${nowDenied} of its last ${requests} requests, which the policy in force allows: say --expect-denials if that is meant`,
+    };
+  }
+  const verdict = stage.step === 0 ? prepared(stage, there) : held(stage, there);
+  const away = brokers.filter(({ isGone }) => isGone).map(({ origin }) => origin);
+  if (verdict.is === 'all' && away.length > 0)
+    return { is: 'all', why: `${verdict.why}; not in force at ${away.join(', ')} until it is heard again` };
+  const isOverdue = waitedMs > (stage.step === 0 ? 0 : stage.plan.holdMs) + PATIENCE_MS;
+  return verdict.is === 'wait' && isOverdue ? { is: 'back', why: `waited in vain: ${verdict.why}` } : verdict;
+}
+
+function prepared(stage: Stage, there: readonly Witness[]): Verdict {
+  const late = there.find(({ report }) => report?.foreseen === undefined);
+  if (late !== undefined)
+    return { is: 'wait', why: `${late.origin} has not read and simulated the policy yet` };
+  if (there.length < 2) return { is: 'back', why: 'no other broker is there to compare with' };
+  const { nowDenied, requests } = sumOfForeseen(there);
+  return onward(stage, there, `a simulation refuses ${nowDenied} more of ${requests} recent requests`);
+}
+
+function held(stage: Stage, there: readonly Witness[]): Verdict {
+  const isStaged = ({ origin }: Witness): boolean => stage.brokers.includes(origin);
+  const inStep = there.filter(({ report }) => report?.step === stage.step);
+  const late = there.find((one) => isStaged(one) && !inStep.includes(one));
+  if (late !== undefined) return { is: 'wait', why: `${late.origin} does not go by the policy yet` };
+  const staged = inStep.filter(isStaged);
+  const [ours, theirs] = [sumOfTraffic(staged), sumOfTraffic(inStep.filter((one) => !isStaged(one)))];
+  const simulated = sumOfForeseen(staged);
+  const at = stage.brokers.join(', ');
+  const compared = (what: 'denied' | 'failed'): string =>
+    `${ours[what]} of ${ours.requests} requests ${what} at ${at}, ${theirs[what]} of ${theirs.requests} at the others`;
+  // Behind a balancer a client that is always refused stays with one broker: what that has seen before counts too.
+  const denials = Math.max(
+    share(theirs.denied, theirs.requests) + share(simulated.nowDenied, simulated.requests),
+    share(simulated.denied, simulated.requests),
+  );
+  if (isHigher(ours.denied, ours.requests, denials))
+    return {
+      is: 'back',
+      why: `${compared('denied')}, ${simulated.denied} of ${simulated.requests} in a simulation`,
+    };
+  if (isHigher(ours.failed, ours.requests, share(theirs.failed, theirs.requests)))
+    return { is: 'back', why: compared('failed') };
+
+  const { holdMs, minRequests } = stage.plan;
+  if (staged.some(({ report }) => report!.heldMs < holdMs))
+    return { is: 'wait', why: `it is held at ${at} for ${formatDuration(holdMs)}` };
+  if (ours.requests < minRequests)
+    return {
+      is: 'back',
+      why: `too little traffic to show anything: ${ours.requests} requests at ${at} in ${formatDuration(holdMs)}, and --min-requests is ${minRequests}`,
+    };
+  const isTimed = Math.min(ours.served, theirs.served) >= LATENCY.served;
+  const latency = isTimed
+    ? `a request takes ${typicalMs(ours).toFixed(1)} ms at ${at}, ${typicalMs(theirs).toFixed(1)} ms at the others`
+    : 'too few served to compare latency';
+  if (isTimed && typicalMs(ours) > 2 * typicalMs(theirs) + LATENCY.slackMs)
+    return { is: 'back', why: latency };
+  return onward(stage, there, `${compared('denied')}; ${compared('failed')}; ${latency}`);
+}
+
+function onward({ activation, plan, step, brokers }: Stage, there: readonly Witness[], why: string): Verdict {
+  const count = plan.steps[step];
+  if (count === undefined) return { is: 'all', why };
+  const ready = there.filter(({ report }) => report?.foreseen !== undefined).map(({ origin }) => origin);
+  const first = ready.filter((origin) => origin === activation.origin);
+  // One stays behind to compare with.
+  const length = Math.max(brokers.length, Math.min(count, there.length - 1));
+  return { is: 'next', why, brokers: [...new Set([...brokers, ...first, ...ready])].slice(0, length) };
+}
+
+function share(part: number, whole: number): number {
+  return whole === 0 ? 0 : part / whole;
+}
+
+function isHigher(found: number, requests: number, expected: number): boolean {
+  const p = Math.min(1, expected);
+  const by = found - requests * p;
+  return by >= 3 && by > requests * SLACK + 3 * Math.sqrt(requests * p * (1 - p));
+}
+
+function sumOfTraffic(brokers: readonly Witness[]): Traffic {
+  return sum({ requests: 0, denied: 0, failed: 0, served: 0, logMs: 0 }, brokers, (said) => said.traffic);
+}
+
+function sumOfForeseen(brokers: readonly Witness[]): Foreseen {
+  return sum({ requests: 0, denied: 0, nowDenied: 0 }, brokers, (said) => said.foreseen);
+}
+
+function sum<K extends string>(
+  total: Record<K, number>,
+  brokers: readonly Witness[],
+  part: (said: StageReport) => Record<K, number> | undefined,
+): Record<K, number> {
+  for (const { report } of brokers)
+    for (const name of Object.keys(total) as K[]) total[name] += (report && part(report))?.[name] ?? 0;
+  return total;
+}

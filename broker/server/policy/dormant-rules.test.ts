@@ -1,0 +1,158 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { API, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { freezesIn } from '../../../test/fakes/stores.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Peer } from '../../state/cluster/cluster.ts';
+import type { Freezes } from '../../state/freezes.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { DormantRules } from './dormant-rules.ts';
+
+const DAY = 86_400_000;
+const withRules = (...rules: object[]) =>
+  policyOf(
+    JSON.stringify({
+      version: 1,
+      rules: rules.map((more) => ({
+        id: 'a',
+        workloads: [API],
+        keys: ['k'],
+        operations: ['sign'],
+        'dormant-after': '10d',
+        ...more,
+      })),
+    }),
+  );
+
+let policy: { current: ReturnType<typeof withRules> };
+let fixture: AuditLogFixture;
+let audit: Sequencer;
+let store: StateStore;
+let freezes: Freezes;
+let rules: DormantRules;
+let doubtMs: number;
+
+function start(cluster?: ConstructorParameters<typeof DormantRules>[0]['cluster']): DormantRules {
+  const clock = { now: () => fixture.clock.now(), doubtMs: () => doubtMs };
+  return new DormantRules({
+    policy,
+    freezes,
+    audit,
+    reader: audit.reader,
+    clock,
+    cluster,
+    log: () => undefined,
+  });
+}
+
+async function frozenAfter(days: number): Promise<string[]> {
+  fixture.clock.jump(days * DAY);
+  await rules.look();
+  return [...freezes.rules].sort();
+}
+
+beforeEach(async () => {
+  policy = { current: withRules({}, { id: 'b' }, { id: 'for-good', 'dormant-after': undefined }) };
+  fixture = new AuditLogFixture();
+  audit = await fixture.open();
+  store = new StateStore(':memory:');
+  freezes = freezesIn(store);
+  doubtMs = 0;
+  rules = start();
+  await rules.look();
+});
+afterEach(async () => {
+  await rules[Symbol.asyncDispose]();
+  await fixture.close();
+  store.close();
+});
+
+it('a use keeps a rule awake, a refusal and a restart do not, and the freeze is on record', async () => {
+  expect(await frozenAfter(9)).toEqual([]);
+  await audit.append(draftOf('api', { rule: 'a' }));
+  await audit.append(draftOf('api', { rule: 'b', decision: 'deny' }));
+  await rules[Symbol.asyncDispose]();
+  rules = start();
+  expect(await frozenAfter(0.9)).toEqual([]);
+  expect(await frozenAfter(0.1)).toEqual(['b']);
+  expect(await frozenAfter(9)).toEqual(['a', 'b']);
+  expect(await audit.reader.query({ kind: 'freeze' })).toMatchObject(
+    ['a', 'b'].map((whom) => ({ entry: { detail: { what: 'rule', whom } } })),
+  );
+});
+
+it("a use on behalf of a subject keeps the subject's rule awake too", async () => {
+  await frozenAfter(9);
+  await audit.append(draftOf('api', { rule: 'a', inputs: { rules: { actor: 'a', subject: 'b' } } }));
+  expect(await frozenAfter(2)).toEqual([]);
+});
+
+it('an unfrozen rule has the whole time again', async () => {
+  await frozenAfter(10);
+  await audit.append(draftOf('operator', { kind: 'unfreeze', detail: { what: 'rule', whom: 'a' } }));
+  await freezes.lift(freezes.get('rule', 'a')!);
+  expect(await frozenAfter(9)).toEqual(['b']);
+  expect(await frozenAfter(1)).toEqual(['a', 'b']);
+});
+
+it('the time of a rule does not run before its `not-before`', async () => {
+  policy.current = withRules({ 'not-before': new Date(fixture.clock.now() + 30 * DAY).toISOString() });
+  expect(await frozenAfter(20)).toEqual([]);
+  expect(await frozenAfter(19)).toEqual([]);
+  expect(await frozenAfter(1)).toEqual(['a']);
+});
+
+it('in a cluster a rule is frozen by the steward, once no broker can have used it', async () => {
+  const nothing = { [Symbol.dispose]: () => undefined };
+  const other: Peer = {
+    origin: 'b',
+    silentMs: 0,
+    hasStopped: false,
+    isLive: true,
+    version: 0,
+    skewMs: 0,
+    reports: {},
+  };
+  let peer = other;
+  let said = (): unknown => undefined;
+  let look = (): void => undefined;
+  const cluster = {
+    isSteward: true,
+    peers: () => [peer],
+    report: (_: string, value: () => unknown) => {
+      said = value;
+      return nothing;
+    },
+    watch: (listener: () => void) => {
+      look = listener;
+      return nothing;
+    },
+  };
+  await rules[Symbol.asyncDispose]();
+  rules = start(cluster);
+  expect([await frozenAfter(10), said()]).toEqual([[], ['a', 'b']]);
+  peer = { ...other, isLive: false, silentMs: 11 * DAY, reports: { dormantRules: ['a', 'b'] } };
+  expect(await frozenAfter(0)).toEqual([]);
+  peer = { ...other, reports: { dormantRules: ['b'] } };
+  cluster.isSteward = false;
+  expect(await frozenAfter(0)).toEqual([]);
+  cluster.isSteward = true;
+  expect(await frozenAfter(0)).toEqual(['b']);
+  look();
+  expect(said()).toEqual(['a']);
+  peer = { ...other, isLive: false, hasStopped: true, silentMs: 10 * DAY };
+  expect(await frozenAfter(0)).toEqual(['a', 'b']);
+});
+
+it('a clock in doubt freezes nothing', async () => {
+  doubtMs = 400 * DAY;
+  expect(await frozenAfter(400)).toEqual([]);
+});
+
+it.each([
+  [{ effect: 'deny' }, 'a deny rule has no'],
+  [{ operations: ['sign', 'verify'] }, 'leaves no entries'],
+  [{ 'dormant-after': '59m' }, 'too short'],
+])('a rule with %j cannot have `dormant-after`', (more, words) => {
+  expect(() => withRules(more)).toThrow(words);
+});

@@ -1,0 +1,166 @@
+/**
+ * Freezes rules that have allowed nothing for their `dormant-after`. The log is the only record of that, so a restart or a
+ * restored state does not begin the time anew. In a cluster each log knows of its own broker's uses alone: a rule is frozen when all
+ * brokers say that it is dormant.
+ */
+
+import type { PolicySet } from '../../../policy/decision.ts';
+import { formatDuration } from '../../../policy/names/duration.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import { recordedChange } from '../../audit/entry/recorded-change.ts';
+import { allEntries, firstEntries, type Questions } from '../../audit/query/questions.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { Freezes } from '../../state/freezes.ts';
+
+interface DormantRulesOptions {
+  readonly policy: { readonly current: Pick<PolicySet, 'allowRules' | 'maxClockDoubtMs'> };
+  readonly freezes: Freezes;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly reader: { questions(options: { signal: AbortSignal }): Questions };
+  readonly clock: { now(): number; doubtMs(): number };
+  readonly cluster?: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isSteward'> | undefined;
+  readonly log: Log;
+}
+
+const LOOK_EVERY_MS = 60_000;
+/** The name of the ids in a heartbeat, and how many of them it has. */
+const REPORT = 'dormantRules';
+const MAX_REPORTED = 256;
+const DAY_MS = 86_400_000;
+const OWN = { subject: 'lastmile', decision: 'allow' } as const;
+/** Written daily for an unused rule. Its `since` carries the time of the last use beyond the retention of that use's entry. */
+const IDLE = { kind: 'policy', operation: 'rule.idle' } as const;
+
+export class DormantRules implements AsyncDisposable {
+  readonly #options: DormantRulesOptions;
+  readonly #ended = new AbortController();
+  readonly #timer = setInterval(() => void this.look(), LOOK_EVERY_MS).unref();
+  /** Nothing is due for a rule before this moment. By the rule of one policy: the next policy's are looked at anew. */
+  readonly #restsUntil = new WeakMap<object, number>();
+  /** Ids of the rules that are dormant by this broker's log. */
+  readonly #dormant = new Set<string>();
+  readonly #inCluster = new DisposableStack();
+  #looking: Promise<void> | undefined;
+
+  constructor(options: DormantRulesOptions) {
+    this.#options = options;
+    const { cluster, freezes, policy } = options;
+    this.#inCluster.use(cluster?.report(REPORT, () => [...this.#dormant].sort().slice(0, MAX_REPORTED)));
+    // Before the next look the rule may be unfrozen, which begins its time anew.
+    const forget = (): void => {
+      for (const id of this.#dormant)
+        if (freezes.rules.has(id) || policy.current.allowRules.get(id)?.dormantAfterMs === undefined)
+          this.#dormant.delete(id);
+    };
+    this.#inCluster.use(cluster?.watch(forget));
+  }
+
+  /** Never rejects: what fails is in the operator's log, and is tried again. */
+  look(): Promise<void> {
+    this.#looking ??= this.#lookAtAll().finally(() => {
+      this.#looking = undefined;
+    });
+    return this.#looking;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    clearInterval(this.#timer);
+    this.#ended.abort();
+    this.#inCluster.dispose();
+    await this.#looking;
+  }
+
+  async #lookAtAll(): Promise<void> {
+    const { policy, clock, log } = this.#options;
+    for (const [id, rule] of policy.current.allowRules) {
+      const { dormantAfterMs, notBefore = 0 } = rule;
+      if (dormantAfterMs === undefined || clock.now() < (this.#restsUntil.get(rule) ?? notBefore)) continue;
+      try {
+        if (this.#mayAct(id, rule)) await this.#lookAt(id, rule, dormantAfterMs, notBefore);
+      } catch (error) {
+        if (this.#ended.signal.aborted) return;
+        log('warn', 'whether a rule is dormant cannot be settled', { rule: id, error: String(error) });
+      }
+    }
+  }
+
+  /** Not by a clock in doubt: one that has jumped ahead would freeze every rule at once. */
+  #mayAct(id: string, rule: object): boolean {
+    const { policy, clock, freezes } = this.#options;
+    const { allowRules, maxClockDoubtMs } = policy.current;
+    return (
+      !this.#ended.signal.aborted &&
+      allowRules.get(id) === rule &&
+      !freezes.rules.has(id) &&
+      clock.doubtMs() <= maxClockDoubtMs
+    );
+  }
+
+  async #lookAt(id: string, rule: object, dormantAfterMs: number, notBefore: number): Promise<void> {
+    const { audit, clock, freezes, log } = this.#options;
+    const signs = await this.#signs(id);
+    if (!this.#mayAct(id, rule)) return;
+    const now = clock.now();
+    const idleSince = Math.max(signs.idleSince || now, notBefore);
+    const since = new Date(idleSince).toISOString();
+    const isDormant = now - idleSince >= dormantAfterMs;
+    if (isDormant) this.#dormant.add(id);
+    else this.#dormant.delete(id);
+    if (isDormant && this.#isDormantElsewhere(id, dormantAfterMs)) {
+      const why = `dormant: not used since ${since}, and dormant-after is ${formatDuration(dormantAfterMs)}`;
+      const detail = { what: 'rule', whom: id, why };
+      await recordedChange(audit, { ...OWN, kind: 'freeze', operation: 'rule.dormant', detail }, () =>
+        freezes.put({
+          kind: 'rule',
+          subject: id,
+          reason: why,
+          by: OWN.subject,
+          since: new Date(now).toISOString(),
+          replacesOnly: OWN.subject,
+        }),
+      );
+      log('warn', 'a dormant rule is frozen', { rule: id, since });
+    } else if (now - signs.notedAt >= DAY_MS) {
+      await audit.append({ ...OWN, ...IDLE, rule: id, detail: { since } });
+    } else {
+      this.#restsUntil.set(rule, Math.min(idleSince + dormantAfterMs, signs.notedAt + DAY_MS));
+    }
+  }
+
+  /** A broker that has ended so long ago has not used it either. One that is only silent may be serving. */
+  #isDormantElsewhere(id: string, dormantAfterMs: number): boolean {
+    const { cluster } = this.#options;
+    if (cluster === undefined) return true;
+    return (
+      cluster.isSteward &&
+      cluster
+        .peers()
+        .every(({ isLive, hasStopped, silentMs, reports: { [REPORT]: said } }) =>
+          isLive ? Array.isArray(said) && said.includes(id) : hasStopped && silentMs >= dormantAfterMs,
+        )
+    );
+  }
+
+  /** Since when the rule is unused, and when the log said so last: milliseconds of the Unix epoch, 0 where it says nothing. */
+  async #signs(rule: string): Promise<{ readonly idleSince: number; readonly notedAt: number }> {
+    const log = this.#options.reader.questions({ signal: this.#ended.signal });
+    const [note] = (await firstEntries(log, { ...IDLE, rule }, { limit: 1 })).entries;
+    const noted = note === undefined ? undefined : String(note.entry.detail?.['since']);
+    let latest = 0;
+    // By time and not by leaf index: a use may have come between the question for a note and its entry.
+    for await (const { entry } of allEntries(log, { kind: 'unfreeze', since: noted })) {
+      const { what, whom } = entry.detail ?? {};
+      if (what === 'rule' && whom === rule) latest = Math.max(latest, Date.parse(entry.time));
+    }
+    const [use] = (
+      await firstEntries(log, { kind: 'key-use', decision: 'allow', rule, since: noted }, { limit: 1 })
+    ).entries;
+    const orLater = (...times: (string | undefined)[]): number =>
+      Math.max(latest, ...times.map((time) => (time === undefined ? 0 : Date.parse(time))));
+    return {
+      idleSince: orLater(use?.entry.time, noted),
+      notedAt: orLater(use?.entry.time, note?.entry.time),
+    };
+  }
+}

@@ -1,0 +1,24 @@
+import { writeFile } from 'node:fs/promises';
+import { expect, it, onTestFinished } from 'vitest';
+import { GovernanceFixture, UNGOVERNED } from '../../../test/fakes/governance-fixture.ts';
+import { OK, policyBytes, rules } from '../../../test/fakes/rule-lines.ts';
+
+it('a policy that names an unknown issuer is refused, and comes into force once lastmile.yaml has it', async () => {
+  const fixture = await GovernanceFixture.make();
+  onTestFinished(() => fixture.close());
+  await writeFile(fixture.file, UNGOVERNED);
+  const held = await fixture.open();
+  const before = held.current;
+  held.setEvidenceSources([]);
+  const text = rules(`{id: a, ${OK}, evidence: {issuer: [github]}}`);
+  expect((await held.check(policyBytes(text), 'p.yaml')).issues).toHaveLength(1);
+  await writeFile(fixture.file, text);
+  await expect(held.reload()).rejects.toThrow('no issuer or trust domain `github`');
+  expect(held.current).toBe(before);
+
+  held.setEvidenceSources([
+    { kind: 'oidc', issuer: 'github', strength: 'said', claims: [], isForSubjects: false },
+  ]);
+  await new Promise<void>((resolve) => held.follow(resolve));
+  expect(held.current).not.toBe(before);
+});

@@ -1,0 +1,52 @@
+/** The entry of a thread that reads one policy, answers and ends. */
+
+import { serialize } from 'node:v8';
+import { parentPort, workerData } from 'node:worker_threads';
+import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
+import { diffLines } from '../../../policy/diff/diff-words.ts';
+import { possibleGain } from '../../../policy/diff/narrower.ts';
+import { type PolicyText, readPolicyText } from '../../../policy/load/policy-text.ts';
+import { profileFindings } from './profile-check.ts';
+import type { PackedReading, PolicyReading, PolicyToRead } from './reader.ts';
+
+const port = parentPort;
+if (port === null) throw new Error('policy-reader-thread.ts is the entry of a thread');
+const { bytes, options, before, several, asksForGain } = workerData as PolicyToRead;
+// An entry has room for some lines only: not all combinations of a large policy are worth waiting for.
+const MAX_PAIRS = 1000;
+const RULES_IN_PIECE = 16;
+// The YAML parser looks up a variable for each token. This thread has none, and a plain object says so much sooner.
+process.env = {};
+const text = readPolicyText(bytes, options);
+const { loaded } = text;
+const profiles =
+  loaded.issues.length > 0
+    ? { issues: [], warnings: [] }
+    : await profileFindings(bytes, options.file, loaded, options.now, several);
+const issues = [...loaded.issues, ...profiles.issues];
+const reading: PolicyReading = {
+  loaded: { ...loaded, rules: [], issues, warnings: [...loaded.warnings, ...profiles.warnings] },
+  ...(issues.length > 0 || before === undefined
+    ? { isCompared: false, differences: [] }
+    : compared(before, text)),
+};
+const apart = Array.from({ length: Math.ceil(loaded.rules.length / RULES_IN_PIECE) }, (_, piece) =>
+  serialize(loaded.rules.slice(piece * RULES_IN_PIECE, (piece + 1) * RULES_IN_PIECE)),
+);
+// A buffer of its own: a small one of `Buffer.concat` is part of a pool, which cannot be handed over.
+const pieces = new Uint8Array(Buffer.concat(apart));
+const lengths = apart.map(({ length }) => length);
+port.postMessage({ reading, pieces, lengths } satisfies PackedReading, [pieces.buffer]);
+
+function compared(old: Uint8Array, next: PolicyText): Omit<PolicyReading, 'loaded'> {
+  const inForce = readPolicyText(old, { isInForce: true });
+  const result = diffPolicyTexts(inForce, next, MAX_PAIRS);
+  if (!result.ok)
+    return { isCompared: false, differences: ['the policy before is not one that this version reads'] };
+  const gain = asksForGain === true ? possibleGain(inForce, next) : undefined;
+  return {
+    isCompared: true,
+    differences: diffLines(result.diff),
+    ...(gain === undefined ? {} : { possibleGain: gain }),
+  };
+}

@@ -1,0 +1,79 @@
+/**
+ * What a broker needs of the machine or container that it is started in. Asked before anything is opened: found out later,
+ * each is a bare errno of whichever process meets it first.
+ */
+
+import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { CliError, EXIT } from '../common/errors/cli-error.ts';
+import type { LastmileConfig } from './config/config.ts';
+
+interface Privileges {
+  readonly uid: number | undefined;
+  /** The effective set, a bit for each capability (capabilities(7)). Undefined where the system does not tell. */
+  readonly capabilities: bigint | undefined;
+}
+
+/** What it takes to give a child a user of its own, and to end that child. By their numbers in linux/capability.h. */
+const CAPABILITIES = { KILL: 5n, SETGID: 6n, SETUID: 7n } as const;
+const STATUS = '/proc/self/status';
+
+export function ownPrivileges(): Privileges {
+  const [, hex] = /^CapEff:\s*(\w+)$/m.exec(existsSync(STATUS) ? readFileSync(STATUS, 'utf8') : '') ?? [];
+  return { uid: process.getuid?.(), capabilities: hex === undefined ? undefined : BigInt(`0x${hex}`) };
+}
+
+/** @throws CliError when processes are to have users of their own, and cannot be given them */
+export function requirePrivileges(
+  { mode }: Pick<LastmileConfig['isolation'], 'mode'>,
+  { uid, capabilities }: Privileges,
+): void {
+  if (mode === 'users' && uid !== 0) {
+    throw new CliError(
+      EXIT.failed,
+      `isolation.mode is \`users\`, which needs the broker to be started as root, and this is user id ${uid}`,
+      {
+        advice:
+          'start it as root (a container: without `--user`); each of its processes drops to a user of its own',
+      },
+    );
+  }
+  if (mode === 'shared' || uid !== 0 || capabilities === undefined) return;
+  const lacking = Object.entries(CAPABILITIES).flatMap(([name, bit]) =>
+    (capabilities >> bit) & 1n ? [] : [name],
+  );
+  if (lacking.length === 0) return;
+  throw new CliError(
+    EXIT.failed,
+    `processes cannot run as users of their own: the broker lacks ${lacking.map((name) => `CAP_${name}`).join(', ')}`,
+    {
+      advice: `start a container with \`${lacking.map((name) => `--cap-add ${name}`).join(' ')}\`; under systemd, add them to CapabilityBoundingSet=`,
+    },
+  );
+}
+
+/**
+ * @param key of lastmile.yaml that names the directory, which need not exist yet
+ * @throws CliError when it is on a read-only file system, or closed to this user
+ */
+export function requireWritable(key: string, directory: string): void {
+  let nearest = directory;
+  while (!existsSync(nearest)) nearest = dirname(nearest);
+  try {
+    accessSync(nearest, constants.W_OK | constants.X_OK);
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException;
+    const uid = process.getuid?.();
+    const [why, advice] =
+      code === 'EROFS'
+        ? [
+            `${nearest} is on a read-only file system`,
+            `mount a writable volume there (a container: \`--volume DIRECTORY:${nearest}\`, without \`:ro\`); under systemd, name it in ReadWritePaths=`,
+          ]
+        : [
+            `user id ${uid} may not write to ${nearest} (${code})`,
+            `start the broker as the user that owns it, or make the directory: \`install -d -m 0700 -o ${uid} ${directory}\``,
+          ];
+    throw new CliError(EXIT.failed, `\`${key}\` is ${directory}, and ${why}`, { advice, cause });
+  }
+}

@@ -1,0 +1,36 @@
+/** What systemd gives a service and wants to hear from it: sd_listen_fds(3) and sd_notify(3). */
+
+import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { NamedDescriptor } from './sockets.ts';
+
+const SD_LISTEN_FDS_START = 3;
+
+/** The sockets that systemd passed to process `pid`. Takes their variables out of `env`: they are true of no child. */
+export function activatedSockets(env: NodeJS.ProcessEnv, pid: number): readonly NamedDescriptor[] {
+  const { LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES = '' } = env;
+  for (const name of ['LISTEN_PID', 'LISTEN_FDS', 'LISTEN_FDNAMES']) delete env[name];
+  if (LISTEN_PID !== String(pid)) return [];
+  const names = LISTEN_FDNAMES.split(':');
+  return Array.from({ length: Number(LISTEN_FDS) }, (_, i) => ({
+    name: names[i] ?? '',
+    descriptor: SD_LISTEN_FDS_START + i,
+  }));
+}
+
+/** Sends assignments such as `READY=1` by running `systemd-notify`: Node has no datagram sockets of the Unix domain. */
+export function systemdNotifier(env: NodeJS.ProcessEnv, log: Log): (...assignments: string[]) => void {
+  const { NOTIFY_SOCKET } = env;
+  delete env['NOTIFY_SOCKET'];
+  const warn = (why: string): void =>
+    log('warn', 'systemd-notify has failed: systemd may not know how the broker is', { why });
+  return (...assignments) => {
+    if (NOTIFY_SOCKET === undefined) return;
+    startProcess('systemd-notify', assignments, {
+      env: { NOTIFY_SOCKET, PATH: '/usr/bin:/bin' },
+      stdio: ['ignore', 'ignore', 'inherit'],
+    })
+      .on('error', ({ message }) => warn(message))
+      .on('exit', (code, signal) => code === 0 || warn(signal ?? `exit code ${code}`));
+  };
+}

@@ -1,0 +1,161 @@
+/** What the log has and the state had not, counted and told to operators. */
+
+import type { EntryValue } from '../../audit/entry/entry.ts';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import type { Place } from './restrictions.ts';
+
+/** What the log has and the state had not, by what it is; in the words of an operator, of one and of several. */
+const DIFFERENCES = {
+  freeze: ['a freeze', 'freezes'],
+  bearer: ['the key of a bearer token', 'keys of bearer tokens'],
+  drain: ['a token out of service', 'tokens out of service'],
+  quarantine: ['a finding against a token', 'findings against tokens'],
+  login: ['a login that is not to be tried again', 'logins that are not to be tried again'],
+  pin: ['a hold or a change of a PIN', 'holds and changes of PINs'],
+  'known-token': ['which token a label stands for', 'which tokens labels stand for'],
+  device: ['firmware and mode of a token', 'firmwares and modes of tokens'],
+  'restored-replica': ['a replica that was bound again', 'replicas that were bound again'],
+  replica: ['a replica that was taken off', 'replicas that were taken off'],
+  'key-settings': ['a setting of a key', 'settings of keys'],
+  rotation: ['a rotation that was paused or rolled back', 'rotations that were paused or rolled back'],
+  destruction: ['a plan to destroy a key that was made anew', 'plans to destroy keys that were made anew'],
+  encryptions: ['a count of encryptions', 'counts of encryptions'],
+  certificate: ['an issued certificate', 'issued certificates'],
+  revocation: ['a revocation of a certificate', 'revocations of certificates'],
+  guard: ['a guarded value', 'guarded values'],
+  budget: ['a use of a budget', 'uses of budgets'],
+  approval: ['a closed approval', 'closed approvals'],
+} as const satisfies Readonly<Record<string, readonly [string, string]>>;
+type DifferenceKind = keyof typeof DIFFERENCES;
+
+/** What cannot be put back, or is not, because it would allow something. */
+const LEFT = {
+  'unknown-key': ['a key that the log knows', 'keys that the log knows'],
+  lifted: [
+    'a restriction that was lifted since, and is in force again',
+    'restrictions that were lifted since, and are in force again',
+  ],
+} as const satisfies Readonly<Record<string, readonly [string, string]>>;
+type LeftKind = keyof typeof LEFT;
+
+interface Group {
+  count: number;
+  first: Place | undefined;
+  last: Place | undefined;
+  readonly names: string[];
+}
+
+/** Named in the entry and the operator's log, of each kind; all are counted. */
+const NAMED = 20;
+const MAX_NAME = 256;
+
+/** What was found to differ between state and log at the start, and what was done about it. */
+export class Differences {
+  readonly #groups = new Map<DifferenceKind | LeftKind, Group>();
+  /** The state has seen more entries than there are. */
+  isAheadOfLog = false;
+  /** The entries that the state has seen are not those of this log. */
+  isOfOtherHistory = false;
+  /** Of this log, some before this leaf index were then in no archive. */
+  unreadBefore = 0;
+  /** Limits were counted again from the log, without entries that are pruned and in no archive. */
+  lacksPrunedUsage = false;
+
+  /** @param place of the entry that has it, where one does */
+  add(kind: DifferenceKind | LeftKind, name: string, place: Place | undefined, count: number = 1): void {
+    let group = this.#groups.get(kind);
+    if (group === undefined) {
+      group = { count: 0, first: place, last: place, names: [] };
+      this.#groups.set(kind, group);
+    }
+    group.count += count;
+    if (place !== undefined) {
+      if (group.first === undefined || place.leafIndex < group.first.leafIndex) group.first = place;
+      if (group.last === undefined || place.leafIndex > group.last.leafIndex) group.last = place;
+    }
+    if (group.names.length < NAMED) group.names.push(name.slice(0, MAX_NAME));
+  }
+
+  get isEmpty(): boolean {
+    return this.#groups.size === 0;
+  }
+
+  /** For `status`; none where there was no difference. */
+  warnings(): string[] {
+    const found: string[] = [];
+    if (this.isAheadOfLog)
+      found.push(
+        'the state has seen more entries than the log has: an older copy of the log was put back, or the log was accepted as it is',
+      );
+    if (this.isOfOtherHistory)
+      found.push(
+        'the state has seen other entries than the log has: one of them was put back from a copy, and the log was read again',
+      );
+    if (this.unreadBefore > 0)
+      found.push(
+        `the archive lacks entries before ${this.unreadBefore}: if the two histories part before that, the state may allow what those shut out`,
+      );
+    if (this.lacksPrunedUsage)
+      found.push(
+        'limits were counted again without pruned entries that the archive lacks: a limit over more time than the log keeps may allow too much',
+      );
+    if (this.isEmpty) return found;
+    const words = { ...DIFFERENCES, ...LEFT };
+    const said = (kinds: readonly (DifferenceKind | LeftKind)[]): string =>
+      kinds
+        .flatMap((kind) => {
+          const group = this.#groups.get(kind);
+          if (group === undefined) return [];
+          const [one, several] = words[kind];
+          return [group.count === 1 ? one : `${group.count} ${several}`];
+        })
+        .join(', ');
+    const put = said(Object.keys(DIFFERENCES) as DifferenceKind[]);
+    const left = said(Object.keys(LEFT) as LeftKind[]);
+    const parts = [
+      ...(put === '' ? [] : [`put back from the log: ${put}`]),
+      ...(left === '' ? [] : [`not put back: ${left}`]),
+    ];
+    found.push(
+      `the state was older than the log when the broker started${this.#range()}; ${parts.join('; ')}. Find out who put an older copy of the state there, or lost it; ${lastmile`audit query --operation state.replay`} names them`,
+    );
+    return found;
+  }
+
+  /** For an entry. */
+  detail(): { readonly [name: string]: EntryValue } {
+    return Object.fromEntries(
+      [...this.#groups].map(([kind, { count, first, last, names }]) => [
+        kind,
+        {
+          count,
+          names,
+          ...(first === undefined || last === undefined
+            ? {}
+            : { firstLeaf: first.leafIndex, lastLeaf: last.leafIndex, since: first.time }),
+        },
+      ]),
+    );
+  }
+
+  #range(): string {
+    const places = [...this.#groups.values()]
+      .flatMap(({ first, last }) => (first === undefined || last === undefined ? [] : [first, last]))
+      .sort((a, b) => a.leafIndex - b.leafIndex);
+    const [first] = places;
+    const last = places.at(-1);
+    if (first === undefined || last === undefined) return '';
+    return first.leafIndex === last.leafIndex
+      ? ` (entry ${first.leafIndex}, of ${first.time})`
+      : ` (entries ${first.leafIndex} to ${last.leafIndex}, from ${first.time} on)`;
+  }
+}
+
+/** Puts one kind of rows of the state right from the log. */
+export interface Replayer {
+  /** Each entry that the state may not have seen, in their order. */
+  look(entry: Entry): void;
+  /** Writes what the state lacks, within the transaction that is open, and says it. */
+  settle(differences: Differences): void;
+}

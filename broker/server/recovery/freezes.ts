@@ -1,0 +1,54 @@
+/** Restores freezes from the audit log: a missing row lets a frozen workload in, and a tenant can lift a row of its own. */
+
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { FreezeRow, FreezeRows } from '../../state/tables/freeze-rows.ts';
+import type { Differences, Replayer } from './differences.ts';
+import { Restrictions } from './restrictions.ts';
+
+export class FreezeReplay implements Replayer {
+  readonly #rows: Pick<FreezeRows, 'all' | 'put'>;
+  readonly #frozen = new Restrictions<FreezeRow>();
+
+  constructor(rows: Pick<FreezeRows, 'all' | 'put'>) {
+    this.#rows = rows;
+  }
+
+  look(entry: Entry): void {
+    if (entry.kind !== 'freeze' && entry.kind !== 'unfreeze') return;
+    const { what, whom, why } = entry.detail ?? {};
+    if (typeof what !== 'string' || typeof whom !== 'string') return;
+    const about = `${what} ${whom}`;
+    if (entry.kind === 'unfreeze') {
+      this.#frozen.allow(about, entry);
+      return;
+    }
+    const reason = typeof why === 'string' ? why : '';
+    const row = { kind: what, subject: whom, reason, by: entry.subject, since: entry.time };
+    this.#frozen.forbid(
+      about,
+      isLiftableByTenant(entry, whom) ? { ...row, replacesOnly: row.by } : row,
+      entry,
+    );
+  }
+
+  settle(differences: Differences): void {
+    const there = new Map(this.#rows.all().map((row) => [`${row.kind} ${row.subject}`, row]));
+    for (const { about, value, ...place } of this.#frozen.held()) {
+      const stored = there.get(about);
+      // An operator's freeze replaces anyone else's, which may be a tenant's. A tenant's replaces none.
+      if (stored !== undefined && (stored.by === value.by || value.replacesOnly !== undefined)) continue;
+      this.#rows.put(value);
+      differences.add('freeze', about, place);
+    }
+    for (const { about, ...place } of this.#frozen.lifted())
+      if (there.has(about)) differences.add('lifted', `freeze of ${about}`, place);
+  }
+}
+
+/** True for a freeze made under a tenant's role, `TENANT.owners`, and for the broker's own freeze of a dormant rule. */
+function isLiftableByTenant({ subject, rule = '', detail }: Entry, frozen: string): boolean {
+  if (subject === 'lastmile') return detail?.['what'] === 'rule';
+  const tenant = /^(.+)\.owners$/.exec(rule)?.[1];
+  // A platform role may have such a name too, so the frozen key, rule or approver must carry the tenant's id.
+  return tenant !== undefined && (frozen.startsWith(`${tenant}/`) || frozen.startsWith(`${tenant}.`));
+}

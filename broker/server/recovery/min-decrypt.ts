@@ -1,0 +1,40 @@
+/** Raises `min_decrypt_version` in the state to what the log has. It never lowers it. */
+
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { MinDecryptRow, MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
+import type { Differences, Replayer } from './differences.ts';
+import { type Place, placeOf, stageOf } from './restrictions.ts';
+
+export class MinDecryptReplay implements Replayer {
+  readonly #rows: MinDecryptRows;
+  /** The last change that was made, by key; and raises whose outcome is unknown, by the leaf index of their beginning. */
+  readonly #held = new Map<unknown, MinDecryptRow & Place & { readonly isRaise: boolean }>();
+
+  constructor(rows: MinDecryptRows) {
+    this.#rows = rows;
+  }
+
+  look(entry: Entry): void {
+    const { kind, key, operation, detail, leaf } = entry;
+    const version = detail?.['minDecryptVersion'];
+    if (kind !== 'method' || key === undefined || typeof version !== 'number') return;
+    const change = { key, version, isRaise: operation === 'Admin.RaiseMinDecryptVersion', ...placeOf(entry) };
+    const stage = stageOf(entry);
+    if (stage === 'begun' && change.isRaise) this.#held.set(leaf, change);
+    if (stage === 'made' || stage === 'not-made') this.#held.delete(detail?.['begun']);
+    if (stage !== 'made') return;
+    if (!change.isRaise)
+      for (const [id, earlier] of this.#held) if (earlier.key === key) this.#held.delete(id);
+    this.#held.set(key, change);
+  }
+
+  settle(differences: Differences): void {
+    for (const { key, version, isRaise, ...place } of this.#held.values()) {
+      const stored = this.#rows.of(key);
+      if (stored > version && !isRaise) differences.add('lifted', `min_decrypt_version of ${key}`, place);
+      if (stored >= version) continue;
+      this.#rows.change(key, stored, version);
+      differences.add('key-settings', `min_decrypt_version of ${key}`, place);
+    }
+  }
+}

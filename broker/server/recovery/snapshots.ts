@@ -1,0 +1,60 @@
+/** The state as a backup holds it: one file that no broker opens. */
+
+import { createHash, randomBytes } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import type { StateSnapshots } from '../../api/control/broker-service.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { putApplicationId } from '../../common/fs/own-database.ts';
+import { removeStateCopy, STATE_IDS, type StateStore } from '../../state/sqlite/database.ts';
+
+/** Names of snapshots in the state's directory. Each has its own, so that nobody copies one that is being written. */
+export const SNAPSHOT_FILE: RegExp = /^snapshot-[0-9a-f]{16}$/;
+
+export async function writeSnapshot(store: StateStore, file: string): Promise<void> {
+  await store.copyTo(file);
+  await putApplicationId(file, STATE_IDS.backup);
+}
+
+/** Hex. */
+export async function sha256OfFile(file: string): Promise<string> {
+  const hash = createHash('sha256');
+  await pipeline(createReadStream(file), hash);
+  return hash.digest('hex');
+}
+
+/** One at a time, and only the newest stays: callers who never fetch theirs cannot fill the disk. */
+export function stateSnapshots(directory: string, store: StateStore, audit: Sequencer): StateSnapshots {
+  let isTaking = false;
+  return {
+    async take() {
+      if (isTaking)
+        throw new Failure('CONFLICT', 'another backup is copying the state: try again when it has ended');
+      isTaking = true;
+      const file = `snapshot-${randomBytes(8).toString('hex')}`;
+      const path = join(directory, file);
+      try {
+        // With what SQLite had beside one that a crash interrupted.
+        for (const name of await readdir(directory))
+          if (SNAPSHOT_FILE.test(name.replace(/-(wal|shm|journal)$/, '')))
+            await rm(join(directory, name), { force: true });
+        await writeSnapshot(store, path);
+        return { file, sha256: await sha256OfFile(path) };
+      } catch (cause) {
+        await removeStateCopy(path);
+        throw new Failure(
+          'CONFLICT',
+          `the state cannot be copied in ${directory}, which needs room for it twice: ${String(cause)}`,
+          { cause },
+        );
+      } finally {
+        isTaking = false;
+      }
+    },
+    // A log whose key is away is published all the same, and whoever copies it sees how far.
+    publish: () => Promise.allSettled([audit.publish()]),
+  };
+}

@@ -1,0 +1,869 @@
+// Longer than most: all kinds of rows are put back from one log into one copy of the state, and none at the cost of another.
+
+import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import fc from 'fast-check';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { planOfKeys } from '../../../test/conformance/state/rotation-store.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { FakeClock } from '../../../test/fakes/fake-clock.ts';
+import { runsOf } from '../../../test/fakes/property-runs.ts';
+import { encryptionsIn, freezesIn, ledgerIn } from '../../../test/fakes/stores.ts';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { TokenJournal } from '../../keys/tokens/token-journal.ts';
+import { RestrictionWrites } from '../../state/restriction-writes.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { DestructionRows } from '../../state/tables/destruction-rows.ts';
+import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
+import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
+import { LogRows } from '../../state/tables/log-rows.ts';
+import { MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
+import { PlanRows } from '../../state/tables/plan-rows.ts';
+import { RotationRows } from '../../state/tables/rotation-rows.ts';
+import { KnownTokenRows, TokenRows } from '../../state/tables/token-rows.ts';
+import { Differences } from './differences.ts';
+import { replayEntry, replayState, StateMark } from './state-replay.ts';
+
+const OPERATOR = 'spiffe://example.org/human/operator';
+const TENANT = 'spiffe://example.org/human/tess';
+const WORKLOAD = 'spiffe://example.org/ns/payments/sa/api';
+const PIN = 'file:/etc/lastmile/pin';
+
+let directory: string;
+let fixture: AuditLogFixture;
+let log: Sequencer;
+let store: StateStore;
+let writes: RestrictionWrites;
+
+const file = (name: string): string => join(directory, name);
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-state-'));
+  fixture = new AuditLogFixture();
+  log = await fixture.open();
+  store = new StateStore(file('state.db'));
+  writes = new RestrictionWrites();
+});
+afterEach(async () => {
+  store.close();
+  await fixture.close();
+  rmSync(directory, { recursive: true });
+});
+
+function newMark(
+  logSize = () => log.settledSize,
+  alongside: () => () => void = () => () => undefined,
+): StateMark {
+  return new StateMark({ store, writes, logSize, logRoot: () => '', alongside });
+}
+
+const markAt = (size: number): Promise<void> => newMark(() => size).mark();
+
+/** Agrees with the log as far as it is; a copy is kept. */
+async function copyState(): Promise<void> {
+  await markAt(log.size);
+  store.close();
+  copyFileSync(file('state.db'), file('copy.db'));
+  store = new StateStore(file('state.db'));
+}
+
+async function putBackTheCopy(): Promise<Differences> {
+  store.close();
+  for (const suffix of ['', '-wal', '-shm']) rmSync(file(`state.db${suffix}`), { force: true });
+  copyFileSync(file('copy.db'), file('state.db'));
+  store = new StateStore(file('state.db'));
+  return await replay();
+}
+
+async function replay(): Promise<Differences> {
+  const differences = new Differences();
+  await replayState({ store, audit: log, differences, labels: new Map([['hsm-a', 'prod']]) });
+  return differences;
+}
+
+async function operatorChange(
+  operation: string,
+  detail: NonNullable<EntryDraft['detail']>,
+  more: Partial<EntryDraft> = {},
+): Promise<void> {
+  await log.append({
+    kind: 'method',
+    subject: OPERATOR,
+    operation,
+    decision: 'allow',
+    performed: 'yes',
+    ...more,
+    detail,
+  });
+}
+
+const freeze = (what: string, whom: string) =>
+  operatorChange('Admin.Freeze', { what, whom, why: 'stolen' }, { kind: 'freeze' });
+const token = (operation: string, name: string, more: object = {}) =>
+  operatorChange(operation, { token: name, why: 'x', ...more }, { kind: 'token' });
+
+function addKey(name: string, type: 'aes' | 'ec', settings: object = {}): void {
+  new KeyRows(store).insert({
+    name,
+    version: 1,
+    purpose: type === 'aes' ? 'encrypt' : 'sign',
+    algorithms: [type === 'aes' ? 'A256GCM' : 'ES256'],
+    spec: JSON.stringify({ type }),
+    state: 'active',
+    stateSince: '2026-11-21T00:00:00.000Z',
+    compromisedAt: '',
+    createdAt: '2026-11-21T00:00:00.000Z',
+    provenance: 'created',
+    verify: 'always',
+    decryptOnly: false,
+    rawSigning: false,
+    madeWith: 2,
+    objects: ['dead', 'cafe'].map((tokenSerial) => ({
+      tokenSerial,
+      ckaId: name,
+      publicKey: new Uint8Array(),
+      proof: new Uint8Array(),
+      takenOffAt: '',
+    })),
+    ...settings,
+  });
+}
+
+describe('A2: a state that is older than the log', () => {
+  it('has its freezes again, as they were', async () => {
+    await copyState();
+    await freeze('workload', WORKLOAD);
+    await freeze('key', 'payments/jwt');
+    const differences = await putBackTheCopy();
+    expect(freezesIn(store, writes).isFrozen('workload', WORKLOAD)).toBe(true);
+    expect(new FreezeRows(store).all().map(({ kind, reason, by }) => [kind, reason, by])).toEqual([
+      ['key', 'stolen', OPERATOR],
+      ['workload', 'stolen', OPERATOR],
+    ]);
+    expect(differences.warnings()[0]).toMatch(
+      /^the state was older than the log when the broker started \(entries \d+ to \d+, from 20.*Z on\); put back from the log: 2 freezes\./,
+    );
+    expect(replayEntry(differences)).toMatchObject({
+      kind: 'log',
+      operation: 'state.replay',
+      detail: { freeze: { count: 2, names: [`workload ${WORKLOAD}`, 'key payments/jwt'] } },
+    });
+    // Once.
+    expect((await replay()).isEmpty).toBe(true);
+  });
+
+  it.each([
+    ["a tenant's freeze gives way to an operator's", TENANT, OPERATOR, 'operators'],
+    ["an operator's freeze does not give way to a tenant's", OPERATOR, TENANT, 'shop.owners'],
+  ])('keeps the stricter freeze: %s', async (_, stored, subject, rule) => {
+    new FreezeRows(store).put({ kind: 'key', subject: 'shop/k', reason: '', by: stored, since: '2026' });
+    await copyState();
+    await operatorChange('Admin.Freeze', { what: 'key', whom: 'shop/k' }, { kind: 'freeze', subject, rule });
+    await putBackTheCopy();
+    expect(new FreezeRows(store).all()).toMatchObject([{ by: OPERATOR }]);
+  });
+
+  it('has those alone that were not lifted, and keeps what was lifted since', async () => {
+    const held = { kind: 'workload', subject: 'a', reason: '', by: OPERATOR, since: '2026' };
+    new FreezeRows(store).put(held);
+    await copyState();
+    const unfreeze = (whom: string, more: Partial<EntryDraft>, detail: object = {}) =>
+      operatorChange(
+        'Admin.Unfreeze',
+        { what: 'workload', whom, why: '', ...detail },
+        { kind: 'unfreeze', ...more },
+      );
+    for (const whom of ['b', 'c', 'd']) await freeze('workload', whom);
+    await unfreeze('a', {});
+    await unfreeze('b', {});
+    // Nobody knows whether this one was lifted; that one was not.
+    await unfreeze('c', { performed: 'unknown' }, { stage: 'begun' });
+    await unfreeze('d', { performed: 'no', reason: 'INTERNAL' });
+    const differences = await putBackTheCopy();
+    expect(
+      new FreezeRows(store)
+        .all()
+        .map(({ subject }) => subject)
+        .sort(),
+    ).toEqual(['a', 'c', 'd']);
+    expect(differences.warnings()[0]).toContain(
+      'put back from the log: 2 freezes; not put back: a restriction that was lifted',
+    );
+  });
+
+  it('does not freeze what an operator was refused to freeze', async () => {
+    await copyState();
+    await operatorChange(
+      'Admin.Freeze',
+      { what: 'workload', whom: WORKLOAD },
+      { decision: 'deny', performed: 'no' },
+    );
+    await operatorChange('Admin.Freeze', { what: 'key', whom: 'k' }, { kind: 'freeze', decision: 'deny' });
+    expect((await putBackTheCopy()).isEmpty).toBe(true);
+    expect(new FreezeRows(store).all()).toEqual([]);
+  });
+
+  it('has its drained tokens again, also where the drain was begun and its end is not known', async () => {
+    await copyState();
+    await token('Admin.DrainToken', 'hsm-a');
+    await token('Admin.DrainToken', 'hsm-b', {});
+    await token('Admin.UndrainToken', 'hsm-b');
+    const begun = log.size;
+    await operatorChange(
+      'Admin.DrainToken',
+      { token: 'hsm-c', stage: 'begun' },
+      { kind: 'token', performed: 'unknown' },
+    );
+    await operatorChange('Admin.DrainToken', { token: 'hsm-c', begun }, { kind: 'token', performed: 'no' });
+    await operatorChange(
+      'Admin.DrainToken',
+      { token: 'hsm-d', stage: 'begun' },
+      { kind: 'token', performed: 'unknown' },
+    );
+    const differences = await putBackTheCopy();
+    expect([...new TokenRows(store).drains()].sort()).toEqual(['hsm-a', 'hsm-d']);
+    expect(differences.warnings()[0]).toContain('2 tokens out of service');
+  });
+
+  it('knows what was found against a token, until an operator has cleared it', async () => {
+    await copyState();
+    const found = (serial: string, operation = 'quarantine', decision: 'allow' | 'deny' = 'deny') =>
+      log.append({
+        kind: 'token',
+        subject: 'lastmile',
+        operation,
+        decision,
+        performed: 'yes',
+        detail: { token: serial, finding: 'wrong bytes' },
+      });
+    await found('cafe');
+    await found('beef');
+    await found('beef', 'quarantine-cleared', 'allow');
+    const differences = await putBackTheCopy();
+    expect([new TokenRows(store).finding('cafe'), new TokenRows(store).finding('beef')]).toEqual([
+      'wrong bytes',
+      undefined,
+    ]);
+    expect(differences.warnings()[0]).toContain('a finding against a token');
+  });
+
+  describe('of logins', () => {
+    let clock: FakeClock;
+    let journal: TokenJournal;
+    const ledgerOf = (name = 'hsm-a') => journal.ledger(ledgerIn(store, writes), name);
+    beforeEach(() => {
+      clock = new FakeClock();
+      journal = new TokenJournal({
+        audit: log,
+        clock,
+        onFailure: (error) => {
+          throw error;
+        },
+      });
+    });
+    const written = async (): Promise<void> => {
+      clock.advance(2000);
+      await log.publish();
+    };
+
+    it('does not try a PIN again that was refused, nor one of which nobody knows', async () => {
+      await ledgerOf().recordAttempt('cafe', PIN, false);
+      await ledgerOf().recordOutcome('cafe', PIN, 'accepted');
+      await written();
+      await copyState();
+      await ledgerOf().recordAttempt('cafe', PIN, false);
+      await ledgerOf().recordOutcome('cafe', PIN, 'rejected');
+      await ledgerOf().recordAttempt('beef', PIN, false);
+      await ledgerOf().recordAttempt('f00d', PIN, false);
+      await ledgerOf().recordOutcome('f00d', PIN, 'accepted');
+      await written();
+      const differences = await putBackTheCopy();
+      expect(
+        await Promise.all(['cafe', 'beef', 'f00d'].map((serial) => ledgerOf().lookup(serial, PIN))),
+      ).toEqual(['rejected', 'unfinished', 'clear']);
+      expect(differences.warnings()[0]).toContain('2 logins that are not to be tried again');
+    });
+
+    it('tries again what an operator has unblocked', async () => {
+      await copyState();
+      await ledgerOf().recordAttempt('cafe', PIN, false);
+      await ledgerOf().recordOutcome('cafe', PIN, 'rejected');
+      await ledgerOf().clear('cafe');
+      await written();
+      expect((await putBackTheCopy()).isEmpty).toBe(true);
+      expect(await ledgerOf().lookup('cafe', PIN)).toBe('clear');
+    });
+
+    it('keeps them apart by PIN, however long what it is called', async () => {
+      const long = `file:/${'x'.repeat(3000)}`;
+      const other = `${long.slice(0, -1)}y`;
+      await copyState();
+      for (const pin of [long, other]) await ledgerOf().recordAttempt('cafe', pin, false);
+      await ledgerOf().recordOutcome('cafe', long, 'rejected');
+      await ledgerOf().recordOutcome('cafe', other, 'accepted');
+      await written();
+      await putBackTheCopy();
+      expect(await Promise.all([long, other].map((pin) => ledgerOf().lookup('cafe', pin)))).toEqual([
+        'rejected',
+        'clear',
+      ]);
+    });
+
+    it('goes by the state where that has seen the attempt: the entry of its outcome was lost in a crash', async () => {
+      await copyState();
+      const inner = ledgerIn(store, writes);
+      await ledgerOf().recordAttempt('cafe', PIN, false);
+      await written();
+      await inner.recordOutcome('cafe', PIN, 'accepted');
+      expect((await replay()).isEmpty).toBe(true);
+      expect(await inner.lookup('cafe', PIN)).toBe('clear');
+    });
+
+    it('knows which token a label stands for since', async () => {
+      new KnownTokenRows(store).putKnownSerial('hsm-a', 'prod', 'dead');
+      await copyState();
+      ledgerOf().rememberSerial('hsm-a', 'prod', 'cafe');
+      ledgerOf('hsm-x').rememberSerial('hsm-x', 'other', 'beef');
+      await written();
+      const differences = await putBackTheCopy();
+      expect(new KnownTokenRows(store).knownSerial('hsm-a', 'prod')).toBe('cafe');
+      expect(differences.detail()).toMatchObject({ 'known-token': { count: 1, names: ['hsm-a: cafe'] } });
+    });
+  });
+
+  it('lets keys do no more than the log says', async () => {
+    addKey('payments/data', 'aes');
+    addKey('payments/raw', 'ec', { rawSigning: true, verify: 'never' });
+    addKey('payments/strict', 'ec', { verify: 'always' });
+    await copyState();
+    const settings = (key: string, said: object) =>
+      operatorChange('Admin.CreateKey', { settings: { version: 1, ...said } }, { key });
+    const loose = { state: 'active', verify: 'never', decryptOnly: false, rawSigning: true };
+    await settings('payments/data', { ...loose, decryptOnly: true });
+    await settings('payments/raw', {
+      state: 'compromised',
+      verify: 'sampled',
+      decryptOnly: false,
+      rawSigning: false,
+    });
+    await settings('payments/strict', loose);
+    await settings('payments/new', loose);
+    const differences = await putBackTheCopy();
+    expect(
+      new KeyRows(store)
+        .all()
+        .map(({ name, state, verify, decryptOnly, rawSigning }) => [
+          name,
+          state,
+          verify,
+          decryptOnly,
+          rawSigning,
+        ]),
+    ).toEqual([
+      ['payments/data', 'active', 'always', true, false],
+      ['payments/raw', 'compromised', 'sampled', false, false],
+      ['payments/strict', 'active', 'always', false, false],
+    ]);
+    expect(differences.warnings()[0]).toContain('2 settings of keys; not put back: a key that the log knows');
+    // Another key never has the number of one that is lost.
+    expect(['payments/new', 'payments/raw'].map((name) => new KeyRows(store).lostVersion(name))).toEqual([
+      1, 0,
+    ]);
+  });
+
+  it('gives up a key again whose state was changed, also where it is not known how that ended', async () => {
+    for (const name of ['next', 'begun', 'refused', 'both', 'resumed']) addKey(name, 'ec');
+    addKey('next', 'ec', { version: 2, state: 'pre-activation', objects: [] });
+    await copyState();
+    const change = (key: string, version: number, state: string, more: object = {}) =>
+      operatorChange('Admin.CompromiseKeyVersion', { version, state, ...more }, { key });
+    const said = { verify: 'always', decryptOnly: false, rawSigning: false };
+    await change('next', 2, 'active', { settings: { version: 2, state: 'active', ...said } });
+    await change('next', 1, 'deactivated', { settings: { version: 1, state: 'deactivated', ...said } });
+    await change('begun', 1, 'compromised', { stage: 'begun' });
+    const refused = async (key: string, state: string): Promise<void> => {
+      const begun = log.size;
+      await change(key, 1, state, { stage: 'begun' });
+      await operatorChange('Admin.SuspendKeyVersion', { version: 1, state, begun }, { key, performed: 'no' });
+    };
+    await refused('refused', 'compromised');
+    // The end of one change is not that of another.
+    await change('both', 1, 'compromised', { stage: 'begun' });
+    await refused('both', 'suspended');
+    await change('resumed', 1, 'suspended', { stage: 'begun' });
+    await change('resumed', 1, 'active', { settings: { version: 1, state: 'active', ...said } });
+    await putBackTheCopy();
+    const states = new KeyRows(store).all().map(({ name, version, state }) => `${name}#${version} ${state}`);
+    expect(states).toEqual([
+      'begun#1 compromised',
+      'both#1 compromised',
+      'next#1 deactivated',
+      'next#2 active',
+      'refused#1 active',
+      'resumed#1 active',
+    ]);
+  });
+
+  it('destroys nothing that was taken back, and forgets of nothing that somebody else may have it', async () => {
+    for (const name of ['again', 'back', 'before', 'begun', 'since'])
+      addKey(name, 'ec', { state: 'destroy-scheduled' });
+    for (const name of ['lost', 'refused']) addKey(name, 'ec', { state: 'deactivated' });
+    await copyState();
+    const said = { version: 1, verify: 'always', decryptOnly: false, rawSigning: false };
+    const change = (key: string, state: string) =>
+      operatorChange('Admin.DestroyKeyVersion', { settings: { ...said, state } }, { key });
+    await change('back', 'deactivated');
+    await change('lost', 'compromised');
+    await change('lost', 'destroy-scheduled');
+    // One was taken back before it began, and that was found out too late to put it on record.
+    await change('before', 'deactivated');
+    for (const key of ['again', 'before', 'begun', 'since'])
+      await operatorChange(
+        'Admin.DestroyKeyVersion',
+        { version: 1, state: 'destroying', stage: 'begun' },
+        { key, performed: 'unknown' },
+      );
+    for (const key of ['again', 'since']) await change(key, 'deactivated');
+    await change('again', 'destroy-scheduled');
+    await putBackTheCopy();
+    const rows = new KeyRows(store).all();
+    expect(rows.map(({ name, state, compromisedAt }) => [name, state, compromisedAt !== ''])).toEqual([
+      ['again', 'destroy-scheduled', false],
+      ['back', 'deactivated', false],
+      ['before', 'deactivated', false],
+      ['begun', 'destroy-scheduled', false],
+      ['lost', 'destroy-scheduled', true],
+      ['refused', 'deactivated', false],
+      ['since', 'deactivated', false],
+    ]);
+  });
+
+  it('gives a key up when a token was told to destroy it, and not when a freeze may have come first', async () => {
+    const step = (key: string, detail: object) =>
+      operatorChange(
+        'Admin.DestroyKeyVersion',
+        { version: 1, stage: 'begun', ...detail },
+        { key, subject: 'lastmile', performed: 'unknown' },
+      );
+    for (const name of ['frozen', 'touched']) addKey(name, 'ec', { state: 'destroy-scheduled' });
+    addKey('written', 'ec', { state: 'destroying' });
+    await copyState();
+    for (const key of ['frozen', 'touched', 'written']) await step(key, { state: 'destroying' });
+    await freeze('key', 'frozen');
+    await step('touched', { token: 'dead' });
+    await operatorChange(
+      'Admin.DestroyKeyVersion',
+      { version: 1, token: 'dead', begun: log.size - 1 },
+      { key: 'touched' },
+    );
+    await putBackTheCopy();
+    expect(new KeyRows(store).all().map(({ state }) => state)).toEqual([
+      'destroy-scheduled',
+      'destroying',
+      'destroying',
+    ]);
+  });
+
+  it('has min_decrypt_version as high as the log may have it, and is never lowered', async () => {
+    new MinDecryptRows(store).change('lifted', 1, 3);
+    await copyState();
+    const change = async (
+      way: string,
+      key: string,
+      minDecryptVersion: number,
+      performed?: 'yes' | 'no' | 'unknown',
+    ) => {
+      const operation = `Admin.${way}MinDecryptVersion`;
+      await operatorChange(operation, { minDecryptVersion, stage: 'begun' }, { key, performed: 'unknown' });
+      if (performed)
+        await operatorChange(operation, { minDecryptVersion, begun: log.size - 1 }, { key, performed });
+    };
+    for (const key of ['raised', 'refused', 'unapproved']) await change('Raise', key, 3, 'yes');
+    for (const key of ['begun', 'lowered']) await change('Raise', key, 4);
+    await change('Raise', 'unknown', 4, 'unknown');
+    await change('Raise', 'refused', 4, 'no');
+    for (const end of ['no', 'unknown', undefined] as const) await change('Lower', 'unapproved', 1, end);
+    for (const key of ['lowered', 'lifted']) await change('Lower', key, 2, 'yes');
+    const differences = await putBackTheCopy();
+    expect(
+      new MinDecryptRows(store)
+        .all()
+        .map(({ key, version }) => `${key} ${version}`)
+        .join(', '),
+    ).toBe('begun 4, lifted 3, lowered 2, raised 3, refused 3, unapproved 3, unknown 4');
+    expect(differences.detail()).toMatchObject({ 'key-settings': { count: 6 }, lifted: { count: 1 } });
+  });
+
+  it('destroys nothing by a plan that is older than the last scheduling', async () => {
+    const plan = (key: string): void =>
+      new DestructionRows(store).put({
+        ...{ key, version: 1, dueAt: 1, abandoned: 3, done: [], by: OPERATOR, reason: '' },
+      });
+    const planned = () => new DestructionRows(store).all().map(({ key }) => key);
+    const settings = (state: string) => ({
+      settings: { version: 1, state, verify: 'always', decryptOnly: false, rawSigning: false },
+    });
+    const destroy = async (key: string, performed: 'yes' | 'no', change?: () => void): Promise<void> => {
+      const begun = log.size;
+      const about = { version: 1, why: 'old' };
+      await operatorChange(
+        'Admin.DestroyKeyVersion',
+        { ...about, stage: 'begun' },
+        { key, performed: 'unknown' },
+      );
+      fixture.clock.advance(10);
+      change?.();
+      fixture.clock.advance(10);
+      const made = performed === 'yes' ? settings('destroy-scheduled') : {};
+      await operatorChange('Admin.DestroyKeyVersion', { ...about, ...made, begun }, { key, performed });
+    };
+    const stateSince = new Date(fixture.clock.now()).toISOString();
+    for (const key of ['again', 'kept', 'refused'])
+      addKey(key, 'ec', { state: 'destroy-scheduled', stateSince });
+    // Taken back, and its plan is not cleared away yet.
+    addKey('back', 'ec', { state: 'deactivated', stateSince });
+    for (const key of ['again', 'back', 'kept', 'refused']) plan(key);
+    await copyState();
+    fixture.clock.advance(1000);
+    await operatorChange('Admin.ResumeKeyVersion', settings('deactivated'), { key: 'again' });
+    await destroy('again', 'yes');
+    await destroy('back', 'yes');
+    await destroy('refused', 'no');
+    const differences = await putBackTheCopy();
+    expect(planned()).toEqual(['kept', 'refused']);
+    expect(new KeyRows(store).all().map(({ state }) => state)).toEqual(Array(4).fill('destroy-scheduled'));
+    expect(differences.detail()).toMatchObject({ destruction: { names: ['again#1'] } });
+    // The state of a broker that was killed just after it was scheduled has the plan for that.
+    addKey('seen', 'ec', { state: 'deactivated' });
+    await destroy('seen', 'yes', () => {
+      const at = new Date(fixture.clock.now()).toISOString();
+      new KeyRows(store).changeStates(
+        'seen',
+        [{ version: 1, from: 'deactivated', to: 'destroy-scheduled' }],
+        at,
+      );
+      plan('seen');
+    });
+    expect((await replay()).isEmpty).toBe(true);
+    expect(planned()).toEqual(['kept', 'refused', 'seen']);
+  });
+
+  it('goes on with no bulk plan that was cancelled or paused since', async () => {
+    for (const id of ['cancelled', 'paused', 'resumed']) new PlanRows(store).add(...planOfKeys(id, [id]));
+    await copyState();
+    for (const [method, plan] of [
+      ['Cancel', 'cancelled'],
+      ['Resume', 'cancelled'],
+      ['Pause', 'paused'],
+      ['Pause', 'resumed'],
+      ['Resume', 'resumed'],
+    ] as const)
+      await operatorChange(`Admin.${method}RotationPlan`, { plan });
+    await putBackTheCopy();
+    expect(new RotationRows(store).all().map(({ key }) => key)).toEqual(['paused', 'resumed']);
+    expect(new PlanRows(store).all().map(({ isPaused }) => isPaused)).toEqual([false, true, false]);
+  });
+
+  it('goes on with no rotation that was rolled back or paused since', async () => {
+    const rows = new RotationRows(store);
+    const rotation = (key: string, since = 1_700_000_000_000) => ({
+      ...{ key, version: 2, step: 'activate', since, overlapMs: 5, keepMs: undefined, waitMs: undefined },
+      ...{ isPaused: false, by: OPERATOR, reason: '', algorithm: '', plan: '' },
+    });
+    for (const key of ['back', 'paused', 'begun', 'resumed', 'refused']) rows.begin(rotation(key));
+    // Begun after the one that was rolled back.
+    rows.begin(rotation('again', Date.now() + 3_600_000));
+    await copyState();
+    const change = (method: string, key: string, more: object = {}, entry: Partial<EntryDraft> = {}) =>
+      operatorChange(`Admin.${method}Rotation`, { why: 'x', ...more }, { key, ...entry });
+    await change('Pause', 'back');
+    await change('RollBack', 'back');
+    await change('RollBack', 'again');
+    await change('Pause', 'paused');
+    await change('RollBack', 'begun', { stage: 'begun' }, { performed: 'unknown' });
+    await change('Pause', 'resumed');
+    await change('Resume', 'resumed');
+    const begun = log.size;
+    await change('RollBack', 'refused', { stage: 'begun' }, { performed: 'unknown' });
+    await change('RollBack', 'refused', { begun }, { performed: 'no' });
+    const differences = await putBackTheCopy();
+    expect(new RotationRows(store).all().map(({ key, isPaused }) => [key, isPaused])).toEqual([
+      ['again', false],
+      ['paused', true],
+      ['refused', false],
+      ['resumed', false],
+    ]);
+    expect(differences.warnings()[0]).toContain('3 rotations that were paused or rolled back');
+  });
+
+  it('gives up a key that was about to be given up when the broker ended, however long that took', async () => {
+    addKey('begun', 'ec');
+    const change = async (more: object, performed: 'no' | 'unknown'): Promise<void> =>
+      operatorChange(
+        'Admin.CompromiseKeyVersion',
+        { version: 1, state: 'compromised', ...more },
+        { key: 'begun', performed },
+      );
+    const first = log.size;
+    await change({ stage: 'begun' }, 'unknown');
+    await newMark().mark();
+    expect(new LogRows(store).progress('state')).toBeLessThanOrEqual(first);
+    await change({ begun: first }, 'no');
+    await newMark().mark();
+    expect(new LogRows(store).progress('state')).toBe(log.size);
+    await change({ stage: 'begun' }, 'unknown');
+    await newMark().mark();
+    await replay();
+    expect(new KeyRows(store).settings('begun', 1)?.state).toBe('compromised');
+  });
+
+  it('takes off again what was taken off a token that is gone, and leaves a key its last replica', async () => {
+    for (const name of ['a', 'b', 'c']) addKey(name, 'ec');
+    new KeyRows(store).takeOff('cafe', [{ name: 'c', version: 1 }], '2026');
+    await copyState();
+    await operatorChange('Admin.TakeOffReplicas', { token: 'dead', takenOff: ['a#1'], count: 1 });
+    const differences = await putBackTheCopy();
+    const on = (name: string) =>
+      new KeyRows(store)
+        .all()
+        .find((row) => row.name === name)!
+        .objects.filter(({ takenOffAt }) => takenOffAt === '')
+        .map(({ tokenSerial }) => tokenSerial);
+    expect([on('a'), on('b'), on('c')]).toEqual([['cafe'], ['cafe', 'dead'], ['dead']]);
+    expect(differences.warnings()[0]).toContain('a replica that was taken off');
+    // More than an entry has room for: all of them.
+    await copyState();
+    await operatorChange('Admin.TakeOffReplicas', { token: 'dead', takenOff: ['b#1'], count: 99 });
+    await putBackTheCopy();
+    expect([on('a'), on('b'), on('c')]).toEqual([['cafe'], ['cafe'], ['dead']]);
+  });
+
+  it('binds again what was bound, and knows the firmware that was let in', async () => {
+    addKey('a', 'ec');
+    new KnownTokenRows(store).putDevice('hsm-a', { serial: 'f00d', firmware: '7.7', mode: 'unknown' });
+    await copyState();
+    const copy = { version: 1, copyOf: 'dead' };
+    await operatorChange('Admin.BindKeyVersion', { ...copy, serial: 'f00d' }, { key: 'a' });
+    await operatorChange('Admin.BindKeyVersion', { ...copy, serial: 'bad' }, { key: 'a', performed: 'no' });
+    await operatorChange(
+      'device',
+      { name: 'hsm-a', token: 'f00d', firmware: '7.9', mode: 'fips' },
+      { kind: 'token' },
+    );
+    expect((await putBackTheCopy()).warnings()[0]).toContain('a replica that was bound again');
+    expect(new KeyRows(store).all()[0]!.objects.map(({ tokenSerial }) => tokenSerial)).toEqual([
+      'cafe',
+      'dead',
+      'f00d',
+    ]);
+    expect(new KnownTokenRows(store).devices('hsm-a')).toEqual([
+      { serial: 'f00d', firmware: '7.9', mode: 'fips' },
+    ]);
+  });
+
+  describe('of encryptions', () => {
+    const encrypts = (key: string, attempts: number, operation = 'encrypt') =>
+      log.append({
+        kind: 'key-use',
+        subject: WORKLOAD,
+        operation,
+        key,
+        version: 1,
+        algorithm: 'A256GCM',
+        decision: 'allow',
+        performed: 'yes',
+        attempts: Array.from({ length: attempts }, () => ({
+          token: 'cafe',
+          outcome: 'ok' as const,
+          performed: 'yes' as const,
+          micros: 1,
+        })),
+      });
+
+    it('counts as used what the log shows as used, and reserves from there', async () => {
+      addKey('payments/data', 'aes');
+      await copyState();
+      const counter = encryptionsIn(store);
+      for (let i = 0; i < 3; i++) {
+        await counter.take('payments/data', 1);
+        await encrypts('payments/data', 1);
+      }
+      await encrypts('payments/data', 2, 'generate-data-key');
+      expect(new EncryptionRows(store).reserved('payments/data', 1)).toBe(65_536);
+      const differences = await putBackTheCopy();
+      // Five, and what may have been made without an entry.
+      expect(new EncryptionRows(store).reserved('payments/data', 1)).toBe(65_541);
+      expect(differences.warnings()[0]).toContain('a count of encryptions');
+      expect((await replay()).isEmpty).toBe(true);
+    });
+
+    it('counts nothing twice where the state is not older', async () => {
+      addKey('payments/data', 'aes');
+      const counter = encryptionsIn(store);
+      const mark = newMark(
+        () => log.size,
+        () => counter.mark(new EncryptionRows(store)),
+      );
+      for (let i = 0; i < 5; i++) {
+        await counter.take('payments/data', 1);
+        await encrypts('payments/data', 1);
+        if (i === 2) await mark.mark();
+      }
+      expect((await replay()).isEmpty).toBe(true);
+      expect(new EncryptionRows(store).reserved('payments/data', 1)).toBe(65_536);
+      const used = store.sql('SELECT used FROM encryption_count').get() as { used: number };
+      expect(used.used).toBe(5);
+    });
+
+    it('takes no notice of keys whose encryptions need not be counted', async () => {
+      addKey('payments/jwt', 'ec');
+      await copyState();
+      await log.append({
+        kind: 'key-proof',
+        subject: 'lastmile',
+        operation: 'prove',
+        key: 'payments/jwt',
+        version: 1,
+        decision: 'allow',
+      });
+      expect((await putBackTheCopy()).isEmpty).toBe(true);
+      expect(new EncryptionRows(store).reserved('payments/jwt', 1)).toBe(0);
+    });
+  });
+
+  it('is put right whole when it was lost', async () => {
+    await freeze('workload', WORKLOAD);
+    await token('Admin.DrainToken', 'hsm-a');
+    store.close();
+    for (const suffix of ['', '-wal', '-shm']) rmSync(file(`state.db${suffix}`), { force: true });
+    store = new StateStore(file('state.db'));
+    expect((await replay()).warnings()[0]).toContain('a freeze, a token out of service');
+    expect(freezesIn(store, writes).isFrozen('workload', WORKLOAD)).toBe(true);
+  });
+
+  it('is not believed where the log cannot be', async () => {
+    const failure = { reason: 'AUDIT_INCONSISTENT' };
+    const audit = { reader: log.reader, failure } as unknown as Sequencer;
+    await expect(
+      replayState({ store, audit, differences: new Differences(), labels: new Map() }),
+    ).rejects.toBe(failure);
+  });
+
+  it('says when it has seen more than the log has, and goes by itself', async () => {
+    new FreezeRows(store).put({ kind: 'key', subject: 'k', reason: '', by: '', since: '' });
+    await markAt(log.size + 10);
+    const differences = await replay();
+    expect(differences.warnings()).toEqual([
+      expect.stringContaining('has seen more entries than the log has'),
+    ]);
+    expect(new FreezeRows(store).all()).toHaveLength(1);
+  });
+});
+
+describe('A2: a freeze that could not be written', () => {
+  it('is written as soon as it can be, and before the state is said to agree with the log', async () => {
+    const freezes = freezesIn(store, writes);
+    const mark = newMark();
+    store
+      .sql(
+        'CREATE TRIGGER full BEFORE INSERT ON freeze BEGIN SELECT RAISE(ABORT, ?); END'.replace(
+          '?',
+          "'disk full'",
+        ),
+      )
+      .run();
+    const row = { kind: 'workload', subject: WORKLOAD, reason: '', by: OPERATOR, since: '2026' };
+    await expect(freezes.put(row)).rejects.toThrow('the state cannot be written');
+    expect(freezes.isFrozen('workload', WORKLOAD)).toBe(true);
+    await expect(mark.mark()).rejects.toThrow('disk full');
+    expect(new LogRows(store).progress('state')).toBe(0);
+    store.sql('DROP TRIGGER full').run();
+    await mark.mark();
+    expect(new LogRows(store).progress('state')).toBe(log.size);
+    expect(new FreezeRows(store).all()).toEqual([row]);
+  });
+
+  it('is not written any more once it was lifted', async () => {
+    const freezes = freezesIn(store, writes);
+    store
+      .sql("CREATE TRIGGER full BEFORE INSERT ON freeze BEGIN SELECT RAISE(ABORT, 'disk full'); END")
+      .run();
+    const row = { kind: 'workload', subject: WORKLOAD, reason: '', by: OPERATOR, since: '2026' };
+    await expect(freezes.put(row)).rejects.toThrow();
+    store.sql('DROP TRIGGER full').run();
+    expect(await freezes.lift(row)).toBe(true);
+    await markAt(log.size);
+    expect(new FreezeRows(store).all()).toEqual([]);
+  });
+});
+
+describe('A2: whatever was done, and whenever the copy was made', () => {
+  const step = fc.record({
+    what: fc.constantFrom('freeze', 'unfreeze', 'drain', 'undrain', 'find', 'clear', 'copy', 'mark'),
+    whom: fc.constantFrom('a', 'b', 'c'),
+  });
+
+  it('what is forbidden by now is forbidden after an older state was put back', async () => {
+    await fc.assert(
+      fc.asyncProperty(fc.array(step, { minLength: 3, maxLength: 25 }), async (steps) => {
+        store.close();
+        for (const suffix of ['', '-wal', '-shm']) rmSync(file(`state.db${suffix}`), { force: true });
+        store = new StateStore(file('state.db'));
+        await markAt(log.size);
+        await copyState();
+        for (const { what, whom } of steps) {
+          if (what === 'freeze') {
+            new FreezeRows(store).put({ kind: 'key', subject: whom, reason: '', by: OPERATOR, since: '' });
+            await freeze('key', whom);
+          } else if (what === 'unfreeze') {
+            new FreezeRows(store).remove({ kind: 'key', subject: whom, reason: '', by: OPERATOR, since: '' });
+            await operatorChange('Admin.Unfreeze', { what: 'key', whom }, { kind: 'unfreeze' });
+          } else if (what === 'drain') {
+            new TokenRows(store).putDrain(whom);
+            await token('Admin.DrainToken', whom);
+          } else if (what === 'undrain') {
+            new TokenRows(store).removeDrain(whom);
+            await token('Admin.UndrainToken', whom);
+          } else if (what === 'find' || what === 'clear') {
+            if (what === 'find') new TokenRows(store).putFinding(whom, 'x');
+            else new TokenRows(store).clearFinding(whom);
+            await log.append({
+              kind: 'token',
+              subject: 'lastmile',
+              operation: what === 'find' ? 'quarantine' : 'quarantine-cleared',
+              decision: what === 'find' ? 'deny' : 'allow',
+              performed: 'yes',
+              detail: { token: whom, finding: 'x' },
+            });
+          } else if (what === 'copy') await copyState();
+          else await markAt(log.size);
+        }
+        const forbidden = (): Record<string, string[]> => ({
+          frozen: new FreezeRows(store)
+            .all()
+            .map(({ subject }) => subject)
+            .sort(),
+          drained: [...new TokenRows(store).drains()].sort(),
+          found: ['a', 'b', 'c'].filter((serial) => new TokenRows(store).finding(serial) !== undefined),
+        });
+        const now = forbidden();
+        // Without a copy that is older, nothing differs.
+        expect((await replay()).isEmpty).toBe(true);
+        expect(forbidden()).toEqual(now);
+        const differences = await putBackTheCopy();
+        const after = forbidden();
+        const lifted = JSON.stringify(differences.detail()['lifted'] ?? '');
+        for (const [kind, subjects] of Object.entries(now))
+          expect(after[kind]).toEqual(expect.arrayContaining(subjects));
+        // More than that only where the copy had it, which is said.
+        for (const [kind, subjects] of Object.entries(after))
+          for (const subject of subjects)
+            if (now[kind]?.includes(subject) !== true) expect(lifted).toContain(` ${subject}`);
+      }),
+      { numRuns: runsOf(25) },
+    );
+  });
+});

@@ -1,0 +1,45 @@
+/** In a cluster the journal keeps the freezes, but for those that never reached it: of these, this log may be all that is left. */
+
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import { type CallOf, callOf, decodeCall, encodeCall } from '../../state/cluster/call.ts';
+import { nameOfPort } from '../../state/cluster/ports.ts';
+import { Replica } from '../../state/cluster/replica.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+import type { Differences, Replayer } from './differences.ts';
+import { FreezeReplay } from './freezes.ts';
+
+/** Of the entry that says: the journal has every freeze of this log so far. What becomes of them is told in other logs too. */
+export const FREEZES_SENT = 'freezes.sent';
+
+export class UnsentFreezeReplay implements Replayer {
+  readonly #store: StateStore;
+  #unsent: FreezeReplay;
+
+  constructor(store: StateStore) {
+    this.#store = store;
+    this.#unsent = this.#anew();
+  }
+
+  #anew(): FreezeReplay {
+    const kept = (replica: Replica) =>
+      (replica.unsent().map(decodeCall) as CallOf<FreezeRows>[]).flatMap((call) =>
+        call.port === nameOfPort(FreezeRows) && call.method === 'put' ? call.parameters : [],
+      );
+    return new FreezeReplay({
+      all: () => kept(new Replica(this.#store)),
+      put: (row) => new Replica(this.#store).keepUnsent(encodeCall(callOf(FreezeRows, 'put', row))),
+    });
+  }
+
+  look(entry: Entry): void {
+    const { kind, operation, detail = {} } = entry;
+    if (kind === 'log' && operation === FREEZES_SENT) this.#unsent = this.#anew();
+    else if (kind === 'unfreeze' || detail['sent'] === 'no' || detail['durable'] === 'no')
+      this.#unsent.look(entry);
+  }
+
+  settle(differences: Differences): void {
+    this.#unsent.settle(differences);
+  }
+}

@@ -1,0 +1,76 @@
+/** Where nobody knows what was used of late, everything that can be used up counts as used up: after a restore, and in a cluster. */
+
+import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
+import type { LoadedRule } from '../../../policy/load/load-rule.ts';
+import { PolicyError } from '../../../policy/source/source-issue.ts';
+import { OPEN_STATES } from '../../approvals/open-approvals.ts';
+import { type Call, callOf } from '../../state/cluster/call.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { BudgetRows } from '../../state/tables/budget-rows.ts';
+import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+
+/** What rules use up for good. */
+export interface Counting {
+  /** Counters of limits for life. */
+  readonly budgets: Set<string>;
+  /** Ids of rules with guards. */
+  readonly guarded: Set<string>;
+}
+
+/** Why, as those are told who meet a void approval and a frozen rule. */
+interface Occasion {
+  readonly ofApprovals: string;
+  readonly ofFreezes: string;
+  /** RFC 3339. */
+  readonly at: string;
+}
+
+/** Ids of limits and guards begin with that of their rule, and a slash. */
+export const ruleOf = (id: string): string => id.split('/')[0] ?? '';
+
+/** @throws PolicyError: a policy with a mistake has no rules, and none of its budgets would be spent */
+export function loaded(bytes: Uint8Array, file: string): LoadedPolicy {
+  const policy = loadPolicy(bytes, { file, isInForce: true });
+  if (policy.issues.length > 0) throw new PolicyError(policy.issues);
+  return policy;
+}
+
+export function countingOf(rules: readonly LoadedRule[], used?: Counting): Counting {
+  const limits = rules.flatMap(({ dynamic }) => dynamic?.limits ?? []);
+  const guarded = rules.filter(({ dynamic }) => (dynamic?.guards.length ?? 0) > 0);
+  return {
+    budgets: new Set([
+      ...limits.flatMap(({ id, perMs }) => (perMs === undefined ? [id] : [])),
+      ...(used?.budgets ?? []),
+    ]),
+    guarded: new Set([...guarded.map(({ id }) => id), ...(used?.guarded ?? [])]),
+  };
+}
+
+/** Changes nothing: the calls do, on this state alone or as a record of its cluster. */
+export function usingUp(store: StateStore, { budgets: spent, guarded }: Counting, occasion: Occasion) {
+  const { ofApprovals, ofFreezes, at } = occasion;
+  const ending = { state: 'expired', reason: ofApprovals, by: 'lastmile', at: Date.parse(at) } as const;
+  const open = new ApprovalRows(store).inStates(OPEN_STATES);
+  const closings = open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined }));
+  // Those of rules that are gone, too: they may come back.
+  const counters = new Set([...new BudgetRows(store).all().map(({ counter }) => counter), ...spent]);
+  const frozen = new Set(
+    new FreezeRows(store).all().flatMap(({ kind, subject }) => (kind === 'rule' ? [subject] : [])),
+  );
+  const calls: readonly Call[] = [
+    callOf(ApprovalRows, 'close', closings),
+    ...[...counters].map((counter) => callOf(BudgetRows, 'spend', counter)),
+    ...[...guarded.difference(frozen)].map((subject) =>
+      callOf(FreezeRows, 'put', { kind: 'rule', subject, reason: ofFreezes, by: 'lastmile', since: at }),
+    ),
+  ];
+  const usedUp = {
+    voidApprovals: open.length,
+    spentRules: [...new Set([...spent].map(ruleOf))],
+    // One that is frozen for another reason is named all the same: whoever thaws it has to know.
+    frozenRules: [...guarded],
+  };
+  return { calls, usedUp };
+}

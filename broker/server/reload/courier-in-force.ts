@@ -1,0 +1,199 @@
+/** Keeps the courier in step with lastmile.yaml, and with the secrets and certificates that it calls out with. */
+
+import { hostname } from 'node:os';
+import { isDeepStrictEqual } from 'node:util';
+import {
+  type Courier,
+  type CourierOptions,
+  startCourier,
+  tryCourier,
+} from '../../api/egress/parent/courier-supervisor.ts';
+import { type CourierConfiguration, DEFAULT_RETRIES } from '../../api/egress/protocol.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import { objectionTo } from '../../common/config/file-checks.ts';
+import type { Place } from '../../common/config/paths.ts';
+import { stampOf } from '../../common/fs/file-content.ts';
+import { WatchedFiles } from '../../common/fs/watched-files.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import type { ConfigPart, Prepared } from '../config/config-part.ts';
+
+type Surroundings = Omit<CourierOptions, 'configuration'>;
+
+/** The keys of lastmile.yaml below which files are the courier's to read. */
+const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks[', 'telemetry.otlp.'];
+
+/**
+ * The courier reads its files before it drops its privileges, so only a new process can read them again. A trial process goes first:
+ * where that fails, the old one goes on with what it has. The broker reads no secret, and sees changes by `stampOf`.
+ */
+export class CourierInForce implements ConfigPart {
+  readonly #options: Surroundings;
+  #config: LastmileConfig;
+  #courier: Courier | undefined;
+  /** Of the files as the courier has them, by path. */
+  #stamps: ReadonlyMap<string, string>;
+  #refusal = '';
+  #unreachable: readonly string[] = [];
+  #audit: Pick<AuditLog, 'append'> | undefined;
+  #watched: WatchedFiles | undefined;
+
+  constructor(config: LastmileConfig, options: Surroundings) {
+    this.#options = options;
+    this.#config = config;
+    this.#stamps = stampsOf(config);
+    this.#courier = isNeeded(config) ? startCourier(this.#optionsOf(config)) : undefined;
+  }
+
+  /** The courier, where notices have destinations; undefined: nobody is told. */
+  get notices(): Pick<Courier, 'tell'> | undefined {
+    return this.#config.courier && this.#courier;
+  }
+
+  /** Undefined: nothing that is configured needs one. */
+  get courier(): Courier | undefined {
+    return this.#courier;
+  }
+
+  startWatching(audit: Pick<AuditLog, 'append'>): Promise<void> {
+    this.#audit = audit;
+    this.#watched?.close();
+    this.#watched = new WatchedFiles({
+      paths: [...this.#stamps.keys()],
+      maxBytes: 0,
+      read: (path) => ({ path, bytes: undefined, sha256: '', problem: stampOf(path) }),
+      known: this.#stamps,
+      changed: () => this.#renew(audit),
+      onTrouble: (message, error) => this.#options.log('warn', message, { error: String(error) }),
+    });
+    return this.#watched.start();
+  }
+
+  /** Looks at the files now. Refused ones are tried again: the cause may have been a directory above them. */
+  async look(): Promise<void> {
+    if (this.#refusal !== '') this.#watched?.forget();
+    await this.#watched?.look();
+    const before = this.#unreachable;
+    if (before.length === 0) return;
+    const now = await tryCourier(this.#optionsOf(this.#config)).catch(() => before);
+    if (this.#unreachable === before) this.#unreachable = now;
+  }
+
+  /** The peers that were unreachable when the settings changed, and at each `look` since. They may be down, so nothing is refused. */
+  warnings(): readonly string[] {
+    return this.#unreachable;
+  }
+
+  refusals(): readonly string[] {
+    return this.#refusal === ''
+      ? []
+      : [`courier: its files are not in force, those before them are: ${this.#refusal}`];
+  }
+
+  async prepare(next: LastmileConfig): Promise<Prepared | undefined> {
+    if (isDeepStrictEqual(configurationOf(next), configurationOf(this.#config))) return undefined;
+    const stamps = stampsOf(next);
+    const unreachable = isNeeded(next) ? await tryCourier(this.#optionsOf(next)) : [];
+    return {
+      commit: async () => {
+        const before = this.#courier;
+        this.#watched?.close();
+        [this.#config, this.#stamps, this.#refusal] = [next, stamps, ''];
+        this.#unreachable = unreachable;
+        for (const warning of unreachable) this.#options.log('warn', warning);
+        this.#courier = isNeeded(next) ? (before ?? startCourier(this.#optionsOf(next))) : undefined;
+        if (!isNeeded(next)) await before?.stop();
+        else await before?.replace(this.#optionsOf(next).configuration);
+        if (this.#audit !== undefined) await this.startWatching(this.#audit);
+      },
+    };
+  }
+
+  async close(): Promise<void> {
+    this.#audit = undefined;
+    this.#watched?.close();
+    await this.#courier?.stop();
+  }
+
+  async #renew(audit: Pick<AuditLog, 'append'>): Promise<void> {
+    const config = this.#config;
+    const isCurrent = (): boolean => config === this.#config && this.#audit !== undefined;
+    const options = this.#optionsOf(config);
+    const stamps = stampsOf(config);
+    const files = [...stamps.keys()].filter((path) => stamps.get(path) !== this.#stamps.get(path));
+    const refusal =
+      filesOf(config).flatMap((place) => objectionTo(place, config) ?? [])[0] ??
+      (await tryCourier(options).then(
+        () => '',
+        (error: Error) => error.message,
+      ));
+    if (!isCurrent()) return;
+    this.#refusal = refusal;
+    if (refusal !== '')
+      return options.log('error', 'a file was refused: the one before it stays in force', {
+        key: 'courier',
+        why: refusal,
+      });
+    try {
+      await audit.append({
+        kind: 'method',
+        subject: 'lastmile',
+        operation: 'renew-courier',
+        decision: 'allow',
+        performed: 'yes',
+        detail: { files },
+      });
+    } catch (error) {
+      this.#refusal = 'the change cannot be recorded';
+      throw error;
+    }
+    if (!isCurrent()) return;
+    this.#stamps = stamps;
+    await this.#courier?.replace(options.configuration);
+    for (const file of files) options.log('info', 'a file came into force', { key: 'courier', file });
+  }
+
+  #optionsOf(config: LastmileConfig): CourierOptions {
+    return { ...this.#options, configuration: configurationOf(config) };
+  }
+}
+
+function isNeeded(config: LastmileConfig): boolean {
+  return (
+    config.courier !== undefined ||
+    config.witnesses !== undefined ||
+    config.audit.sinks.length > 0 ||
+    config.telemetry.otlp !== undefined
+  );
+}
+
+/** When this changes, the process is replaced. */
+function configurationOf(config: LastmileConfig): CourierConfiguration {
+  return {
+    ...(config.courier ?? { destinations: [], giveUpAfterMs: 0 }),
+    ...DEFAULT_RETRIES,
+    sinks: {
+      source: { origin: config.audit.origin, hostname: hostname(), version: VERSION },
+      all: config.audit.sinks,
+    },
+    witnesses: config.witnesses && {
+      urls: config.witnesses.policy.witnesses.flatMap(({ url }) => url ?? []),
+      caFile: config.witnesses.caFile,
+      timeoutMs: config.witnesses.timeoutMs,
+    },
+    collector: config.telemetry.otlp?.collector,
+    egress: config.egress,
+    serviceFiles: filesOf(config).flatMap(({ yaml, path }) => (yaml[0] === 'courier' ? [] : [path])),
+  };
+}
+
+function filesOf({ places }: LastmileConfig): readonly Place[] {
+  return places.filter(
+    ({ key, kind }) =>
+      FILE_KEYS.some((prefix) => key.startsWith(prefix)) && kind !== 'hook' && kind !== 'sink-file',
+  );
+}
+
+function stampsOf(config: LastmileConfig): ReadonlyMap<string, string> {
+  return new Map(filesOf(config).map(({ path }) => [path, stampOf(path)]));
+}

@@ -1,0 +1,175 @@
+import { generateKeyPairSync } from 'node:crypto';
+import { chmodSync, mkdtempDisposableSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setImmediate as settled } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { FakeLog } from '../../../test/fakes/fake-log.ts';
+import { FakeIssuer } from '../../../test/fakes/issuers.ts';
+import {
+  configWith,
+  github,
+  gitlab,
+  openIssuers,
+  outcome,
+  spire,
+} from '../../../test/fakes/issuers-fixture.ts';
+import { JwksCache } from '../../identity/oidc/jwks-cache.ts';
+
+const next = new FakeIssuer('gitlab');
+const jwks = (...keys: object[]) => JSON.stringify({ keys });
+const times = <T>(length: number, one: () => T) => Array.from({ length }, one);
+
+test('a new key is fetched once for all who show it, a withdrawn one ends at the next refresh, both on record', async () => {
+  const { inForce, appraiser, served, fetched, clock } = await openIssuers();
+  const log = new FakeLog();
+  inForce.recordTo(log);
+  const { signer } = await gitlab.showTo(appraiser);
+  served.set('gitlab', jwks(gitlab.jwk, next.jwk));
+  await Promise.all(times(20, () => next.showTo(appraiser)));
+  expect([fetched, appraiser.isTrusted(signer)]).toEqual([['https://gitlab/'], true]);
+  served.set('gitlab', next.jwks);
+  clock.advance(300_000);
+  await settled();
+  expect(appraiser.isTrusted(signer)).toBe(false);
+  expect(log.entries.slice(4).map(({ detail }) => detail?.['kids'])).toEqual([
+    [gitlab.jwk.kid, next.jwk.kid],
+    [next.jwk.kid],
+  ]);
+});
+
+test('unknown keys cause one fetch in 10 seconds', async () => {
+  const { appraiser, fetched, clock } = await openIssuers();
+  for (let second = 0; second < 30; second++, clock.advance(1000))
+    expect(await outcome(next.showTo(appraiser))).toMatch('EVIDENCE_UNTRUSTED');
+  expect(fetched).toHaveLength(3);
+});
+
+test('a slow JWKS holds up no known key, and at most 256 requests', async () => {
+  const { appraiser, served } = await openIssuers();
+  const slow = Promise.withResolvers<string>();
+  served.set('gitlab', slow.promise);
+  const waiting = times(257, () => outcome(next.showTo(appraiser)));
+  expect(await waiting.pop()).toMatch('EVIDENCE_');
+  await gitlab.showTo(appraiser);
+  slow.resolve(next.jwks);
+  expect(new Set(await Promise.all(waiting))).toEqual(new Set(['accepted']));
+});
+
+test.each([
+  ['ECONNREFUSED', undefined],
+  ['not a JSON value', ''],
+  ['no list in `keys`', '{}'],
+  ['larger than', next.jwks.padEnd(300_000)],
+  ['more than 64 keys', jwks(...times(65, () => next.jwk))],
+])('a JWKS that fails with "%s" leaves the last keys for a day', async (why, body) => {
+  const { inForce, appraiser, served, clock, lines } = await openIssuers();
+  if (body === undefined) served.delete('gitlab');
+  else served.set('gitlab', body);
+  expect(await outcome(next.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
+  clock.jump(86_399_999);
+  await gitlab.showTo(appraiser);
+  expect([...lines, ...inForce.warnings()]).toEqual(times(2, () => expect.stringContaining(why)));
+  clock.advance(1);
+  expect(await outcome(gitlab.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
+  served.set('gitlab', gitlab.jwks);
+  clock.advance(10_000);
+  await settled();
+  expect(inForce.warnings()).toEqual([]);
+});
+
+test.each([
+  ['no key', []],
+  ['a symmetric key', [{ kty: 'oct', k: 'AAAA' }]],
+  ['a private key', [gitlab.privateKey.export({ format: 'jwk' })]],
+  [
+    'keys for other uses',
+    [{ use: 'enc' }, { key_ops: ['encrypt'] }, { alg: 'ECDH-ES' }].map((use) => ({ ...gitlab.jwk, ...use })),
+  ],
+  ['a point off its curve', [{ ...gitlab.jwk, y: next.jwk['y'] }]],
+  [
+    'weak RSA keys',
+    [
+      { ...github.jwk, e: 'Aw' },
+      generateKeyPairSync('rsa', { modulusLength: 1024 }).publicKey.export({ format: 'jwk' }),
+    ],
+  ],
+])('a JWKS with %s vouches for nobody', async (_what, keys) => {
+  const { inForce, appraiser, served } = await openIssuers();
+  served.set('gitlab', jwks(...keys));
+  await inForce.look();
+  expect(await outcome(gitlab.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
+  expect(inForce.warnings()).toEqual([expect.stringContaining('no usable key')]);
+});
+
+test('a JWT without kid is tried with 8 keys at most', async () => {
+  const { inForce, appraiser, served } = await openIssuers();
+  for (const [others, expected] of [
+    [7, /^accepted/],
+    [8, /needs a `kid`/],
+  ] as const) {
+    served.set('gitlab', jwks(...times(others, () => next.jwk), gitlab.jwk));
+    await inForce.look();
+    expect(await outcome(gitlab.showTo(appraiser, gitlab.mint({}, { header: { kid: undefined } })))).toMatch(
+      expected,
+    );
+  }
+});
+
+test('a file is followed, unless others can change it', async () => {
+  using directory = mkdtempDisposableSync(join(tmpdir(), 'lastmile-jwks-'));
+  const file = join(directory.path, 'keys');
+  writeFileSync(file, gitlab.jwks, { mode: 0o644 });
+  await using opened = await openIssuers({ gitlab: { jwks_file: file, jwks_url: undefined } });
+  const { signer } = await gitlab.showTo(opened.appraiser);
+  writeFileSync(file, next.jwks);
+  await expect.poll(() => opened.appraiser.isTrusted(signer), { timeout: 30_000 }).toBe(false);
+  chmodSync(file, 0o666);
+  writeFileSync(file, gitlab.jwks);
+  await opened.inForce.look();
+  expect(opened.appraiser.isTrusted(signer)).toBe(false);
+  expect(opened.inForce.warnings().join()).toMatch('can be changed by others');
+});
+
+test('a reload ends what a changed or removed issuer vouched for, and nothing else', async () => {
+  const { inForce, appraiser, fetched, clock } = await openIssuers();
+  const found = await Promise.all([github, gitlab, spire].map((issuer) => issuer.showTo(appraiser)));
+  const trusted = (by = appraiser) => found.map(({ signer }) => by.isTrusted(signer));
+  const prepared = await inForce.prepare(configWith({ gitlab: { require: { project_id: ['21'] } } }));
+  expect(trusted()).toEqual([true, true, true]);
+  // As after an upgrade.
+  expect(trusted((await openIssuers()).appraiser)).toEqual([true, true, true]);
+  const underWay = outcome(gitlab.showTo(appraiser));
+  prepared.commit();
+  expect(trusted()).toEqual([true, false, true]);
+  expect(await underWay).toMatch('UNTRUSTED: the claim `project_id`');
+  await (await inForce.prepare(configWith({}, { issuers: [], jwt_svid: false }))).commit();
+  clock.advance(600_000);
+  expect([trusted(), fetched]).toEqual([[false, false, false], []]);
+});
+
+test('a JWKS that is away refuses the reload that brings it, but no start and no other reload', async () => {
+  const away = { jwks_url: 'https://away/' };
+  const { inForce } = await openIssuers({ gitlab: away });
+  await (await inForce.prepare(configWith({ gitlab: away }))).commit();
+  expect(inForce.warnings()).toEqual(['attestation.issuers[gitlab]: its JWTs are refused: ECONNREFUSED']);
+  await expect(inForce.prepare(configWith({ github: { jwks_url: 'https://typo/' } }))).rejects.toThrow(
+    'issuers[github]: ECONNREFUSED',
+  );
+});
+
+test('keys that an upgrade hands over keep their age', async () => {
+  const { inForce, served, clock } = await openIssuers();
+  served.clear();
+  clock.jump(86_399_999);
+  const [source, held] = Object.entries(inForce.held)[0]!;
+  const load = () => Promise.reject(new Error('away'));
+  const cache = new JwksCache(
+    { source: JSON.parse(source), load, timers: clock, changed: () => undefined },
+    held,
+  );
+  await cache.refresh();
+  expect(cache.keys).toHaveLength(1);
+  clock.advance(1);
+  expect(cache.keys).toEqual([]);
+});

@@ -1,0 +1,44 @@
+/** Whether a certificate may take the place of the one that a listener shows. */
+
+import { IdentityError } from '../../identity/identity.ts';
+import { lifeStage } from '../../identity/x509/lifetime.ts';
+import {
+  readServerCertificate,
+  type ServerCertificate,
+  ServerCertificateError,
+} from '../../identity/x509/server-certificate.ts';
+import { NotTaken } from './taken-files.ts';
+
+/** @throws NotTaken for what is wrong, and for what would serve worse than what is in force */
+export function successor(
+  certificate: string,
+  key: string,
+  before: ServerCertificate | undefined,
+  now: number,
+): ServerCertificate {
+  const next = asNotTaken(() => readServerCertificate(certificate, key));
+  if (before === undefined) return next;
+  const stage = lifeStage(next, now);
+  if (stage === 'ended') throw new NotTaken(`the certificate has ended at ${moment(next.notAfter)}`);
+  if (stage === 'not-yet')
+    throw new NotTaken(`the certificate is not valid before ${moment(next.notBefore)}: compare the clocks`);
+  if (before.uri !== undefined && next.uri !== before.uri)
+    throw new NotTaken(
+      `the certificate is for ${next.uri ?? 'no SPIFFE ID'}, and clients know the broker as ${before.uri}: restart the broker if that is meant`,
+    );
+  return next;
+}
+
+export function asNotTaken<T>(read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    const isKnown = error instanceof ServerCertificateError || error instanceof IdentityError;
+    if (!isKnown) throw error;
+    throw new NotTaken(error.message, { cause: error });
+  }
+}
+
+export function moment(time: number): string {
+  return Number.isNaN(time) ? 'a time that cannot be read' : new Date(time).toISOString();
+}

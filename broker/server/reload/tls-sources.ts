@@ -1,0 +1,59 @@
+/** Opens what the listeners' certificates and the trust bundles come from, under one version of lastmile.yaml. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { OwnSvid } from './own-svid.ts';
+import { successor } from './successors.ts';
+import { readFiles, TakenFiles } from './taken-files.ts';
+import { type TrustContext, TrustSources } from './trust-sources.ts';
+
+export interface TlsSources {
+  readonly config: LastmileConfig;
+  readonly isOffline: boolean;
+  readonly trust: TrustSources;
+  /** This or `svid`. */
+  readonly broker: TakenFiles<ServerCertificate> | undefined;
+  readonly svid: OwnSvid | undefined;
+  readonly pages: TakenFiles<ServerCertificate> | undefined;
+  readonly publication: TakenFiles<ServerCertificate> | undefined;
+}
+
+/** What is configured as in `before` is shared with it. @throws NotTaken; nothing new is left running then */
+export async function openTlsSources(
+  config: LastmileConfig,
+  context: TrustContext,
+  { before, isOffline = false }: { readonly before?: TlsSources; readonly isOffline?: boolean },
+): Promise<TlsSources> {
+  const shown = (before?.broker ?? before?.svid)?.value;
+  const pair = async (group: string, known: TlsSources['broker'], first = known?.value) => {
+    const [certificate, key] = ['certificate', 'key'].map((name) =>
+      config.places.find((place) => place.key === `${group}.${name}`),
+    );
+    if (certificate === undefined || key === undefined) return undefined;
+    const places = [certificate, key] as const;
+    if (isDeepStrictEqual(places, known?.places)) return known;
+    // Browsers and verifiers go by a DNS name: only the broker's own has to keep its SPIFFE ID.
+    const read = ([chain = '', pkcs8 = '']: readonly string[], old = first) =>
+      successor(chain, pkcs8, group === 'broker' ? old : old && { ...old, uri: undefined }, context.now());
+    return new TakenFiles<ServerCertificate>({ places, judging: config, read }, await readFiles(places));
+  };
+  const files = {
+    broker: await pair('broker', before?.broker, shown),
+    pages: await pair('listen.pages', before?.pages),
+    publication: await pair('listen.publication', before?.publication),
+  };
+  const trust = await TrustSources.read(config, context, before?.trust);
+  const sources = { ...files, config, isOffline, trust, svid: undefined };
+  if (isOffline) return sources;
+  try {
+    await trust.connect(before?.trust);
+    const { agent } = trust;
+    if (files.broker !== undefined || agent === undefined) return sources;
+    if (agent === before?.trust.agent) return { ...sources, svid: before.svid };
+    return { ...sources, svid: new OwnSvid(agent.answers, config.trustDomain, shown, context.now()) };
+  } catch (error) {
+    await trust.close(before?.trust);
+    throw error;
+  }
+}

@@ -1,0 +1,126 @@
+/** Brings a changed `tokens` of lastmile.yaml into force: tokens are added, given other settings, or drained and removed. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import { missingFilesOf } from '../../common/config/file-checks.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
+import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
+import { type LossSources, strandedWithout } from '../../keys/tokens/loss-of-token.ts';
+import type { TokenPool } from '../../keys/tokens/token-pool.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import type { ConfigPart } from '../config/config-part.ts';
+
+export interface TokenSources extends Pick<LossSources, 'catalog' | 'freezes'> {
+  readonly tokens: ConfiguredTokens;
+  readonly keys: TokenKeys;
+  readonly pool: TokenPool;
+}
+
+const NAMED = 8;
+
+export function tokenChanges(sources: TokenSources): ConfigPart {
+  const { tokens, keys, pool } = sources;
+  const leaving = (next: LastmileConfig) =>
+    tokens.all.filter(({ name }) => !next.tokens.some((one) => one.name === name));
+  const differs = (config: TokenConfig): boolean => !isDeepStrictEqual(config, tokens.configOf(config.name));
+
+  function objections(next: LastmileConfig): readonly string[] {
+    const busy = leaving(next).find((token) => tokens.workers.pins.describe(token).isRunning);
+    if (busy !== undefined) return [`tokens[${busy.name}] cannot be removed while its PIN is being changed`];
+    return (
+      [...strandedWithout(leaving(next), sources)]
+        // A device that is lost must be able to go: it does not answer, and an operator has taken it out of service.
+        .filter(([token]) => isLoggedIn(token) || !token.isDrained)
+        .map(([{ name }, ids]) => {
+          const listed = `${ids.slice(0, NAMED).join(', ')}${ids.length > NAMED ? ` and ${ids.length - NAMED} more` : ''}`;
+          return `tokens[${name}] cannot be removed, because no token that stays serves ${listed}: move them first, by ${lastmile`keys prepare KEY --token OTHER --reason '…'`} or ${commandName('keys bind')} (deploy/rotation.md, "Add and remove tokens"); a device that no longer answers can go after ${lastmile`tokens drain ${name} --reason '…'`}`;
+        })
+    );
+  }
+
+  return {
+    objections: async (next) => objections(next),
+    lapses: (current) =>
+      current.tokens
+        .filter(differs)
+        .map(({ name }) => `token ${name} runs with other settings than the file has`),
+    prepare: async (next, before) => {
+      const was = (name: string) => before.tokens.find((one) => one.name === name);
+      const added = next.tokens.filter(({ name }) => was(name) === undefined);
+      // Settings that a token has gone back from are tried again by a reload of the same file, not by a change of another key.
+      const isWanted = (one: TokenConfig) =>
+        next.sha256 === before.sha256 || !isDeepStrictEqual(one, was(one.name));
+      const changed = next.tokens.filter((one) => !added.includes(one) && differs(one) && isWanted(one));
+      refuse([...added, ...changed].flatMap(missingFilesOf));
+      const add = await tokens.prepareToAdd(added);
+      await tokens.prepareToStart(changed);
+      const { undo, unproven } = await reconfigureServing(tokens, changed);
+      return {
+        undo,
+        check: () => {
+          refuse(objections(next));
+          for (const config of unproven) tokens.workers.requirePinsOfPlan(config);
+        },
+        commit: async () => {
+          const removed = leaving(next);
+          for (const token of removed) {
+            tokens.remove(token);
+            keys.removeToken(token);
+          }
+          const started = add();
+          for (const token of started) keys.addToken(token);
+          await Promise.all([
+            ...removed.map((token) => pool.forget(token).then(() => token.close())),
+            ...unproven.map((config) => tokens.reconfigure(config.name, config)),
+          ]);
+          await tokens.settled(started);
+          if (started.length > 0) await keys.settled();
+        },
+      };
+    },
+  };
+}
+
+/**
+ * One after the other: a wrong PIN that several share costs one attempt. Where one fails, those before it go back.
+ *
+ * @returns `undo` takes all of them back. `unproven`: the settings of tokens that do not serve, which wait until the file is in
+ *   force: such a token might log in by them, and then could not go back to settings that keep it out.
+ */
+async function reconfigureServing(
+  tokens: ConfiguredTokens,
+  changed: readonly TokenConfig[],
+): Promise<{ readonly undo: () => Promise<void>; readonly unproven: readonly TokenConfig[] }> {
+  const unproven: TokenConfig[] = [];
+  const earlier: TokenConfig[] = [];
+  const undo = async (): Promise<void> => {
+    for (const config of earlier)
+      await tokens
+        .reconfigure(config.name, tokens.workers.withAcceptedPin(config))
+        .catch((error: unknown) => {
+          // The token has put that on record, and `lapses` names it.
+          if (!(error instanceof Failure)) throw error;
+        });
+  };
+  try {
+    for (const config of changed) {
+      if (!isLoggedIn(tokens.workers.named(config.name))) {
+        unproven.push(config);
+        continue;
+      }
+      const before = tokens.configOf(config.name);
+      await tokens.reconfigure(config.name, config);
+      earlier.push(before);
+    }
+  } catch (error) {
+    await undo();
+    throw error;
+  }
+  return { undo, unproven };
+}
+
+function refuse(objections: readonly string[]): void {
+  if (objections.length > 0) throw new Error(objections.join('; '));
+}

@@ -1,0 +1,105 @@
+/** One trust domain with the file and the endpoint that its bundle comes from. */
+
+import { hash } from 'node:crypto';
+import { join } from 'node:path';
+import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
+import type { Judging } from '../../common/config/file-checks.ts';
+import type { FileContent } from '../../common/fs/file-content.ts';
+import type { PemPurpose } from '../../common/text/pem.ts';
+import { BundleEndpoint } from '../../identity/bundles/bundle-endpoint.ts';
+import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
+import {
+  checkSize,
+  emptyBundle,
+  readBundleFile,
+  type SpiffeBundle,
+} from '../../identity/bundles/spiffe-bundle.ts';
+import { checkSequence, summaryOf } from '../../identity/bundles/succession.ts';
+import { trustBundleFromPem } from '../../identity/x509/trust-bundle.ts';
+import type { TrustDomainConfig } from '../config/trust-domains.ts';
+import { asNotTaken } from './successors.ts';
+import { NotTaken, TakenFiles } from './taken-files.ts';
+
+interface Context {
+  readonly judging: Judging;
+  /** Where fetched bundles are kept. */
+  readonly directory: string;
+  readonly fetch: Fetch;
+  readonly now: () => number;
+  readonly changed: () => void;
+}
+
+export class TrustDomain {
+  readonly config: TrustDomainConfig;
+  readonly file: TakenFiles<SpiffeBundle> | undefined;
+  readonly ca: TakenFiles<SpiffeBundle> | undefined;
+  endpoint: BundleEndpoint | undefined;
+  /** The current bundle of any trust domain: an `https_spiffe` server may be of another. Set by `TrustSources`. */
+  bundleOf: (trustDomain: string) => SpiffeBundle = emptyBundle;
+  readonly #context: Context;
+
+  /** @param replaced the bundle in force under the configuration before @throws NotTaken */
+  constructor(
+    config: TrustDomainConfig,
+    context: Context,
+    files: ReadonlyMap<string, FileContent>,
+    replaced: SpiffeBundle | undefined,
+  ) {
+    this.config = config;
+    this.#context = context;
+    const taken = (place: TrustDomainConfig['file'], purpose: PemPurpose, first?: SpiffeBundle) =>
+      place &&
+      new TakenFiles<SpiffeBundle>(
+        {
+          places: [{ ...place, kind: 'trust-bundle', yaml: [] }],
+          judging: context.judging,
+          purpose,
+          read: ([text = ''], before = first) => asNotTaken(() => this.#read(text, purpose, before)),
+        },
+        files,
+      );
+    this.file = taken(config.file, 'clientAuth', config.endpoint === undefined ? replaced : undefined);
+    this.ca = taken(config.endpoint?.ca, 'serverAuth');
+    this.startOver();
+  }
+
+  /** Undefined: it comes from the Workload API. */
+  get bundle(): SpiffeBundle | undefined {
+    return this.endpoint?.bundle ?? this.file?.value;
+  }
+
+  /** Forgets what was fetched, and goes on from the file: an operator's way out when an endpoint has gone wrong. */
+  startOver(): void {
+    const { name, endpoint } = this.config;
+    if (endpoint === undefined) return;
+    const { url, spiffeId, egress } = endpoint;
+    const server = () =>
+      spiffeId === undefined ? this.ca?.value : this.bundleOf(parseSpiffeId(spiffeId).trustDomain);
+    const source = hash('sha256', JSON.stringify([name, url, spiffeId, this.file?.sha256]));
+    this.endpoint?.close();
+    this.endpoint = new BundleEndpoint({
+      ...this.#context,
+      url,
+      spiffeId,
+      egress,
+      ca: () => server()?.roots.join(''),
+      first: this.file?.value ?? emptyBundle(name),
+      file: join(this.#context.directory, `${source}.json`),
+    });
+  }
+
+  #read(text: string, purpose: PemPurpose, before: SpiffeBundle | undefined): SpiffeBundle {
+    const { name, file } = this.config;
+    const read = text.trimStart().startsWith('{')
+      ? readBundleFile(name, text)
+      : { ...emptyBundle(name), ...trustBundleFromPem(name, text, purpose) };
+    const bundle = checkSize(read, file?.key === 'trust_bundle');
+    if (before === undefined) return bundle;
+    const ends = bundle.roots.map((root) => root.validToDate.getTime());
+    if (ends.length > 0 && !ends.some((end) => this.#context.now() <= end))
+      throw new NotTaken('every root of it has ended');
+    // A file without a number, such as PEM, is the operator's own word.
+    if (bundle.sequence !== undefined) checkSequence(summaryOf(before), bundle);
+    return bundle;
+  }
+}

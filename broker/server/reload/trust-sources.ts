@@ -1,0 +1,173 @@
+/** Everything that bundles come from under one version of lastmile.yaml: files, bundle endpoints and the Workload API. */
+
+import { hash } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
+import { emptyBundle, type SpiffeBundle } from '../../identity/bundles/spiffe-bundle.ts';
+import { authoritiesOf } from '../../identity/bundles/succession.ts';
+import { Agent } from '../../identity/bundles/workload-api/parent/agent.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { configuredUsers } from '../config/process-users.ts';
+import { NotTaken, readFiles } from './taken-files.ts';
+import { TrustDomain } from './trust-domain.ts';
+
+export interface TrustContext {
+  readonly fetch: Fetch;
+  readonly now: () => number;
+  readonly log: Log;
+  /** An endpoint or the Workload API may have said something new. */
+  readonly changed: () => void;
+}
+
+/** How long the Workload API may take for its first answer. At a start, its agent may be starting too. */
+const AGENT_MS = { start: 30_000, reload: 8_000 };
+
+export class TrustSources {
+  /** The broker's own first. */
+  readonly domains: readonly TrustDomain[];
+  readonly agent: Agent | undefined;
+  readonly #directory: string;
+
+  private constructor(domains: readonly TrustDomain[], agent: Agent | undefined, directory: string) {
+    [this.domains, this.agent, this.#directory] = [domains, agent, directory];
+  }
+
+  /** Reads the files, and asks nobody yet. Sources that are configured as in `before` are shared with it. @throws NotTaken */
+  static async read(
+    config: LastmileConfig,
+    context: TrustContext,
+    before?: TrustSources,
+  ): Promise<TrustSources> {
+    const directory = join(config.state, 'bundles');
+    const files = await readFiles(config.places.filter(({ kind }) => kind === 'trust-bundle'));
+    const domains = config.trustDomains.map(
+      (domain) =>
+        before?.domains.find((known) => isDeepStrictEqual(known.config, domain)) ??
+        new TrustDomain(
+          domain,
+          { ...context, judging: config, directory },
+          files,
+          before?.bundleOf(domain.name),
+        ),
+    );
+    const { workloadApi, broker, isolation } = config;
+    if (workloadApi === undefined) return new TrustSources(domains, undefined, directory);
+    const subscription = {
+      address: workloadApi.socket ?? process.env['SPIFFE_ENDPOINT_SOCKET'] ?? '',
+      trustDomains: domains.filter(({ bundle }) => bundle === undefined).map(({ config }) => config.name),
+      svid: broker.certificate === undefined ? { spiffeId: workloadApi.spiffeId } : undefined,
+    };
+    const agent = isDeepStrictEqual(subscription, before?.agent?.subscription)
+      ? before?.agent
+      : new Agent(subscription, {
+          ...context,
+          user: configuredUsers(isolation).workloadApi,
+          before: before?.agent,
+        });
+    return new TrustSources(domains, agent, directory);
+  }
+
+  /**
+   * Waits for a first answer of each source that is new. At a start an endpoint may be away; a reload is refused then, so
+   * that a mistyped URL ends no connection.
+   *
+   * @throws NotTaken
+   */
+  async connect(before?: TrustSources): Promise<void> {
+    const { agent } = this;
+    if (agent !== undefined && agent !== before?.agent) {
+      if (agent.subscription.address === '')
+        throw new NotTaken('workload_api: set `socket`, or the variable SPIFFE_ENDPOINT_SOCKET');
+      if (!(await agent.start(before === undefined ? AGENT_MS.start : AGENT_MS.reload)))
+        throw new NotTaken(
+          `workload_api: ${agent.answers.problems.join('; ') || 'no answer'}; the agent sees the broker as uid ${agent.process.uid}`,
+        );
+      const { name } = this.domains[0]!.config;
+      if (agent.answers.bundle(name)?.roots.length === 0)
+        throw new NotTaken(`workload_api: the agent has no root of ${name}, so no operator could connect`);
+    }
+    const added = this.domains.filter((domain) => before?.domains.includes(domain) !== true);
+    for (const domain of added) {
+      domain.bundleOf = this.bundleOf;
+      await domain.endpoint?.recall().catch((cause: Error) => {
+        throw new NotTaken(
+          `${domain.endpoint?.file}: ${cause.message}; remove it, and ${domain.config.name} starts over`,
+          { cause },
+        );
+      });
+    }
+    const waiting = await fetchAll(added);
+    if (before !== undefined && waiting.length > 0)
+      throw new NotTaken(waiting.flatMap(endpointProblem).join('; '));
+  }
+
+  readonly bundleOf = (name: string): SpiffeBundle =>
+    this.domains.find(({ config }) => config.name === name)?.bundle ??
+    this.agent?.answers.bundle(name) ??
+    emptyBundle(name);
+
+  /** Each bundle as it is now, with its source and a digest: of the file, or else of its authorities. */
+  current() {
+    return this.domains.map(({ config: { name, endpoint, file: place }, file }) => {
+      const bundle = this.bundleOf(name);
+      const isFile = place !== undefined && endpoint === undefined;
+      // The rest of a URL may hold a secret.
+      const source = endpoint && {
+        key: `trust_domains[${name}].endpoint`,
+        path: new URL(endpoint.url).origin,
+      };
+      const sha256 = isFile ? file!.sha256[0]! : hash('sha256', authoritiesOf(bundle).join('\n'));
+      return { bundle, isFile, sha256, source: source ?? place ?? this.agentPlace };
+    });
+  }
+
+  get agentPlace(): { readonly key: string; readonly path: string } {
+    return { key: 'workload_api', path: this.agent?.subscription.address ?? '' };
+  }
+
+  problems(): readonly string[] {
+    const ofAgent = this.agent?.answers.problems ?? [];
+    return [
+      ...ofAgent.map((problem) => `workload_api: ${problem}`),
+      ...this.domains.flatMap(endpointProblem),
+    ];
+  }
+
+  /** Removes the kept bundles of endpoints that are no longer configured. */
+  async prune(): Promise<void> {
+    if (!existsSync(this.#directory)) return;
+    for (const name of await readdir(this.#directory)) {
+      const file = join(this.#directory, name);
+      if (/^[0-9a-f]{64}\.json$/.test(name) && !this.domains.some(({ endpoint }) => endpoint?.file === file))
+        await rm(file, { force: true });
+    }
+  }
+
+  /** Ends the sources, but for those that `heir` shares. */
+  async close(heir?: TrustSources): Promise<void> {
+    for (const domain of this.domains) {
+      if (heir?.domains.includes(domain) === true) domain.bundleOf = heir.bundleOf;
+      else domain.endpoint?.close();
+    }
+    if (this.agent !== heir?.agent) await this.agent?.process.stop();
+  }
+}
+
+/** Again while some succeed: the server of one may be verified with the bundle of another. @returns those that have failed */
+export async function fetchAll(domains: readonly TrustDomain[]): Promise<readonly TrustDomain[]> {
+  let waiting = domains.filter(({ endpoint }) => endpoint !== undefined);
+  for (let count = 0; count !== waiting.length; ) {
+    count = waiting.length;
+    await Promise.all(waiting.map(({ endpoint }) => endpoint?.refresh()));
+    waiting = waiting.filter(({ endpoint }) => endpoint?.problem !== '');
+  }
+  return waiting;
+}
+
+function endpointProblem({ config, endpoint }: TrustDomain): string[] {
+  return endpoint?.problem ? [`trust_domains[${config.name}].endpoint: ${endpoint.problem}`] : [];
+}

@@ -1,0 +1,196 @@
+/** `lastmile serve`: starts everything, follows the signals, and stops in order. */
+
+import { realpathSync } from 'node:fs';
+import { formatAddress } from '../common/config/values.ts';
+import { CliError, EXIT } from '../common/errors/cli-error.ts';
+import { createLog, fromLevel, type Log } from '../common/telemetry/log.ts';
+import { type LastmileConfig, loadConfig } from './config/config.ts';
+import { keepProfilesCurrent } from './dev/client-files.ts';
+import { InitError } from './dev/init-error.ts';
+import { renewSvids } from './dev/renew.ts';
+import { MetricsListener } from './metrics-listener.ts';
+import { takeOver } from './new-broker.ts';
+import { handOver } from './old-broker.ts';
+import { ownPrivileges, requirePrivileges, requireWritable } from './preconditions.ts';
+import { signalled } from './process/signalled.ts';
+import { closeSockets, openSockets, type Sockets } from './process/sockets.ts';
+import { activatedSockets, systemdNotifier } from './process/systemd.ts';
+import { type Serving, type Surroundings, startServing, stopLimitOf, stopServing } from './serving.ts';
+import { Control } from './upgrade/control.ts';
+import { Keeper } from './upgrade/keeper.ts';
+import { Link } from './upgrade/link.ts';
+import { type FromKeeper, messageOf, START_VARIABLE, type Start } from './upgrade/messages.ts';
+import type { Core } from './wiring/core.ts';
+
+/** The brokers that follow one another behind the same sockets, as their first process sees them. */
+export interface Service {
+  /** `address:port` by the keys under `listen`. */
+  readonly addresses: { readonly workloads: string; readonly control: string };
+  /** At the start. */
+  readonly warnings: readonly string[];
+  /** Resolves when no broker is left. */
+  readonly ended: Promise<unknown>;
+  hangUp(): void;
+  /** @throws CliError when the last broker did not end in order */
+  stop(): Promise<void>;
+}
+
+/** Starts everything; resolves when requests are taken. */
+export async function startService(configPath: string, log: Log): Promise<Service> {
+  const installed = process.argv[1]!;
+  const program = realpathSync(installed);
+  const config = await configure(configPath, log);
+  const sockets = openSockets(config.listen, activatedSockets(process.env, process.pid), 'bind');
+  const addresses = Object.fromEntries(
+    [...sockets].map(([name, at]) => [name, formatAddress(at)]),
+  ) as Service['addresses'];
+  const keeper = new Keeper({
+    configPath,
+    sockets,
+    installed,
+    program,
+    notify: systemdNotifier(process.env, log),
+    log,
+  });
+  const around = surroundings(config, { link: keeper.link, sockets, installed, program, log });
+  await using opened = new AsyncDisposableStack();
+  opened.defer(() => closeSockets(sockets));
+  opened.defer(() => around.metricsListener?.close());
+  const serving = opened.adopt(await startServing(config, around, false), (open) =>
+    stopServing(open, around),
+  );
+  if (config.profile === 'development') await keepProfilesCurrent(config, addresses, log);
+  opened.move();
+  const ended = keeper.keep(run(serving, around).finally(() => around.metricsListener?.close()));
+  return {
+    addresses,
+    warnings: serving.core.warnings(),
+    ended,
+    hangUp: () => keeper.hangUp(),
+    stop: async () => {
+      keeper.stop();
+      const failure = await ended;
+      if (failure !== undefined) throw new CliError(EXIT.failed, `the broker has ended: ${failure}`);
+    },
+  };
+}
+
+async function configure(configPath: string, log: Log): Promise<LastmileConfig> {
+  const config = loadConfig(configPath);
+  requirePrivileges(config.isolation, ownPrivileges());
+  for (const [key, path] of [
+    ['state', config.state],
+    ['audit.directory', config.audit.directory],
+  ] as const)
+    requireWritable(key, path);
+  if (config.profile === 'development') await renew(config.directory, log);
+  return config;
+}
+
+function surroundings(
+  config: LastmileConfig,
+  own: { link: Link; sockets: Sockets; installed: string; program: string; log: Log },
+): Surroundings {
+  const stop = (): void => own.link.post({ type: 'stop' });
+  const leveled = fromLevel(config.logLevel, own.log);
+  const socket = own.sockets.get('metrics');
+  return {
+    ...own,
+    ...leveled,
+    metricsListener: socket && new MetricsListener(config, socket, leveled.log),
+    control: new Control({ ...own, isProduction: config.profile === 'production', stop }),
+  };
+}
+
+/** Serves until it is told to stop, or another broker has taken over. */
+async function run(first: Serving, around: Surroundings): Promise<void> {
+  const { link, control, log } = around;
+  for (let serving: Serving | undefined = first; serving !== undefined; ) {
+    const { core } = serving;
+    link.onHangUp = () => readFilesAgain(core, log);
+    link.post({ type: 'settled', stopLimitMs: stopLimitOf(core.config) });
+    const upgrade = await Promise.race([link.stopped, control.asked]);
+    // The files are watched all the same.
+    link.onHangUp = () => undefined;
+    if (upgrade === undefined) return stopServing(serving, around);
+    serving = await handOver(serving, upgrade, around);
+  }
+}
+
+/** The life of a broker that the keeper has started. */
+async function serveForKeeper(configPath: string, start: Start, log: Log): Promise<void> {
+  // To whoever supervises the keeper the service is dead, and its next start needs the lock and the ports.
+  const die = (): void => void process.kill(process.pid, 'SIGKILL');
+  if (!process.connected) die();
+  const link = new Link((message) => process.send?.(message));
+  process.on('disconnect', die).on('message', (message) => link.receive(message as FromKeeper));
+  process.on('SIGHUP', () => link.onHangUp());
+  void signalled(['SIGTERM', 'SIGINT']).then(() => link.post({ type: 'stop' }));
+  const { peer } = link;
+  try {
+    const config = await configure(configPath, log);
+    const sockets = openSockets(config.listen, start.sockets, 'refuse');
+    const around = surroundings(config, {
+      link,
+      sockets,
+      installed: start.installed,
+      program: process.argv[1]!,
+      log,
+    });
+    await using opened = new AsyncDisposableStack();
+    opened.defer(() => around.metricsListener?.close());
+    const offer = start.hasPeer ? await peer.expect('offer') : undefined;
+    const serving =
+      offer === undefined ? await startServing(config, around, true) : await takeOver(config, offer, around);
+    if (serving === undefined) return;
+    for (const warning of serving.core.warnings()) log('warn', warning);
+    if (offer !== undefined) await Promise.race([peer.gone, link.stopped]);
+    await around.control.conclude(serving.core.audit, '');
+    await run(serving, around);
+  } catch (error) {
+    peer.send('failed', { why: messageOf(error) });
+    throw error;
+  } finally {
+    process.channel?.unref();
+  }
+}
+
+/** An instance that `init` made keeps its certificates fresh; anybody else's are left alone. */
+async function renew(directory: string, log: Log): Promise<void> {
+  try {
+    const { renewed, left } = await renewSvids(directory);
+    if (renewed.length > 0) log('info', 'development X.509-SVIDs renewed', { names: renewed.join(' ') });
+    for (const { name, why } of left)
+      log('warn', 'a certificate is not renewed', { file: `pki/${name}.crt`, why });
+  } catch (error) {
+    if (!(error instanceof InitError)) throw error;
+  }
+}
+
+function readFilesAgain(core: Core, log: Log): void {
+  core.policy
+    .reload()
+    .catch((error: unknown) => log('error', 'policy not reloaded', { error: String(error) }));
+  core
+    .reload('SIGHUP')
+    .catch((error: unknown) => log('error', 'configuration not reloaded', { error: String(error) }));
+  core.files.warnings().then(
+    (warnings) => warnings.forEach((warning) => void log('warn', warning)),
+    (error: unknown) => log('error', 'files cannot be compared', { error: String(error) }),
+  );
+}
+
+/** `lastmile serve`: runs until SIGTERM or SIGINT; SIGHUP reads configuration, policy, certificates and trust bundle again, and names what needs a restart. */
+export async function serve(configPath: string, stdout: { write(text: string): unknown }): Promise<void> {
+  const start = process.env[START_VARIABLE];
+  delete process.env[START_VARIABLE];
+  if (start !== undefined) return serveForKeeper(configPath, JSON.parse(start) as Start, createLog());
+  const log = createLog();
+  const stopped = signalled(['SIGTERM', 'SIGINT']);
+  const service = await startService(configPath, log);
+  process.on('SIGHUP', service.hangUp);
+  for (const warning of service.warnings) log('warn', warning);
+  stdout.write(`${JSON.stringify({ serving: service.addresses })}\n`);
+  await Promise.race([stopped, service.ended]);
+  await service.stop();
+}

@@ -1,0 +1,263 @@
+/**
+ * Everything slow about a start, done while another broker serves and without changing its state or entries: the formats are checked,
+ * the policy is compiled, the log is indexed, the tokens are logged into, the keys proven.
+ * `openCore` goes on from here once the lock is free.
+ */
+
+import { copyFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type Recovered, recover } from '../audit/recovery.ts';
+import type { Sequencer } from '../audit/sequencer.ts';
+import { FileStorage } from '../audit/write/file-storage.ts';
+import { commandName, lastmile } from '../common/command-hint.ts';
+import { SignatureVerifier } from '../common/crypto/signature-verifier.ts';
+import { loadMetricsSdk } from '../common/telemetry/metrics.ts';
+import { KeyCatalog, type KeyVersion } from '../keys/key-catalog.ts';
+import { isGivenUp } from '../keys/key-state.ts';
+import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
+import { ConfiguredTokens } from '../keys/tokens/configured-tokens.ts';
+import type { Cluster } from '../state/cluster/cluster.ts';
+import { isOfCluster } from '../state/cluster/of-cluster.ts';
+import { RestrictionWrites } from '../state/restriction-writes.ts';
+import { STATE_SCHEMA, StateStore } from '../state/sqlite/database.ts';
+import { portOf } from '../state/sqlite/port.ts';
+import { ActivatedRows } from '../state/tables/activated-rows.ts';
+import { EncryptionRows } from '../state/tables/encryption-rows.ts';
+import { KeyRows } from '../state/tables/key-rows.ts';
+import { SignedTreeMemory } from '../state/tables/log-rows.ts';
+import type { LastmileConfig } from './config/config.ts';
+import { checkGovernedSettings } from './config/governed-settings.ts';
+import { processUsers } from './config/process-users.ts';
+import { sharedText } from './policy/cluster/texts.ts';
+import { policyHash, readPolicyFile } from './policy/history.ts';
+import { type CompiledPolicy, compileInForce } from './policy/policy-in-force.ts';
+import { IssuersInForce } from './reload/issuers-in-force.ts';
+import { TlsInForce } from './reload/tls-in-force.ts';
+import type { Surroundings } from './serving.ts';
+import { checkLogFormat } from './upgrade/log-format.ts';
+import type { Offer, TokenReport } from './upgrade/messages.ts';
+import { NextIndex } from './upgrade/next-index.ts';
+import type { Relay } from './upgrade/relay.ts';
+import { earlierStateOf } from './upgrade/way-back.ts';
+import { provenKeys } from './wiring/keys-on-tokens.ts';
+import type { Prepared } from './wiring/parts.ts';
+import { verifierKeysIn } from './wiring/signed-log.ts';
+import { describeProgram } from './wiring/software-generation.ts';
+
+/** The writer removes segments and partial tiles under a reader's hands: only what fails every time is the log's fault. */
+const LOG_READS = 8;
+/** Well within the silence after which the old broker gives this one up. */
+const HEARTBEAT_MS = 5_000;
+/** So many entries may be left to index while requests are held: about a second. */
+const MAX_UNINDEXED = 32_768;
+
+interface Standby extends AsyncDisposable {
+  readonly tls: TlsInForce;
+  /** Resolves when every token has had its chance, and its keys are proven. */
+  report(): Promise<readonly TokenReport[]>;
+  /** Indexes what was logged meanwhile, where the index has a new format. */
+  catchUp(): Promise<void>;
+  /** @throws StateError when another broker has the lock */
+  lock(handedOverSize: number | undefined): Promise<Prepared>;
+}
+
+/** @throws when this version cannot go on with the state, the log or the policy; then no token was logged into */
+export async function openStandby(
+  config: LastmileConfig,
+  offer: Offer,
+  relay: Relay,
+  { link, log }: Surroundings,
+): Promise<Standby> {
+  await using opened = new AsyncDisposableStack();
+  if (config.state !== offer.stateDirectory || config.audit.directory !== offer.logDirectory)
+    throw new Error('`state` or `audit.directory` has changed in lastmile.yaml: that takes a restart');
+  await checkLogFormat(config.audit.directory);
+  // What the old version can be started with again, once this one has changed the schema.
+  if (offer.stateSchema < STATE_SCHEMA) await copyFile(offer.stateCopy, earlierStateOf(offer));
+  // Opening it rehearses the migrations.
+  const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
+  store.makeReadOnly();
+  if (isOfCluster(store) !== (config.cluster !== undefined))
+    throw new Error('`cluster` has come or gone in lastmile.yaml: that takes a restart');
+  // Also loads its code, which would take its time while requests are held.
+  if (config.cluster !== undefined)
+    await (await import('./cluster/membership.ts')).requireOwnKey(config.cluster, config.audit.origin);
+  const catalog = await KeyCatalog.open(portOf(KeyRows, store));
+  await readLog(config, store, catalog);
+  const policy = await compilePolicy(config, store, offer);
+  const index = opened.use(new NextIndex(offer, heartbeat(relay, link)));
+  const catchUp = async (): Promise<void> => {
+    if (index.isNeeded)
+      await untilCaughtUp(() => readLog(config, store, catalog, (found) => index.extend(found)));
+  };
+  if (index.isNeeded)
+    log('info', 'upgrade: the whole log is read for a new index, while the old broker serves');
+  await catchUp();
+  const tls = opened.adopt(await TlsInForce.open({ config, log }), (open) => open.close());
+  const issuers = opened.adopt(await IssuersInForce.open({ config, tls, log }, offer.issuerKeys), (open) =>
+    open.close(),
+  );
+  await describeProgram();
+  if ((config.telemetry.metricsFile ?? config.listen.metrics) !== undefined) await loadMetricsSdk();
+  const verifier = opened.adopt(new SignatureVerifier({ isIdleInline: true }), (open) => open.close());
+  const writes = new RestrictionWrites();
+  const users = await processUsers(config);
+  const tokens = opened.adopt(
+    await ConfiguredTokens.open({
+      config,
+      users,
+      store,
+      writes,
+      audit: relay.audit,
+      log,
+      viaLedger: (name, own) => relay.ledger(name, own),
+    }),
+    (open) => open.close(),
+  );
+  const proven = provenKeys({ config, tokens, catalog, audit: relay.audit, counts: relay.encryptions, log });
+  const before = { tokens: tokenRows(store), versions: catalog.all() };
+
+  const adoptTokens = async (audit: Sequencer, cluster: Cluster | undefined) => {
+    const isCurrent = tokenRows(store) === before.tokens;
+    tokens.share(cluster);
+    relay.writeWith({
+      audit,
+      encryptions: portOf(EncryptionRows, store),
+      ledgerOf: (name) => tokens.ledgerOf(name),
+    });
+    if (isCurrent) {
+      await proveChanged(proven.keys, before.versions, catalog.all());
+      return proven;
+    }
+    log('warn', 'a token was drained, blocked or changed during the upgrade: the workers are started again');
+    await tokens.closeJournal();
+    await tokens.close();
+    return undefined;
+  };
+  const closing = opened.move();
+  return {
+    tls,
+    report: async () => {
+      await tokens.settled();
+      await proven.keys.settled();
+      return tokens.all.map((token) => ({
+        name: token.name,
+        problem: isLoggedIn(token) ? '' : (token.advice ?? `it is ${token.state}`),
+        unusable: [...proven.keys.report(token).unusable],
+      }));
+    },
+    catchUp,
+    lock: async (handedOverSize) => {
+      store.switchTo(join(config.state, 'state.db'));
+      await index.install();
+      await catalog.reload();
+      return { tls, issuers, store, catalog, policy, verifier, writes, handedOverSize, adoptTokens };
+    },
+    [Symbol.asyncDispose]: () => closing.disposeAsync(),
+  };
+}
+
+/** @returns what to call often during long work; it throws when the service is stopping */
+function heartbeat(relay: Relay, link: Surroundings['link']): () => void {
+  let dueAt = 0;
+  return () => {
+    if (link.isStopped) throw new Error('the service is stopping');
+    if (performance.now() < dueAt) return;
+    dueAt = performance.now() + HEARTBEAT_MS;
+    // Earlier versions too take any call as a sign of life. The answer is of no interest.
+    void Promise.allSettled([relay.audit.reader.query({ limit: 1 })]);
+  };
+}
+
+/** @param round indexes what is published, and resolves to how many entries that is in all */
+async function untilCaughtUp(round: () => Promise<number>): Promise<void> {
+  let size = await round();
+  for (let behind = Number.POSITIVE_INFINITY; behind > MAX_UNINDEXED; ) {
+    const added = (await round()) - size;
+    if (added >= behind) throw new Error('the log grows faster than its new index: upgrade under less load');
+    behind = added;
+    size += added;
+  }
+}
+
+/** What a start checks of the log, to its last entry. @returns the number of published entries */
+async function readLog(
+  config: LastmileConfig,
+  store: StateStore,
+  catalog: KeyCatalog,
+  readMore?: (found: Recovered) => Promise<void>,
+): Promise<number> {
+  const { origin, directory } = config.audit;
+  const known = {
+    origin,
+    verifierKeys: verifierKeysIn(catalog, config),
+    signedTree: new SignedTreeMemory(store, origin).last,
+  };
+  for (let read = 1; ; read++) {
+    try {
+      const found = await recover({ ...known, storage: new FileStorage(directory), isReadOnly: true });
+      await readMore?.(found);
+      return found.published.edge.size;
+    } catch (error) {
+      if (read === LOG_READS) throw error;
+    }
+  }
+}
+
+async function compilePolicy(
+  config: LastmileConfig,
+  store: StateStore,
+  inForce: Offer,
+): Promise<CompiledPolicy> {
+  const { policy: file, administrators, trustDomain } = config;
+  // In a cluster the file decides nothing.
+  const bytes =
+    (await sharedText(portOf(ActivatedRows, store), inForce.policyHash)) ?? (await readPolicyFile(file));
+  if (policyHash(bytes) !== inForce.policyHash)
+    throw new Error(
+      `${file} is not the policy in force: mend it, or put back what ${lastmile`policy show`} prints`,
+    );
+  const compiled = compileInForce(bytes, { file, administrators, trustDomain });
+  // As a reload does. Checked on this side: it is this reading of lastmile.yaml that comes into force.
+  const added = administrators.filter((id) => !inForce.administrators.includes(id));
+  if (added.length > 0 && compiled.policy.governance !== undefined)
+    throw new Error(
+      `administrators: the policy has \`governance\`, so that ${added.join(', ')} cannot be added by an upgrade: take them out of lastmile.yaml, and give them a role by ${commandName('policy propose')}`,
+    );
+  if (compiled.policy.governance !== undefined && inForce.authentication !== undefined) {
+    const reasons = checkGovernedSettings(inForce.authentication, config);
+    if (reasons.length > 0) throw new Error(reasons.join('; '));
+  }
+  return compiled;
+}
+
+/** What workers were started by and do not look up again: every table about tokens and PINs, but that of the keys' objects. */
+function tokenRows(store: StateStore): string {
+  const tables = store
+    .sql(
+      "SELECT name FROM sqlite_schema WHERE type = 'table' AND (name GLOB 'token_*' OR name GLOB 'pin_*') AND name != 'token_object' ORDER BY name",
+    )
+    .all();
+  return JSON.stringify(tables.map(({ name }) => store.sql(`SELECT * FROM ${name}`).all()));
+}
+
+/** Key versions that were made, moved or given up since the copy of the state was taken. */
+async function proveChanged(
+  keys: TokenKeys,
+  before: readonly KeyVersion[],
+  now: readonly KeyVersion[],
+): Promise<void> {
+  const byPlace = (versions: readonly KeyVersion[]) =>
+    new Map(
+      versions
+        .filter(({ state }) => !isGivenUp(state))
+        .map((one) => [
+          `${one.id} ${one.objects.map(({ tokenSerial, ckaId }) => [tokenSerial, ckaId])}`,
+          one,
+        ]),
+    );
+  const [was, is] = [byPlace(before), byPlace(now)];
+  for (const [place, version] of was) if (!is.has(place)) keys.forget(version);
+  for (const [place, version] of is)
+    if (!was.has(place)) await Promise.all(version.objects.map((object) => keys.proveNow(version, object)));
+}

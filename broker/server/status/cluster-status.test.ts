@@ -1,0 +1,103 @@
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { compilePolicy } from '../../../policy/decide/compile.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { ANNA, file, person } from '../../../test/fakes/quorum-policy.ts';
+import { ruleOf } from '../../../test/fakes/tenant-policy.ts';
+import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
+import { freshnessOf } from '../../state/cluster/freshness.ts';
+import { ClusterStatus } from './cluster-status.ts';
+
+let all: MemoryCluster;
+let a: MemoryMember;
+let b: MemoryMember;
+beforeEach(async () => {
+  all = new MemoryCluster();
+  a = await all.start('a');
+  b = await all.start('b');
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+function statusOf(
+  cluster: Cluster,
+  ageMs = 0,
+  notServing: readonly string[] = [],
+  allowRules = new Map(),
+): ClusterStatus {
+  const freshness = freshnessOf({ viewAgeMs: () => ageMs }, () => 3_600_000);
+  return new ClusterStatus({
+    cluster,
+    freshness,
+    policy: () => ({ hash: 'sha256:00', allowRules }),
+    notServing: () => notServing,
+  });
+}
+
+function warnings(
+  seen: Partial<Cluster>,
+  ageMs = 0,
+  peers: readonly Partial<Peer>[] = [],
+): readonly string[] {
+  const live = { silentMs: 0, hasStopped: false, isLive: true, version: 0, skewMs: 0, reports: {} };
+  const cluster = {
+    unsentCount: 0,
+    peers: () => peers.map((peer, i) => ({ ...live, origin: 'bcd'[i]!, ...peer })),
+    report: a.cluster.report.bind(a.cluster),
+    announce: () => undefined,
+    ...seen,
+  };
+  return statusOf(cluster as Cluster, ageMs).warnings();
+}
+
+test('each broker is shown as it says of itself', async () => {
+  statusOf(b.cluster, 7, ['no token serves']);
+  await once(a, () => 'status' in a.cluster.peers()[0]!.reports);
+  expect(statusOf(a.cluster, Number.POSITIVE_INFINITY).status().brokers).toMatchObject([
+    { origin: 'a', state: 'serving', viewAgeMs: undefined },
+    { origin: 'b', state: 'not-serving', notServing: ['no token serves'], viewAgeMs: 7, graceMs: 3_600_000 },
+    { origin: 'c', state: 'never-heard' },
+  ]);
+});
+
+test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
+  ['all is well', [{}, 1999, [{ skewMs: 9000 }]], []],
+  [
+    'an old view, whose silent peers mean nothing',
+    [{}, 2000, [{ isLive: false }]],
+    [/view is 2 s old.*go on for 60 min/],
+  ],
+  ['a view of no known age', [{}, Number.POSITIVE_INFINITY], [/older than cluster.grace \(1h\)/]],
+  [
+    'no database',
+    [{ obstacle: 'it is away', unsentCount: 2 }],
+    [/spent or changed: it is away/, /here alone.*: 2/],
+  ],
+  ['a loss that is accepted', [{ durability: 'asynchronous' }], [/fail-over may lose spends/]],
+  ['a silent broker', [{}, 0, [{ isLive: false, silentMs: 7000 }]], [/b is silent for 7 s/]],
+  ["another's clock", [{}, 0, [{ skewMs: 90_000 }, {}]], [/the clock of b is 90 s ahead of this broker's/]],
+  [
+    'the own clock',
+    [{}, 0, [{ skewMs: 90_000 }, { skewMs: 90_100 }]],
+    [/this broker's clock is 90 s behind/],
+  ],
+])('warnings: %s', (_, seen, expected) => {
+  expect(warnings(...seen)).toEqual(expected.map((text) => expect.stringMatching(text)));
+});
+
+test('names the rules that need the database while it is still reachable', () => {
+  const policy = file({
+    approvers: [person('anna', ANNA)],
+    groups: { all: ['anna'] },
+    rules: [
+      ruleOf('plain'),
+      ruleOf('limited', { limits: [{ max: 1_000_000, per: '1d', by: 'workload' }] }),
+      ruleOf('guarded', { operations: ['sign-jwt'], guards: [{ monotonic: 'request.jwt.seq' }] }),
+      ruleOf('approved', { quorum: { approvals: 1, of: 'all', within: '1h' } }),
+      ruleOf('fresh', { freshness: '2s' }),
+      ruleOf('lenient', { freshness: '2h' }),
+    ],
+  });
+  const { allowRules } = compilePolicy(policy, { hash: 'h' });
+  expect(statusOf(a.cluster, 0, [], new Map(allowRules)).warnings()).toContainEqual(
+    expect.stringMatching(/need the database.*: limited.signs, guarded.signs, approved.signs, fresh.signs$/),
+  );
+});

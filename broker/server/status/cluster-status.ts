@@ -1,0 +1,186 @@
+/** What a broker says of itself in its heartbeats, and what `status` and the metrics make of its own word and the others'. */
+
+import { z } from 'zod';
+import type { PolicySet } from '../../../policy/decision.ts';
+import { formatDuration } from '../../../policy/names/duration.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
+import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer } from '../../state/cluster/cluster.ts';
+import type { Freshness } from '../../state/cluster/freshness.ts';
+
+const REPORT = 'status';
+const OLD_VIEW_MS = 2000;
+const SHOWN_RULES = 50;
+/** Well above what a heartbeat's way adds on a busy machine. */
+const CLOCK_OFF_MS = 10_000;
+
+const count = z.int().nonnegative();
+const REPORTED = z.object({
+  version: z.string(),
+  policyHash: z.string(),
+  viewAgeMs: count.optional(),
+  graceMs: count,
+  obstacle: z.string(),
+  notServing: z.array(z.string()),
+  unsent: count,
+});
+
+/** Undefined: it is starting, or has never been heard. */
+function reportOf({ reports }: Peer): z.infer<typeof REPORTED> | undefined {
+  return REPORTED.safeParse(reports[REPORT]).data;
+}
+
+interface ClusterStatusOptions {
+  readonly cluster: Cluster;
+  readonly freshness: Freshness;
+  readonly policy: () => Pick<PolicySet, 'hash' | 'allowRules'>;
+  readonly notServing: () => readonly string[];
+}
+
+export class ClusterStatus implements Disposable {
+  readonly #options: ClusterStatusOptions;
+  readonly #reporting: Disposable;
+
+  constructor(options: ClusterStatusOptions) {
+    this.#options = options;
+    this.#reporting = options.cluster.report(REPORT, () => this.#own());
+    options.cluster.announce();
+  }
+
+  #own(): z.infer<typeof REPORTED> {
+    const { cluster, freshness, policy, notServing } = this.#options;
+    const ageMs = freshness.ageMs();
+    return {
+      version: VERSION,
+      policyHash: policy().hash,
+      viewAgeMs: Number.isFinite(ageMs) ? Math.ceil(ageMs) : undefined,
+      graceMs: freshness.graceMs(),
+      obstacle: cluster.obstacle ?? '',
+      notServing: [...notServing()],
+      unsent: cluster.unsentCount,
+    };
+  }
+
+  /** As it has said last; this broker's where it has not. */
+  graceOf(peer: Peer): number {
+    return reportOf(peer)?.graceMs ?? this.#options.freshness.graceMs();
+  }
+
+  /** The fields of GetStatusResponse. */
+  status(): { readonly brokers: readonly object[]; readonly durability: string } {
+    const { cluster } = this.#options;
+    const own = this.#own();
+    const self = { ...own, origin: cluster.origin, state: servingState(own), viewVersion: cluster.version };
+    return { brokers: [self, ...cluster.peers().map(peerStatus)], durability: cluster.durability ?? '' };
+  }
+
+  warnings(): readonly string[] {
+    const { cluster, freshness } = this.#options;
+    const { obstacle, durability, unsentCount } = cluster;
+    const [ageMs, graceMs] = [freshness.ageMs(), freshness.graceMs()];
+    const found: string[] = [];
+    if (obstacle !== undefined) found.push(`nothing shared can be spent or changed: ${obstacle}`);
+    if (ageMs > graceMs) found.push(beyondGrace(freshness));
+    else if (ageMs >= OLD_VIEW_MS)
+      found.push(
+        `the view is ${roughly(ageMs)} old: what other brokers have taken away since is not in force here; rules with a shorter \`freshness\` allow nothing, and rules without limits, guards or approvals go on for ${roughly(graceMs - ageMs)}`,
+      );
+    if (unsentCount > 0 && obstacle !== undefined)
+      found.push(
+        `freezes and other restrictions that hold here alone until they can be sent: ${unsentCount}`,
+      );
+    if (durability === 'asynchronous' && obstacle === undefined) found.push(ASYNCHRONOUS_STANDBY);
+    found.push(...databaseRuleWarnings(this.#options.policy().allowRules, graceMs));
+    // Who does not hear the database hears nobody: that says nothing of the others.
+    if (ageMs < OLD_VIEW_MS) found.push(...cluster.peers().flatMap(peerWarnings));
+    return [...found, ...clockWarnings(cluster.peers())].map((warning) => `cluster: ${warning}`);
+  }
+
+  metrics(): ClusterMetrics {
+    const { cluster, freshness } = this.#options;
+    return {
+      viewAgeSeconds: freshness.ageMs() / 1000,
+      graceSeconds: freshness.graceMs() / 1000,
+      version: cluster.version,
+      isInTouch: cluster.obstacle === undefined,
+      mayLoseSpends: cluster.durability === 'asynchronous',
+      unsent: cluster.unsentCount,
+      peers: cluster
+        .peers()
+        .map(({ origin, isLive, skewMs }) => ({ origin, isLive, aheadSeconds: skewMs / 1000 })),
+    };
+  }
+
+  [Symbol.dispose](): void {
+    this.#reporting[Symbol.dispose]();
+  }
+}
+
+/** Why no key is used. The same text for as long as it lasts: whoever passes it on does so when it changes. */
+export function beyondGrace(freshness: Pick<Freshness, 'graceMs'>): string {
+  return `the view of what the brokers share is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
+}
+
+/** Names the rules that do not last through `cluster.grace` in a database outage. */
+function databaseRuleWarnings(rules: PolicySet['allowRules'], graceMs: number): readonly string[] {
+  const ids = [...rules].flatMap(([id, { isStateful, freshnessMs = graceMs }]) =>
+    isStateful === true || freshnessMs < graceMs ? id : [],
+  );
+  if (ids.length === 0) return [];
+  const rest = ids.length > SHOWN_RULES ? ` and ${ids.length - SHOWN_RULES} more` : '';
+  return [
+    `these rules need the database for limits, guards, approvals or \`freshness\`, and may refuse requests as soon as it is unreachable: ${ids.slice(0, SHOWN_RULES).join(', ')}${rest}`,
+  ];
+}
+
+function servingState(report: { readonly notServing: readonly string[] } | undefined): string {
+  if (report === undefined) return 'starting';
+  return report.notServing.length === 0 ? 'serving' : 'not-serving';
+}
+
+function peerStatus(peer: Peer): object {
+  const { origin, silentMs, isLive, hasStopped, version, skewMs } = peer;
+  if (!Number.isFinite(silentMs)) return { origin, state: 'never-heard' } satisfies BrokerStatus;
+  const report = reportOf(peer);
+  const state = isLive ? servingState(report) : hasStopped ? 'stopped' : 'silent';
+  return {
+    ...report,
+    origin,
+    state,
+    silentMs: Math.ceil(silentMs),
+    viewVersion: version,
+    clockAheadMs: skewMs,
+  };
+}
+
+function peerWarnings(peer: Peer): readonly string[] {
+  const { origin, silentMs, isLive, hasStopped } = peer;
+  if (!Number.isFinite(silentMs)) return [`${origin} is listed, and has never been heard`];
+  if (hasStopped) return [`${origin} has stopped, ${roughly(silentMs)} ago`];
+  if (!isLive)
+    return [
+      `${origin} is silent for ${roughly(silentMs)}: if it runs, it goes on with an old view; ${lastmile`status --all`}`,
+    ];
+  const obstacle = reportOf(peer)?.obstacle ?? '';
+  return obstacle === '' ? [] : [`${origin} says: ${obstacle}`];
+}
+
+/** Of two that differ, nobody here knows which is right; one that differs from all others in the same way is wrong. */
+function clockWarnings(peers: readonly Peer[]): readonly string[] {
+  const live = peers.filter(({ isLive }) => isLive);
+  const off = live.filter(({ skewMs }) => Math.abs(skewMs) >= CLOCK_OFF_MS);
+  const says = (whose: string, aheadMs: number, than: string): string =>
+    `${whose} is ${roughly(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${than}: windows, certificates and approvals end at other moments there; set the clock`;
+  const [first] = off;
+  const isAlone =
+    off.length > 1 && live.every(({ skewMs }) => Math.abs(skewMs - first!.skewMs) < CLOCK_OFF_MS);
+  if (isAlone) return [says("this broker's clock", -first!.skewMs, 'those of all others')];
+  return off.map(({ origin, skewMs }) => says(`the clock of ${origin}`, skewMs, "this broker's"));
+}
+
+function roughly(milliseconds: number): string {
+  const seconds = Math.round(milliseconds / 1000);
+  return seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
+}

@@ -1,0 +1,31 @@
+/** What an operator is told of a disk that fills up: callers and checkpoints suffer long before the first entry fails. */
+
+import { DEFAULT_LIMITS } from '../../audit/options.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+
+const MIB = 1024 * 1024;
+
+const CONSEQUENCES = {
+  log: 'refusals are answered AUDIT_UNAVAILABLE, and key use stops when it is full',
+  state: 'approvals and new keys fail when it is full, and restrictions are not stored',
+} as const;
+
+/** Measured now, for each directory that has less room than the log keeps for allowed operations. */
+export async function diskWarnings(
+  directories: Readonly<Record<keyof typeof CONSEQUENCES, string>>,
+): Promise<readonly string[]> {
+  const found: string[] = [];
+  for (const what of ['log', 'state'] as const) {
+    const disk = `the disk of the ${what}, ${directories[what]},`;
+    try {
+      const free = await new FileStorage(directories[what]).freeBytes();
+      if (free < DEFAULT_LIMITS.reservedBytes)
+        found.push(
+          `${disk} has ${Math.floor(free / MIB)} MiB free: ${CONSEQUENCES[what]}; make room (deploy/runbooks/disk-full.md)`,
+        );
+    } catch (error) {
+      found.push(`${disk} cannot be measured: ${error instanceof Error ? error.message : String(error)}`);
+    }
+  }
+  return found;
+}

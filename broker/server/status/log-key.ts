@@ -1,0 +1,53 @@
+/** What an operator is told of the key that signs the log: nothing else shows that a log is written and not signed. */
+
+import { lastmile } from '../../common/command-hint.ts';
+import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
+import { isLost, replicasOf } from '../../keys/replicas.ts';
+import type { TokenKeys } from '../../keys/token-keys.ts';
+
+const RUNBOOK = 'deploy/runbooks/log-key-lost.md';
+
+export function logKeyWarnings(
+  name: string,
+  {
+    catalog,
+    keys,
+  }: {
+    readonly catalog: Pick<KeyCatalog, 'versions'>;
+    readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'tokens'>;
+  },
+): readonly string[] {
+  const create = lastmile`keys create ${name} --purpose sign --algorithm Ed25519`;
+  // Two are active until the older one has signed the hand-over.
+  const version = catalog.versions(name).find(({ state }) => state === 'active');
+  const newest = catalog.versions(name).at(-1);
+  if (version === undefined && newest !== undefined)
+    return [
+      `the log is not signed: all versions of its key are retired, as with a state from before its last rotation; ${lastmile`keys import ${name} --purpose sign --algorithm Ed25519 --token NAME --label LABEL`} binds the key that signed last, whose label is ${name}#VERSION; where that is gone, ${create} makes another`,
+    ];
+  if (version === undefined)
+    return [
+      `the log is not signed: it has no key; ${create} makes it, and it signs everything from the first entry on`,
+    ];
+  // A drained token signs the log all the same.
+  const signs = ({ id }: KeyVersion): boolean =>
+    keys
+      .bindings(id)
+      .some(({ token: { state } }) => state === 'ready' || state === 'degraded' || state === 'draining');
+  const next = newest?.state === 'pre-activation' ? newest : undefined;
+  if (signs(version))
+    return next === undefined || signs(next)
+      ? []
+      : [`${next.id}, the next key of the log, does not sign now: ${version.id} signs alone`];
+  const first =
+    next === undefined
+      ? ''
+      : `${lastmile`keys rotation roll-back ${name} --reason '…'`} ends its rotation, then `;
+  const replicas = replicasOf(version, keys);
+  const why = replicas.map(({ why: text }) => text).join('; ');
+  return [
+    isLost(version, keys)
+      ? `the log is not signed any more, its key is lost: ${why}; ${first}${create} makes another, and whoever verifies the log has to be told (${RUNBOOK})`
+      : `the log is not signed now: ${why}; its entries are written, and are signed when its key is back; if that is gone for good: ${RUNBOOK}`,
+  ];
+}

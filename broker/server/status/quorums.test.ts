@@ -1,0 +1,30 @@
+import { expect, it } from 'vitest';
+import { compilePolicy } from '../../../policy/decide/compile.ts';
+import { GROUPS, policyOf, QUORUM, RULE } from '../../../test/fakes/quorum-policy.ts';
+import { quorumWarnings } from './quorums.ts';
+
+const policy = compilePolicy(
+  policyOf(
+    QUORUM,
+    {},
+    {
+      groups: { ...GROUPS, 'on-call': ['anna'] },
+      governance: { approvals: 3, of: ['treasury', 'on-call'], within: '1d' },
+      lifecycle: [
+        { id: 'new-keys', methods: ['Admin.CreateKey'], keys: ['**'], quorum: { ...QUORUM, approvals: 1 } },
+      ],
+    },
+  ),
+  { hash: 'h' },
+);
+
+it.each([
+  [[], undefined],
+  // Who is in two groups counts once.
+  [['ben'], 'governance (2 of 3)'],
+  [['anna', 'ben'], `governance (1 of 3), ${RULE.id} (1 of 2)`],
+  [['anna', 'ben', 'cleo'], `governance (0 of 3), new-keys (0 of 1), ${RULE.id} (0 of 2)`],
+])('with %j frozen, no quorum is left for %s', (frozen: string[], named) => {
+  const warnings = quorumWarnings(policy, ({ id }) => frozen.includes(id));
+  expect(warnings).toEqual(named === undefined ? [] : [expect.stringContaining(`for: ${named} (deploy/`)]);
+});

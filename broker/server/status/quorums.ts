@@ -1,0 +1,25 @@
+/** What an operator is told when freezes leave too few approvers: requests would wait, and expire, without a word of why. */
+
+import type { PolicySet } from '../../../policy/decision.ts';
+import type { Approver } from '../../../policy/quorum.ts';
+
+const NAMED = 8;
+
+export function quorumWarnings(
+  policy: Pick<PolicySet, 'quorums' | 'approvers' | 'groupMembers'>,
+  isFrozen: (approver: Approver) => boolean,
+): readonly string[] {
+  const short = policy.quorums.flatMap(({ rule, quorum: { approvals, groups, methods } }) => {
+    const members = new Set(groups.flatMap((group) => [...policy.groupMembers(group)]));
+    const able = [...members]
+      .flatMap((id) => policy.approvers.get(id) ?? [])
+      .filter((approver) => approver.keys.some(({ method }) => methods.includes(method)));
+    const left = able.filter((approver) => !isFrozen(approver)).length;
+    return left < approvals && left < able.length ? `${rule} (${left} of ${approvals})` : [];
+  });
+  if (short.length === 0) return [];
+  const rest = short.length > NAMED ? ` and ${short.length - NAMED} more` : '';
+  return [
+    `so many approvers are frozen that no quorum is left for: ${short.slice(0, NAMED).join(', ')}${rest} (deploy/runbooks/approver-keys-lost.md)`,
+  ];
+}

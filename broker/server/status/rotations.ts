@@ -1,0 +1,20 @@
+/** Status lines for rotations that do not proceed by time alone. */
+
+import { lastmile } from '../../common/command-hint.ts';
+import type { Rotations } from '../../keys/rotation/rotations.ts';
+
+const NAMED = 3;
+
+export function rotationWarnings(
+  rotations: Pick<Rotations, 'list' | 'consumersAwaitedBy'>,
+): readonly string[] {
+  // Blocked rotations first.
+  const all = rotations.list().toSorted((a, b) => Number(b.problem !== '') - Number(a.problem !== ''));
+  const waiting = all.flatMap((rotation) => {
+    const why = rotation.problem || rotations.consumersAwaitedBy(rotation);
+    return why === '' ? [] : [`the rotation of ${rotation.key} waits: ${why}`];
+  });
+  const more = waiting.length - NAMED;
+  const lines = [...waiting.slice(0, NAMED), ...(more > 0 ? [`${more} more rotations wait`] : [])];
+  return lines.map((line) => `${line}; ${lastmile`keys rotation list`}`);
+}

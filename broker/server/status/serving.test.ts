@@ -1,0 +1,30 @@
+import { describe, expect, test } from 'vitest';
+import { TOKEN_STATES, type TokenState } from '../../../hsm-adapters/adapter.ts';
+import { obstaclesToServing } from './serving.ts';
+
+const judge = (
+  states: readonly TokenState[],
+  more: { frozen?: string; audit?: string; isClosing?: true } = {},
+) =>
+  obstaclesToServing({
+    isClosing: more.isClosing ?? false,
+    auditFailure: more.audit,
+    tokens: states.map((state, at) => ({ name: 'ab'[at] ?? '', state })),
+    isTokenFrozen: (name) => name === more.frozen,
+  });
+
+describe('N8: whether the broker serves', () => {
+  test.each(TOKEN_STATES)('with one token that is %s', (state) => {
+    const serves = state === 'ready' || state === 'degraded';
+    expect(judge([state])).toEqual(serves ? [] : [`no token serves: a is ${state}`]);
+    expect(judge([state, 'ready'])).toEqual([]);
+  });
+
+  test('not with all of them frozen, without a log, or at its end; each with its reason', () => {
+    expect(judge(['ready', 'draining'], { frozen: 'a' })).toEqual([
+      'no token serves: a is frozen, b is draining',
+    ]);
+    expect(judge(['ready'], { audit: 'disk full' })).toEqual(['the log cannot be written: disk full']);
+    expect(judge(['ready'], { isClosing: true })).toEqual(['the broker is ending']);
+  });
+});

@@ -1,0 +1,129 @@
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { replicasOf } from '../../keys/replicas.ts';
+import { shortages, tokenWarnings } from './token-warnings.ts';
+
+let fixture: KeyUseFixture;
+beforeEach(() => {
+  fixture = new KeyUseFixture(['one', 'two']);
+});
+afterEach(() => fixture.close());
+
+const warnings = (): string => tokenWarnings(fixture).join('\n');
+const states = (key: string): readonly string[] =>
+  replicasOf(fixture.catalog.find(key, 1)!, fixture.keys).map(
+    ({ token, serial, state }) => `${token?.name ?? serial} ${state}`,
+  );
+
+describe('L2: absence does not look like health', () => {
+  it('L2: nothing is said where nothing is missing', async () => {
+    await fixture.create('app/k', 'ES256');
+    expect(warnings()).toBe('');
+    expect(states('app/k')).toEqual(['one live', 'two live']);
+    expect(shortages(fixture)).toEqual({ unusable: 0, short: 0 });
+  });
+
+  it('L2: of a token that is another now, and of the keys that have lost a replica, by name', async () => {
+    const [, two] = fixture.tokens;
+    await fixture.create('app/both', 'ES256');
+    await fixture.create('app/there', 'ES256', { tokens: ['two'] });
+    two!.initialiseAgain('serial-new');
+    expect(states('app/both')).toEqual(['one live', 'two away']);
+    expect(warnings()).toContain('no token can use: app/there#1; ');
+    expect(warnings()).toMatch(
+      /token two is blocked: .*serial-new; a replica less have: app\/both#1, app\/there#1/,
+    );
+    expect(shortages(fixture)).toEqual({ unusable: 1, short: 2 });
+
+    await two!.accept('serial-new');
+    await fixture.keys.settled();
+    expect(states('app/both')).toEqual(['one live', 'serial-two gone']);
+    expect(warnings()).toContain('token two holds no key');
+    expect(warnings()).toContain(
+      'no configured token has serial serial-two; a replica there had: app/both#1',
+    );
+    expect(warnings()).toContain("`lastmile keys take-off serial-two --reason '…'`");
+
+    await fixture.administration.takeOff('serial-two', []);
+    expect(states('app/both')).toEqual(['one live', 'serial-two taken-off']);
+    expect(warnings()).toContain('fewer replicas than they were made with have: app/both#1 (1 of 2)');
+    expect(warnings()).toContain('no token can use: app/there#1; ');
+    expect(warnings()).toContain(
+      'no configured token has serial serial-two; a replica there had: app/there#1;',
+    );
+    expect(shortages(fixture)).toEqual({ unusable: 1, short: 2 });
+  });
+
+  it('L2: of all tokens replaced at once', async () => {
+    await fixture.create('app/k', 'ES256');
+    await fixture.create('app/other', 'A256GCM');
+    for (const token of fixture.tokens) token.initialiseAgain(`new-${token.name}`);
+    expect(warnings()).toContain('no token can use: app/k#1, app/other#1; ');
+    for (const token of fixture.tokens) await token.accept(`new-${token.name}`);
+    await fixture.keys.settled();
+    expect(states('app/k')).toEqual(['serial-one gone', 'serial-two gone']);
+    await fixture.administration.takeOff('serial-one', []);
+    expect((await fixture.administration.takeOff('serial-two', [])).kept).toHaveLength(2);
+    expect(warnings()).toContain('no token can use: app/k#1, app/other#1; ');
+  });
+
+  it.each(['down', 'draining', 'starting', 'blocked', 'degraded'] as const)(
+    'L2: of a token that is %s',
+    async (state) => {
+      await fixture.create('app/k', 'ES256');
+      fixture.tokens[1]!.setState(state);
+      expect(warnings()).toContain(`token two is ${state}`);
+      expect(warnings().includes('app/k#1')).toBe(state !== 'degraded');
+    },
+  );
+
+  it('L2: of a key that its token does not have', async () => {
+    const version = await fixture.create('app/k', 'ES256');
+    fixture.tokens[1]!.remove(version.objects[1]!.ckaId);
+    fixture.tokens[1]!.login();
+    await fixture.keys.settled();
+    expect(states('app/k')).toEqual(['one live', 'two unusable']);
+    expect(warnings()).toContain('token two cannot use: app/k#1; `lastmile tokens status two` says why');
+    expect(shortages(fixture)).toEqual({ unusable: 0, short: 1 });
+  });
+
+  it('L2: what has no room is counted', async () => {
+    for (let i = 0; i < 20; i++) await fixture.create(`app/k${i}`, 'ES256', { tokens: ['two'] });
+    fixture.tokens[1]!.setState('down');
+    expect(warnings()).toContain(' and 4 more; `lastmile keys list` says why');
+  });
+});
+
+describe('L2: a token that is gone', () => {
+  it('L2: is not taken off while a configured token has its serial, though it is away', async () => {
+    await fixture.create('app/k', 'ES256');
+    fixture.tokens[1]!.setState('down');
+    await expect(fixture.administration.takeOff('serial-two', [])).rejects.toThrow(
+      'token two has that serial',
+    );
+    fixture.tokens[1]!.initialiseAgain('serial-new');
+    await expect(fixture.administration.takeOff('serial-two', [])).rejects.toThrow(
+      'token two has that serial',
+    );
+  });
+
+  it('L2: is not taken off where there is nothing of it', async () => {
+    await fixture.create('app/k', 'ES256', { tokens: ['one'] });
+    fixture.tokens[1]!.initialiseAgain('serial-new');
+    await fixture.tokens[1]!.accept('serial-new');
+    await expect(fixture.administration.takeOff('serial-two', [])).rejects.toThrow('no key has a replica');
+    await expect(fixture.administration.takeOff('nobody', ['app/k'])).rejects.toThrow('has no replica');
+  });
+
+  it('L2: is not used when it comes back after it was taken off', async () => {
+    const version = await fixture.create('app/k', 'ES256');
+    const two = fixture.tokens[1]!;
+    two.initialiseAgain('serial-new');
+    await two.accept('serial-new');
+    await fixture.administration.takeOff('serial-two', []);
+    two.initialiseAgain('serial-two');
+    await two.accept('serial-two');
+    await fixture.keys.settled();
+    expect(fixture.keys.bindings(version.id).map(({ token }) => token.name)).toEqual(['one']);
+  });
+});

@@ -1,0 +1,135 @@
+/**
+ * What is missing among tokens and keys, in words: a token that is away and a key that has lost a replica look like
+ * health to whoever only counts errors. Owns nothing; asks its sources each time.
+ */
+
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
+import { isGivenUp } from '../../keys/key-state.ts';
+import { type Replica, replicasOf } from '../../keys/replicas.ts';
+import type { TokenKeys } from '../../keys/token-keys.ts';
+
+interface Sources {
+  readonly tokens: readonly TokenAdapter[];
+  readonly catalog: Pick<KeyCatalog, 'all'>;
+  readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report'>;
+}
+
+interface Holding {
+  readonly version: KeyVersion;
+  readonly replicas: readonly Replica[];
+}
+
+/** The most serious first. Every token and every key that is concerned is named, as far as there is room. */
+export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly string[] {
+  const holdings = catalog
+    .all()
+    .filter(({ state }) => !isGivenUp(state))
+    .map((version): Holding => ({ version, replicas: replicasOf(version, keys) }));
+  return [
+    ...withoutReplica(holdings),
+    ...tokens.flatMap((token) => ofToken(token, holdings, keys)),
+    ...onGoneTokens(holdings),
+    ...withFewer(holdings),
+  ];
+}
+
+/** Of keys that were pinned after they were made, or restored onto a token elsewhere. */
+export function residencyWarnings(
+  catalog: Sources['catalog'],
+  keys: Pick<TokenKeys, 'tokens' | 'regions'>,
+): readonly string[] {
+  const pinned = catalog
+    .all()
+    .filter(({ name, state }) => keys.regions.residencyOf(name) !== undefined && !isGivenUp(state));
+  return keys.tokens.flatMap((token) => {
+    const [first, ...more] = pinned.filter(
+      ({ name, objects }) =>
+        !keys.regions.admits(name, token) &&
+        objects.some(({ tokenSerial }) => tokenSerial === token.knownSerial),
+    );
+    if (first === undefined) return [];
+    return `token ${token.name} is outside the residency of ${first.id}${more.length === 0 ? '' : ` and ${more.length} more`}, which it has and is not used for: ${lastmile`keys prepare ${first.name} --token OTHER --reason '…'`} makes a version at home; destroy this one when it is replaced`;
+  });
+}
+
+/** Key versions that cannot be used, and those that have fewer replicas to use than they were made with. */
+export function shortages({ catalog, keys }: Omit<Sources, 'tokens'>): {
+  readonly unusable: number;
+  readonly short: number;
+} {
+  let unusable = 0;
+  let short = 0;
+  for (const version of catalog.all()) {
+    if (isGivenUp(version.state)) continue;
+    const live = replicasOf(version, keys).filter(({ state }) => state === 'live').length;
+    if (live === 0) unusable += 1;
+    if (live < version.madeWith) short += 1;
+  }
+  return { unusable, short };
+}
+
+function withoutReplica(holdings: readonly Holding[]): readonly string[] {
+  const found = holdings.filter(({ replicas }) => !replicas.some(({ state }) => state === 'live'));
+  return found.length === 0 ? [] : [`no token can use: ${names(found)}; ${lastmile`keys list`} says why`];
+}
+
+function ofToken(
+  token: TokenAdapter,
+  holdings: readonly Holding[],
+  keys: Sources['keys'],
+): readonly string[] {
+  const found: string[] = [];
+  const { name, state, advice, info } = token;
+  const isServing = state === 'ready' || state === 'degraded';
+  const concerned = holdings.filter(({ replicas }) => replicas.some((replica) => replica.token === token));
+  if (!isServing || state === 'degraded') {
+    const short = isServing || concerned.length === 0 ? '' : `; a replica less have: ${names(concerned)}`;
+    found.push(`token ${name} is ${state}${advice === undefined ? '' : `: ${advice}`}${short}`);
+  }
+  for (const serial of info?.namesakes ?? [])
+    found.push(`another token has the label of token ${name}, with serial ${serial}: it is not used`);
+  if (!isServing) return found;
+  const unusable = keys.report(token).unusable;
+  if (unusable.size > 0)
+    found.push(
+      `token ${name} cannot use: ${listed([...unusable.keys()])}; ${lastmile`tokens status ${name}`} says why`,
+    );
+  if (concerned.length === 0 && holdings.length > 0) found.push(`token ${name} holds no key`);
+  return found;
+}
+
+function onGoneTokens(holdings: readonly Holding[]): readonly string[] {
+  const bySerial = Map.groupBy(
+    holdings.flatMap((holding) =>
+      holding.replicas.filter(({ state }) => state === 'gone').map(({ serial }) => ({ serial, holding })),
+    ),
+    ({ serial }) => serial,
+  );
+  return [...bySerial].map(
+    ([serial, found]) =>
+      `no configured token has serial ${serial}; a replica there had: ${names(found.map(({ holding }) => holding))}; if it is gone for good, ${lastmile`keys take-off ${serial} --reason '…'`}`,
+  );
+}
+
+function withFewer(holdings: readonly Holding[]): readonly string[] {
+  const found = holdings.filter(({ version }) => version.objects.length < version.madeWith);
+  if (found.length === 0) return [];
+  const counted = found.map(
+    ({ version }) => `${version.id} (${version.objects.length} of ${version.madeWith})`,
+  );
+  return [`fewer replicas than they were made with have: ${listed(counted)}`];
+}
+
+/** A line that nobody can read warns nobody: the rest is counted. */
+const NAMED = 16;
+
+function names(holdings: readonly Holding[]): string {
+  return listed(holdings.map(({ version }) => version.id));
+}
+
+function listed(all: readonly string[]): string {
+  const rest = all.length - NAMED;
+  return rest <= 0 ? all.join(', ') : `${all.slice(0, NAMED).join(', ')} and ${rest} more`;
+}

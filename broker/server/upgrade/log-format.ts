@@ -1,0 +1,53 @@
+/**
+ * The file `format` of the log's directory: which forms of entries the log may hold, and which version of Lastmile began to write
+ * them. Without it an older version would take entries that it does not know for damage.
+ */
+
+import { join } from 'node:path';
+import { AuditError, ENTRY_VERSION } from '../../audit/entry/entry.ts';
+import { ENTRY_KINDS } from '../../audit/entry/entry-format.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import { readIfPresent } from '../../audit/write/storage.ts';
+import { replaceFile } from '../../common/fs/replace-file.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import { FREEZE_KINDS } from '../../state/freezes.ts';
+
+const FILE = 'format';
+/** With the kinds of freezes: a version that lacks one would list it as in force, and allow what it forbids. */
+const KINDS: ReadonlySet<string> = new Set([...ENTRY_KINDS, ...FREEZE_KINDS.map((kind) => `freeze:${kind}`)]);
+
+/**
+ * @returns whether the file already names all that this version writes
+ * @throws AuditError when the log may hold what this version cannot read
+ */
+export async function checkLogFormat(directory: string): Promise<boolean> {
+  const bytes = await readIfPresent(new FileStorage(directory), FILE);
+  if (bytes === undefined) return false;
+  const [, writer, version, names] =
+    /^lastmile (\S+)\nentries (\d+)\nkinds (.+)\n/.exec(Buffer.from(bytes).toString()) ?? [];
+  if (names === undefined)
+    throw new AuditError(
+      'AUDIT_UNAVAILABLE',
+      `${join(directory, FILE)} does not say which format the log has: put it back from a copy, or move it away if no newer version has run here`,
+    );
+  const kinds = names.split(' ');
+  const unknown = [
+    ...(Number(version) > ENTRY_VERSION ? [`entries of version ${version}`] : []),
+    ...kinds.filter((kind) => !KINDS.has(kind)).map((kind) => `entries of kind ${kind}`),
+  ];
+  if (unknown.length > 0)
+    throw new AuditError(
+      'AUDIT_UNAVAILABLE',
+      `the log was written by Lastmile ${writer}, with ${unknown.join(' and ')}, which ${VERSION} does not know: run ${writer} or a later version`,
+    );
+  return Number(version) === ENTRY_VERSION && kinds.length === KINDS.size;
+}
+
+/** For whoever holds the lock of the state, before its first entry. @throws as `checkLogFormat` does, and when it cannot write */
+export async function claimLogFormat(directory: string): Promise<void> {
+  if (await checkLogFormat(directory)) return;
+  await replaceFile(
+    join(directory, FILE),
+    `lastmile ${VERSION}\nentries ${ENTRY_VERSION}\nkinds ${[...KINDS].join(' ')}\n`,
+  );
+}

@@ -1,0 +1,125 @@
+/**
+ * A new broker logs in and proves keys before it may write, and both have to be on record first. So whichever broker has the lock
+ * writes for it: the old one, and after the hand-over the new one itself.
+ */
+
+import type { LoginLedger } from '../../../hsm-adapters/supervisor/ledger.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { EncryptionStore } from '../../state/tables/encryption-rows.ts';
+import type { Peer } from './link.ts';
+import { messageOf, type PeerMessages } from './messages.ts';
+
+export interface Writer {
+  readonly audit: Pick<Sequencer, 'append'> & { readonly reader: Pick<Sequencer['reader'], 'query'> };
+  readonly encryptions: EncryptionStore;
+  ledgerOf(token: string): LoginLedger;
+}
+
+type Call = PeerMessages['call'];
+
+/** `method` is `audit.NAME`, `reader.NAME`, `encryptions.NAME`, or `ledger.NAME.TOKEN`. */
+async function perform(writer: Writer, { method, parameters }: Call): Promise<unknown> {
+  const [part = '', name = '', ...token] = method.split('.');
+  const { audit, encryptions } = writer;
+  const target =
+    part === 'ledger' ? writer.ledgerOf(token.join('.')) : { audit, reader: audit.reader, encryptions }[part];
+  const run: unknown = target && Reflect.get(target, name);
+  if (typeof run !== 'function') throw new Error(`the broker that serves does not know ${method}`);
+  return await Reflect.apply(run, target, parameters);
+}
+
+/** The old broker's side. @returns waits until all calls so far are answered */
+export function writeFor(peer: Peer, writer: Writer, onCall: () => void): () => Promise<void> {
+  let answered: Promise<void> = Promise.resolve();
+  peer.on('call', (call) => {
+    onCall();
+    const answer = perform(writer, call).then(
+      (value) => peer.send('answer', { id: call.id, value }),
+      (error: unknown) => peer.send('answer', { id: call.id, error: messageOf(error) }),
+    );
+    answered = answered.then(() => answer);
+  });
+  return () => answered;
+}
+
+/** The new broker's side. */
+export class Relay {
+  readonly audit: Writer['audit'];
+  readonly encryptions: EncryptionStore;
+  readonly #unanswered = new Map<number, Call & PromiseWithResolvers<unknown>>();
+  #peer: Peer | undefined;
+  #own: Writer | undefined;
+  #lastId = 0;
+
+  /** @param onAttempt the old broker has recorded a login attempt, and the PIN is about to leave */
+  constructor(peer: Peer, onAttempt: () => void) {
+    this.#peer = peer;
+    peer.on('answer', ({ id, value, error }) => {
+      const call = this.#unanswered.get(id);
+      this.#unanswered.delete(id);
+      if (call?.method.startsWith('ledger.recordAttempt.') && typeof value === 'number') onAttempt();
+      if (error === undefined) call?.resolve(value);
+      else call?.reject(new Error(error));
+    });
+    this.audit = { append: this.#method('audit.append'), reader: { query: this.#method('reader.query') } };
+    this.encryptions = {
+      reserve: this.#method('encryptions.reserve'),
+      reserved: this.#method('encryptions.reserved'),
+    };
+  }
+
+  /** @param own over this broker's store, which until the hand-over is a copy that refuses writes */
+  ledger(token: string, own: LoginLedger): LoginLedger {
+    const relayed = <T>(name: keyof LoginLedger) => this.#method<T>(`ledger.${name}.${token}`);
+    // Their callers cannot wait. The attempt that follows them does, and fails if they did.
+    const remembered: Promise<unknown>[] = [];
+    const remember =
+      (name: 'rememberSerial' | 'rememberDevice') =>
+      (...parameters: unknown[]): void => {
+        if (this.#own !== undefined) Reflect.apply(own[name], own, parameters);
+        else remembered.push(relayed(name)(...parameters).catch((error: unknown) => error));
+      };
+    return {
+      ...own,
+      rememberSerial: remember('rememberSerial'),
+      rememberDevice: remember('rememberDevice'),
+      recordAttempt: async (...parameters) => {
+        const failure = (await Promise.all(remembered.splice(0))).find((result) => result instanceof Error);
+        if (failure !== undefined) throw failure;
+        return relayed<number>('recordAttempt')(...parameters);
+      },
+      recordOutcome: relayed('recordOutcome'),
+      recordNoOutcome: relayed('recordNoOutcome'),
+      lookup: async (serial, pin) => {
+        const last = await relayed<Awaited<ReturnType<LoginLedger['lookup']>>>('lookup')(serial, pin);
+        // An earlier version knows a PIN command by another name (`withoutArguments`); the copy has its rows renamed.
+        return last === 'clear' && pin.startsWith('command:') ? await own.lookup(serial, pin) : last;
+      },
+      recordFinding: relayed('recordFinding'),
+      finding: relayed('finding'),
+    };
+  }
+
+  /** The old broker is about to let go: calls wait from now on. */
+  pause(): void {
+    this.#peer = undefined;
+  }
+
+  /** This broker has the lock. It performs what has waited, and what the old one did not answer before it died. */
+  writeWith(own: Writer): void {
+    this.#own = own;
+    for (const call of this.#unanswered.values()) call.resolve(perform(own, call));
+    this.#unanswered.clear();
+  }
+
+  #method<T>(method: string): (...parameters: unknown[]) => Promise<T> {
+    return (...parameters) => {
+      const call = { id: ++this.#lastId, method, parameters };
+      if (this.#own !== undefined) return perform(this.#own, call) as Promise<T>;
+      const answer = Promise.withResolvers<unknown>();
+      this.#unanswered.set(call.id, { ...call, ...answer });
+      this.#peer?.send('call', call);
+      return answer.promise as Promise<T>;
+    };
+  }
+}

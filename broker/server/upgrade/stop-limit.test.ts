@@ -1,0 +1,32 @@
+import { readFileSync } from 'node:fs';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { parseConfig } from '../config/config.ts';
+import { stopLimitOf } from '../serving.ts';
+import { Keeper } from './keeper.ts';
+
+it('systemd waits longer than the broker does with the largest hang_limit', () => {
+  const configWith = (limit: string) => {
+    const token = `{ name: a, module: /m.so, label: a, pin: { file: pin }, hang_limit: ${limit} }`;
+    return parseConfig(Buffer.from(`${SMALLEST_CONFIG}tokens: [${token}]`), { file: '/lastmile.yaml' });
+  };
+  expect(() => configWith('601s')).toThrow('hang_limit');
+  const unit = readFileSync(new URL('../../../deploy/systemd/lastmile.service', import.meta.url), 'utf8');
+  const minutes = Number(/^TimeoutStopSec=(\d+)min$/m.exec(unit)?.[1]);
+  expect(minutes * 60_000).toBeGreaterThan(stopLimitOf(configWith('600s')));
+});
+
+it('the keeper waits for a raised hang_limit, and for calls that began before it was lowered', () => {
+  vi.useFakeTimers();
+  const exit = vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
+  onTestFinished(() => void vi.useRealTimers().restoreAllMocks());
+  const paths = { configPath: '', installed: '', program: '' };
+  const keeper = new Keeper({ ...paths, sockets: new Map(), notify: vi.fn(), log: vi.fn() });
+  keeper.link.post({ type: 'settled', stopLimitMs: 40_000 });
+  for (const stopLimitMs of [90_000, 50_000]) keeper.link.post({ type: 'stop-limit', stopLimitMs });
+  keeper.stop();
+  vi.advanceTimersByTime(89_999);
+  expect(exit).not.toHaveBeenCalled();
+  vi.advanceTimersByTime(1);
+  expect(exit).toHaveBeenCalledWith(1);
+});

@@ -1,0 +1,377 @@
+/**
+ * Puts the broker together from its parts. With main.ts and what is beside this file the composition root: the only files
+ * that know everybody; nobody imports them.
+ */
+
+import { mkdir } from 'node:fs/promises';
+import { KeyUse } from '../../api/workload/key-use.ts';
+import type { ApprovalService } from '../../approvals/approval-service.ts';
+import { systemClock } from '../../audit/write/clock.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { RequestCounter } from '../../common/telemetry/request-counter.ts';
+import { SharedUses } from '../../keys/cluster/shared-uses.ts';
+import { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
+import { Destructions } from '../../keys/destruction/destructions.ts';
+import { KeyCatalog } from '../../keys/key-catalog.ts';
+import { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
+import { PROVE_AGAIN_MS } from '../../keys/token-keys.ts';
+import { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
+import { TokenProbe } from '../../keys/tokens/token-health.ts';
+import { openConsumption } from '../../keyuse/enforcement/open-consumption.ts';
+import { freshnessOf } from '../../state/cluster/freshness.ts';
+import { openState } from '../../state/open-state.ts';
+import { RestrictionWrites } from '../../state/restriction-writes.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { ConsumerRows } from '../../state/tables/consumer-rows.ts';
+import { DestructionRows } from '../../state/tables/destruction-rows.ts';
+import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
+import { MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
+import { shareKeys } from '../cluster/keys.ts';
+import { SameSoftware } from '../cluster/version-skew.ts';
+import { noteViewInEntries, openClusterStatus, openFreezes } from '../cluster/view.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { processUsers } from '../config/process-users.ts';
+import { DormantRules } from '../policy/dormant-rules.ts';
+import { FilesInForce } from '../reload/files-in-force.ts';
+import { IssuersInForce } from '../reload/issuers-in-force.ts';
+import { TlsInForce } from '../reload/tls-in-force.ts';
+import { beyondGrace } from '../status/cluster-status.ts';
+import { RefusalNotes } from '../status/refusal-notes.ts';
+import { RefusedHandshakes } from '../status/refused-handshakes.ts';
+import { obstaclesToServing } from '../status/serving.ts';
+import { claimLogFormat } from '../upgrade/log-format.ts';
+import { approvalService } from './approving.ts';
+import { openAttesting } from './attesting.ts';
+import { type Core, coreOf } from './core.ts';
+import { openPolicy } from './deciding.ts';
+import { Exporting } from './exporting.ts';
+import { keysOnTokens, provenKeys } from './keys-on-tokens.ts';
+import { metricsOf } from './metrics-of.ts';
+import { requireState } from './missing-data.ts';
+import { openPagesAndCourier } from './pages-and-courier.ts';
+import type { Parts, Prepared } from './parts.ts';
+import { openPublishing } from './publication.ts';
+import { openReconciling } from './reconciling.ts';
+import { followConfiguration } from './reloading.ts';
+import { startRetention } from './retaining.ts';
+import { openRotating } from './rotating.ts';
+import { openSignedLog } from './signed-log.ts';
+import { openSinks, SINKS_LIMIT_MS } from './sinks.ts';
+import { describeProgram, followGenerations } from './software-generation.ts';
+import { StateInStep } from './state-in-step.ts';
+import { StatusReport } from './status-report.ts';
+import { LogWitnesses } from './witnessing.ts';
+
+/**
+ * Opens state and log, starts the token workers, and resolves when each token serves or is known not to. What was opened is
+ * closed in the opposite order, also when the rest cannot be had.
+ *
+ * @throws when the state, the policy or the configured isolation cannot be had
+ */
+export async function openCore(
+  config: LastmileConfig,
+  log: Log,
+  { control, prepared }: { readonly control?: Parts['control']; readonly prepared?: Prepared } = {},
+): Promise<Core> {
+  // Before anything is opened: a certificate without its key is told of at once.
+  const tls = prepared?.tls ?? (await TlsInForce.open({ config, log }));
+  requireState(config);
+  // Tokens are opened after the log and closed after it: one of them signs its last checkpoint.
+  await using workers = new AsyncDisposableStack();
+  await using opened = new AsyncDisposableStack();
+  opened.defer(() => tls.close());
+  const issuers = prepared?.issuers ?? (await IssuersInForce.open({ config, tls, log }));
+  workers.defer(() => issuers.close());
+  // What is made from here on, by this process and its children, is for its owner alone.
+  process.umask(0o077);
+  await mkdir(config.state, { recursive: true, mode: 0o700 });
+  await mkdir(config.audit.directory, { recursive: true, mode: 0o700 });
+  const store =
+    prepared?.store ??
+    (await openState(config.state, (copy) =>
+      log('info', 'kept a copy of state.db before migrating it', { copy }),
+    ));
+  opened.defer(() => store.close());
+  await claimLogFormat(config.audit.directory);
+  const verifier = prepared?.verifier ?? new SignatureVerifier({ isIdleInline: true });
+  workers.defer(() => verifier.close());
+  const catalog = prepared?.catalog ?? (await KeyCatalog.open(portOf(KeyRows, store)));
+  const signedLog = opened.adopt(await openSignedLog({ ...prepared, config, store, catalog, log }), (open) =>
+    open.close(),
+  );
+  const { audit } = signedLog;
+  // Before anything of the state is believed, and before a token is logged into: it may be older than the log.
+  const writes = prepared?.writes ?? new RestrictionWrites();
+  const state = opened.adopt(await StateInStep.open({ config, store, audit, log, writes }), (open) =>
+    open.close(),
+  );
+  const { cluster } = state;
+  noteViewInEntries(audit, cluster);
+  catalog.retryWith(writes);
+  await catalog.share(cluster);
+  // Policy and key use ask for approvals, and those go by the clock of key use: nobody is asked before all are there.
+  let approvals: ApprovalService | undefined;
+  const people = (): ApprovalService => {
+    if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up yet');
+    return approvals;
+  };
+  const base = { store, cluster, catalog, audit, log };
+  const { policy, clusterPolicy } = await openPolicy({
+    ...base,
+    config,
+    tls,
+    compiled: prepared?.policy,
+    approvals: () => approvals,
+  });
+  opened.use(clusterPolicy);
+  const users = await processUsers(config);
+  const freezes = await openFreezes(opened, base, writes, state.hadUnsent);
+  let isClosing = false;
+  const firstLeaf = audit.size;
+  const adopted = await prepared?.adoptTokens(audit, cluster);
+  const tokens =
+    adopted?.tokens ?? (await ConfiguredTokens.open({ config, users, store, cluster, writes, audit, log }));
+  workers.defer(() => tokens.close());
+  // While the log is open: every login has to come into it.
+  opened.defer(() => tokens.closeJournal());
+  const counts = portOf(EncryptionRows, store);
+  const proven = adopted ?? provenKeys({ config, tokens, catalog, audit, counts, log });
+  const onTokens = keysOnTokens({
+    config,
+    proven,
+    sharedKeys: shareKeys(opened, { ...base, ...proven, signedLog, policy }),
+    catalog,
+    signedLog,
+    freezes,
+    weight: (workload) => policy.current.weight(workload),
+    tenantOf: (key) => policy.current.ownership.tenantOfKey(key),
+    residencyOf: (key) => policy.current.residencyOf(key),
+    certificateProfiles: () => policy.current.certificateProfiles,
+  });
+  const { encryptions, keys, pool, sharedKeys } = onTokens;
+  const refusalNotes = opened.adopt(new RefusalNotes(log, systemClock), (open) => open.close());
+  const refusedHandshakes = new RefusedHandshakes({
+    audit,
+    clock: systemClock,
+    windowMs: config.audit.refusalWindowMs,
+    onFailure: (error) => log('warn', 'refused handshakes are not on record yet', { error: String(error) }),
+  });
+  opened.defer(() => refusedHandshakes.close());
+  const pagesAndCourier = opened.adopt(openPagesAndCourier(config, users.roles, log), (open) => open.close());
+  const sinks = opened.adopt(openSinks(config, audit.reader, pagesAndCourier.inForce, log), (open) =>
+    open.close(),
+  );
+  const consumption = await openConsumption({
+    audit,
+    store,
+    cluster,
+    stateDirectory: config.state,
+    approvals: {
+      take: async (petition) => people().take(petition),
+      takenBefore: async (petition, used) => people().takenBefore(petition, used),
+      isApproved: async (petition) => people().isApproved(petition),
+      approved: async (id, signal) => people().approved(id, signal),
+    },
+    differences: state.differences,
+    log,
+  });
+  opened.defer(() => consumption.close());
+  const { clock } = consumption;
+  const deciding = { ...base, policy, freezes, reader: audit.reader, clock };
+  approvals = approvalService({ ...deciding, pagesAndCourier });
+  opened.defer(() => people().close());
+  const { unfounded } = await approvals.start(audit.reader);
+  if (unfounded > 0) state.differences.add('approval', 'against which the log speaks', undefined, unfounded);
+  await state.settle(encryptions);
+  await tls.record.open(audit);
+  const { configuration, generation } = followGenerations({ config, audit, policy, tls, tokens, log });
+  const counting = { ...onTokens, configuration, audit, catalog, pagesAndCourier, firstLeaf, log };
+  const reconciling = opened.use(openReconciling({ ...counting, isSuccessor: adopted !== undefined }));
+  const consumers = opened.adopt(
+    await KeyConsumers.open({
+      store: portOf(ConsumerRows, store),
+      cluster,
+      now: () => consumption.clock.now(),
+      after: (milliseconds, run) => systemClock.after(milliseconds, run),
+      log,
+    }),
+    (open) => open.close(),
+  );
+  const freshness = cluster && freshnessOf(cluster, () => configuration.current.cluster!.graceMs);
+  const sharedUses = sharedKeys && new SharedUses(sharedKeys.questions, consumers, audit.reader);
+  const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
+  const keyUse: KeyUse = new KeyUse({
+    onIssued: (certificate) => certificates.issued(certificate),
+    policy: () => policy.current,
+    administrators: { has: (id) => configuration.current.administrators.includes(id) },
+    catalog,
+    minDecrypt,
+    keys,
+    pool,
+    freezes,
+    freshness,
+    audit,
+    sinks,
+    verifier,
+    consumption: consumption.consumption,
+    requests: consumption.requests,
+    clock: consumption.clock,
+    encryptions,
+    generation: () => generation.current,
+    rotations: () => rotations.list(),
+    consumers,
+    log,
+  });
+  opened.defer(() => keyUse.close());
+  policy.follow(() => keyUse.watch.changed());
+  // Nobody follows files while the rest is closed.
+  opened.defer(() => {
+    tls.close();
+    policy.close();
+  });
+
+  tokens.watch((token) => generation.tokenChanged(token));
+  // The program is hashed while workers start. In an upgrade requests are held, and a token that is away has had its chances.
+  if (adopted === undefined || prepared?.handedOverSize === undefined)
+    await Promise.all([tokens.settled(), describeProgram()]);
+  opened.defer(() => tokens.workers.close());
+  await tokens.workers.begin();
+  await keys.settled();
+  const probe = new TokenProbe(
+    tokens.all,
+    (token) => pool.health(token),
+    () => pool.pump(),
+  );
+  opened.defer(() => probe.close());
+  const witnessing = opened.use(await LogWitnesses.open({ config, signedLog, pagesAndCourier, log }));
+  await witnessing.start(() => signedLog.connectSigner(keys), prepared?.handedOverSize !== undefined);
+  await onTokens.administration.removeLeftovers();
+  void reconciling.reconciler.schedule();
+  const { rotations, plans } = opened.use(
+    await openRotating({
+      ...onTokens,
+      ...deciding,
+      signers: signedLog.signers,
+      writes,
+      sharedUses,
+      consumers,
+      onChange: (key) => keyUse.watch.changed(key),
+      tell: (type, data) => pagesAndCourier.tell(type, { origin: audit.origin, ...data }),
+      generation: () => generation.current,
+    }),
+  );
+  const destructions = await Destructions.open({
+    ...onTokens,
+    ...deciding,
+    sharedUses,
+    store: portOf(DestructionRows, store),
+    terms: (key) => policy.current.keyTerms(key),
+  });
+  opened.defer(() => destructions.close());
+  opened.use(new DormantRules(deciding));
+  const retryOnTokens = (): void => {
+    keys.proveAgain();
+    void onTokens.administration.removeLeftovers();
+  };
+  opened.adopt(setInterval(retryOnTokens, PROVE_AGAIN_MS).unref(), clearInterval);
+  const publishing = openPublishing(opened, {
+    ...deciding,
+    config,
+    configuration,
+    signedLog,
+    keyUse,
+    freshness,
+  });
+  const { certificates, publication } = publishing;
+  const attesting = opened.use(
+    openAttesting({
+      ...deciding,
+      settings: () => configuration.current.attestation,
+      appraiser: issuers.appraiser,
+      tls,
+      standing: keyUse.standing,
+      storage: new FileStorage(config.audit.directory),
+      generation: () => generation.current,
+    }),
+  );
+
+  const parts: Parts = {
+    ...onTokens,
+    config,
+    users,
+    log,
+    tls,
+    issuers,
+    configuration,
+    files: new FilesInForce({ config: () => configuration.current, tokens: tokens.all }),
+    signedLog,
+    witnessing,
+    state,
+    cluster,
+    catalog,
+    minDecrypt,
+    freezes,
+    freshness,
+    policy,
+    clusterPolicy,
+    consumption,
+    approvals,
+    keyUse,
+    attesting,
+    rotations,
+    plans,
+    reconciling,
+    destructions,
+    sharedUses,
+    consumers,
+    pagesAndCourier,
+    sinks,
+    exporting: opened.use(new Exporting(configuration, pagesAndCourier.inForce, log)),
+    publication,
+    certificates,
+    generation,
+    sameSoftware: opened.use(
+      cluster && new SameSoftware(cluster, { program: await describeProgram(), configuration, tls, tokens }),
+    ),
+    refusedHandshakes,
+    requests: new RequestCounter(),
+    control,
+    notServing: () =>
+      obstaclesToServing({
+        isClosing: isClosing || control?.isDraining === true,
+        auditFailure: audit.failure?.message,
+        overdueSinks: sinks.obstacles(),
+        staleView: freshness?.isBeyondGrace() === true ? beyondGrace(freshness) : undefined,
+        tokens: tokens.all,
+        isTokenFrozen: (name) => freezes.isFrozen('token', name),
+      }),
+  };
+  await sinks.settled(SINKS_LIMIT_MS.start);
+  const report = new StatusReport(parts, opened.use(openClusterStatus(parts)));
+  // Their file is closed while it can still be told what was; that nothing is served stays in it.
+  const metrics = await metricsOf(parts, report, opened);
+  opened.defer(issuers.recordTo(audit));
+  followConfiguration(parts);
+  startRetention(parts, store);
+  opened.defer(() => configuration.close());
+  opened.defer(() => {
+    isClosing = true;
+  });
+  const closing = workers.move();
+  const writing = closing.use(opened.move());
+  closing.defer(() => witnessing.flush());
+
+  return coreOf(parts, {
+    report,
+    metrics,
+    store,
+    counts,
+    refusedPeer: (peer) => refusalNotes.note(peer),
+    writing,
+    closing,
+  });
+}

@@ -1,0 +1,104 @@
+/** What `openCore` of broker.ts hands to those who serve, upgrade and initialise. */
+
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Metrics } from '../../common/telemetry/metrics.ts';
+import type { KeyAdministration } from '../../keys/key-administration.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { TokenKeys } from '../../keys/token-keys.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import type { PolicyHolder } from '../policy/policy-in-force.ts';
+import type { ConfigInForce } from '../reload/config-in-force.ts';
+import type { FilesInForce } from '../reload/files-in-force.ts';
+import type { Writer } from '../upgrade/relay.ts';
+import type { Listenable } from './listening.ts';
+import type { Parts } from './parts.ts';
+import { reloadAll } from './reloading.ts';
+import { routerOf } from './router-of.ts';
+import { SINKS_LIMIT_MS } from './sinks.ts';
+import type { StatusReport } from './status-report.ts';
+
+/** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
+export interface Core
+  extends Listenable,
+    Pick<Parts, 'tokens' | 'consumers' | 'issuers' | 'attesting' | 'reconciling' | 'notServing'> {
+  /** `config` is its `current`. */
+  readonly configuration: ConfigInForce;
+  readonly administration: KeyAdministration;
+  readonly catalog: KeyCatalog;
+  readonly keys: TokenKeys;
+  readonly audit: Sequencer;
+  readonly policy: PolicyHolder;
+  readonly metrics: Pick<Metrics, 'text'>;
+  readonly warnings: () => readonly string[];
+  /** Of files that count from the next start on alone. */
+  readonly files: Pick<FilesInForce, 'warnings'>;
+  /** What `lastmile config reload` does. @throws Failure, AuditError */
+  readonly reload: (by: string) => Promise<unknown>;
+  /** Writes the software generation; requests refer to it. */
+  readonly announce: () => Promise<void>;
+  readonly store: Pick<StateStore, 'copyTo'>;
+  readonly writer: Writer;
+  /** The first part of `close`: another broker can have state and log then, while the token workers are still there. */
+  release(): Promise<void>;
+  close(): Promise<void>;
+}
+
+interface Beside extends Pick<Core, 'store' | 'refusedPeer'> {
+  readonly metrics: Metrics;
+  readonly report: StatusReport;
+  readonly counts: Core['writer']['encryptions'];
+  /** What writes to state and log. */
+  readonly writing: AsyncDisposableStack;
+  /** All of it, the token workers too. */
+  readonly closing: AsyncDisposableStack;
+}
+
+export function coreOf(parts: Parts, { report, counts, writing, closing, ...beside }: Beside): Core {
+  const { configuration, tls, issuers, administration, catalog, keys, policy, tokens } = parts;
+  const { pagesAndCourier, publication, consumers, attesting, reconciling, files, requests } = parts;
+  const { audit } = parts.signedLog;
+  return {
+    ...beside,
+    get config() {
+      return configuration.current;
+    },
+    tls,
+    issuers,
+    administration,
+    catalog,
+    keys,
+    audit,
+    policy,
+    notServing: parts.notServing,
+    requests,
+    warnings: () => report.warnings(),
+    files,
+    configuration,
+    reload: (by) => reloadAll(parts, by),
+    announce: () => parts.generation.announce(),
+    pagesAndCourier,
+    publication,
+    pages: () =>
+      pagesAndCourier.pages({
+        service: parts.approvals,
+        policy: () => policy.current,
+        isFrozen: (approver) => parts.freezes.isApproverFrozen(approver),
+        now: () => parts.consumption.clock.now(),
+        isOneOfSeveral: parts.cluster !== undefined,
+      }),
+    refused: (reason, count) => parts.refusedHandshakes.count(reason, count),
+    router: (connections) => routerOf(parts, { report, metrics: beside.metrics, connections }),
+    listensThrough: (gateways) => report.gatewaysAre(gateways),
+    consumers,
+    attesting,
+    reconciling,
+    closePool: () => parts.pool.close(),
+    tokens,
+    writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
+    release: () => writing.disposeAsync(),
+    close: () =>
+      Promise.all([parts.sinks.flush(SINKS_LIMIT_MS.end), parts.exporting.flush()]).then(() =>
+        closing.disposeAsync(),
+      ),
+  };
+}

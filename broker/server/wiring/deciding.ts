@@ -1,0 +1,84 @@
+/** Opens the policy in force, with what it has to know of the other rooms. */
+
+import { join } from 'node:path';
+import type { ApprovalService } from '../../approvals/approval-service.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { severalKeysIn } from '../../keys/public-keys.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { asPort, portOf } from '../../state/sqlite/port.ts';
+import { ActivatedRows } from '../../state/tables/activated-rows.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { FollowedRows } from '../../state/tables/policy-cursor-rows.ts';
+import { PolicyRows } from '../../state/tables/policy-rows.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
+import { PolicyHistory } from '../policy/history.ts';
+import { type CompiledPolicy, PolicyHolder, type SharedStart } from '../policy/policy-in-force.ts';
+import type { TlsInForce } from '../reload/tls-in-force.ts';
+import { evidenceSources } from './evidence-sources.ts';
+
+interface PolicyParts {
+  readonly config: LastmileConfig;
+  readonly store: StateStore;
+  readonly cluster: Cluster | undefined;
+  readonly audit: Sequencer;
+  readonly catalog: KeyCatalog;
+  readonly tls: TlsInForce;
+  /** By the new broker of an upgrade, ahead of time. */
+  readonly compiled: CompiledPolicy | undefined;
+  /** Undefined until they are open. */
+  readonly approvals: () => ApprovalService | undefined;
+  readonly log: Log;
+}
+
+/** @returns `clusterPolicy`, which the caller closes, where there is a cluster */
+export async function openPolicy(
+  parts: PolicyParts,
+): Promise<{ readonly policy: PolicyHolder; readonly clusterPolicy: ClusterPolicy | undefined }> {
+  const { config, store, cluster, audit, approvals, log } = parts;
+  const followed = new FollowedRows(store);
+  if (cluster === undefined) {
+    followed.forgetCluster();
+    return { policy: await openHolder(parts, undefined), clusterPolicy: undefined };
+  }
+  const clusterPolicy = await ClusterPolicy.open({
+    cluster,
+    store: portOf(ActivatedRows, store),
+    votes: portOf(ApprovalRows, store),
+    followed,
+    known: asPort(new PolicyRows(store)),
+    isFounder: config.cluster?.members[0]?.origin === cluster.origin,
+    openHolder: (shared) => openHolder(parts, shared),
+    audit,
+    approvals,
+    now: () => performance.now(),
+    log,
+  });
+  return { policy: clusterPolicy.holder, clusterPolicy };
+}
+
+async function openHolder(parts: PolicyParts, shared: SharedStart | undefined): Promise<PolicyHolder> {
+  const { config, store, audit, catalog, tls, compiled, approvals, log } = parts;
+  return PolicyHolder.open({
+    file: config.policy,
+    compiled,
+    shared,
+    history: await PolicyHistory.open(join(config.state, 'policies')),
+    administrators: config.administrators,
+    trustDomain: config.trustDomain,
+    audit,
+    store: asPort(new PolicyRows(store)),
+    evidenceSources: evidenceSources(config),
+    severalKeys: () => severalKeysIn(catalog),
+    names: () => ({
+      trustDomains: tls.bundles.map(({ trustDomain }) => trustDomain),
+      knownKeys: catalog.names(),
+      knownWorkloads: audit.heads.workloads(),
+    }),
+    approvals,
+    log,
+  });
+}

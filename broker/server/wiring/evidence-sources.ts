@@ -1,0 +1,30 @@
+/** What lastmile.yaml lets vouch for identities: a new policy is refused when it asks for anything else. */
+
+import { type EvidenceSource, SVID_STRENGTH } from '../../../policy/names/identity-facts.ts';
+import type { LastmileConfig } from '../config/config.ts';
+
+export function evidenceSources({ attestation, trustDomains }: LastmileConfig): readonly EvidenceSource[] {
+  const svids: EvidenceSource['kind'][] = attestation.jwtSvid ? ['x509-svid', 'jwt-svid'] : ['x509-svid'];
+  return [
+    ...trustDomains.flatMap(({ name }) =>
+      svids.map(
+        (kind): EvidenceSource => ({
+          kind,
+          issuer: name,
+          strength: SVID_STRENGTH,
+          claims: [],
+          isForSubjects: false,
+        }),
+      ),
+    ),
+    ...attestation.issuers.map(
+      ({ name, strength, record, vouchesFor }): EvidenceSource => ({
+        kind: 'oidc',
+        issuer: name,
+        strength,
+        claims: record,
+        isForSubjects: vouchesFor === 'subjects',
+      }),
+    ),
+  ];
+}

@@ -1,0 +1,117 @@
+/** Puts the keys of the catalog in front of the tokens that have them. */
+
+import type { CertificateProfile } from '../../../policy/decision.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { SharedKeys } from '../../keys/cluster/shared-keys.ts';
+import { EncryptionCounter } from '../../keys/gcm-uses.ts';
+import { KeyAdministration } from '../../keys/key-administration.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { KeyLifecycle } from '../../keys/lifecycle/key-lifecycle.ts';
+import { distinctPublicKeys } from '../../keys/public-keys.ts';
+import { Regions } from '../../keys/regions/regions.ts';
+import { TokenKeys } from '../../keys/token-keys.ts';
+import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
+import { TenantPool, type TenantShare } from '../../keys/tokens/tenant-pool.ts';
+import type { TokenPool } from '../../keys/tokens/token-pool.ts';
+import { UnfinishedObjects } from '../../keys/unfinished-objects.ts';
+import type { Freezes } from '../../state/freezes.ts';
+import type { EncryptionStore } from '../../state/tables/encryption-rows.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { issuerObjection } from '../policy/issuer-terms.ts';
+import type { SignedLog } from './signed-log.ts';
+
+export interface KeysOnTokens {
+  readonly tokens: ConfiguredTokens;
+  readonly encryptions: EncryptionCounter;
+  readonly keys: TokenKeys;
+  readonly pool: TokenPool;
+  readonly administration: KeyAdministration;
+  readonly lifecycle: KeyLifecycle;
+  /** Undefined: this broker is alone. */
+  readonly sharedKeys: SharedKeys | undefined;
+}
+
+/** Tokens with the keys that are proven on them: what a broker can have before it has the log. */
+export interface ProvenKeys extends Pick<KeysOnTokens, 'tokens' | 'encryptions' | 'keys'> {
+  /** Called after every change of what is usable. */
+  onChange: () => void;
+}
+
+export function provenKeys(options: {
+  readonly config: LastmileConfig;
+  readonly tokens: ConfiguredTokens;
+  readonly catalog: KeyCatalog;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly counts: EncryptionStore;
+  readonly log: Log;
+}): ProvenKeys {
+  const { config, tokens, catalog, audit, counts, log } = options;
+  const encryptions = new EncryptionCounter(counts, (key, reserved) =>
+    log('warn', 'an AES-GCM key is half used up: create a new version', { key, reserved }),
+  );
+  const proven = { tokens, encryptions, onChange: (): void => undefined };
+  const keys = new TokenKeys({
+    tokens: tokens.all,
+    catalog,
+    audit,
+    origin: config.audit.origin,
+    encryptions,
+    log,
+    onChange: () => proven.onChange(),
+  });
+  return Object.assign(proven, { keys });
+}
+
+export function keysOnTokens(options: {
+  readonly config: LastmileConfig;
+  readonly proven: ProvenKeys;
+  readonly sharedKeys: SharedKeys | undefined;
+  readonly catalog: KeyCatalog;
+  readonly signedLog: SignedLog;
+  readonly freezes: Freezes;
+  /** Of a workload's place in the queue. */
+  readonly weight: (workload: string) => number;
+  readonly tenantOf: (key: string) => TenantShare | undefined;
+  readonly residencyOf: Regions['residencyOf'];
+  readonly certificateProfiles: () => readonly CertificateProfile[];
+}): KeysOnTokens {
+  const { config, proven, catalog, signedLog, freezes, weight, certificateProfiles } = options;
+  const { sharedKeys } = options;
+  const { tokens, encryptions, keys } = proven;
+  tokens.proveWith(keys);
+  keys.regions = new Regions(config.region, options.residencyOf);
+  freezes.serialsOf = (name) => {
+    const token = tokens.all.find((one) => one.name === name);
+    return token === undefined ? [] : [token.knownSerial ?? '', ...token.devices.map(({ serial }) => serial)];
+  };
+  const pool = new TenantPool(options.tenantOf, keys, freezes, weight);
+  proven.onChange = () => pool.pump();
+  const administration = new KeyAdministration(
+    catalog,
+    keys,
+    encryptions,
+    config.audit.key,
+    () => signedLog.connectSigner(keys),
+    sharedKeys,
+    new UnfinishedObjects({
+      directory: config.state,
+      catalog,
+      keys,
+      audit: signedLog.audit,
+      isCluster: sharedKeys !== undefined,
+    }),
+  );
+  const lifecycle = new KeyLifecycle(
+    catalog,
+    keys,
+    (next, earlier) =>
+      issuerObjection(
+        certificateProfiles(),
+        { id: next.id, publicKeys: distinctPublicKeys(next) },
+        earlier.flatMap(distinctPublicKeys),
+      ),
+    sharedKeys,
+  );
+  return { tokens, encryptions, keys, pool, administration, lifecycle, sharedKeys };
+}

@@ -1,0 +1,230 @@
+/** Starts the gateways and joins them to the router that answers their requests. */
+
+import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { type Gateway, startGateway } from '../../api/gateway/parent/gateway-supervisor.ts';
+import type { GatewayConfiguration, Refusal, RefusedPeer } from '../../api/gateway/protocol.ts';
+import { refusalOfIdentity } from '../../api/gateway/refusal.ts';
+import { HeldRequests, type Routing } from '../../api/wire/held-requests.ts';
+import { type Router, refuse } from '../../api/wire/router.ts';
+import { brokerEnding } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
+import { strangerOf } from '../../identity/credential/holder.ts';
+import { IdentityError } from '../../identity/identity.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { configuredUsers } from '../config/process-users.ts';
+import type { Sockets } from '../process/sockets.ts';
+import { within } from '../process/within.ts';
+import type { TlsChange, TlsInForce } from '../reload/tls-in-force.ts';
+import { TrustedConnections } from '../reload/trusted-connections.ts';
+import type { PagesAndCourier, PagesWiring } from './pages-and-courier.ts';
+import type { PublicationService } from './publication.ts';
+
+export interface ConnectionControl {
+  reject(connection: number, reason: string): void;
+  attested(connection: number, spiffeId: string): void;
+}
+
+/** What gateways are put in front of. */
+export interface Listenable {
+  readonly config: LastmileConfig;
+  /** What is shown and who is believed: what is in force when each handshake, and each connection, begins. */
+  readonly tls: TlsInForce;
+  readonly router: (connections: ConnectionControl) => Router;
+  readonly refused: (reason: Refusal, count: number) => void;
+  readonly refusedPeer: (peer: RefusedPeer) => void;
+  /** For those that a gateway refuses by itself; the router counts all others. */
+  readonly requests: Pick<RequestCounter, 'count'>;
+  /** What people outside see of approvals. */
+  readonly pagesAndCourier: PagesAndCourier;
+  readonly pages: () => PagesWiring | undefined;
+  /** What verifiers outside are told of keys. */
+  readonly publication: PublicationService;
+  /** Nothing more leaves for a token. */
+  readonly closePool: () => void;
+  /** Tells whose processes the status is to show. */
+  readonly listensThrough: (gateways: readonly Pick<Gateway, 'processes'>[]) => void;
+}
+
+type Role = GatewayConfiguration['role'];
+
+interface GatewaysOptions {
+  readonly config: LastmileConfig;
+  readonly tls: TlsInForce;
+  readonly sockets: Sockets;
+  /** They accept no connection until `accept` is called. */
+  readonly isWaiting: boolean;
+  readonly log: Log;
+}
+
+/** The gateways of one listener. */
+interface Group {
+  readonly gateway: Gateway;
+  answer(core: Listenable): Router;
+  stop(): Promise<void>;
+}
+
+/** For a gateway to confirm its GOAWAY, and for handshakes that are under way then. */
+const GO_AWAY_MS = 1_000;
+/** Beyond a token's own limit: for the entry and the answer. */
+const MARGIN_MS = 1_000;
+
+/** One group for workloads, one for operators, approvers and their pages. Each holds its requests until `answer` is called. */
+export class Gateways {
+  readonly #groups = new Map<Role, Group>();
+  readonly #routers: Router[] = [];
+
+  /** @throws GatewayError when one of them cannot listen; then none does */
+  static async start(options: GatewaysOptions): Promise<Gateways> {
+    const gateways = new Gateways();
+    const started = await Promise.allSettled(
+      (['workload', 'control'] as const).map(
+        async (role) => [role, await startGroup(role, options)] as const,
+      ),
+    );
+    for (const one of started) if (one.status === 'fulfilled') gateways.#groups.set(...one.value);
+    const failed = started.find((one) => one.status === 'rejected');
+    if (failed === undefined) return gateways;
+    await gateways.stop();
+    throw failed.reason;
+  }
+
+  get all(): readonly Gateway[] {
+    return [...this.#groups.values()].map(({ gateway }) => gateway);
+  }
+
+  accept(): void {
+    for (const gateway of this.all) gateway.accept();
+  }
+
+  answer(role: Role, core: Listenable): void {
+    this.#routers.push(this.#groups.get(role)!.answer(core));
+  }
+
+  /**
+   * Sends GOAWAY, and resolves when every request has its answer. After `graceMs`, what has not left for a token is answered
+   * `performed: no`; what a token has not finished within its `hang_limit`, `performed: unknown`.
+   */
+  async finish(core: Listenable, graceMs: number): Promise<void> {
+    const atTokenMs = tokenLimitMs(core.config) + MARGIN_MS;
+    const drain = { lingerMs: GO_AWAY_MS, limitMs: GO_AWAY_MS + graceMs + atTokenMs + MARGIN_MS };
+    await within(GO_AWAY_MS, Promise.all(this.all.map((gateway) => gateway.goAway(drain))));
+    await within(graceMs, Promise.all(this.#routers.map((router) => router.hurry())));
+    core.closePool();
+    await within(atTokenMs, Promise.all(this.#routers.map((router) => router.close())));
+    for (const router of this.#routers) router.abandon();
+  }
+
+  /** After `finish`, waits for the processes to end; otherwise ends them. What is still held is answered `performed: no`. */
+  async stop(): Promise<void> {
+    await Promise.all([...this.#groups.values()].map((group) => group.stop()));
+  }
+}
+
+/** The longest that any token may take for one call. */
+export function tokenLimitMs({ tokens }: LastmileConfig): number {
+  return Math.max(0, ...tokens.map(({ hangLimitMs }) => hangLimitMs));
+}
+
+/** What the gateways let in is checked again here. */
+async function startGroup(
+  role: Role,
+  { config, tls, sockets, isWaiting, log }: GatewaysOptions,
+): Promise<Group> {
+  const users = configuredUsers(config.isolation);
+  const listener = role === 'workload' ? 'workloads' : 'control';
+  const pages = role === 'control' ? config.listen.pages : undefined;
+  const held = new HeldRequests();
+  let router: Routing = held;
+  const answering = Promise.withResolvers<{ core: Listenable; desk: PagesWiring | undefined }>();
+  const refused = (reason: Refusal, count: number): void =>
+    void answering.promise.then(({ core }) => core.refused(reason, count));
+  const connections = new TrustedConnections(() => tls.bundlesFor(role));
+  tls.countConnectionsBy((authority) => connections.restingOn(authority));
+  const atStart = tls.followed();
+  const gateway: Gateway = await startGateway({
+    configuration: {
+      role,
+      trustDomain: config.trustDomain,
+      ...config.listen[listener],
+      tls: tls.material(role),
+      pages: pages && { ...pages.address, name: pages.name, publicPort: pages.publicPort },
+      allowsSelfSigned: config.attestation.selfSigned,
+      balancers: config.listen.balancers,
+      isTracing: config.telemetry.otlp?.traces !== undefined,
+      maxConnections: config.limits.maxConnections,
+      maxConnectionsPerAddress: config.limits.maxConnectionsPerAddress,
+      maxStreamsPerConnection: config.limits.maxStreamsPerConnection,
+      maxStreamInFlight: config.limits.maxStreamInFlight,
+      maxRequestsPerWorkload: config.limits.maxRequestsPerWorkload,
+      maxDeadlineMs: config.limits.maxDeadlineMs,
+    },
+    socket: sockets.get(listener),
+    pagesSocket: pages && sockets.get('pages'),
+    isWaiting,
+    count: role === 'workload' ? config.listen.gateways : 1,
+    user: role === 'workload' ? users.gateway : users.controlGateway,
+    root: treeRoot(),
+    log,
+    onOpen: (connection, seen) => {
+      try {
+        // Again, by the broker itself: a gateway is not believed.
+        router.opened(connection, connections.opened(connection, seen));
+      } catch (error) {
+        if (!(error instanceof IdentityError)) throw error;
+        // The router serves it nothing while `attestation.self_signed` is off.
+        const stranger = role === 'workload' ? strangerOf(seen) : undefined;
+        if (stranger !== undefined) return router.opened(connection, stranger);
+        log('warn', 'a connection that a gateway let in is refused', {
+          peer: seen.peer,
+          reason: error.reason,
+          why: error.message,
+        });
+        refused(refusalOfIdentity(error), 1);
+        void answering.promise.then(() => gateway.reject(connection, error.reason));
+      }
+    },
+    onClient: (connection, client) => router.noteClient(connection, client),
+    onClosed: (connection) => {
+      connections.closed(connection);
+      router.closed(connection);
+    },
+    onRequest: (request, reply) => router.handle(request, reply),
+    onCancel: (reply) => router.cancel(reply),
+    onRefused: refused,
+    onShed: ({ service, name }, reason, count) =>
+      void answering.promise.then(({ core }) => core.requests.count(`${service}.${name}`, reason, count)),
+    onRefusedPeer: (peer) => void answering.promise.then(({ core }) => core.refusedPeer(peer)),
+    onPage: pages && ((call) => answering.promise.then(({ desk }) => desk!.onPage(call))),
+    onPagesGone: () => void answering.promise.then(({ desk }) => desk?.onPagesGone()),
+  });
+  const renew = ({ isBundleNew }: TlsChange) => {
+    // In the broker first: from here on nothing of theirs is served, whatever the gateway does.
+    const distrusted = isBundleNew ? connections.judgeAgain() : [];
+    const shown = gateway.renewCertificates(tls.material(role));
+    for (const connection of distrusted) gateway.reject(connection, 'SVID_UNTRUSTED');
+    if (distrusted.length > 0)
+      log('warn', 'connections whose authority was taken away are ended', { count: distrusted.length });
+    return shown;
+  };
+  const unfollow = tls.follow(renew);
+  // A bundle endpoint or the Workload API has spoken while the gateways started.
+  if (tls.followed() !== atStart) await renew({ isBundleNew: true });
+  return {
+    gateway,
+    answer: (core) => {
+      if (gateway.pagesPort !== undefined) core.pagesAndCourier.pagesListen(gateway.pagesPort);
+      answering.resolve({ core, desk: pages && core.pages() });
+      const own = core.router(gateway);
+      router = own;
+      held.releaseTo(own);
+      return own;
+    },
+    stop: async () => {
+      unfollow();
+      await gateway.goAway({ limitMs: GO_AWAY_MS });
+      held.releaseTo({ opened: () => undefined, handle: (_request, reply) => refuse(reply, brokerEnding()) });
+      await gateway.stop();
+    },
+  };
+}

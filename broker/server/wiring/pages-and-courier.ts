@@ -1,0 +1,169 @@
+/** Puts together what people outside see of approvals: the pages in front of them, and the courier that tells of them. */
+
+import { join } from 'node:path';
+import { type RoleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import type { ApprovalPolicy } from '../../../policy/quorum.ts';
+import { approvalDesk } from '../../api/console/server/webauthn-desk.ts';
+import { ApproverPages } from '../../api/console/server/webauthn-pages.ts';
+import { SignIns } from '../../api/console/server/webauthn-sign-in.ts';
+import type { Notice, NoticeType } from '../../api/egress/notice.ts';
+import type { Courier, CourierStatus } from '../../api/egress/parent/courier-supervisor.ts';
+import type { GatewayEvents } from '../../api/gateway/parent/gateway-supervisor.ts';
+import { httpsOrigin } from '../../api/gateway/protocol.ts';
+import type { ApprovalService } from '../../approvals/approval-service.ts';
+import type { RelyingParty } from '../../approvals/signatures/passkey.ts';
+import type { IsFrozen } from '../../approvals/signatures/tally.ts';
+import type { Notice as ApprovalNotice } from '../../approvals/views/approval-view.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { sha256Text } from '../../keys/algorithms.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { CourierInForce } from '../reload/courier-in-force.ts';
+
+/** What the control gateway needs to serve the pages. */
+export type PagesWiring = { readonly [Name in 'onPage' | 'onPagesGone']: NonNullable<GatewayEvents[Name]> };
+
+interface PagesNeeds {
+  readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
+  readonly policy: () => ApprovalPolicy;
+  readonly isFrozen: IsFrozen;
+  readonly now: () => number;
+  readonly isOneOfSeveral?: boolean;
+}
+
+export interface PagesAndCourier {
+  /** Where passkeys are used; undefined: there are no pages, and no passkey counts. */
+  readonly party: RelyingParty | undefined;
+  /** Undefined: nobody is told at the moment. */
+  readonly notify: ((notice: ApprovalNotice) => Promise<void>) | undefined;
+  /** Never fails: `status` says it as well. */
+  tell(type: Notice['type'], data: Notice['data']): void;
+  readonly courier: Courier | undefined;
+  readonly inForce: CourierInForce;
+  pages(needs: PagesNeeds): PagesWiring | undefined;
+  /** The pages listen on this port: their origin is known, and passkeys count from now on. */
+  pagesListen(port: number): void;
+  close(): Promise<void>;
+}
+
+export function openPagesAndCourier(
+  config: LastmileConfig,
+  users: Pick<RoleUsers, 'courier'>,
+  log: Log,
+): PagesAndCourier {
+  const { pages } = config.listen;
+  const origins: string[] = [];
+  // Port 0 is known only once it is bound: until then no origin is ours.
+  const known = pages?.publicPort ?? pages?.address.port ?? 0;
+  if (pages !== undefined && known !== 0) origins.push(httpsOrigin(pages.name, known));
+  const party = pages && { id: pages.name, origins };
+  const inForce = new CourierInForce(config, {
+    queueDirectory: join(config.state, 'courier'),
+    user: users.courier,
+    root: treeRoot(),
+    log,
+  });
+  return {
+    party,
+    inForce,
+    get courier() {
+      return inForce.courier;
+    },
+    get notify() {
+      const courier = inForce.notices;
+      return courier && ((notice: ApprovalNotice) => courier.tell(toNotice(notice, origins[0])));
+    },
+    tell: (type, data) => {
+      inForce.notices
+        ?.tell({
+          // The same after a restart: receivers drop what they know.
+          id: sha256Text(Buffer.from(JSON.stringify([type, data]))),
+          type,
+          timestamp: new Date().toISOString(),
+          data,
+        })
+        .catch((error: unknown) =>
+          log('warn', 'a notice reaches nobody', { type, ...data, error: String(error) }),
+        );
+    },
+    pages: (needs) => {
+      if (pages === undefined || party === undefined) return undefined;
+      const served = approverPages(needs, party, log);
+      return {
+        onPage: (call) => served.call(call),
+        onPagesGone: () => served.gatewayGone(),
+      };
+    },
+    pagesListen: (port) => {
+      if (pages !== undefined && origins.length === 0) origins.push(httpsOrigin(pages.name, port));
+    },
+    close: () => inForce.close(),
+  };
+}
+
+function approverPages(
+  { service, policy, isFrozen, now, isOneOfSeveral }: PagesNeeds,
+  party: RelyingParty,
+  log: Log,
+): ApproverPages {
+  return new ApproverPages({
+    signIns: new SignIns({
+      policy,
+      isFrozen,
+      isOneOfSeveral,
+      party: () => party,
+    }),
+    desk: approvalDesk({ service, policy, isFrozen }),
+    now,
+    log,
+  });
+}
+
+const TYPES: Readonly<Record<ApprovalNotice['kind'], NoticeType>> = {
+  opened: 'approval.opened',
+  reminder: 'approval.reminder',
+  approved: 'approval.approved',
+  'vote-lost': 'approval.vote-lost',
+  rejected: 'approval.rejected',
+  withdrawn: 'approval.withdrawn',
+  expired: 'approval.expired',
+  'emergency-used': 'emergency.used',
+};
+
+/** What leaves the house: no content, and no reason that somebody wrote. */
+export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined): Notice {
+  return {
+    id: notice.id,
+    type: TYPES[notice.kind],
+    timestamp: notice.at,
+    data: {
+      approval: notice.approval,
+      origin: notice.origin,
+      requester: notice.requester,
+      ...(notice.onBehalfOf === undefined ? {} : { onBehalfOf: notice.onBehalfOf }),
+      operation: notice.operation,
+      key: notice.key,
+      rule: notice.rule,
+      notAfter: notice.notAfter,
+      approvals: notice.approvals,
+      needed: notice.approvalsNeeded,
+      groups: notice.groups.join(' '),
+      emergency: notice.isEmergency,
+      ...(pagesOrigin === undefined ? {} : { url: `${pagesOrigin}/#${notice.approval}` }),
+    },
+  };
+}
+
+/** Who is not told, in words. */
+export function courierWarnings(status: CourierStatus | undefined): readonly string[] {
+  if (status === undefined) return [];
+  const { isReady, untaken, lost, queued, failing } = status;
+  const waiting = untaken === 0 ? '' : `; ${untaken} notices wait for it`;
+  return [
+    ...(isReady ? [] : [`courier: its process does not serve, and nobody is told${waiting}`]),
+    ...failing.map(
+      ({ destination, since, why }) =>
+        `courier: ${destination} has taken nothing since ${since}: ${why}; ${queued} deliveries wait`,
+    ),
+    ...(lost === 0 ? [] : [`courier: ${lost} deliveries were given up since the broker started`]),
+  ];
+}

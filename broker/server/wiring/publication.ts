@@ -1,0 +1,221 @@
+/** Puts together what verifiers outside are told of keys: what is made of catalog and policy, and the gateway that serves it. */
+
+import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import type { DrainOptions } from '../../api/gateway/parent/listener-process.ts';
+import type { ListeningSocket } from '../../api/gateway/parent/listening-sockets.ts';
+import { PublicationGateway } from '../../api/gateway/parent/publication-gateway.ts';
+import { type Answer, httpsOrigin, type Refusal } from '../../api/gateway/protocol.ts';
+import type { KeyUse } from '../../api/workload/key-use.ts';
+import { WITNESSED } from '../../audit/tlog/witness/cosignature.ts';
+import { systemClock } from '../../audit/write/clock.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { lastChangeOf } from '../../keys/publication/key-status.ts';
+import { Publication } from '../../keys/publication/publication.ts';
+import { Certificates } from '../../keyuse/certificates/certificates.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { Freshness } from '../../state/cluster/freshness.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { CertificateRows } from '../../state/tables/certificate-rows.ts';
+import { CrlRows } from '../../state/tables/crl-rows.ts';
+import { RestoreRows } from '../../state/tables/restore-rows.ts';
+import { UnsentCertificateRows } from '../../state/tables/unsent-certificate-rows.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { configuredUsers } from '../config/process-users.ts';
+import type { PolicyHolder } from '../policy/policy-in-force.ts';
+import { within } from '../process/within.ts';
+import type { TlsInForce } from '../reload/tls-in-force.ts';
+import type { SignedLog } from './signed-log.ts';
+
+/** A token that hangs keeps no broker from publishing the rest. */
+const CRLS_MS = 2_000;
+
+interface PublicationServiceOptions {
+  readonly config: Pick<LastmileConfig, 'listen' | 'limits' | 'isolation' | 'policy'>;
+  readonly configuration: { readonly current: Pick<LastmileConfig, 'audit' | 'witnesses'> };
+  readonly catalog: KeyCatalog;
+  readonly certificates: Certificates;
+  readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
+  readonly signedLog: Pick<SignedLog, 'audit' | 'signers'>;
+  /** See `RestoreRow`. */
+  readonly numberFloor: number;
+  readonly cluster: Cluster | undefined;
+  readonly freshness: Freshness | undefined;
+  readonly clock: { now(): number; doubtMs(): number };
+  readonly log: Log;
+}
+
+export interface ServingPublication {
+  readonly gateway: PublicationGateway;
+  stop(options?: DrainOptions): Promise<void>;
+}
+
+/** Issued certificates with their CRLs, and the service that publishes them and the keys. `opened` closes both. */
+export function openPublishing(
+  opened: AsyncDisposableStack,
+  options: Omit<PublicationServiceOptions, 'certificates' | 'numberFloor'> & {
+    readonly store: StateStore;
+    readonly keyUse: KeyUse;
+  },
+): { readonly certificates: Certificates; readonly publication: PublicationService } {
+  const { store, catalog, policy, keyUse, signedLog, clock, log } = options;
+  const numberFloor = new RestoreRows(store).last()?.numberFloor ?? 0;
+  const certificates = new Certificates({
+    store: portOf(CertificateRows, store),
+    crlStore: portOf(CrlRows, store),
+    unsent: new UnsentCertificateRows(store),
+    cluster: options.cluster,
+    catalog,
+    profiles: () => policy.current.certificateProfiles,
+    signing: keyUse.ownSigning,
+    audit: signedLog.audit,
+    numberFloor,
+    clock,
+    after: (milliseconds, run) => systemClock.after(milliseconds, run),
+    log,
+  });
+  opened.defer(() => certificates.close());
+  policy.follow(() => void certificates.refresh(true));
+  const publication = new PublicationService({ ...options, certificates, numberFloor });
+  opened.defer(() => publication.close());
+  return { certificates, publication };
+}
+
+export class PublicationService {
+  readonly #options: PublicationServiceOptions;
+  readonly #publication: Publication;
+  readonly #answers = new Map<Answer, number>();
+  #gateway: PublicationGateway | undefined;
+
+  constructor(options: PublicationServiceOptions) {
+    this.#options = options;
+    const { catalog, policy, signedLog, clock, log } = options;
+    this.#publication = new Publication({
+      catalog,
+      policy: () => policy.current,
+      signer: () => signedLog.signers.statements(),
+      audit: signedLog.audit,
+      numberFloor: options.numberFloor,
+      isStale: () => options.freshness?.isBeyondGrace() === true,
+      // In microseconds, as `numberFloor` is: a broker that was restored may found a cluster.
+      sharedNumber: options.cluster && (() => lastChangeOf(catalog.all()) * 1000),
+      now: () => clock.now(),
+      after: (milliseconds, body) => systemClock.after(milliseconds, body),
+      log,
+    });
+    policy.follow(() => this.#publication.changed());
+  }
+
+  /** How many requests were answered with each HTTP status, since the start. */
+  get answers(): ReadonlyMap<Answer, number> {
+    return this.#answers;
+  }
+
+  /** Makes and vouches for no more documents. The gateway serves those it has until they run out, or it is stopped. */
+  close(): void {
+    this.#publication.close();
+  }
+
+  placeOf(key: string): string {
+    return this.#publication.placeOf(key);
+  }
+
+  /**
+   * Starts the gateway, where one is configured. Resolves when it serves what holds now.
+   *
+   * @throws GatewayError when it cannot listen
+   */
+  async listen(
+    tls: Pick<TlsInForce, 'material' | 'follow'>,
+    refused: (reason: Refusal, count: number) => void,
+    on: { readonly socket: ListeningSocket | undefined; readonly isWaiting: boolean },
+  ): Promise<ServingPublication | undefined> {
+    const { log, config } = this.#options;
+    const { limits, isolation } = config;
+    const { publication } = config.listen;
+    if (publication === undefined) return undefined;
+    const { address, name, publicPort } = publication;
+    const gateway = new PublicationGateway({
+      ...on,
+      configuration: {
+        ...address,
+        name,
+        publicPort,
+        maxConnections: limits.maxConnections,
+      },
+      tls: tls.material('publication'),
+      user: configuredUsers(isolation).publicationGateway,
+      root: treeRoot(),
+      log,
+      onAnswered: (answer, count) => this.#answers.set(answer, (this.#answers.get(answer) ?? 0) + count),
+      onRefused: refused,
+      readLogFile: (path) => this.#readLogFile(path),
+    });
+    try {
+      const port = await gateway.start();
+      const unfollow = tls.follow(() => gateway.renewCertificates(tls.material('publication')));
+      const origin = httpsOrigin(name, publicPort ?? port);
+      await this.#publication.open(origin, gateway);
+      await this.#options.certificates.publishTo({ origin, outlet: () => gateway.outlet() });
+      // Until the CRLs are there too, the old broker's gateway has better answers.
+      if (on.isWaiting) await within(CRLS_MS, this.#options.certificates.refresh(false));
+      gateway.accept();
+      this.#gateway = gateway;
+      return {
+        gateway,
+        stop: async (options) => {
+          unfollow();
+          this.#publication.close();
+          await gateway.drain(options);
+        },
+      };
+    } catch (error) {
+      await gateway.stop();
+      throw error;
+    }
+  }
+
+  /** Where the log has witnesses, the public sees only what they have cosigned. */
+  async #readLogFile(path: string): Promise<Uint8Array | undefined> {
+    const { configuration, signedLog } = this.#options;
+    const { audit, witnesses } = configuration.current;
+    if (!audit.hasPublicTiles) return undefined;
+    return await signedLog.audit.reader.readPublished(
+      path === 'checkpoint' && witnesses !== undefined ? WITNESSED : path,
+    );
+  }
+
+  warnings(): readonly string[] {
+    const { config, policy, certificates } = this.#options;
+    const ofCertificates = certificates.warnings().map((warning) => `certificates: ${warning}`);
+    if (config.listen.publication === undefined) {
+      const { publications, certificateProfiles } = policy.current;
+      const unserved = [
+        ...publications.slice(0, 1).map(({ as }) => `keys are to be published as ${as}`),
+        ...certificateProfiles.flatMap(({ id, crl }) =>
+          crl === undefined ? [] : `the profile ${id} has CRLs`,
+        ),
+      ].map(
+        (what) =>
+          `${config.policy}: ${what}, and lastmile.yaml has no \`listen.publication\`: verifiers find nothing`,
+      );
+      return [...unserved, ...ofCertificates];
+    }
+    return [
+      ...ofCertificates,
+      ...this.#publication.warnings.map((warning) => `publication: ${warning}`),
+      ...(this.#gateway === undefined || this.#gateway.isCurrent
+        ? []
+        : ['publication: its gateway does not serve yet what holds now']),
+    ];
+  }
+
+  /** PublicationStatus of admin.proto; undefined: nothing is published. */
+  status(): object | undefined {
+    if (this.#gateway === undefined) return undefined;
+    const { shown: keySets, leftOut } = this.#publication;
+    const crls = this.#options.certificates.crls();
+    return { keySets, leftOut, crls, answers: Object.fromEntries(this.#answers) };
+  }
+}

@@ -1,0 +1,100 @@
+/** Joins reconciliation to the tokens, the log, the configuration and the courier. */
+
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { Notice } from '../../api/egress/notice.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { OwnCount } from '../../incident/reconciliation/config.ts';
+import { Reconciler } from '../../incident/reconciliation/reconciler.ts';
+import { findingText, reconciliationWarnings } from '../../incident/reconciliation/warnings.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
+import type { TokenPool } from '../../keys/tokens/token-pool.ts';
+import type { ConfigInForce } from '../reload/config-in-force.ts';
+
+/** Beyond a request's deadline: for the check of its result, and a stalled event loop. */
+const ENTRY_MS = 60_000;
+
+export interface Reconciling extends AsyncDisposable {
+  readonly reconciler: Reconciler;
+  warnings(): readonly string[];
+}
+
+/** Before the first key use. The caller schedules the reconciler once the keys are proven. */
+export function openReconciling(parts: {
+  readonly configuration: ConfigInForce;
+  readonly audit: Sequencer;
+  readonly catalog: KeyCatalog;
+  readonly tokens: ConfiguredTokens;
+  readonly pool: TokenPool;
+  readonly firstLeaf: number;
+  readonly isSuccessor: boolean;
+  readonly keys: { settled(): Promise<void> };
+  readonly pagesAndCourier: { tell(type: Notice['type'], data: Notice['data']): void };
+  readonly log: Log;
+}): Reconciling {
+  const { configuration, audit, tokens, pool, keys, pagesAndCourier, log } = parts;
+  // A count that has the uses of other brokers cannot tell them from strangers: there is no moment at which all tallies are known.
+  const isCompared = ({ isWithoutOthers }: OwnCount): boolean =>
+    configuration.current.cluster === undefined || isWithoutOthers === true;
+  const compared = () => configuration.current.reconciliation.tokens.filter(isCompared);
+  const pause = (token: TokenAdapter) => () => {
+    const health = pool.health(token);
+    health.isPaused = true;
+    return () => {
+      health.isPaused = false;
+      pool.pump();
+    };
+  };
+  const reconciler = new Reconciler({
+    ...parts,
+    meter: tokens.meter,
+    logKey: configuration.current.audit.key,
+    tokens: () =>
+      tokens.all.map((token) => ({ name: token.name, serial: token.knownSerial, pause: pause(token) })),
+    settings: () => ({
+      ...configuration.current.reconciliation,
+      tokens: compared(),
+      entryGraceMs: configuration.current.limits.maxDeadlineMs + ENTRY_MS,
+    }),
+    onFindings: (findings) => {
+      // One notice for a token and kind, however many keys it is about.
+      for (const alike of Map.groupBy(findings, ({ serial, kind }) => `${serial} ${kind}`).values()) {
+        const { token, kind: finding } = alike[0]!;
+        const count = alike.reduce((sum, one) => sum + one.count, 0);
+        const data = { token, finding, keys: alike.filter(({ ckaId }) => ckaId !== '').length, count };
+        log(finding === 'undecided' ? 'warn' : 'error', findingText(alike[0]!), data);
+        pagesAndCourier.tell('reconciliation.finding', {
+          origin: audit.origin,
+          logSize: audit.size,
+          ...data,
+        });
+      }
+    },
+  });
+  audit.onPlaced = (entry) => reconciler.entered(entry);
+  configuration.follow(
+    ({ reconciliation }) => reconciliation,
+    () => void reconciler.schedule(),
+  );
+  return {
+    reconciler,
+    [Symbol.asyncDispose]: () => reconciler.close(keys.settled()),
+    warnings: () => {
+      const counted = new Set(compared().map(({ name }) => name));
+      const unobserved = tokens.all.filter(({ name }) => !counted.has(name));
+      return [
+        ...reconciliationWarnings(
+          reconciler,
+          unobserved.map(({ name }) => name),
+        ),
+        ...configuration.current.reconciliation.tokens
+          .filter((count) => !isCompared(count))
+          .map(
+            ({ name }) =>
+              `the count of token ${name} is not compared: it cannot tell the other brokers from strangers; where it has none of their uses, say \`without_other_brokers: true\``,
+          ),
+      ];
+    },
+  };
+}

@@ -1,0 +1,102 @@
+/** Joins each key of lastmile.yaml that changes live to the part of the broker that goes by it. Gateways join in server/serving.ts. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { ConfigPart } from '../config/config-part.ts';
+import { governedSettings } from '../config/governed-settings.ts';
+import type { PolicyHolder } from '../policy/policy-in-force.ts';
+import type { ConfigInForce } from '../reload/config-in-force.ts';
+import type { CourierInForce } from '../reload/courier-in-force.ts';
+import type { FilesInForce } from '../reload/files-in-force.ts';
+import type { IssuersInForce } from '../reload/issuers-in-force.ts';
+import type { TlsInForce } from '../reload/tls-in-force.ts';
+import { type TokenSources, tokenChanges } from '../reload/tokens.ts';
+import { tokenWarnings } from '../status/token-warnings.ts';
+import { evidenceSources } from './evidence-sources.ts';
+import { sinkChanges } from './sinks.ts';
+
+interface Parts extends TokenSources {
+  readonly configuration: ConfigInForce;
+  readonly tls: TlsInForce;
+  readonly issuers: IssuersInForce;
+  readonly files: FilesInForce;
+  readonly policy: PolicyHolder;
+  readonly sinks: Sinks;
+  readonly pagesAndCourier: { readonly inForce: CourierInForce };
+  readonly witnessing: ConfigPart;
+  readonly state: { readonly configParts: readonly ConfigPart[] };
+  readonly signedLog: { readonly audit: Sequencer };
+  readonly refusedHandshakes: { windowMs: number };
+  readonly generation: { readonly current: number };
+}
+
+export function followConfiguration(parts: Parts): void {
+  const { configuration, tls, pagesAndCourier, signedLog, refusedHandshakes } = parts;
+  // Tokens after what is cheap to refuse, and the policy last: it does not change while it is prepared.
+  configuration.join(
+    governedSettings(
+      () => configuration.current,
+      () => parts.policy.current.governance !== undefined,
+    ),
+    tls,
+    parts.issuers,
+    pagesAndCourier.inForce,
+    sinkChanges(parts.sinks),
+    parts.witnessing,
+    ...parts.state.configParts,
+    tokenChanges(parts),
+    administratorChanges(parts),
+  );
+  configuration.follow(evidenceSources, (sources) => parts.policy.setEvidenceSources(sources));
+  configuration.follow(
+    ({ audit }) => audit,
+    ({ checkpointIntervalMs, headsIntervalMs, refusalWindowMs, refusalQuotaBytesPerHour }) => {
+      signedLog.audit.setLimits({
+        publishIntervalMs: checkpointIntervalMs,
+        windowMs: refusalWindowMs,
+        quotaBytesPerHour: refusalQuotaBytesPerHour,
+      });
+      signedLog.audit.heads.commitEvery(headsIntervalMs);
+      refusedHandshakes.windowMs = refusalWindowMs;
+    },
+  );
+}
+
+function administratorChanges({ configuration, policy }: Parts): ConfigPart {
+  const isSame = (next: readonly string[]) => isDeepStrictEqual(next, configuration.current.administrators);
+  return {
+    objections: async ({ administrators }) =>
+      isSame(administrators) ? [] : (await policy.tryAdministrators(administrators)).objections,
+    prepare: async ({ administrators }) =>
+      isSame(administrators) ? undefined : await policy.prepareAdministrators(administrators),
+  };
+}
+
+/**
+ * Reads lastmile.yaml, certificates, trust bundle, issuers' keys and the courier's files. Each stands for itself: a mistake in
+ * lastmile.yaml keeps no root in force that was taken out of the bundle.
+ *
+ * @returns ReloadConfigurationResponse of admin.proto
+ * @throws as `ConfigInForce.reload` does
+ */
+export async function reloadAll(parts: Parts, by: string): Promise<object> {
+  const { configuration, tls, pagesAndCourier, generation, tokens, catalog, keys } = parts;
+  await Promise.all([tls.look(), parts.issuers.look(), pagesAndCourier.inForce.look()]);
+  await Promise.all([configuration.reload(by), tls.fetchBundles()]);
+  await tls.followed();
+  return {
+    ...configuration.last,
+    sha256: configuration.current.sha256,
+    softwareGeneration: generation.current,
+    refusedFiles: [...tls.refusals(), ...pagesAndCourier.inForce.refusals()],
+    warnings: [
+      ...tls.problems(),
+      ...tls.unusedBlocks(),
+      ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
+      ...(await parts.files.warnings()),
+      ...parts.issuers.warnings(),
+      ...pagesAndCourier.inForce.warnings(),
+    ],
+  };
+}

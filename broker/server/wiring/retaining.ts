@@ -1,0 +1,48 @@
+/** Retention in a broker: its settings, and who may hold old entries back. */
+
+import { OPEN_STATES } from '../../approvals/open-approvals.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import { recordNeededFrom } from '../../incident/reconciliation/records.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { LogRows } from '../../state/tables/log-rows.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import type { ConfigInForce } from '../reload/config-in-force.ts';
+
+interface Parts {
+  readonly signedLog: { readonly audit: Sequencer };
+  readonly configuration: ConfigInForce;
+  readonly sinks: { neededFrom(): number };
+  readonly approvals: { neededFrom(): number | undefined };
+}
+
+/** Before the state is replayed, which may need the archive. */
+export function configureRetention(audit: Sequencer, settings: LastmileConfig['audit']['retention']): void {
+  audit.retention.configure(
+    settings && { keepMs: settings.keepMs, archive: new FileStorage(settings.archive) },
+  );
+}
+
+/** Nothing is pruned that the next start or a sink would read. */
+export function startRetention(
+  { signedLog: { audit }, configuration, sinks, approvals }: Parts,
+  store: StateStore,
+): void {
+  configuration.follow(
+    (config) => config.audit.retention,
+    (settings) => configureRetention(audit, settings),
+  );
+  audit.retention.start(async () => ({
+    reconciliation: await recordNeededFrom(audit.reader),
+    'the state': new LogRows(store).leastProgress(),
+    'an open approval': Math.min(
+      audit.size,
+      approvals.neededFrom() ??
+        new ApprovalRows(store)
+          .inStates(OPEN_STATES)
+          .reduce((least, row) => Math.min(least, row.openedLeaf ?? least), audit.size),
+    ),
+    'a sink': sinks.neededFrom(),
+  }));
+}

@@ -1,0 +1,113 @@
+/** Joins rotations and bulk plans, which know of each other, to the state, the policy and the courier. */
+
+import type { Notice } from '../../api/egress/notice.ts';
+import { isInService } from '../../keys/key-state.ts';
+import { type LogKeyOptions, logKeySteps } from '../../keys/log-key/log-key-rotation.ts';
+import { distinctPublicKeys } from '../../keys/public-keys.ts';
+import { RotationPlans, type RotationPlansOptions } from '../../keys/rotation/bulk/rotation-plans.ts';
+import { AUTOMATIC } from '../../keys/rotation/plan.ts';
+import { Rotations, type RotationsOptions } from '../../keys/rotation/rotations.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { KeySetAgeRows } from '../../state/tables/key-set-age-rows.ts';
+import { PlanRows } from '../../state/tables/plan-rows.ts';
+import { RestoreRows } from '../../state/tables/restore-rows.ts';
+import { RotationRows } from '../../state/tables/rotation-rows.ts';
+import { issuerObjection } from '../policy/issuer-terms.ts';
+import type { PolicyHolder } from '../policy/policy-in-force.ts';
+
+type Needs = Pick<
+  RotationsOptions,
+  | 'catalog'
+  | 'consumers'
+  | 'administration'
+  | 'lifecycle'
+  | 'audit'
+  | 'clock'
+  | 'onChange'
+  | 'log'
+  | 'cluster'
+  | 'writes'
+  | 'sharedUses'
+> &
+  Omit<LogKeyOptions, 'isPublishing' | 'signers'> &
+  Partial<Pick<LogKeyOptions, 'signers'>> &
+  Pick<RotationPlansOptions, 'keys' | 'freezes' | 'reader' | 'generation'> & {
+    readonly store: StateStore;
+    readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
+    /** Never fails. */
+    readonly tell: (type: Notice['type'], data: Notice['data']) => void;
+  };
+
+export interface Rotating extends AsyncDisposable {
+  readonly rotations: Rotations;
+  readonly plans: RotationPlans;
+}
+
+/** Both go on with what is under way. */
+export async function openRotating({ store, policy, tell, signers, ...needs }: Needs): Promise<Rotating> {
+  const keySetAges = portOf(KeySetAgeRows, store);
+  const noteAges = (): void => {
+    for (const { as, maxAgeMs } of policy.current.publications)
+      keySetAges.handOut(as, maxAgeMs, needs.clock.now()).catch((error: unknown) =>
+        needs.log('warn', 'how long a key set may be kept is not written', {
+          path: as,
+          error: String(error),
+        }),
+      );
+  };
+  noteAges();
+  policy.follow(noteAges);
+  const common = { ...needs, terms: (key: string) => policy.current.keyTerms(key) };
+  const plans: RotationPlans = await RotationPlans.open({
+    ...common,
+    store: portOf(PlanRows, store),
+    rotations: () => rotations,
+    // What a successor without any certificate would be refused for.
+    isIssuer: (version) =>
+      issuerObjection(
+        policy.current.certificateProfiles,
+        { id: version.id, publicKeys: [] },
+        distinctPublicKeys(version),
+      ) !== undefined,
+    onLate: ({ id, deadline }) =>
+      tell('rotation.late', { plan: id, deadline: new Date(deadline).toISOString() }),
+  });
+  const isPublishing = (): boolean => policy.current.publications.length > 0;
+  const logKey = signers && logKeySteps({ ...needs, signers, isPublishing });
+  const restore = new RestoreRows(store).last();
+  const rotations = await Rotations.open({
+    ...common,
+    restoredAt: restore && Date.parse(restore.at),
+    logKey,
+    store: portOf(RotationRows, store),
+    keySetAges,
+    isImportUnchecked: (key) =>
+      policy.current.lifecycleQuorum('Admin.ActivateKeyVersion', key) !== undefined &&
+      ['Admin.ImportKey', 'Admin.PrepareKeyVersion'].every(
+        (method) => policy.current.lifecycleQuorum(method, key) === undefined,
+      ),
+    isPlanPaused: (id) => plans.isPaused(id),
+    onStopped: ({ key, version }) => tell('rotation.stopped', { key, version }),
+    onChange: (key) => {
+      needs.onChange?.(key);
+      plans.wake();
+    },
+  });
+  // After a crash in the middle of a roll-back, the replay of the log has ended the rotation and left its next version.
+  const isLeft = (key: string): boolean =>
+    rotations.of(key) === undefined &&
+    needs.catalog.versions(key).filter(({ state }) => isInService(state)).length > 1;
+  // A cluster's state is not replayed so, and what looks left there may be another broker's work.
+  if (logKey !== undefined && needs.cluster === undefined && isLeft(logKey.key))
+    await logKey
+      .rollBack({ key: logKey.key, version: 0, by: AUTOMATIC, reason: 'its rotation has ended' })
+      .catch((error: unknown) =>
+        needs.log('warn', "the log's key list is not up to date", { error: String(error) }),
+      );
+  return {
+    rotations,
+    plans,
+    [Symbol.asyncDispose]: async () => void (await Promise.all([plans.close(), rotations.close()])),
+  };
+}

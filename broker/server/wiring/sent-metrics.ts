@@ -1,0 +1,46 @@
+/** Hands the broker's metrics to the collector's queue, at the interval that lastmile.yaml names. */
+
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Metrics } from '../../common/telemetry/metrics.ts';
+import { otlpMetrics } from '../../common/telemetry/otlp-metrics.ts';
+import type { ConfigInForce } from '../reload/config-in-force.ts';
+import type { Exporting } from './exporting.ts';
+
+interface Parts {
+  readonly configuration: ConfigInForce;
+  readonly exporting: Exporting;
+  readonly log: Log;
+}
+
+/** The first are sent at once: the histogram of durations counts from the first collection on. */
+export function sendMetrics(
+  { configuration, exporting, log }: Parts,
+  metrics: Pick<Metrics, 'collect'>,
+): Disposable {
+  let timer: NodeJS.Timeout | undefined;
+  const send = async (): Promise<void> => {
+    try {
+      const { body, points } = await otlpMetrics(await metrics.collect(), exporting.resource);
+      if (timer !== undefined) exporting.queues.metrics.add(body, points);
+    } catch (error) {
+      log('warn', 'the metrics cannot be collected', { error: String(error) });
+    }
+  };
+  const stop = (): void => {
+    clearInterval(timer);
+    timer = undefined;
+  };
+  const start = (): void => {
+    stop();
+    const { otlp, intervalMs } = configuration.current.telemetry;
+    if (otlp?.sendsMetrics !== true) {
+      exporting.queues.metrics.clear();
+      return;
+    }
+    timer = setInterval(send, intervalMs).unref();
+    void send();
+  };
+  start();
+  configuration.follow(({ telemetry }) => [telemetry.otlp?.sendsMetrics, telemetry.intervalMs], start);
+  return { [Symbol.dispose]: stop };
+}

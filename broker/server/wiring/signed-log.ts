@@ -1,0 +1,122 @@
+/** The log, with the key on a token that signs its checkpoints, and what the broker remembers of what that key signed. */
+
+import { join } from 'node:path';
+import { openAuditLog, type Sequencer } from '../../audit/sequencer.ts';
+import { lockDirectory } from '../../audit/write/directory-lock.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import { RESCUED } from '../../audit/write/rescued.ts';
+import { readIfPresent } from '../../audit/write/storage.ts';
+import { replaceFile } from '../../common/fs/replace-file.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { everyObject, type KeyCatalog } from '../../keys/key-catalog.ts';
+import { LogSigners, verifierKeyOf } from '../../keys/log-key/log-signers.ts';
+import type { TokenKeys } from '../../keys/token-keys.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { SignedTreeMemory } from '../../state/tables/log-rows.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { requireWritableLog } from '../recovery/restored.ts';
+import { requireStateAndLog } from './missing-data.ts';
+import { configureRetention } from './retaining.ts';
+
+export interface SignedLog {
+  readonly audit: Sequencer;
+  readonly signers: LogSigners;
+  /**
+   * Takes the log's key from a token, if there is one in the catalog. To be called again after one was made: from then on
+   * the log is signed with that. Never rejects: the broker serves while the log is not signed.
+   */
+  connectSigner(keys: TokenKeys): Promise<void>;
+  /** `listener` is called whenever a new checkpoint is durable. */
+  onSigned(listener: () => void): void;
+  /** To be awaited before the tokens are closed: the last checkpoint is signed by one of them. */
+  close(): Promise<void>;
+}
+
+/** Of every key that the log ever had: what any of them signed last is the log's. */
+export function verifierKeysIn(
+  catalog: Pick<KeyCatalog, 'versions'>,
+  { audit: { origin, key } }: Pick<LastmileConfig, 'audit'>,
+): readonly string[] {
+  return catalog
+    .versions(key)
+    .flatMap((version) => everyObject(version).map((object) => verifierKeyOf(origin, object)));
+}
+
+/** Opens the log where it ended. One that cannot be gone on with is open all the same, and says so in `failure`. */
+export async function openSignedLog(options: {
+  readonly config: Pick<LastmileConfig, 'audit' | 'state'>;
+  readonly store: StateStore;
+  readonly catalog: KeyCatalog;
+  readonly handedOverSize?: number | undefined;
+  readonly log: Log;
+}): Promise<SignedLog> {
+  const { config, store, catalog, log } = options;
+  const { origin, key } = config.audit;
+  const signedTrees = new SignedTreeMemory(store, origin);
+  const rememberSigned = (write: () => void): void => {
+    try {
+      write();
+    } catch (error) {
+      // The checkpoint itself is on disk: what is lost is that a log without it would be found out.
+      log('warn', 'the newest signed tree cannot be remembered', { error: String(error) });
+    }
+  };
+  requireWritableLog(config, store);
+  const verifierKeys = verifierKeysIn(catalog, config);
+  requireStateAndLog(config, {
+    hasLogKey: verifierKeys.length > 0,
+    signedSize: signedTrees.last?.treeSize ?? 0,
+  });
+  using opening = new DisposableStack();
+  opening.use(lockDirectory(config.audit.directory));
+  const stateFiles = new FileStorage(config.state);
+  const rescued = await readIfPresent(stateFiles, RESCUED);
+  const listeners: (() => void)[] = [];
+  const audit = await openAuditLog({
+    storage: new FileStorage(config.audit.directory),
+    origin,
+    // The catalog comes before the log: a history that none of these keys signed is not to be signed by one of them.
+    verifierKeys,
+    signedTree: signedTrees.last,
+    handedOverSize: options.handedOverSize,
+    rescued,
+    onHalted: async ({ message }, entries) => {
+      log('error', `${message}: nothing is served until that is put right and the broker is started again`);
+      rememberSigned(() => signedTrees.flush());
+      await replaceFile(join(config.state, RESCUED), entries);
+    },
+    onSigned: (tree) => {
+      rememberSigned(() => signedTrees.signed(tree));
+      for (const listener of listeners) listener();
+    },
+    indexPath: join(config.state, 'audit-index.db'),
+    onWarning: (message, error) => log('warn', message, { error: String(error) }),
+    limits: {
+      publishIntervalMs: config.audit.checkpointIntervalMs,
+      windowMs: config.audit.refusalWindowMs,
+      quotaBytesPerHour: config.audit.refusalQuotaBytesPerHour,
+    },
+  });
+  audit.heads.commitEvery(config.audit.headsIntervalMs);
+  // They are in a segment of the log again.
+  if (rescued !== undefined && audit.failure === undefined) await stateFiles.remove(RESCUED);
+  configureRetention(audit, config.audit.retention);
+  const lock = opening.move();
+  const signers = new LogSigners(key, audit, catalog);
+  return {
+    audit,
+    signers,
+    onSigned: (listener) => void listeners.push(listener),
+    // The log tries checkpoints again by itself, and a rotation its key list.
+    connectSigner: (keys) =>
+      signers
+        .sync(keys)
+        .catch((error: unknown) =>
+          log('warn', 'a checkpoint or key list of the log is not signed yet', { error: String(error) }),
+        ),
+    close: async () => {
+      await audit.close().finally(() => lock.dispose());
+      rememberSigned(() => signedTrees.flush());
+    },
+  };
+}

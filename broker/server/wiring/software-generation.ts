@@ -1,0 +1,211 @@
+/** Records digests of everything that decides: build, Node, configuration, policy, trust bundle, tokens and modules. */
+
+import { createHash } from 'node:crypto';
+import { readdirSync, readFileSync } from 'node:fs';
+import { open } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { ConfigInForce } from '../reload/config-in-force.ts';
+import type { TlsInForce } from '../reload/tls-in-force.ts';
+
+const SOURCES = ['broker', 'policy', 'hsm-adapters'];
+
+interface GenerationOptions {
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly configSha256: () => string;
+  readonly policyHash: () => string;
+  /** SHA-256, hex, of the trust bundle in force. */
+  readonly trustBundle: () => string;
+  readonly tokens: readonly TokenAdapter[];
+  readonly log: Log;
+}
+
+/** The configuration in force, and the generations that it and the trust bundle begin when they change. */
+export function followGenerations(
+  sources: Pick<GenerationOptions, 'audit' | 'log'> & {
+    readonly config: LastmileConfig;
+    readonly policy: { readonly current: { readonly hash: string } };
+    readonly tls: TlsInForce;
+    readonly tokens: { readonly all: readonly TokenAdapter[] };
+  },
+): { readonly configuration: ConfigInForce; readonly generation: SoftwareGeneration } {
+  const { config, audit, policy, tls, tokens, log } = sources;
+  const configuration = new ConfigInForce({ config, audit, announce: () => generation.announce(), log });
+  const generation: SoftwareGeneration = new SoftwareGeneration({
+    audit,
+    configSha256: () => configuration.current.sha256,
+    policyHash: () => policy.current.hash,
+    trustBundle: () => tls.bundleSha256,
+    tokens: tokens.all,
+    log,
+  });
+  tls.follow(({ isBundleNew }) => {
+    if (isBundleNew) generation.trustBundleChanged();
+  });
+  return { configuration, generation };
+}
+
+/**
+ * What decides: digests of the build, lockfile, Node, configuration, policy, trust bundle and modules, and what each token
+ * says it is. One entry at every start, and again when a token comes back as another, other authorities are trusted or
+ * lastmile.yaml changes; all other entries refer to it.
+ */
+export class SoftwareGeneration {
+  readonly #options: GenerationOptions;
+  readonly #announced = new Map<TokenAdapter, string>();
+  #current = 0;
+  /**
+   * Read once: what runs does not change with its files. And a later entry gets its place at once, before any key is made on the
+   * token that it tells of: `FirmwareHistory` goes by that order.
+   */
+  #program: Record<string, string> | undefined;
+
+  constructor(options: GenerationOptions) {
+    this.#options = options;
+  }
+
+  /** Leaf index of the newest entry; 0 before the first. */
+  get current(): number {
+    return this.#current;
+  }
+
+  /** Writes an entry. @throws AuditError */
+  async announce(): Promise<void> {
+    const { audit, configSha256, policyHash, trustBundle, tokens } = this.#options;
+    this.#announced.clear();
+    for (const token of tokens) this.#announced.set(token, tokenFingerprint(token));
+    this.#program ??= await describeProgram();
+    const draft = softwareGeneration({
+      program: this.#program,
+      configSha256: configSha256(),
+      policyHash: policyHash(),
+      trustBundle: trustBundle(),
+      tokens,
+    });
+    // One that was begun earlier may be written later.
+    this.#current = Math.max(this.#current, (await audit.append(draft)).leafIndex);
+  }
+
+  /** Writes another entry when the token is not what it was in the last one. Nothing waits for it. */
+  tokenChanged(token: TokenAdapter): void {
+    const before = this.#announced.get(token);
+    if (token.state === 'ready' && before !== undefined && before !== tokenFingerprint(token))
+      this.#announceAgain();
+  }
+
+  /** Writes another entry: from now on other authorities are trusted. Nothing waits for it, least of all what is ended by it. */
+  trustBundleChanged(): void {
+    // Before the first entry there is nothing that it would not say.
+    if (this.#announced.size > 0) this.#announceAgain();
+  }
+
+  #announceAgain(): void {
+    this.announce().catch((error) =>
+      this.#options.log('error', 'the software generation is not on record', { error: String(error) }),
+    );
+  }
+}
+
+let thisProgram: Record<string, string> | undefined;
+
+/** Reads every file of the build and Node itself, the first time. */
+export async function describeProgram(): Promise<Record<string, string>> {
+  const root = treeRoot();
+  thisProgram ??= {
+    version: VERSION,
+    build: buildDigest(root),
+    lockfile: digestIfPresent(join(root, 'package-lock.json')),
+    node: process.version,
+    nodeBinary: await fileDigest(process.execPath),
+  };
+  return thisProgram;
+}
+
+function softwareGeneration(options: {
+  readonly program: Record<string, string>;
+  readonly configSha256: string;
+  readonly policyHash: string;
+  readonly trustBundle: string;
+  readonly tokens: readonly TokenAdapter[];
+}): EntryDraft {
+  return {
+    kind: 'software-generation',
+    subject: 'lastmile',
+    operation: 'start',
+    decision: 'allow',
+    performed: 'yes',
+    policy: options.policyHash,
+    detail: {
+      ...options.program,
+      configuration: options.configSha256,
+      trustBundle: options.trustBundle,
+      tokens: options.tokens.map(describeToken),
+    },
+  };
+}
+
+/** Changes when a token was replaced, upgraded, or has another module. */
+function tokenFingerprint(token: TokenAdapter): string {
+  return JSON.stringify(describeToken(token));
+}
+
+const MODES = { software: 'software token', hardware: 'hardware', unknown: 'not known' } as const;
+
+function describeToken(token: TokenAdapter): Record<string, string | boolean> {
+  const { info } = token;
+  if (info === undefined) return { name: token.name, state: token.state };
+  return {
+    name: token.name,
+    serial: info.serial,
+    model: info.model,
+    firmware: info.firmware,
+    mode: MODES[info.custody],
+    ...(info.mode === 'fips' ? { fips: true } : {}),
+    module: info.moduleSha256,
+  };
+}
+
+/** SHA-256 over the sorted list of every program file and its digest. */
+function buildDigest(root: string): string {
+  const digest = createHash('sha256');
+  for (const directory of SOURCES) {
+    const files = readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
+      .filter((file) => /\.(ts|js|proto)$/.test(file) && !file.includes('.test.'))
+      .sort();
+    for (const file of files) {
+      digest.update(`${directory}/${file}\0`);
+      digest.update(
+        createHash('sha256')
+          .update(readFileSync(join(root, directory, file)))
+          .digest(),
+      );
+    }
+  }
+  return digest.digest('hex');
+}
+
+function digestIfPresent(file: string): string {
+  try {
+    return createHash('sha256').update(readFileSync(file)).digest('hex');
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 'absent';
+    throw error;
+  }
+}
+
+/** Through one buffer: Node itself is a hundred megabytes, which would stay in the heap for as long as nothing needs room. */
+async function fileDigest(file: string): Promise<string> {
+  const digest = createHash('sha256');
+  const buffer = Buffer.allocUnsafe(1 << 20);
+  await using handle = await open(file);
+  for (;;) {
+    const { bytesRead } = await handle.read(buffer, 0, buffer.length);
+    if (bytesRead === 0) return digest.digest('hex');
+    digest.update(buffer.subarray(0, bytesRead));
+  }
+}

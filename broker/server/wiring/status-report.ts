@@ -1,0 +1,233 @@
+/** Puts together what `status` and the start-up banner say of the broker. */
+
+import { readFileSync } from 'node:fs';
+import type { Custody } from '../../../hsm-adapters/adapter.ts';
+import { formatSourceIssue } from '../../../policy/source/source-issue.ts';
+import type { Gateway } from '../../api/gateway/parent/gateway-supervisor.ts';
+import { REFUSALS } from '../../api/gateway/protocol.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import { severalKeysIn } from '../../keys/public-keys.ts';
+import type { KeyUseMethod } from '../../proto/methods.ts';
+import { issuerKeyWarnings, issuerWarnings } from '../policy/issuer-terms.ts';
+import type { ClusterStatus } from '../status/cluster-status.ts';
+import { diskWarnings } from '../status/disks.ts';
+import { logKeyWarnings } from '../status/log-key.ts';
+import { quorumWarnings } from '../status/quorums.ts';
+import { rotationWarnings } from '../status/rotations.ts';
+import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
+import { wrongHolderWarnings } from '../status/wrong-holders.ts';
+import { courierWarnings } from './pages-and-courier.ts';
+import type { Parts } from './parts.ts';
+
+/** What uses no key and leaves no entry when it is served: counted instead. */
+const READS: readonly KeyUseMethod[] = ['Verify', 'GetPublicKey', 'ListKeys', 'WatchKeys', 'GetReceipt'];
+
+const SHOWN_RULES = 8;
+
+/** What the broker says of itself to operators. It asks its parts anew each time, and decides nothing. */
+export class StatusReport {
+  /** Undefined: this broker is alone. */
+  readonly cluster: ClusterStatus | undefined;
+  readonly #parts: Parts;
+  #gateways: readonly Pick<Gateway, 'processes'>[] = [];
+
+  constructor(parts: Parts, cluster?: ClusterStatus) {
+    this.cluster = cluster;
+    this.#parts = parts;
+  }
+
+  /** These listen: their processes are shown from now on. */
+  gatewaysAre(gateways: readonly Pick<Gateway, 'processes'>[]): void {
+    this.#gateways = gateways;
+  }
+
+  gatewayProcesses(): ReturnType<Gateway['processes']> {
+    return this.#gateways.flatMap((gateway) => gateway.processes());
+  }
+
+  /** What an operator should know and may have to change, in words; also what protects less than it may seem to. */
+  warnings(): readonly string[] {
+    const { config, tls, users, catalog, keys, policy, consumption, approvals, pagesAndCourier } =
+      this.#parts;
+    const { audit } = this.#parts.signedLog;
+    const tokens = this.#parts.tokens.all;
+    const found: string[] = [];
+    if (audit.failure !== undefined) found.push(`audit log: ${audit.failure.message}: key use is stopped`);
+    found.push(...(this.cluster?.warnings() ?? []), ...this.#parts.sinks.warnings());
+    const { obstacle } = audit.retention;
+    if (obstacle !== undefined) found.push(`audit log: old entries are not archived: ${obstacle}`);
+    const { clusterPolicy, sameSoftware } = this.#parts;
+    if (policy.refusal !== '')
+      found.push(
+        `the policy file is not in force: the policy ${clusterPolicy === undefined ? 'before it' : 'of the cluster'} is (see policyRefusal)`,
+      );
+    found.push(...(clusterPolicy?.warnings() ?? []), ...(sameSoftware?.warnings() ?? []));
+    found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));
+    found.push(...this.#parts.configuration.warnings(), ...pagesAndCourier.inForce.refusals());
+    if (config.profile === 'development') found.push('development instance: its CA and PINs are files');
+    if (!users.isIsolated(this.#parts.tokens.users)) {
+      found.push('processes not isolated: start the broker as root, and each gets a user of its own');
+    }
+    found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
+    found.push(...residencyWarnings(catalog, keys), ...this.#parts.administration.warnings());
+    found.push(...this.#parts.reconciling.warnings());
+    const held = (custody: Custody): string =>
+      tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
+    const [software, unknown] = [held('software'), held('unknown')];
+    if (software !== '') found.push(`software token: ${software}`);
+    if (unknown !== '') found.push(`whether the keys are in hardware is not known: ${unknown}`);
+    found.push(...logKeyWarnings(config.audit.key, { catalog, keys }));
+    found.push(...consumption.warnings(), ...this.#parts.state.warnings());
+    found.push(...wrongHolderWarnings(this.#parts.requests));
+    const { stopped } = approvals;
+    if (stopped !== undefined)
+      found.push(
+        `approvals are stopped: ${stopped}; look into it, then ${lastmile`approvals accept-state --reason '…'`}`,
+      );
+    found.push(
+      ...quorumWarnings(policy.current, (approver) => this.#parts.freezes.isApproverFrozen(approver)),
+    );
+    found.push(...rotationWarnings(this.#parts.rotations), ...this.#parts.plans.warnings());
+    for (const { key, version, problem } of this.#parts.destructions.list())
+      if (problem !== '') found.push(`${key}#${version} is not destroyed yet: ${problem}`);
+    found.push(...courierWarnings(pagesAndCourier.courier?.status()), ...this.#parts.publication.warnings());
+    found.push(...this.#parts.issuers.warnings(), ...this.#parts.exporting.warnings());
+    const several = severalKeysIn(catalog);
+    for (const issue of policy.tolerated)
+      found.push(
+        `in the policy in force, which was taken up by an older version: ${formatSourceIssue(issue)}`,
+      );
+    for (const profile of policy.current.certificateProfiles) {
+      const ofIssuer = [
+        ...issuerWarnings(profile, consumption.clock.now()),
+        ...issuerKeyWarnings(profile, several),
+      ];
+      found.push(...ofIssuer.map((warning) => `${config.policy}: ${warning}`));
+    }
+    for (const { rule, until } of policy.current.observing) {
+      const end = new Date(until).toISOString();
+      found.push(
+        consumption.clock.now() < until
+          ? `the rule ${rule} only observes, until ${end}: it refuses nothing`
+          : `the rule ${rule} was to observe until ${end} and is enforced since: say so in the policy`,
+      );
+    }
+    found.push(...this.#parts.witnessing.warnings());
+    return found;
+  }
+
+  async #policyWarnings(): Promise<readonly string[]> {
+    const { policy, config } = this.#parts;
+    let idle: readonly string[];
+    try {
+      idle = await policy.ruleWarnings();
+    } catch (error) {
+      return [`policy: whether the keys that it names exist could not be found out: ${messageOf(error)}`];
+    }
+    if (idle.length === 0) return [];
+    const rest = idle.length - SHOWN_RULES;
+    const shown = `${idle.slice(0, SHOWN_RULES).join('; ')}${rest <= 0 ? '' : ` and ${rest} more`}`;
+    return [`policy: ${shown}; ${lastmile`policy check --online ${config.policy}`} says where`];
+  }
+
+  /** GetStatusResponse of admin.proto, but for what the API knows itself. */
+  async status(): Promise<object> {
+    const { policy, pagesAndCourier, refusedHandshakes, requests, generation } = this.#parts;
+    const { audit } = this.#parts.signedLog;
+    const tokens = this.#parts.tokens.all;
+    // Before all else is looked at: what is told together was so together.
+    const ofPolicy = await this.#policyWarnings();
+    const ofFiles = await this.#parts.files.warnings();
+    const { config } = this.#parts;
+    const ofDisks = await diskWarnings({ log: config.audit.directory, state: config.state });
+    const { treeSize, checkpointSize } = audit.status;
+    const notServing = this.#parts.notServing();
+    return {
+      state: notServing.length === 0 ? 'serving' : 'not-serving',
+      notServing,
+      warnings: [...ofDisks, ...this.warnings(), ...ofFiles, ...ofPolicy],
+      ...this.cluster?.status(),
+      version: VERSION,
+      origin: audit.origin,
+      policyHash: policy.current.hash,
+      policyLoadedAt: policy.loadedAt,
+      policyRefusal: policy.refusal,
+      logSize: audit.size,
+      headsSize: audit.heads.status.newest?.leaf ?? 0,
+      checkpointSize: Math.min(checkpointSize, treeSize),
+      ...this.#parts.witnessing.status(),
+      auditFailure: audit.failure?.message ?? '',
+      sinks: this.#parts.sinks.status(),
+      processes: [
+        processStatus('broker', process.pid, process.getuid?.() ?? 0, 'running', 0),
+        ...this.gatewayProcesses().map(({ name, pid, uid, isListening, restarts }) =>
+          processStatus(name, pid, uid, isListening ? 'listening' : 'starting', restarts),
+        ),
+        ...tokens.map((token) =>
+          processStatus(
+            `token worker ${token.name}`,
+            token.worker?.pid,
+            token.worker?.uid ?? 0,
+            token.state,
+            token.restarts ?? 0,
+          ),
+        ),
+        ...optionalProcess('courier', pagesAndCourier.courier?.status()),
+        ...optionalProcess('verifier', this.#parts.issuers.verifier.status),
+        ...this.#parts.tls
+          .processes()
+          .map(({ name, child }) => processStatus(name, child.pid, child.uid, child.state, child.restarts)),
+      ],
+      refusedHandshakes: Object.fromEntries(
+        REFUSALS.filter((reason) => refusedHandshakes.sinceStart.has(reason)).map((reason) => [
+          reason,
+          refusedHandshakes.sinceStart.get(reason),
+        ]),
+      ),
+      reads: Object.fromEntries(
+        READS.map((name) => [name, requests.get(`KeyUse.${name}`, 'OK')] as const).filter(
+          ([, count]) => count > 0,
+        ),
+      ),
+      trustDomains: this.#parts.tls.trustDomains(),
+      softwareGeneration: generation.current,
+      publication: this.#parts.publication.status(),
+    };
+  }
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+function processStatus(
+  role: string,
+  pid: number | undefined,
+  uid: number,
+  state: string,
+  restarts: number,
+): object {
+  return { role, pid: pid ?? 0, uid, state, restarts, residentBytes: residentBytes(pid) };
+}
+
+function optionalProcess(role: string, status: Parts['issuers']['verifier']['status']): object[] {
+  if (status === undefined) return [];
+  const { pid, uid, restarts, isReady } = status;
+  return [processStatus(role, pid, uid, isReady ? 'ready' : 'starting', restarts)];
+}
+
+function residentBytes(pid: number | undefined): number {
+  if (pid === undefined) return 0;
+  try {
+    return Number(/^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? 0) * 1024;
+  } catch (error) {
+    // It has just ended, or this system has no /proc.
+    if (
+      (error as NodeJS.ErrnoException).code === 'ENOENT' ||
+      (error as NodeJS.ErrnoException).code === 'ESRCH'
+    )
+      return 0;
+    throw error;
+  }
+}

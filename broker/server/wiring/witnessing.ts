@@ -1,0 +1,153 @@
+/** Joins the log to its witnesses through the courier, as `audit.witnesses` of lastmile.yaml says. */
+
+import type { Courier } from '../../api/egress/parent/courier-supervisor.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { readWitnessPolicyFile } from '../../audit/witness/policy-file.ts';
+import type { AddCheckpoint } from '../../audit/witness/witness-client.ts';
+import { NO_WITNESSES, WitnessRecord } from '../../audit/witness/witness-record.ts';
+import { WitnessRounds, type WitnessStatus } from '../../audit/witness/witness-rounds.ts';
+import { systemClock } from '../../audit/write/clock.ts';
+import { FileStorage } from '../../audit/write/file-storage.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import type { ConfigPart, Prepared } from '../config/config-part.ts';
+import { within } from '../process/within.ts';
+
+/** Beyond the witness's own time: the courier may be starting. */
+const COURIER_MS = 10_000;
+const FLUSH_MS = 2_000;
+
+interface LogWitnessesOptions {
+  readonly config: LastmileConfig;
+  readonly signedLog: { readonly audit: Sequencer; onSigned(listener: () => void): void };
+  readonly pagesAndCourier: { readonly courier: Pick<Courier, 'call'> | undefined };
+  readonly log: Log;
+}
+
+export class LogWitnesses implements ConfigPart {
+  readonly #options: LogWitnessesOptions;
+  readonly #audit: Sequencer;
+  readonly #record: WitnessRecord;
+  #config: LastmileConfig;
+  #rounds: WitnessRounds | undefined;
+
+  private constructor(options: LogWitnessesOptions, record: WitnessRecord) {
+    this.#options = options;
+    this.#audit = options.signedLog.audit;
+    this.#record = record;
+    this.#config = options.config;
+  }
+
+  static async open(options: LogWitnessesOptions): Promise<LogWitnesses> {
+    const witnessing = new LogWitnesses(options, await WitnessRecord.open(options.signedLog.audit));
+    options.signedLog.onSigned(() => void witnessing.#rounds?.submit());
+    await witnessing.#takePolicy();
+    return witnessing;
+  }
+
+  /**
+   * Asks the witnesses before anything is served, and if the checkpoint on disk is enough for them to tell, before the log's key
+   * can sign a fork. Witnesses that are away keep no broker from starting.
+   *
+   * @param isHandedOver the log comes from a running broker, and requests are waiting
+   * @throws AuditError AUDIT_INCONSISTENT
+   */
+  async start(connectSigner: () => Promise<void>, isHandedOver: boolean): Promise<void> {
+    const rounds = isHandedOver ? undefined : this.#rounds;
+    const ask = async (): Promise<void> => {
+      await rounds?.submit();
+      if (this.#audit.failure?.reason === 'AUDIT_INCONSISTENT') throw this.#audit.failure;
+    };
+    await ask();
+    await connectSigner();
+    if (rounds?.needsNewerCheckpoint !== true) return;
+    await this.#audit
+      .publish()
+      .catch((error: unknown) => this.#warn('the witnesses cannot be asked yet', error));
+    await ask();
+  }
+
+  async prepare(next: LastmileConfig, before: LastmileConfig): Promise<Prepared> {
+    return {
+      commit: async () => {
+        this.#config = next;
+        if (next.witnesses?.policy.sha256 !== before.witnesses?.policy.sha256) await this.#takePolicy();
+        void this.#rounds?.submit();
+      },
+    };
+  }
+
+  lapses({ witnesses }: LastmileConfig): readonly string[] {
+    if (witnesses === undefined) return [];
+    const { path, sha256 } = witnesses.policy;
+    try {
+      return readWitnessPolicyFile(path).sha256 === sha256 ? [] : [`its witness policy ${path} has changed`];
+    } catch (error) {
+      return [`its witness policy ${path} cannot be used: ${(error as Error).message}`];
+    }
+  }
+
+  /** Members of GetStatusResponse of admin.proto. */
+  status(): { readonly witnessedSize: number; readonly witnesses: readonly WitnessStatus[] } {
+    return { witnessedSize: this.#rounds?.witnessed?.treeSize ?? 0, witnesses: this.#rounds?.status() ?? [] };
+  }
+
+  warnings(): readonly string[] {
+    const { witnessedSize, witnesses } = this.status();
+    const found = witnesses.flatMap(({ name, problem }) =>
+      problem === '' ? [] : `the witness ${name} ${problem}`,
+    );
+    if (witnessedSize === 0)
+      found.push('log is not witnessed: it proves nothing against the holder of its key');
+    else if (this.#rounds?.lacksQuorum === true)
+      found.push(`log is not witnessed beyond its first ${witnessedSize} entries: too few witnesses cosign`);
+    return found;
+  }
+
+  /** Before an orderly stop: has the last uses cosigned, if that is quick. Never rejects. */
+  async flush(): Promise<void> {
+    if (this.#rounds === undefined || this.#audit.failure !== undefined) return;
+    await within(FLUSH_MS, this.#audit.reader.witnessedCheckpoint()).catch((error: unknown) =>
+      this.#warn('the last entries are not witnessed', error),
+    );
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#rounds?.close();
+  }
+
+  async #takePolicy(): Promise<void> {
+    await this.#rounds?.close();
+    const { witnesses, audit } = this.#config;
+    this.#rounds =
+      witnesses &&
+      new WitnessRounds({
+        policy: witnesses.policy,
+        log: this.#audit,
+        record: this.#record,
+        storage: new FileStorage(audit.directory),
+        send: this.#send,
+        clock: systemClock,
+        onWarning: (message, error) => this.#warn(message, error),
+      });
+    this.#audit.reader.setCosigning(this.#rounds);
+    if (witnesses === undefined) await this.#record.put(NO_WITNESSES);
+  }
+
+  readonly #send: AddCheckpoint = async ({ url }, request) => {
+    const timeoutMs = (this.#config.witnesses?.timeoutMs ?? 0) + COURIER_MS;
+    const answer = await this.#options.pagesAndCourier.courier?.call(
+      'witness.add-checkpoint',
+      { url },
+      { timeoutMs, body: Buffer.from(request) },
+    );
+    const { status, body } = (answer ?? {}) as { status?: unknown; body?: unknown };
+    if (typeof status !== 'number' || typeof body !== 'string')
+      throw new Error('the courier brought no answer');
+    return { status, body };
+  };
+
+  #warn(message: string, error: unknown): void {
+    this.#options.log('warn', message, { error: String(error) });
+  }
+}

@@ -1,0 +1,368 @@
+/** All that one broker asks of the database, one thing after the other: look, send, beat. */
+
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import type { Call } from '../call.ts';
+import { ASYNCHRONOUS_STANDBY } from '../cluster.ts';
+import { type Durability, JournalError, type Look } from '../journal.ts';
+import { stepOf } from '../ports.ts';
+import type { Remembered } from '../replica.ts';
+import { Followers } from './followers.ts';
+import { Heart } from './heart.ts';
+import { Peers } from './peers.ts';
+import { type Outgoing, Sender, unavailable } from './sender.ts';
+import type { SnapshotParts } from './snapshots.ts';
+import { Upkeep } from './upkeep.ts';
+import { type Applied, View } from './view.ts';
+
+interface ExchangeOptions extends SnapshotParts {
+  readonly remembered: Remembered;
+  readonly seenVersion: number;
+  readonly acceptsLoss: () => boolean;
+  readonly snapshotEvery: number;
+  readonly lookEveryMs: number;
+  readonly log: Log;
+}
+
+const BEAT_MS = 1000;
+/** A commit without an answer is tried and read back for so long. */
+const SETTLE_MS = 3000;
+const RETRY_MS = 100;
+/** How old the view is, and the last heartbeat, are written to the state so often. */
+const REMEMBER_MS = 10_000;
+const TWIN_MS = 5000;
+
+const now = (): number => performance.now();
+
+export class Exchange {
+  readonly #options: ExchangeOptions;
+  readonly peers: Peers;
+  readonly view: View;
+  readonly sender: Sender;
+  readonly followers: Followers;
+  readonly heart: Heart;
+  readonly upkeep: Upkeep;
+  readonly watchers = new Set<() => void>();
+  durability: Durability | undefined;
+  /** Monotonic milliseconds. */
+  freshAt: number;
+  /** The version that the rooms go by. */
+  #inForce: number;
+  #away: string | undefined = 'the shared database has not been reached yet';
+  /** Of `#conclude`: why nothing is appended although the database answers. */
+  #unsound: string | undefined;
+  #twinUntil = 0;
+  readonly #due = { look: 0, beat: 0, remember: 0 };
+  #isBeatUrgent = false;
+  #owesConfirmation = false;
+  /** What the last heartbeat has said is in force. */
+  #saidInForce = 0;
+  #awaits = 0;
+  /** To be run after the next look, or refused. */
+  #errands: { readonly run: (look: Look) => Promise<void>; readonly reject: (error: unknown) => void }[] = [];
+  #wake: (() => void) | undefined;
+  #isClosed = false;
+  #running: Promise<void> | undefined;
+
+  constructor(options: ExchangeOptions) {
+    const { replica, statements, remembered, log } = options;
+    this.#options = options;
+    this.peers = new Peers(statements, now);
+    this.sender = new Sender(replica, statements);
+    this.followers = new Followers(log);
+    this.heart = new Heart(statements, remembered.beat);
+    this.upkeep = new Upkeep({ ...options, peers: this.peers, now });
+    this.view = new View({
+      ...options,
+      peers: this.peers,
+      signedHere: (id, signature) => this.sender.signedHere(id, signature),
+      onApplied: (applied) => this.#applied(applied),
+    });
+    this.#inForce = replica.position.version;
+    const ageMs = Date.now() - remembered.freshAt;
+    // A clock that was set back says nothing of how long ago that was.
+    const isKnown = remembered.freshAt > 0 && ageMs >= 0 && !this.view.isBehindLog;
+    this.freshAt = isKnown ? now() - ageMs : Number.NEGATIVE_INFINITY;
+  }
+
+  /** Resolves after the first turn, however that went. */
+  async start(): Promise<void> {
+    this.#options.journal.listen(() => this.#lookSoon());
+    await this.#turn();
+    this.#running = this.#run();
+  }
+
+  /** Why not even a restriction can be sent. */
+  get cutOff(): string | undefined {
+    return this.#away ?? this.#unsound;
+  }
+
+  get isConnected(): boolean {
+    return this.#away === undefined;
+  }
+
+  get obstacle(): string | undefined {
+    if (this.cutOff !== undefined) return this.cutOff;
+    if (this.durability === 'standby-away')
+      return 'the shared database waits for a synchronous standby that is not connected';
+    if (this.durability === 'asynchronous' && !this.#options.acceptsLoss()) return ASYNCHRONOUS_STANDBY;
+    return undefined;
+  }
+
+  get isSteward(): boolean {
+    return this.obstacle === undefined && this.peers.isFirst;
+  }
+
+  wake(): void {
+    this.#wake?.();
+  }
+
+  #lookSoon(): void {
+    this.#due.look = 0;
+    this.wake();
+  }
+
+  announce(): void {
+    this.#due.beat = 0;
+    this.#isBeatUrgent = true;
+    this.wake();
+  }
+
+  /** The others say at once when it is in force: of spends they would with their next heartbeat alone. */
+  askToConfirm(version: number): void {
+    if (version <= this.#awaits) return;
+    this.#awaits = version;
+    this.announce();
+  }
+
+  /** Runs `errand` after a look that begins later than now, with nothing else under way. @throws Failure STATE_UNAVAILABLE */
+  afterLook<T>(errand: (look: Look) => T | Promise<T>): Promise<T> {
+    if (this.#away !== undefined) return Promise.reject(unavailable(this.#away));
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    this.#errands.push({ run: async (look) => resolve(await errand(look)), reject });
+    this.#lookSoon();
+    return promise;
+  }
+
+  async #run(): Promise<void> {
+    while (!this.#isClosed) {
+      await new Promise<void>((resolve) => {
+        const waitMs = this.#waitMs();
+        const timer = waitMs > 0 ? setTimeout(resolve, waitMs) : undefined;
+        // Not at once: what is asked for in the same turn of the event loop goes in the same record.
+        this.#wake = () => {
+          this.#wake = undefined;
+          clearTimeout(timer);
+          setImmediate(resolve);
+        };
+        if (timer === undefined) this.#wake();
+      });
+      this.#wake = undefined;
+      if (!this.#isClosed) await this.#turn();
+    }
+  }
+
+  #waitMs(): number {
+    if (this.cutOff === undefined && this.sender.hasWork) return 0;
+    return Math.min(this.#due.look, this.#away === undefined ? this.#due.beat : this.#due.look) - now();
+  }
+
+  /** Never rejects. */
+  async #turn(): Promise<void> {
+    const errands = this.#errands;
+    this.#errands = [];
+    const isLooking = this.#away !== undefined || now() >= this.#due.look;
+    try {
+      const look = isLooking ? await this.#look() : undefined;
+      await this.#send();
+      for (let errand = errands.shift(); errand !== undefined; errand = errands.shift())
+        await errand.run(look!).catch(errand.reject);
+      if (now() >= this.#due.beat) await this.#beat(false);
+      if (now() >= this.#due.remember) this.#remember();
+    } catch (error) {
+      this.#failed(error);
+      for (const { reject } of errands) reject(unavailable(this.#away!));
+    }
+    if (isLooking) for (const watcher of this.watchers) queueMicrotask(watcher);
+  }
+
+  #failed(error: unknown): void {
+    const why =
+      error instanceof JournalError
+        ? error.message
+        : `this broker's copy of what is shared cannot be written: ${error}`;
+    if (this.#away === undefined || this.durability === undefined)
+      if (why !== this.#away) this.#options.log('error', 'the shared database is away', { why });
+    this.#away = why;
+    this.sender.refuseWaiting(why);
+    const { outgoing } = this.sender;
+    if (outgoing !== undefined && (!outgoing.wasSent || now() - outgoing.since >= SETTLE_MS))
+      this.sender.giveUp(why);
+    this.#due.look =
+      now() + Math.min(this.#options.lookEveryMs, outgoing === undefined ? 2.5 * RETRY_MS : RETRY_MS);
+  }
+
+  async #look(): Promise<Look> {
+    const { view } = this;
+    const began = now();
+    this.#due.look = began + this.#options.lookEveryMs;
+    const saying = (): string => [view.isBehindLog, view.asks, ...view.answers].join();
+    const said = saying();
+    const look = await view.look((seen) => {
+      const own = this.heart.readBack(view.cluster, seen);
+      if (own === 'lost') view.beginDoubt('it lacks a heartbeat that it had taken');
+      if (this.#away !== undefined) view.takeOverDoubt(seen);
+      if (own === 'twin') this.#twinUntil = now() + TWIN_MS;
+    });
+    if (this.#away !== undefined && this.durability !== undefined)
+      this.#options.log('info', 'the shared database is back');
+    this.#away = undefined;
+    this.durability = look.durability;
+    this.#conclude();
+    if (said !== saying()) this.announce();
+    this.#owesConfirmation ||= this.peers.heartbeats.some(
+      ({ awaits = 0 }) => awaits > this.#saidInForce && awaits <= view.version,
+    );
+    // Its standby may have been promoted, and the others have gone there.
+    const mayBeDeposed = look.durability === 'standby-away' && !this.peers.isMajority;
+    this.#tell(this.#unsound === undefined && !mayBeDeposed ? began : undefined);
+    if (this.#unsound === undefined) this.upkeep.after(look, view.cluster, this.peers.isFirst);
+    return look;
+  }
+
+  #conclude(): void {
+    const { view } = this;
+    const [ahead] = view.ahead();
+    const unsound =
+      view.fault ??
+      view.doubt ??
+      (ahead && `${ahead} has seen records that the shared database does not show`) ??
+      (now() < this.#twinUntil ? `another broker runs as ${this.#options.statements.origin}` : undefined);
+    if (unsound !== undefined && unsound !== this.#unsound && view.asks === undefined)
+      this.#options.log('error', 'the shared database is not gone by', { why: unsound });
+    this.#unsound = unsound;
+  }
+
+  /** @param freshAt when the journal was known to have no more than the copy has now */
+  #tell(freshAt: number | undefined): void {
+    const { version } = this.#options.replica.position;
+    const confirms = this.#owesConfirmation;
+    this.#owesConfirmation = false;
+    void this.followers.tell().then((isTaken) => {
+      if (!isTaken) return;
+      this.#inForce = version;
+      if (freshAt !== undefined) this.freshAt = Math.max(this.freshAt, freshAt);
+      if (confirms) this.announce();
+    });
+  }
+
+  #applied(applied: Applied): void {
+    for (const call of this.sender.applied(applied)) {
+      this.followers.note(call);
+      this.#owesConfirmation ||= stepOf(call.port, call.method) !== 'spend';
+    }
+  }
+
+  async #send(): Promise<void> {
+    const { sender, cutOff, obstacle } = this;
+    if (cutOff !== undefined) {
+      sender.refuseWaiting(cutOff);
+      sender.giveUp(cutOff);
+      return;
+    }
+    if (obstacle !== undefined) {
+      sender.refuseWaiting(obstacle, (step) => step !== 'restrict');
+      if (sender.outgoing?.waitsForStandby === true) sender.giveUp(obstacle);
+    }
+    if (sender.hasWork) await this.#append(sender.next(this.view.cluster, now()));
+  }
+
+  async #append(outgoing: Outgoing): Promise<void> {
+    const { journal, replica } = this.#options;
+    const { view } = this;
+    const { signed, isUrgent, waitsForStandby, wasSent } = outgoing;
+    outgoing.wasSent = true;
+    const appending = { epoch: view.epoch, from: replica.position, records: [signed], isAtHead: false };
+    const page = await journal.append({ ...appending, isUrgent, waitsForStandby }).catch((error: unknown) => {
+      if (error instanceof JournalError && error.kind !== 'unknown') outgoing.wasSent = wasSent;
+      throw error;
+    });
+    if (view.continues(page)) view.take(page);
+    this.#tell(undefined);
+    if (this.sender.outgoing !== outgoing) return;
+    // It is further on than one page, or the journal is not what it was: the next look tells.
+    this.#due.look = 0;
+    if (now() - outgoing.since >= SETTLE_MS)
+      throw new JournalError('unknown', 'the shared database does not show a record that it was sent');
+  }
+
+  /** Within `afterLook`. @throws Failure */
+  async goOn(alongside: readonly Call[]): Promise<void> {
+    const { view, sender } = this;
+    if (view.fault !== undefined) throw new Failure('CONFLICT', view.fault);
+    const outgoing = sender.goingOn(view.cluster, now(), view.epoch, alongside);
+    try {
+      await this.#append(outgoing);
+    } finally {
+      sender.giveUp('an operator has ended a doubt');
+    }
+    this.#conclude();
+    this.announce();
+    if (view.doubt !== undefined) throw unavailable(view.doubt, 'unknown');
+  }
+
+  async #beat(hasStopped: boolean): Promise<void> {
+    const { view } = this;
+    const isUrgent = this.#isBeatUrgent;
+    this.#isBeatUrgent = false;
+    this.#due.beat = now() + BEAT_MS;
+    this.#saidInForce = this.#inForce;
+    // Nothing is written into the database of another cluster.
+    if (view.isElsewhere) return;
+    const pulse = {
+      cluster: view.cluster,
+      position: this.#options.replica.position,
+      inForce: this.#inForce,
+      awaits: this.#awaits,
+      isInTouch: this.obstacle === undefined,
+      hasStopped,
+      hasParted: view.fault !== undefined,
+      epoch: view.epoch,
+      isBehindLog: view.isBehindLog,
+      asks: view.asks,
+      answers: [...view.answers],
+    };
+    await this.heart.beat(this.#options.journal, pulse, isUrgent || hasStopped);
+  }
+
+  #remember(): void {
+    this.#due.remember = now() + REMEMBER_MS;
+    const freshAt = Math.max(0, Date.now() - (now() - this.freshAt));
+    this.view.remember({ beat: this.heart.acknowledged, freshAt });
+  }
+
+  /** Sends what waits, and says that this broker ends. Never rejects. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.wake();
+    await this.#running;
+    await this.upkeep.settled();
+    try {
+      if (this.#away === undefined) {
+        await this.#send();
+        await this.#beat(true);
+      }
+      this.#remember();
+    } catch (error) {
+      this.#options.log('warn', 'the other brokers are not told that this one ends', {
+        error: String(error),
+      });
+    }
+    const why = 'this broker is ending';
+    this.#away = why;
+    this.sender.refuseWaiting(why);
+    this.sender.giveUp(why);
+    for (const { reject } of this.#errands.splice(0)) reject(unavailable(why));
+    await this.followers.tell();
+  }
+}

@@ -1,0 +1,69 @@
+import { expect, onTestFinished, test, vi } from 'vitest';
+import type { Call } from '../call.ts';
+import { Followers, MAX_PENDING_CALLS, STALL_MS } from './followers.ts';
+
+const call = (port: string, n = 0): Call => ({ port, method: 'put', parameters: [n] });
+
+/** `slow` blocks on its first real call, until `release`. */
+async function blocked() {
+  const logged: string[] = [];
+  const followers = new Followers((_level, message) => void logged.push(message));
+  const [entered, gate] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const heard: unknown[][] = [];
+  followers.add('slow', async (calls) => {
+    heard.push(calls.map(({ parameters }) => parameters[0]));
+    if (calls.length === 0) return;
+    entered.resolve();
+    await gate.promise;
+  });
+  await followers.tell();
+  followers.note(call('slow'));
+  const first = followers.tell();
+  await entered.promise;
+  return { followers, heard, logged, first, gate };
+}
+
+test('a slow listener delays no freeze, and the change counts as applied only once it has returned', async () => {
+  const { followers, heard, gate } = await blocked();
+  const frozen = Promise.withResolvers<void>();
+  followers.add('freezes', () => frozen.resolve());
+  followers.note(call('slow', 1));
+  const told = followers.tell();
+  await frozen.promise;
+  expect(await Promise.race([told, 'waiting'])).toBe('waiting');
+  expect(heard).toEqual([[], [0]]);
+  gate.resolve();
+  expect(await told).toBe(true);
+  expect(heard).toEqual([[], [0], [1]]);
+});
+
+test.each(['resolve', 'reject'] as const)(
+  'a listener that falls too far behind reloads instead (%s)',
+  async (end) => {
+    const { followers, heard, first, gate } = await blocked();
+    for (let n = 0; n < MAX_PENDING_CALLS + 2; n++) followers.note(call('slow', n));
+    gate[end]();
+    await first;
+    expect(await followers.tell()).toBe(true);
+    expect(heard).toEqual([[], [0], []]);
+  },
+);
+
+test('a listener that fails gets its calls again, before later ones', async () => {
+  const { followers, heard, first, gate } = await blocked();
+  followers.note(call('slow', 1));
+  gate.reject(new Error('no'));
+  expect([await first, await followers.tell()]).toEqual([false, false]);
+  expect(heard.at(-1)).toEqual([0, 1]);
+});
+
+test('a stalled listener counts as failing until it returns', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const { followers, logged, first, gate } = await blocked();
+  vi.advanceTimersByTime(STALL_MS);
+  expect([await first, await followers.tell(), logged.length]).toEqual([false, false, 1]);
+  gate.resolve();
+  await new Promise(setImmediate);
+  expect(await followers.tell()).toBe(true);
+});

@@ -1,0 +1,90 @@
+/** How a state becomes that of a cluster's broker, and what keeps a broker from starting as one. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { StateError } from '../../sqlite/database.ts';
+import { JournalError, type Look } from '../journal.ts';
+import type { Remembered } from '../replica.ts';
+import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
+
+/** Without a row in any of these, a state has nothing that joining would lose. */
+const WORTH_KEEPING = ['key_version', 'freeze', 'limit_budget', 'guard_history', 'approval'];
+/** A broker that runs beats once a second. */
+const TWIN_MS = 2500;
+const TWIN_LOOK_MS = 250;
+
+/**
+ * Founds the cluster, joins it, or finds that this state is of it already: then the database may be away.
+ *
+ * @throws StateError
+ */
+export async function enter(parts: SnapshotParts, name: string): Promise<Remembered> {
+  const { replica, journal, statements } = parts;
+  const known = replica.remembered();
+  if (known !== undefined && nameOf(known.cluster) !== name)
+    throw new StateError(
+      `this state is of the cluster \`${nameOf(known.cluster)}\`, and cluster.name is \`${name}\``,
+    );
+  const version = known === undefined ? 0 : replica.position.version;
+  try {
+    const look = await journal.look(version);
+    if (look.cluster === undefined) {
+      const [first] = statements.members().keys();
+      if (known === undefined && first !== statements.origin)
+        throw new StateError(
+          `the shared database is empty: the first of cluster.members, ${first}, founds the cluster`,
+        );
+      if (known === undefined) replica.found(name);
+    } else {
+      if (known === undefined ? nameOf(look.cluster) !== name : look.cluster !== known.cluster)
+        throw new StateError(
+          `the shared database is that of another cluster (${JSON.stringify(look.cluster.slice(0, 200))}): correct cluster.database`,
+        );
+      await refuseTwin(parts, look.cluster, look);
+      if (known === undefined) requireNothingToLose(parts);
+      if (known === undefined || look.base > version)
+        await adoptSnapshot(parts, look.cluster, known === undefined ? -1 : version);
+    }
+  } catch (cause) {
+    if (!(cause instanceof JournalError)) throw cause;
+    if (known === undefined || cause.kind === 'unfit') throw new StateError(cause.message, { cause });
+  }
+  // Tables that this version has added.
+  replica.protect();
+  return replica.remembered()!;
+}
+
+function nameOf(cluster: string): string {
+  return cluster.slice(0, cluster.lastIndexOf(' '));
+}
+
+function requireNothingToLose({ replica }: SnapshotParts): void {
+  if (WORTH_KEEPING.some((table) => replica.store.sql(`SELECT 1 FROM ${table} LIMIT 1`).get() !== undefined))
+    throw new StateError(
+      'this broker has keys, freezes or uses of its own, which joining the cluster would replace: give it an empty state and a new log',
+    );
+}
+
+/** Watches a heartbeat of this origin that may be of a broker that still runs. */
+async function refuseTwin(
+  { journal, statements }: SnapshotParts,
+  cluster: string,
+  first: Look,
+): Promise<void> {
+  const own = ({ heartbeats }: Look) => {
+    const signed = heartbeats.find(({ origin }) => origin === statements.origin);
+    const heartbeat = signed && statements.read('heartbeat', cluster, signed);
+    return typeof heartbeat === 'object' ? { ...heartbeat, ageMs: Math.max(0, signed!.ageMs) } : undefined;
+  };
+  const last = own(first);
+  if (last === undefined || last.hasStopped) return;
+  const until = performance.now() + TWIN_MS - last.ageMs;
+  while (performance.now() < until) {
+    await sleep(TWIN_LOOK_MS);
+    const later = own(await journal.look(first.head.version));
+    if (later?.hasStopped === true) return;
+    if (later !== undefined && later.beat > last.beat)
+      throw new StateError(
+        `another broker runs as ${statements.origin}: each has an origin, a key and a log of its own`,
+      );
+  }
+}

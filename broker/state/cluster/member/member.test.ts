@@ -1,0 +1,370 @@
+/** Brokers that share a journal: in good times, when it is away, when it has lost something, and when an intruder writes to it. */
+
+import { generateKeyPairSync } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
+import { emptyContent } from '../../../../test/fakes/memory-journal.ts';
+import { StateStore } from '../../sqlite/database.ts';
+import { portOf } from '../../sqlite/port.ts';
+import { BudgetRows } from '../../tables/budget-rows.ts';
+import { type FreezeRow, FreezeRows } from '../../tables/freeze-rows.ts';
+import { RequestRows } from '../../tables/request-rows.ts';
+import { SqliteWriter } from '../../tables/writes.ts';
+import { callOf, encodeCall } from '../call.ts';
+import { Statements } from './statements.ts';
+
+let all: MemoryCluster;
+let a: MemoryMember;
+let b: MemoryMember;
+let c: MemoryMember;
+
+beforeEach(async () => {
+  all = new MemoryCluster();
+  [a, b, c] = (await all.startAll()) as [MemoryMember, MemoryMember, MemoryMember];
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+const row = (subject: string): FreezeRow => ({
+  kind: 'key',
+  subject,
+  reason: 'drill',
+  by: 'alice',
+  since: 'now',
+});
+const freezes = ({ store }: MemoryMember) => portOf(FreezeRows, store);
+const frozen = ({ store }: MemoryMember) => new FreezeRows(store).all().map(({ subject }) => subject);
+const used = ({ store }: MemoryMember) => new BudgetRows(store).used('budget', 'w') ?? 0;
+const inTouch = (member: MemoryMember) => once(member, () => member.cluster.obstacle === undefined);
+const refusing = (member: MemoryMember, why: RegExp) =>
+  once(member, () => why.test(member.cluster.obstacle ?? ''));
+const UNAVAILABLE = { reason: 'STATE_UNAVAILABLE', performed: 'no' };
+
+/** Whether it got one of `max` units. */
+async function spend({ store }: MemoryMember, max = 1): Promise<boolean> {
+  const claim = { kind: 'budget', counter: 'budget', subject: 'w', amount: 1, max, maxSubjects: 9 } as const;
+  return (await new SqliteWriter(store).reserve([claim], [])) === undefined;
+}
+
+describe('while all is well', () => {
+  test('no budget is overdrawn, however many take of it at once', async () => {
+    const results = await Promise.all(
+      [a, b, c].flatMap((one) => Array.from({ length: 20 }, () => spend(one, 25))),
+    );
+    expect(results.filter(Boolean)).toHaveLength(25);
+    for (const one of [a, b, c]) await one.cluster.catchUp();
+    expect([a, b, c].map(used)).toEqual([25, 25, 25]);
+  });
+
+  test('a change is confirmed once the rooms of the others go by it, and not by one whose room fails', async () => {
+    const heard: string[] = [];
+    b.cluster.follow(FreezeRows, (calls) => void heard.push(...calls.map(({ method }) => method)));
+    c.cluster.follow(FreezeRows, (calls) => {
+      if (calls.length > 0) throw new Error('no');
+    });
+    await freezes(a).put(row('k'));
+    const { confirmed, unconfirmed } = await a.cluster.confirmed();
+    expect([confirmed, unconfirmed].map((peers) => peers.map(({ origin }) => origin))).toEqual([
+      ['b'],
+      ['c'],
+    ]);
+    expect(heard).toEqual(['put']);
+    expect(c.cluster.viewAgeMs()).toBeGreaterThan(b.cluster.viewAgeMs() + 1000);
+  });
+
+  test('a spend, and a freeze that is still on its way, are confirmed without waiting for a look', async () => {
+    await using slow = new MemoryCluster();
+    const [first] = (await slow.startAll({ lookEveryMs: 600_000 })) as [MemoryMember];
+    const freezing = freezes(first).put(row('k'));
+    expect((await first.cluster.confirmed(4000)).confirmed).toHaveLength(2);
+    await freezing;
+    await spend(first);
+    expect((await first.cluster.confirmed(4000)).confirmed).toHaveLength(2);
+  });
+
+  test('a founding warns of nothing', () => {
+    expect(a.logged).toEqual([]);
+  });
+
+  test('nothing but the journal changes a shared table', () => {
+    expect(() => new FreezeRows(a.store).put(row('k'))).toThrow('only their journal changes it');
+    expect(new RequestRows(b.store).secret()).toEqual(new RequestRows(a.store).secret());
+  });
+
+  test('the first that is live is steward', async () => {
+    expect([a, b, c].map(({ cluster }) => cluster.isSteward)).toEqual([true, false, false]);
+    await all.stop(a);
+    await once(b, () => b.cluster.isSteward);
+    expect(c.cluster.isSteward).toBe(false);
+  });
+
+  test('the journal is pruned, and a broker that has lost its disk joins by the snapshot', async () => {
+    await all.stop(a);
+    a = await all.start('a', { store: a.store, snapshotEvery: 5 });
+    await freezes(a).put(row('k'));
+    for (let i = 0; i < 8; i++) await spend(b, 100);
+    await once(a, () => all.database.content.base.version > 8);
+    await all.stop(c);
+    c = await all.start('c');
+    expect([frozen(c), used(c)]).toEqual([['k'], 8]);
+    expect(await spend(c, 9)).toBe(true);
+    expect(await spend(a, 9)).toBe(false);
+  });
+
+  test('a new broker waits for a snapshot that is still being made', async () => {
+    await freezes(a).put(row('k'));
+    await all.stop(c);
+    const journal = all.database.connect();
+    let asked = 0;
+    const snapshot = async () => (++asked < 3 ? undefined : journal.snapshot());
+    c = await all.start('c', { journal: { ...journal, snapshot } });
+    expect(frozen(c)).toEqual(['k']);
+  });
+});
+
+describe('a broker does not start', () => {
+  test('under the origin of one that runs', async () => {
+    await expect(all.start('b')).rejects.toThrow('another broker runs as b');
+  });
+
+  test('with uses of its own, or with the database of another cluster', async () => {
+    await all.stop(c);
+    const store = new StateStore(':memory:');
+    new FreezeRows(store).put(row('k'));
+    await expect(all.start('c', { store })).rejects.toThrow('which joining the cluster would replace');
+    await using other = new MemoryCluster();
+    await other.start('a');
+    const journal = other.database.connect();
+    await expect(all.start('c', { store: c.store, journal })).rejects.toThrow('that of another cluster');
+  });
+
+  test('from a snapshot that is not what was signed', async () => {
+    await all.stop(c);
+    const { snapshot } = all.database.content;
+    all.database.content.snapshot = { ...snapshot!, content: snapshot!.content.subarray(1) };
+    await expect(all.start('c')).rejects.toThrow('is not what a has signed');
+  });
+});
+
+describe('without the database', () => {
+  test('spending is refused, and a freeze is kept over a restart until it can be sent', async () => {
+    a.line.isCut = true;
+    await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
+    await expect(freezes(a).put(row('k'))).rejects.toMatchObject(UNAVAILABLE);
+    expect((await a.cluster.confirmed()).confirmed).toEqual([]);
+    await all.stop(a);
+    const journal = Object.assign(all.database.connect(), { isCut: true });
+    a = await all.start('a', { store: a.store, journal });
+    expect(a.cluster.viewAgeMs()).toBeLessThan(60_000);
+    expect(a.cluster.unsent(FreezeRows)).toMatchObject([{ method: 'put', parameters: [row('k')] }]);
+    journal.isCut = false;
+    await once(b, () => frozen(b).includes('k'));
+    await once(a, () => a.cluster.unsent(FreezeRows).length === 0);
+  });
+
+  test('a commit whose answer is lost is read back, and counts once', async () => {
+    a.line.mishap = 'answer lost';
+    expect(await spend(a, 5)).toBe(true);
+    expect(used(a)).toBe(1);
+  });
+
+  test('a commit that was given up does nothing when it arrives after all', async () => {
+    await freezes(a).put(row('k'));
+    a.line.mishap = 'held up';
+    await expect(freezes(a).remove(row('k'))).rejects.toMatchObject({ ...UNAVAILABLE, performed: 'unknown' });
+    a.line.isCut = false;
+    await inTouch(a);
+    const { version } = all.database.head;
+    a.line.deliver();
+    await b.cluster.catchUp();
+    expect([b.cluster.version, frozen(b)]).toEqual([version + 1, ['k']]);
+  });
+
+  test.each(['asynchronous', 'standby-away'] as const)(
+    '%s: only restrictions are taken',
+    async (durability) => {
+      all.database.durability = durability;
+      await refusing(a, /standby/);
+      await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
+      await freezes(a).put(row('k'));
+    },
+  );
+});
+
+test('a broker that is alone with a primary which has lost its standby may be on the old one: its view grows old', async () => {
+  all.database.durability = 'standby-away';
+  await refusing(c, /standby/);
+  const freshAt = async (): Promise<number> => {
+    await c.cluster.catchUp();
+    return performance.now() - c.cluster.viewAgeMs();
+  };
+  const before = performance.now();
+  expect(await freshAt()).toBeGreaterThan(before);
+  for (const one of [a, b]) one.line.isCut = true;
+  await once(c, () => c.cluster.peers().every(({ isLive }) => !isLive));
+  await c.cluster.catchUp();
+  await once(c, () => c.cluster.viewAgeMs() > 200);
+  const alone = performance.now();
+  expect(await freshAt()).toBeLessThan(alone);
+  b.line.isCut = false;
+  await once(c, () => c.cluster.peers().some(({ isLive }) => isLive));
+  expect(await freshAt()).toBeGreaterThan(alone);
+});
+
+describe('when the database has lost records', () => {
+  /** `a` spends the only unit and freezes, unseen by the others; then it is cut off, and the database goes back. */
+  async function lose(how: 'new timeline' | 'same timeline' | 'all is lost'): Promise<void> {
+    const backup = how === 'all is lost' ? emptyContent() : all.database.backup();
+    for (const one of [b, c]) {
+      const before = all.database.content.heartbeats.get(one.cluster.origin);
+      one.cluster.announce();
+      await once(one, () => all.database.content.heartbeats.get(one.cluster.origin) !== before);
+      one.line.isCut = true;
+    }
+    expect(await spend(a)).toBe(true);
+    await freezes(a).put(row('k'));
+    a.line.isCut = true;
+    all.database.restore(backup, how === 'same timeline' ? how : 'new timeline');
+    b.line.isCut = false;
+    c.line.isCut = false;
+    await refusing(b, /and a has not said yet/);
+  }
+
+  test.each(['new timeline', 'same timeline', 'all is lost'] as const)(
+    '%s: nobody spends until the one who has them has put them back',
+    async (how) => {
+      await lose(how);
+      await expect(spend(b)).rejects.toMatchObject(UNAVAILABLE);
+      await all.stop(b);
+      b = await all.start('b', { store: b.store });
+      await expect(spend(b)).rejects.toMatchObject(UNAVAILABLE);
+      a.line.isCut = false;
+      await inTouch(b);
+      expect([await spend(b), frozen(b)]).toEqual([false, ['k']]);
+    },
+  );
+
+  test('an operator can go on without that broker, which then stays out', async () => {
+    await lose('new timeline');
+    await expect(b.cluster.goOnWithout(['c'], [])).rejects.toMatchObject({ reason: 'CONFLICT' });
+    await b.cluster.goOnWithout(['a'], [callOf(BudgetRows, 'spend', 'budget')]);
+    await inTouch(c);
+    expect(await spend(c)).toBe(false);
+    a.line.isCut = false;
+    await refusing(a, /another history/);
+    await b.cluster.catchUp();
+    await expect(b.cluster.goOnWithout(['a'], [])).rejects.toThrow('nothing is in doubt');
+  });
+
+  test('a broker whose log has seen more than its state and the database has no view', async () => {
+    await all.stop(a);
+    a = await all.start('a', { store: a.store, seenVersion: 100 });
+    expect(a.cluster.viewAgeMs()).toBe(Number.POSITIVE_INFINITY);
+    await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
+    await a.cluster.goOnWithout([], []);
+    expect(await spend(a)).toBe(true);
+  });
+});
+
+describe('whoever writes to the database', () => {
+  const lifting = (
+    origin: string,
+    key = generateKeyPairSync('ed25519').privateKey,
+    call = callOf(FreezeRows, 'remove', row('k')),
+  ) =>
+    new Statements(origin, key, () => all.members).sign('record', {
+      cluster: all.database.content.cluster!,
+      number: 1000,
+      basis: all.database.head,
+      time: 0,
+      calls: [encodeCall(call)],
+    });
+  beforeEach(() => freezes(a).put(row('k')));
+
+  test.each([
+    ['under a key of their own', () => lifting('a'), /is not what a has signed/],
+    ['as an origin that is not listed', () => lifting('d'), /not among cluster.members/],
+    [
+      'with a record that is cut short',
+      () => {
+        const whole = lifting('a', all.privateKeys.get('a'));
+        return { ...whole, body: whole.body.subarray(0, -9) };
+      },
+      /is not what a has signed/,
+    ],
+    ['with a heartbeat for a record', () => all.database.content.heartbeats.get('a')!, /is no record/],
+  ])('lifts no freeze %s, and an operator puts the journal right', async (_, forged, why) => {
+    all.database.add(forged());
+    await refusing(b, why);
+    expect(frozen(b)).toEqual(['k']);
+    await b.cluster.rewriteJournal();
+    for (const one of [b, a, c]) await inTouch(one);
+    await inTouch(b);
+    expect(frozen(c)).toEqual(['k']);
+  });
+
+  test('lifts none with an older record that is signed', async () => {
+    await freezes(a).remove(row('k'));
+    const older = all.database.content.records.at(-1)!;
+    await freezes(a).put(row('k'));
+    all.database.add(older);
+    await b.cluster.catchUp();
+    expect([b.cluster.version, frozen(b)]).toEqual([all.database.head.version, ['k']]);
+  });
+
+  test.each([
+    ['leaves a gap', false, /is missing/],
+    ['closes the gap', true, /after another history/],
+  ])('hides no record from a broker that was away, if it %s', async (_, isClosed, why) => {
+    await b.cluster.catchUp();
+    b.line.isCut = true;
+    await freezes(a).put(row('hidden'));
+    await freezes(a).put(row('later'));
+    for (const one of [a, c]) one.line.isCut = true;
+    const [later] = all.database.content.records.splice(-2).slice(1);
+    if (isClosed) all.database.add(later!);
+    else all.database.content.records.push(later!);
+    b.line.isCut = false;
+    await refusing(b, why);
+    expect(frozen(b)).toEqual(['k']);
+  });
+
+  test('hides none at the end while the heartbeat of its broker tells of it', async () => {
+    await b.cluster.catchUp();
+    b.line.isCut = true;
+    await freezes(a).put(row('hidden'));
+    for (const one of [a, c]) await all.stop(one);
+    all.database.content.records.pop();
+    b.line.isCut = false;
+    await refusing(b, /a has seen records/);
+  });
+
+  test('a step of a later version stops the broker that does not know it', async () => {
+    all.database.add(
+      lifting('a', all.privateKeys.get('a'), { port: 'freezes', method: 'later', parameters: [] }),
+    );
+    await refusing(b, /freezes.later.*upgrade this broker/);
+  });
+});
+
+describe('a replacement database', () => {
+  test("is accepted when it is this cluster's or empty, and refused when it is another cluster's", async () => {
+    await using own = new MemoryCluster(['a']);
+    await using other = new MemoryCluster(['a']);
+    const { cluster } = await own.start('a');
+    expect(await cluster.checkReplacement(own.database.connect())).toBeUndefined();
+    expect(await cluster.checkReplacement(other.database.connect())).toBeUndefined();
+    await other.start('a');
+    expect(await cluster.checkReplacement(other.database.connect())).toContain('belongs to another cluster');
+  });
+
+  test('that is unreachable is refused only while the current one works', async () => {
+    await using own = new MemoryCluster(['a']);
+    const member = await own.start('a');
+    const check = () =>
+      member.cluster.checkReplacement(Object.assign(own.database.connect(), { isCut: true }));
+    expect(await check()).toContain('cannot be reached');
+    member.line.isCut = true;
+    await once(member, () => member.cluster.obstacle !== undefined);
+    expect(await check()).toBeUndefined();
+  });
+});

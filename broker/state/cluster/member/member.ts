@@ -1,0 +1,258 @@
+/** One broker as a member of its cluster: the way of its ports into the journal, and what its rooms know of the others. */
+
+import type { KeyObject } from 'node:crypto';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Log } from '../../../common/telemetry/log.ts';
+import type { RowsClass, Sharing, StateStore } from '../../sqlite/database.ts';
+import { type Call, type CallOf, decodeCall, encodeCall } from '../call.ts';
+import type { Cluster, ClusterRepair, Peer } from '../cluster.ts';
+import { type Durability, type Journal, JournalError } from '../journal.ts';
+import { nameOfPort, stepOf } from '../ports.ts';
+import { Replica } from '../replica.ts';
+import { Exchange } from './exchange.ts';
+import { enter } from './joining.ts';
+import { unavailable } from './sender.ts';
+import { type Members, Statements } from './statements.ts';
+
+export interface MemberOptions {
+  readonly store: StateStore;
+  /** Closed with the member, also when that cannot be opened. */
+  readonly journal: Journal;
+  /** Of the cluster. */
+  readonly name: string;
+  readonly origin: string;
+  /** Ed25519. Its public half is among `members`, under `origin`. */
+  readonly privateKey: KeyObject;
+  /** As configured now. */
+  readonly members: () => Members;
+  /** Whether to spend on a database whose fail-over may lose that. */
+  readonly acceptsLoss: () => boolean;
+  /** For snapshots, in a directory that nobody else can read. */
+  readonly scratchFile: string;
+  /** The highest version that this broker's log says it has gone by. */
+  readonly seenVersion?: number;
+  /** Records between two snapshots. */
+  readonly snapshotEvery?: number;
+  readonly lookEveryMs?: number;
+  readonly log: Log;
+}
+
+const CONFIRM_MS = 1500;
+
+export class Member implements Cluster, ClusterRepair, Sharing {
+  readonly origin: string;
+  readonly #journal: Journal;
+  readonly #replica: Replica;
+  readonly #exchange: Exchange;
+
+  private constructor({ origin, journal }: MemberOptions, replica: Replica, exchange: Exchange) {
+    this.origin = origin;
+    this.#journal = journal;
+    this.#replica = replica;
+    this.#exchange = exchange;
+  }
+
+  /**
+   * Founds or joins the cluster where the state is of none, and catches up. From then on the ports of `store` are shared.
+   *
+   * @throws StateError
+   */
+  static async open(options: MemberOptions): Promise<Member> {
+    const { store, journal, seenVersion = 0, snapshotEvery = 10_000, lookEveryMs = 500 } = options;
+    await using opening = new AsyncDisposableStack();
+    opening.defer(() => journal.close());
+    const replica = new Replica(store);
+    const statements = new Statements(options.origin, options.privateKey, options.members);
+    const parts = { ...options, replica, statements, seenVersion, snapshotEvery, lookEveryMs };
+    const isNew = replica.remembered() === undefined;
+    const exchange = new Exchange({ ...parts, remembered: await enter(parts, options.name) });
+    await exchange.start();
+    // The snapshot that the next one joins with, where the first look has begun it.
+    if (isNew) await exchange.upkeep.settled();
+    await exchange.followers.tell();
+    opening.move();
+    const member = new Member(options, replica, exchange);
+    store.sharing = member;
+    return member;
+  }
+
+  async call(Rows: RowsClass, method: string, parameters: readonly unknown[]): Promise<unknown> {
+    const call = { port: nameOfPort(Rows), method, parameters };
+    const step = stepOf(call.port, method);
+    if (step === undefined) throw new Error(`${call.port}.${method} is not among the shared steps`);
+    if (step === 'fresh') await this.#read();
+    if (step === 'fresh' || step === 'local') return this.#replica.run(call);
+    const exchange = this.#exchange;
+    // Once: a parameter may be an iterator.
+    const text = encodeCall(call);
+    if (step === 'restrict') exchange.sender.keep(text);
+    const obstacle = step === 'restrict' ? exchange.cutOff : exchange.obstacle;
+    if (obstacle !== undefined) throw unavailable(obstacle);
+    const outcome = exchange.sender.add(text, step);
+    exchange.wake();
+    return outcome;
+  }
+
+  #read(): Promise<void> {
+    const exchange = this.#exchange;
+    return exchange.afterLook(() => {
+      if (exchange.cutOff !== undefined) throw unavailable(exchange.cutOff);
+      if (!exchange.sender.isSettled) throw unavailable('an earlier commit is not settled yet');
+    });
+  }
+
+  get version(): number {
+    return this.#exchange.view.seenVersion;
+  }
+
+  viewAgeMs(): number {
+    return performance.now() - this.#exchange.freshAt;
+  }
+
+  get obstacle(): string | undefined {
+    return this.#exchange.obstacle;
+  }
+
+  get durability(): Durability | undefined {
+    return this.#exchange.durability;
+  }
+
+  get isSteward(): boolean {
+    return this.#exchange.isSteward;
+  }
+
+  peers(): readonly Peer[] {
+    return this.#exchange.peers.list();
+  }
+
+  follow<T extends object>(
+    Rows: RowsClass<T>,
+    listener: (calls: readonly CallOf<T>[]) => void | Promise<void>,
+  ): Disposable {
+    const { followers } = this.#exchange;
+    const following = followers.add(nameOfPort(Rows), (calls) => listener(calls as readonly CallOf<T>[]));
+    void followers.tell();
+    return following;
+  }
+
+  unsent<T extends object>(Rows: RowsClass<T>): readonly CallOf<T>[] {
+    const name = nameOfPort(Rows);
+    return this.#replica
+      .unsent()
+      .map(decodeCall)
+      .filter(({ port }) => port === name) as CallOf<T>[];
+  }
+
+  get unsentCount(): number {
+    return this.#replica.unsent().length;
+  }
+
+  async catchUp(): Promise<void> {
+    await this.#read();
+    if (!(await this.#exchange.followers.tell()))
+      throw unavailable('a change made at another broker is not in force here');
+  }
+
+  async confirmed(withinMs = CONFIRM_MS): ReturnType<Cluster['confirmed']> {
+    const exchange = this.#exchange;
+    // They may be on their way. Those that are kept after this moment are other callers'.
+    const owed = new Set(this.#replica.unsent());
+    let version: number | undefined;
+    const has = (peer: Peer): boolean =>
+      version !== undefined && peer.version >= version && exchange.view.isOfOurHistory(peer.origin);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const look = (): void => {
+      if (version === undefined && !this.#replica.unsent().some((call) => owed.has(call)))
+        version = exchange.view.version;
+      if (exchange.cutOff !== undefined || this.peers().every((peer) => has(peer) || !peer.isLive)) resolve();
+      else if (version !== undefined) exchange.askToConfirm(version);
+    };
+    using waiting = new DisposableStack();
+    waiting.adopt(setTimeout(resolve, withinMs), clearTimeout);
+    waiting.use(this.watch(look));
+    look();
+    await promise;
+    const peers = this.peers();
+    return { confirmed: peers.filter(has), unconfirmed: peers.filter((peer) => !has(peer)) };
+  }
+
+  report(name: string, value: () => unknown): Disposable {
+    const { reports } = this.#exchange.heart;
+    reports.set(name, value);
+    return { [Symbol.dispose]: () => void reports.delete(name) };
+  }
+
+  announce(): void {
+    this.#exchange.announce();
+  }
+
+  watch(listener: () => void): Disposable {
+    const { watchers } = this.#exchange;
+    watchers.add(listener);
+    return { [Symbol.dispose]: () => void watchers.delete(listener) };
+  }
+
+  awaited(): readonly string[] {
+    const { view } = this.#exchange;
+    return [...new Set([...view.awaited(), ...view.ahead()])];
+  }
+
+  goOnWithout(origins: readonly string[], alongside: readonly Call[]): Promise<void> {
+    const exchange = this.#exchange;
+    return this.#operate(() => {
+      const awaited = this.awaited();
+      if (exchange.view.doubt === undefined && awaited.length === 0)
+        throw new Failure(
+          'CONFLICT',
+          exchange.view.fault ?? 'nothing is in doubt, and no broker is waited for',
+        );
+      const others = awaited.filter((origin) => !origins.includes(origin));
+      if (others.length > 0) throw new Failure('CONFLICT', `${others.join(', ')} is waited for too`);
+      return exchange.goOn(alongside);
+    });
+  }
+
+  rewriteJournal(): Promise<void> {
+    const { view } = this.#exchange;
+    return this.#operate(async ({ epoch, head }) => {
+      if (view.isElsewhere) throw new Failure('CONFLICT', view.fault!);
+      const { cluster } = view;
+      await this.#journal.rewrite({ epoch, headVersion: head.version, cluster, base: this.#replica.base });
+    });
+  }
+
+  /**
+   * Tries a database before it replaces the current one. While the current one is unreachable, the new one may be too.
+   *
+   * @returns why the broker must not switch to it, or undefined
+   */
+  async checkReplacement(journal: Journal): Promise<string | undefined> {
+    const exchange = this.#exchange;
+    try {
+      const { cluster } = await journal.look(this.#replica.position.version);
+      // The brokers fill an empty database from their replicas.
+      if (cluster === undefined || cluster === exchange.view.cluster) return undefined;
+      return `the database belongs to another cluster (${JSON.stringify(cluster.slice(0, 200))})`;
+    } catch (error) {
+      if (!(error instanceof JournalError)) throw error;
+      return exchange.isConnected ? error.message : undefined;
+    } finally {
+      await journal.close();
+    }
+  }
+
+  async #operate(errand: Parameters<typeof Exchange.prototype.afterLook<void>>[0]): Promise<void> {
+    try {
+      await this.#exchange.afterLook(errand);
+    } catch (error) {
+      if (!(error instanceof JournalError)) throw error;
+      throw unavailable(error.message, error.kind === 'unknown' ? 'unknown' : 'no');
+    }
+  }
+
+  /** Before the state is closed. Its ports refuse what is shared from then on. */
+  async close(): Promise<void> {
+    await this.#exchange.close();
+    await this.#journal.close();
+  }
+}

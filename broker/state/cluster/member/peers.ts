@@ -1,0 +1,97 @@
+/** What is known of the other brokers, from the newest heartbeat of each that was verified. */
+
+import type { Peer } from '../cluster.ts';
+import type { Look } from '../journal.ts';
+import type { Statement, Statements } from './statements.ts';
+
+/** A broker that is silent for so long has no say in who is steward, and nobody waits for it to confirm. */
+const LIVE_MS = 5000;
+
+interface Heard {
+  readonly heartbeat: Statement<'heartbeat'>;
+  readonly signature: Uint8Array;
+  /** Monotonic milliseconds. */
+  readonly at: number;
+  readonly skewMs: number;
+}
+
+export class Peers {
+  readonly #statements: Statements;
+  readonly #now: () => number;
+  readonly #heard = new Map<string, Heard>();
+
+  /** @param now monotonic milliseconds */
+  constructor(statements: Statements, now: () => number) {
+    this.#statements = statements;
+    this.#now = now;
+  }
+
+  /** Takes those that verify and are newer than what was heard: an old one put back says nothing. */
+  hear(cluster: string, heartbeats: Look['heartbeats']): void {
+    for (const signed of heartbeats) {
+      const before = this.#heard.get(signed.origin);
+      if (signed.origin === this.#statements.origin) continue;
+      if (before !== undefined && Buffer.compare(before.signature, signed.signature) === 0) continue;
+      const heartbeat = this.#statements.read('heartbeat', cluster, signed);
+      if (typeof heartbeat === 'string' || heartbeat.beat <= (before?.heartbeat.beat ?? -1)) continue;
+      const ageMs = Math.max(0, signed.ageMs);
+      this.#heard.set(signed.origin, {
+        heartbeat,
+        signature: signed.signature,
+        at: this.#now() - ageMs,
+        skewMs: Math.round(heartbeat.time + ageMs - Date.now()),
+      });
+    }
+  }
+
+  /** Of the others that are listed. */
+  get origins(): readonly string[] {
+    return [...this.#statements.members().keys()].filter((origin) => origin !== this.#statements.origin);
+  }
+
+  heartbeatOf(origin: string): Statement<'heartbeat'> | undefined {
+    return this.#heard.get(origin)?.heartbeat;
+  }
+
+  get heartbeats(): readonly Statement<'heartbeat'>[] {
+    return this.origins.flatMap((origin) => this.heartbeatOf(origin) ?? []);
+  }
+
+  isLive(origin: string): boolean {
+    return this.#peer(origin).isLive;
+  }
+
+  list(): readonly Peer[] {
+    return this.origins.map((origin) => this.#peer(origin));
+  }
+
+  /** Whether no broker that is listed before this one would be steward. */
+  get isFirst(): boolean {
+    for (const origin of this.#statements.members().keys()) {
+      if (origin === this.#statements.origin) return true;
+      if (this.isLive(origin) && this.heartbeatOf(origin)?.isInTouch === true) return false;
+    }
+    return false;
+  }
+
+  /** Whether more than half of the brokers that may be running are heard, this one included. */
+  get isMajority(): boolean {
+    const others = this.list().filter(({ hasStopped }) => !hasStopped);
+    return 2 * (1 + others.filter(({ isLive }) => isLive).length) > 1 + others.length;
+  }
+
+  #peer(origin: string): Peer {
+    const heard = this.#heard.get(origin);
+    const silentMs = heard === undefined ? Number.POSITIVE_INFINITY : this.#now() - heard.at;
+    const hasStopped = heard?.heartbeat.hasStopped ?? false;
+    return {
+      origin,
+      silentMs,
+      hasStopped,
+      isLive: !hasStopped && silentMs < LIVE_MS,
+      version: heard?.heartbeat.inForce ?? 0,
+      skewMs: heard?.skewMs ?? 0,
+      reports: heard?.heartbeat.reports ?? {},
+    };
+  }
+}

@@ -1,0 +1,58 @@
+/** Snapshots of the shared tables: made by the steward so that the journal can be pruned, taken by a broker that is new or far behind. */
+
+import { hash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { StateError } from '../../sqlite/database.ts';
+import type { Journal, Snapshot } from '../journal.ts';
+import type { Replica } from '../replica.ts';
+import { installSnapshot, takeSnapshot } from '../snapshot-file.ts';
+import type { Statements } from './statements.ts';
+
+/** Long enough for a steward whose first try has failed. */
+const AWAITED_MS = 15_000;
+const LOOK_MS = 250;
+
+export interface SnapshotParts {
+  readonly replica: Replica;
+  readonly journal: Journal;
+  readonly statements: Statements;
+  /** Where a snapshot lies while it is made or taken. */
+  readonly scratchFile: string;
+}
+
+/** @throws JournalError; what the disk throws */
+export async function publishSnapshot(parts: SnapshotParts, cluster: string): Promise<void> {
+  const { position, content } = await takeSnapshot(parts.replica, parts.scratchFile);
+  const statement = parts.statements.sign('snapshot', { cluster, position, sha256: hash('sha256', content) });
+  await parts.journal.putSnapshot({ version: position.version, statement, content });
+}
+
+/** @throws StateError when there is none that counts, or it is not ahead of `afterVersion`; JournalError */
+export async function adoptSnapshot(
+  parts: SnapshotParts,
+  cluster: string,
+  afterVersion: number,
+): Promise<void> {
+  const snapshot = await awaitedSnapshot(parts.journal);
+  const statement = parts.statements.read('snapshot', cluster, snapshot.statement);
+  if (typeof statement === 'string') throw new StateError(`the snapshot in the shared database ${statement}`);
+  const { position, sha256 } = statement;
+  if (sha256 !== hash('sha256', snapshot.content))
+    throw new StateError(`the snapshot in the shared database is not what ${statement.origin} has signed`);
+  if (position.version <= afterVersion)
+    throw new StateError(
+      `the snapshot in the shared database is of version ${position.version}, and this broker has seen ${afterVersion}`,
+    );
+  await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content: snapshot.content });
+}
+
+/** Brokers are started together, and the founder may serve before its first snapshot is there. @throws StateError */
+async function awaitedSnapshot(journal: Journal): Promise<Snapshot> {
+  for (const until = performance.now() + AWAITED_MS; performance.now() < until; await sleep(LOOK_MS)) {
+    const snapshot = await journal.snapshot();
+    if (snapshot !== undefined) return snapshot;
+  }
+  throw new StateError(
+    `the shared database has had no snapshot for ${AWAITED_MS / 1000} s: a broker of the cluster that runs makes one; start this one again then`,
+  );
+}

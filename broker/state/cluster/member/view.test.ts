@@ -1,0 +1,199 @@
+/** Bad days that come together: a broker that starts or joins amid a doubt, a log that knows better, records that come late or changed. */
+
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
+import { MemoryDatabase } from '../../../../test/fakes/memory-journal.ts';
+import { portOf } from '../../sqlite/port.ts';
+import { BearerRows } from '../../tables/bearer-rows.ts';
+import { BudgetRows } from '../../tables/budget-rows.ts';
+import { CertificateRows } from '../../tables/certificate-rows.ts';
+import { SqliteWriter } from '../../tables/writes.ts';
+import { JournalError, type Signed } from '../journal.ts';
+import { Replica } from '../replica.ts';
+
+let all: MemoryCluster;
+let a: MemoryMember;
+let b: MemoryMember;
+let c: MemoryMember;
+
+beforeEach(async () => {
+  all = new MemoryCluster();
+  [a, b, c] = (await all.startAll()) as [MemoryMember, MemoryMember, MemoryMember];
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+const UNAVAILABLE = { reason: 'STATE_UNAVAILABLE', performed: 'no' };
+const inTouch = (member: MemoryMember) => once(member, () => member.cluster.obstacle === undefined);
+const refusing = (member: MemoryMember, why: RegExp) =>
+  once(member, () => why.test(member.cluster.obstacle ?? ''));
+
+/** Whether it got the only unit. */
+async function spend({ store }: MemoryMember): Promise<boolean> {
+  const claim = { kind: 'budget', counter: 'c', subject: 'w', amount: 1, max: 1, maxSubjects: 9 } as const;
+  return (await new SqliteWriter(store).reserve([claim], [])) === undefined;
+}
+
+/** Resolves when the database has a heartbeat that it has made from now on, and it has looked since. */
+async function beat(member: MemoryMember): Promise<void> {
+  const { database } = all;
+  // The first may be under way already.
+  for (let i = 0; i < 2; i++) {
+    const before = database.content.heartbeats.get(member.cluster.origin);
+    member.cluster.announce();
+    await once(member, () => database.content.heartbeats.get(member.cluster.origin) !== before);
+  }
+}
+
+describe('when the database has lost what one broker alone has seen', () => {
+  /** `c` is stopped, `b` is cut off, and `a` spends and is cut off too. */
+  async function lose(how: 'new timeline' | 'same timeline'): Promise<void> {
+    await all.stop(c);
+    const backup = all.database.backup();
+    await beat(b);
+    b.line.isCut = true;
+    await refusing(b, /cannot be reached/);
+    expect(await spend(a)).toBe(true);
+    a.line.isCut = true;
+    await refusing(a, /cannot be reached/);
+    all.database.restore(backup, how);
+  }
+
+  async function waitsForA(): Promise<void> {
+    await expect(spend(c)).rejects.toMatchObject(UNAVAILABLE);
+    for (const one of [a, b]) one.line.isCut = false;
+    await inTouch(c);
+    expect(await spend(c)).toBe(false);
+  }
+
+  test('a broker that joins waits for it, though nobody has told it of the fail-over', async () => {
+    await lose('new timeline');
+    c = await all.start('c');
+    await waitsForA();
+  });
+
+  test('a broker that has no sign of its own waits with the one that has', async () => {
+    await lose('same timeline');
+    b.line.isCut = false;
+    await refusing(b, /has not said yet/);
+    await beat(b);
+    c = await all.start('c', { store: c.store });
+    await waitsForA();
+  });
+
+  test('a broker that starts does not wait for one that the cluster has gone on without', async () => {
+    await lose('new timeline');
+    c = await all.start('c', { store: c.store });
+    b.line.isCut = false;
+    await once(b, () => b.cluster.awaited().join() === 'a');
+    await b.cluster.goOnWithout(['a'], []);
+    await inTouch(c);
+    a.line.isCut = false;
+    await refusing(a, /another history/);
+    for (const one of [a, b]) await beat(one);
+    await all.stop(c);
+    c = await all.start('c', { store: c.store });
+    expect(await spend(c)).toBe(true);
+  });
+
+  test('all wait for an operator where that broker has it in its log alone', async () => {
+    await lose('new timeline');
+    const seenVersion = a.cluster.version;
+    await all.stop(a);
+    a = await all.start('a', { seenVersion });
+    c = await all.start('c', { store: c.store });
+    b.line.isCut = false;
+    await once(b, () => b.cluster.obstacle === undefined || /log of a has seen/.test(b.cluster.obstacle));
+    await expect(spend(b)).rejects.toMatchObject(UNAVAILABLE);
+    await once(a, () => a.cluster.awaited().length === 0);
+    await a.cluster.goOnWithout([], []);
+    await inTouch(b);
+  });
+});
+
+test('the entries of a broker whose log has seen more go on saying so, for its next start', async () => {
+  await all.stop(a);
+  a = await all.start('a', { store: a.store, seenVersion: 100 });
+  expect(a.cluster.version).toBe(100);
+  await a.cluster.goOnWithout([], []);
+  expect(a.cluster.version).toBe(all.database.head.version);
+});
+
+test('a commit that was given up does nothing after a restart either', async () => {
+  const held: Signed[] = [];
+  const second = Promise.withResolvers<void>();
+  // Each uses a number, of which the state knows nothing.
+  a.line.append = async ({ records }) => {
+    if (held.push(...records) === 2) second.resolve();
+    throw new JournalError('away', 'it is held up');
+  };
+  await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
+  await second.promise;
+  await all.stop(a);
+  a = await all.start('a', { store: a.store });
+  const last = new Replica(a.store).numberOf('a');
+  all.database.add(held[1]!);
+  await a.cluster.catchUp();
+  expect([a.cluster.version, new Replica(a.store).numberOf('a')]).toEqual([all.database.head.version, last]);
+});
+
+describe('whoever writes to the database', () => {
+  test('does not pass two histories off as one while the brokers hear each other', async () => {
+    await all.stop(b);
+    const other = new MemoryDatabase();
+    other.restore(all.database.backup(), 'same timeline');
+    other.epoch = all.database.epoch;
+    b = await all.start('b', { store: b.store, journal: other.connect() });
+    expect(await spend(a)).toBe(true);
+    await beat(a);
+    // An old record does nothing, and makes the one history as long as the other.
+    while (other.head.version < a.cluster.version) other.add(other.content.records.at(-1)!);
+    other.content.heartbeats.set('a', all.database.content.heartbeats.get('a')!);
+    await expect(b.cluster.catchUp()).rejects.toMatchObject(UNAVAILABLE);
+    await expect(spend(b)).rejects.toMatchObject(UNAVAILABLE);
+  });
+
+  test('gets no broker to keep its own record with a false signature, and to put that back for ever', async () => {
+    const { append } = a.line;
+    a.line.append = (appending) => {
+      a.line.append = append;
+      const records = appending.records.map((record) => ({ ...record, signature: new Uint8Array(64) }));
+      return append({ ...appending, records });
+    };
+    await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
+    await refusing(b, /is not what a has signed/);
+    await b.cluster.rewriteJournal();
+    await inTouch(b);
+    expect(await spend(b)).toBe(true);
+  });
+});
+
+describe('a step', () => {
+  test('reads what can be iterated once', async () => {
+    const totals = new Set([{ counter: 'c', subject: 'w', amount: 1 }]).values();
+    expect(await portOf(BudgetRows, a.store).raise(totals)).toBe(1);
+  });
+
+  test('that SQLite refuses for its parameters is refused at every broker, and stops none', async () => {
+    await expect(portOf(CertificateRows, a.store).prune(1, 0.5)).rejects.toThrow('datatype mismatch');
+    expect(await spend(b)).toBe(true);
+  });
+
+  test('that forgets some rows forgets the same at every broker, however its SQLite reads them', async () => {
+    b.store.sql('PRAGMA reverse_unordered_selects = ON').run();
+    const names = Array.from({ length: 20 }, (_, i) => `n${i}`);
+    const bearers = portOf(BearerRows, a.store);
+    const certificates = portOf(CertificateRows, a.store);
+    await Promise.all(
+      names.map((digest) => bearers.put({ digest, number: 0, holder: '', pod: '', at: 0, expires: 1 })),
+    );
+    const issued = { authorityKeyId: '', issuerName: '', profile: '', name: '', key: '', version: 1 };
+    const more = { notBefore: 0, notAfter: 1, workload: '', credential: '', issuedAt: 0 };
+    await certificates.add(names.map((serial) => ({ ...issued, ...more, serial })));
+    await Promise.all([bearers.bind([[]], Date.now()), certificates.prune(2, 16)]);
+    await b.cluster.catchUp();
+    const left = ({ store }: MemoryMember) =>
+      store.sql('SELECT digest FROM bearer UNION ALL SELECT serial FROM certificate ORDER BY 1').all();
+    expect(left(a)).toHaveLength(8);
+    expect(left(b)).toEqual(left(a));
+  });
+});

@@ -1,0 +1,256 @@
+/**
+ * What the brokers of a cluster share, and how each step is taken.
+ *
+ * A step that changes something is written into the journal by name, and every broker runs it on its own copy, in the journal's
+ * order. So such a method goes by its parameters and the shared tables alone (no clock and no random number that decides, no table
+ * of `OWN_TABLES`), and once released it keeps its name and its meaning: brokers of two versions run it side by side.
+ */
+
+import type { RowsClass } from '../sqlite/database.ts';
+import { ActivatedRows } from '../tables/activated-rows.ts';
+import { ApprovalRows } from '../tables/approval-rows.ts';
+import { BearerRows } from '../tables/bearer-rows.ts';
+import { BudgetRows } from '../tables/budget-rows.ts';
+import { CertificateRows } from '../tables/certificate-rows.ts';
+import { ConsumerRows } from '../tables/consumer-rows.ts';
+import { CrlRows } from '../tables/crl-rows.ts';
+import { DestructionRows } from '../tables/destruction-rows.ts';
+import { EncryptionRows } from '../tables/encryption-rows.ts';
+import { FreezeRows } from '../tables/freeze-rows.ts';
+import { GuardRows } from '../tables/guard-rows.ts';
+import { KeyRows } from '../tables/key-rows.ts';
+import { KeySetAgeRows } from '../tables/key-set-age-rows.ts';
+import { MinDecryptRows } from '../tables/min-decrypt-rows.ts';
+import { PinRows } from '../tables/pin-rows.ts';
+import { PlanRows } from '../tables/plan-rows.ts';
+import { RequestRows } from '../tables/request-rows.ts';
+import { RotationRows } from '../tables/rotation-rows.ts';
+import { SerialRows } from '../tables/serial-rows.ts';
+import { SharedApprovalRows } from '../tables/shared-approval-rows.ts';
+import { TokenRows } from '../tables/token-rows.ts';
+import { WindowRows } from '../tables/window-rows.ts';
+import { WriteRows } from '../tables/writes.ts';
+
+/**
+ * - `local`: on this broker's copy as it is, also without the database. It may write own tables, and no shared one.
+ * - `fresh`: the same, once the copy has all that the journal had when it was asked. Refused without the database.
+ * - `spend`: through the journal. The others find it within half a second, and before any step of their own.
+ * - `change`: the same, and the others are told at once.
+ * - `restrict`: a `change` that only takes away, and that may be run twice. It waits for no standby; when it is refused it is kept on
+ *   this broker's disk, and sent before anything else once that can be done.
+ */
+export type Step = 'local' | 'fresh' | 'spend' | 'change' | 'restrict';
+
+interface SharedPort {
+  readonly Rows: RowsClass;
+  readonly steps: Readonly<Record<string, Step>>;
+}
+
+function port<T extends object>(Rows: RowsClass<T>, steps: NoInfer<Record<keyof T, Step>>): SharedPort {
+  return { Rows, steps };
+}
+
+/** By the name that records have for them. */
+export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
+  approvals: port(ApprovalRows, {
+    inStates: 'local',
+    find: 'local',
+    changedSince: 'local',
+    changedBefore: 'local',
+    closedSince: 'local',
+    openedSince: 'local',
+    lastChange: 'local',
+    attachment: 'local',
+    votes: 'local',
+    notices: 'local',
+    progress: 'local',
+    putProgress: 'local',
+    insert: 'change',
+    open: 'change',
+    close: 'change',
+    addVote: 'change',
+    countVote: 'change',
+    recount: 'change',
+    takeUses: 'spend',
+    remove: 'change',
+    prune: 'spend',
+    putNotices: 'spend',
+    removeNotice: 'spend',
+  }),
+  bearers: port(BearerRows, { last: 'local', moved: 'local', bind: 'spend', put: 'spend' }),
+  budgets: port(BudgetRows, {
+    used: 'local',
+    all: 'local',
+    take: 'spend',
+    giveBack: 'spend',
+    spend: 'change',
+    raise: 'restrict',
+  }),
+  certificates: port(CertificateRows, {
+    select: 'local',
+    count: 'local',
+    changedAfter: 'local',
+    revokedAfter: 'local',
+    lastRevocation: 'local',
+    lastExpiry: 'local',
+    hasExpired: 'local',
+    add: 'spend',
+    revoke: 'restrict',
+    prune: 'spend',
+  }),
+  consumers: port(ConsumerRows, { latest: 'local', put: 'spend', forget: 'spend' }),
+  crls: port(CrlRows, { all: 'local', put: 'change', removeBelow: 'change' }),
+  destructions: port(DestructionRows, {
+    all: 'local',
+    find: 'local',
+    put: 'change',
+    add: 'change',
+    putDone: 'change',
+    end: 'change',
+    endUnlessWanted: 'change',
+  }),
+  encryptions: port(EncryptionRows, {
+    reserved: 'local',
+    count: 'local',
+    reserve: 'spend',
+    addUsed: 'spend',
+    putCount: 'spend',
+  }),
+  freezes: port(FreezeRows, { all: 'local', put: 'restrict', remove: 'change' }),
+  guards: port(GuardRows, {
+    progress: 'local',
+    heads: 'local',
+    // With no uses: it notes how far this broker's log was read.
+    absorb: 'local',
+    lacking: 'local',
+    add: 'restrict',
+    take: 'spend',
+    giveBack: 'spend',
+  }),
+  keys: port(KeyRows, {
+    all: 'local',
+    lostVersion: 'local',
+    settings: 'local',
+    isSymmetric: 'local',
+    replicasOn: 'local',
+    insert: 'change',
+    changeStates: 'change',
+    restrict: 'restrict',
+    putCompromised: 'change',
+    addReplica: 'change',
+    takeOff: 'change',
+    putLostVersion: 'change',
+    putSettings: 'change',
+  }),
+  keySetAges: port(KeySetAgeRows, { handOut: 'spend' }),
+  minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: 'change' }),
+  pins: port(PinRows, { all: 'local', put: 'local' }),
+  plans: port(PlanRows, { all: 'local', add: 'change', pause: 'change', cancel: 'change' }),
+  policy: port(ActivatedRows, {
+    number: 'local',
+    freshNumber: 'fresh',
+    from: 'local',
+    firstUnder: 'local',
+    text: 'local',
+    change: 'change',
+    propose: 'change',
+    // It may be run twice, and a cluster is founded also on a database that lacks its standby.
+    found: 'restrict',
+  }),
+  // The secret is made before a cluster is founded, and only read from then on.
+  requests: port(RequestRows, {
+    secret: 'local',
+    // What goes by it writes on condition that the row is still that.
+    find: 'local',
+    isOvertaken: 'local',
+    hasSurplus: 'local',
+    put: 'spend',
+    remove: 'spend',
+    prune: 'spend',
+  }),
+  rotations: port(RotationRows, { all: 'local', begin: 'change', change: 'change', end: 'change' }),
+  serials: port(SerialRows, {
+    turn: 'local',
+    isDrained: 'local',
+    plan: 'local',
+    takeTurn: 'change',
+    endTurn: 'change',
+    putRefusal: 'restrict',
+    unblock: 'change',
+    putDrain: 'restrict',
+    removeDrain: 'change',
+    putHold: 'restrict',
+    beginPlan: 'change',
+    beginChange: 'change',
+    endPlan: 'change',
+    release: 'change',
+  }),
+  sharedApprovals: port(SharedApprovalRows, {
+    lostVotes: 'local',
+    forgettable: 'local',
+    publish: 'change',
+    tally: 'change',
+    takeUse: 'spend',
+    forget: 'spend',
+  }),
+  tokens: port(TokenRows, {
+    lastLogin: 'local',
+    finding: 'local',
+    drains: 'local',
+    beginLogin: 'local',
+    putLoginOutcome: 'local',
+    putLogin: 'local',
+    clearLogins: 'local',
+    putDrain: 'local',
+    removeDrain: 'local',
+    putFinding: 'restrict',
+    clearFinding: 'change',
+  }),
+  windows: port(WindowRows, {
+    rows: 'local',
+    lastNumber: 'local',
+    oldest: 'local',
+    take: 'spend',
+    giveBack: 'spend',
+    lease: 'spend',
+    prune: 'spend',
+  }),
+  writes: port(WriteRows, { refusal: 'local', within: 'spend', write: 'spend', reserve: 'spend' }),
+};
+
+/** Tables of one broker alone, and why no other has a use for them. Every other table is shared. */
+export const OWN_TABLES: Readonly<Record<string, string>> = {
+  token_device: 'which devices a name in lastmile.yaml has stood for is a matter of that machine too',
+  login_attempt:
+    'it goes by where a PIN comes from, which means nothing on another machine: `login_turn` is shared',
+  token_pin: 'it names the sources of PINs on this machine: `pin_plan` is shared',
+  token_drain: 'it goes by the name in lastmile.yaml: `token_out` is shared',
+  token_followed: 'how far this broker has carried those three into its own',
+  written_by: 'which version last changed the schema of this file',
+  token_known: 'what a module shows under a label is a matter of the machine that it runs on',
+  signed_tree: 'each broker has a log of its own',
+  log_progress: 'each broker has a log of its own',
+  policy_followed: 'each broker checks the activations of the others for itself',
+  policy_known: 'it is held against the activations in the log of this broker',
+  restore: 'which log a restore has begun in place of which is a matter of the broker that writes it',
+  window_seen: 'each broker measures with its own clock how long it has known a row',
+  certificate_unsent: 'what this broker has issued, and the journal may lack',
+  cluster_copy: 'what this broker has seen of the database, which is held against the database',
+  cluster_record: 'its own copy of the journal, from which the database is put right',
+  cluster_unsent: 'what no other has been told yet',
+};
+
+const NAMES = new Map(Object.entries(SHARED_PORTS).map(([name, { Rows }]) => [Rows, name]));
+
+/** @throws Error when these tables are not shared */
+export function nameOfPort(Rows: RowsClass): string {
+  const name = NAMES.get(Rows);
+  if (name === undefined) throw new Error(`${Rows.name} is not among the shared ports`);
+  return name;
+}
+
+/** Undefined: this version does not know it. */
+export function stepOf(name: string, method: string): Step | undefined {
+  const steps = Object.hasOwn(SHARED_PORTS, name) ? SHARED_PORTS[name]?.steps : undefined;
+  return steps !== undefined && Object.hasOwn(steps, method) ? steps[method] : undefined;
+}

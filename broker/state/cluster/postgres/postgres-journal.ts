@@ -1,0 +1,202 @@
+/** The journal in PostgreSQL. Whoever imports this loads `pg`, for which a broker that is alone has no use. */
+
+import { z } from 'zod';
+import { type Journal, JournalError, type Look, type Page, type Signed, type Snapshot } from '../journal.ts';
+import {
+  HAS_FAILOVER_CANDIDATE,
+  MIGRATIONS,
+  type Migration,
+  migrating,
+  requireServed,
+  WAL_ARCHIVERS,
+} from './schema.ts';
+import { type DatabaseSettings, Session } from './session.ts';
+
+const count = z.int().nonnegative();
+const bytes = z.string().transform((text) => Buffer.from(text, 'base64'));
+const orNone = <T>(schema: z.ZodType<T>) => schema.nullable().transform((value) => value ?? undefined);
+const signed = { origin: z.string(), body: bytes, signature: bytes };
+
+const PAGE = z.object({
+  serves: z.unknown(),
+  epoch: z.string(),
+  cluster: orNone(z.string()),
+  base: count,
+  head: z.object({ version: count, root: z.string() }),
+  rootAtFrom: orNone(z.string()),
+  records: z.array(z.object({ ...signed, version: count })),
+});
+const LOOK = z.object({
+  page: PAGE,
+  durability: z.enum(['single', 'synchronous', 'asynchronous', 'standby-away']),
+  snapshotVersion: orNone(count),
+  heartbeats: z.array(z.object({ ...signed, ageMs: z.number() })),
+});
+const column = z.instanceof(Buffer);
+const SNAPSHOT = z.object({
+  version: z.string().transform(Number).pipe(count),
+  origin: z.string(),
+  body: column,
+  signature: column,
+  content: column,
+});
+
+/** Times `timeoutMs`, for a statement that carries all shared tables or removes thousands of records. */
+const UPKEEP_PATIENCE = 10;
+/** Between two looks for a server that has taken over. */
+const SUCCESSOR_MS = 5000;
+
+export class PostgresJournal implements Journal {
+  readonly #settings: () => DatabaseSettings;
+  readonly #migrations: readonly Migration[];
+  #open: { readonly session: Session; readonly settings: DatabaseSettings } | undefined;
+  #notice: (() => void) | undefined;
+  /** Monotonic milliseconds. */
+  #seeksAt = 0;
+  /** Another server has taken over from its own. */
+  #deposed: Session | undefined;
+
+  /** Connects when it is first asked, and again after a failure and whenever `settings` returns another object. */
+  constructor(settings: () => DatabaseSettings, migrations: readonly Migration[] = MIGRATIONS) {
+    this.#settings = settings;
+    this.#migrations = migrations;
+  }
+
+  async look(fromVersion: number): Promise<Look> {
+    const { page, ...more } = read(LOOK, await this.#call('reads', 'look', [fromVersion]));
+    if (more.durability === 'asynchronous' && !(await this.#hasFailoverCandidate()))
+      more.durability = 'single';
+    if (more.durability !== 'synchronous') this.#seekSuccessor();
+    return { ...this.#served(page), ...more };
+  }
+
+  async #hasFailoverCandidate(): Promise<boolean> {
+    const { session, settings } = this.#open!;
+    const values = [[...WAL_ARCHIVERS, ...(settings.neverPromoted ?? [])]];
+    const row = await session.run('reads', { name: 'candidate', text: HAS_FAILOVER_CANDIDATE, values });
+    return row?.['answer'] !== false;
+  }
+
+  /**
+   * A primary without its standby may have been replaced by it, and goes on answering: a broker that stayed there would hear of
+   * nothing, and be waited for. Nobody waits for this, and when it fails all stays as it is.
+   */
+  #seekSuccessor(): void {
+    const { session, settings } = this.#open!;
+    if (settings.hosts.length === 1 || performance.now() < this.#seeksAt) return;
+    this.#seeksAt = performance.now() + settings.timeoutMs + SUCCESSOR_MS;
+    const seeking = Session.open(settings, settings.timeoutMs).then((primary) => {
+      if (primary.succeeds(session)) this.#deposed = session;
+      primary.close();
+    });
+    void Promise.allSettled([seeking]).then(() => {
+      this.#seeksAt = performance.now() + SUCCESSOR_MS;
+    });
+  }
+
+  async append(appending: Parameters<Journal['append']>[0]): Promise<Page> {
+    const { epoch, from, records, isAtHead, isUrgent, waitsForStandby } = appending;
+    const answer = await this.#call('writes', 'append', [
+      epoch,
+      from.version,
+      Buffer.from(from.root, 'hex'),
+      records.map(({ origin }) => origin),
+      records.map(({ body }) => body),
+      records.map(({ signature }) => signature),
+      isAtHead,
+      isUrgent,
+      waitsForStandby,
+    ]);
+    // A schema that has become newer is told by the next look: here it would say that nothing was done.
+    const { serves: _, ...page } = read(PAGE, answer, 'unknown');
+    return page;
+  }
+
+  async beat({ origin, body, signature }: Signed, isUrgent: boolean): Promise<void> {
+    await this.#call('writes', 'beat', [origin, body, signature, isUrgent]);
+  }
+
+  async rewrite({ epoch, headVersion, cluster, base }: Parameters<Journal['rewrite']>[0]): Promise<void> {
+    const values = [epoch, headVersion, cluster, base.version, Buffer.from(base.root, 'hex')];
+    await this.#aside('writes', 'SELECT lastmile.rewrite($1, $2, $3, $4, $5)', values);
+  }
+
+  async snapshot(): Promise<Snapshot | undefined> {
+    const row = await this.#aside('reads', 'SELECT * FROM lastmile.snapshot', []);
+    if (row === undefined) return undefined;
+    const { version, content, ...statement } = read(SNAPSHOT, row);
+    return { version, statement, content };
+  }
+
+  async putSnapshot({ version, statement, content }: Snapshot): Promise<void> {
+    await this.#aside(
+      'writes',
+      `INSERT INTO lastmile.snapshot VALUES (true, $1, $2, $3, $4, $5) ON CONFLICT (one) DO UPDATE
+       SET (version, origin, body, signature, content) = ($1, $2, $3, $4, $5) WHERE snapshot.version <= $1`,
+      [version, statement.origin, statement.body, statement.signature, content],
+    );
+  }
+
+  async prune(version: number): Promise<void> {
+    await this.#aside('writes', 'SELECT lastmile.prune($1)', [version]);
+  }
+
+  listen(notice: () => void): void {
+    this.#notice = notice;
+  }
+
+  async close(): Promise<void> {
+    this.#open?.session.close();
+  }
+
+  #served({ serves, ...page }: z.output<typeof PAGE>): Page {
+    requireServed(serves, this.#migrations);
+    return page;
+  }
+
+  async #call(effect: 'reads' | 'writes', name: string, values: unknown[]): Promise<unknown> {
+    const settings = this.#settings();
+    if (
+      this.#open?.settings !== settings ||
+      !this.#open.session.isOpen ||
+      this.#open.session === this.#deposed
+    ) {
+      this.#open?.session.close();
+      const session = await this.#connect(settings, settings.timeoutMs);
+      this.#open = { session, settings };
+      await session.listen('lastmile', () => this.#notice?.());
+    }
+    const text = `SELECT lastmile.${name}(${values.map((_, i) => `$${i + 1}`)}) AS answer`;
+    return (await this.#open.session.run(effect, { name, text, values }))?.['answer'];
+  }
+
+  /** On a connection of its own: heartbeats and records do not wait behind it. */
+  async #aside(effect: 'reads' | 'writes', text: string, values: unknown[]): Promise<unknown> {
+    const settings = this.#settings();
+    const session = await this.#connect(settings, settings.timeoutMs * UPKEEP_PATIENCE);
+    return session.run(effect, { text, values }).finally(() => session.close());
+  }
+
+  /** Each time with a look at the schema: the database may be a new one, or one from a backup. */
+  async #connect(settings: DatabaseSettings, limitMs: number): Promise<Session> {
+    const session = await Session.open(settings, limitMs);
+    try {
+      // To whoever has asked for a step, nothing was done.
+      await session.run('reads', { text: migrating(this.#migrations) });
+      const row = await session.run('reads', { text: 'SELECT serves FROM lastmile.schema' });
+      requireServed(row?.['serves'], this.#migrations);
+      return session;
+    } catch (error) {
+      session.close();
+      throw error;
+    }
+  }
+}
+
+function read<T>(form: z.ZodType<T>, answer: unknown, kind: JournalError['kind'] = 'away'): T {
+  const { data, error } = form.safeParse(answer);
+  if (error === undefined) return data;
+  throw new JournalError(kind, 'the shared database has answered what Lastmile does not write', {
+    cause: error,
+  });
+}

@@ -1,0 +1,240 @@
+/** One connection to whichever of a database's servers is its primary. No wait outlasts its limit, whatever the network does. */
+
+import { isIP, Socket } from 'node:net';
+import { type ConnectionOptions, checkServerIdentity, createSecureContext } from 'node:tls';
+import pg from 'pg';
+import { joinHostPort } from '../../../../policy/names/peer-address.ts';
+import { decodeText } from '../../../common/text/decode.ts';
+import { readBytes, readText } from '../../../common/text/read-file.ts';
+import { JournalError } from '../journal.ts';
+
+interface TlsSettings {
+  /** Undefined: Node's roots. */
+  readonly caFile: string | undefined;
+  /** The name expected in the server's certificate. Undefined: the host. */
+  readonly serverName?: string | undefined;
+  /** Verifies only the chain, as libpq's `verify-ca` does. */
+  readonly skipsNameCheck?: boolean;
+  readonly client?: { readonly certificateFile: string; readonly keyFile: string } | undefined;
+}
+
+/** All files are read at each connection. */
+export interface DatabaseSettings {
+  readonly hosts: readonly { readonly host: string; readonly port: number }[];
+  readonly name: string;
+  readonly user: string;
+  readonly passwordFile: string | undefined;
+  /** Undefined: plain TCP. */
+  readonly tls: TlsSettings | undefined;
+  /** Application or slot names of WAL receivers that are not fail-over candidates. */
+  readonly neverPromoted?: readonly string[];
+  readonly timeoutMs: number;
+}
+
+/** SQLSTATE of errors that end a statement before its commit: syntax and rights, constraints, read-only, lock not had. */
+const ROLLED_BACK = /^(42|3F|23|25006|55P03)/;
+
+/** The journal detects a fail-over or a restore with these functions. Some managed services withhold them. */
+const REQUIRED_FUNCTIONS = {
+  pg_control_system: 'pg_control_system()',
+  pg_current_wal_lsn: 'pg_current_wal_lsn()',
+  pg_walfile_name: 'pg_walfile_name(pg_current_wal_lsn())',
+};
+
+export class Session {
+  readonly #socket = new Socket();
+  readonly #client: pg.Client;
+  readonly #address: string;
+  readonly #limitMs: number;
+  /** 0: it is a standby. */
+  #timeline = 0;
+
+  private constructor(config: pg.ClientConfig, limitMs: number) {
+    this.#address = joinHostPort(config.host!, config.port!);
+    this.#limitMs = limitMs;
+    this.#client = new pg.Client({ ...config, stream: () => this.#socket });
+    // What is under way is told by its own promise.
+    this.#client.on('error', () => this.#socket.destroy());
+  }
+
+  /**
+   * Asks all servers at once. Of two that take writes, the one that was promoted later counts.
+   *
+   * @param limitMs for each statement
+   * @throws JournalError
+   */
+  static async open(settings: DatabaseSettings, limitMs: number): Promise<Session> {
+    const { hosts, name: database, user, timeoutMs } = settings;
+    const { password, tlsFor } = await readCredentials(settings);
+    const sessions = hosts.map(
+      ({ host, port }) =>
+        new Session(
+          {
+            host,
+            port,
+            database,
+            user,
+            // A function, so that an empty one is not made up for from the environment.
+            password: () => password,
+            ssl: tlsFor?.(host) ?? false,
+            application_name: 'lastmile',
+          },
+          limitMs,
+        ),
+    );
+    const tries = await Promise.allSettled(
+      sessions.map((session) => session.#within(timeoutMs, session.#connect())),
+    );
+    const [primary] = sessions
+      .filter((session) => session.isOpen && session.#timeline > 0)
+      .toSorted((one, other) => other.#timeline - one.#timeline);
+    for (const session of sessions) if (session !== primary) session.close();
+    if (primary !== undefined) return primary;
+    const findings = tries.map(
+      (tried, i) =>
+        `${sessions[i]!.#address}: ${tried.status === 'rejected' ? wordsOf(tried.reason) : 'a standby'}`,
+    );
+    throw new JournalError('away', `the shared database cannot be reached (${findings.join('; ')})`);
+  }
+
+  async #connect(): Promise<void> {
+    await this.#client.connect();
+    // Nothing rests on the defaults of the server or the role. A lock is given up before this side gives the statement up, and
+    // the server ends a connection whose other end has gone.
+    const { rows } = await this.#client
+      .query<{ timeline: string }>(
+        `SELECT set_config('search_path', 'pg_catalog', false),
+         set_config('default_transaction_isolation', 'read committed', false), set_config('synchronous_commit', 'local', false),
+         set_config('statement_timeout', $1, false), set_config('lock_timeout', $2, false), set_config('jit', 'off', false),
+         set_config('tcp_keepalives_idle', '5', false), set_config('tcp_keepalives_interval', '1', false),
+         set_config('tcp_keepalives_count', '5', false),
+         CASE WHEN pg_is_in_recovery() THEN '0' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END AS timeline,
+         pg_control_system()`,
+        [this.#limitMs, Math.ceil(this.#limitMs / 2)],
+      )
+      .catch(async (error: unknown) => {
+        if (error instanceof pg.DatabaseError) await this.#requireFunctions();
+        throw error;
+      });
+    this.#timeline = Number.parseInt(rows[0]!.timeline, 16);
+  }
+
+  /** Names the first function that the server refuses. The server's own message may not. */
+  async #requireFunctions(): Promise<void> {
+    for (const [name, call] of Object.entries(REQUIRED_FUNCTIONS))
+      await this.#client.query(`SELECT ${call}`).catch((cause: unknown) => {
+        if (!(cause instanceof pg.DatabaseError)) throw cause;
+        throw new Error(
+          `the server refuses ${name}(), which Lastmile needs (see "Managed PostgreSQL" in deploy/cluster.md): ${cause.message}`,
+          { cause },
+        );
+      });
+  }
+
+  /** Whether its server was promoted later than that of the other. */
+  succeeds(other: Session): boolean {
+    return this.#timeline > other.#timeline;
+  }
+
+  get isOpen(): boolean {
+    return !this.#socket.destroyed;
+  }
+
+  /**
+   * One round trip, and one transaction. After a failure the session is closed.
+   *
+   * @param name under which the server keeps it prepared
+   * @returns the first row
+   * @throws JournalError
+   */
+  async run(
+    effect: 'reads' | 'writes',
+    statement: { readonly name?: string; readonly text: string; readonly values?: unknown[] },
+  ): Promise<Readonly<Record<string, unknown>> | undefined> {
+    try {
+      return (await this.#within(this.#limitMs, this.#client.query(statement))).rows[0];
+    } catch (cause) {
+      this.close();
+      const isUndone = cause instanceof pg.DatabaseError && ROLLED_BACK.test(cause.code ?? '');
+      throw new JournalError(
+        effect === 'reads' || isUndone ? 'away' : 'unknown',
+        `the shared database has failed (${this.#address}: ${wordsOf(cause)})`,
+        { cause },
+      );
+    }
+  }
+
+  /** @throws JournalError */
+  async listen(channel: string, notice: () => void): Promise<void> {
+    this.#client.on('notification', notice);
+    await this.run('reads', { text: `LISTEN ${pg.escapeIdentifier(channel)}` });
+  }
+
+  async #within<T>(limitMs: number, work: Promise<T>): Promise<T> {
+    const late = Promise.withResolvers<never>();
+    // Not in the timer itself: after a long turn of the event loop the answer may be there, and not read yet.
+    const timer = setTimeout(
+      () => setImmediate(late.reject, new Error(`no answer within ${limitMs} ms`)),
+      limitMs,
+    );
+    try {
+      return await Promise.race([work, late.promise]);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** Says goodbye, so that the server's log stays quiet, and waits for nothing. */
+  close(): void {
+    if (!this.isOpen) return;
+    void Promise.allSettled([this.#client.end()]);
+    this.#socket.destroy();
+  }
+}
+
+/** @throws JournalError */
+async function readCredentials({ passwordFile: file, tls }: DatabaseSettings) {
+  try {
+    const text = file === undefined ? '' : decodeText(await readBytes(file), file, 'refuse');
+    return { password: text.replace(/\n+$/, ''), tlsFor: tls && (await readTls(tls)) };
+  } catch (cause) {
+    throw new JournalError('away', `the shared database cannot be logged into: ${wordsOf(cause)}`, { cause });
+  }
+}
+
+async function readTls(tls: TlsSettings): Promise<(host: string) => ConnectionOptions> {
+  const { caFile, serverName, skipsNameCheck, client } = tls;
+  // Cloud SQL's common name, PROJECT:INSTANCE, is not a host name, so Node never matches it.
+  const isInstanceName = serverName?.includes(':') === true && isIP(serverName) === 0;
+  const ca = caFile && (await readText(caFile));
+  // Node would trust its default roots instead of an empty file.
+  if (ca?.includes('CERTIFICATE-----') === false) throw new Error(`${caFile} contains no PEM certificate`);
+  const pair = client && {
+    cert: await readText(client.certificateFile),
+    key: await readText(client.keyFile),
+  };
+  try {
+    const secureContext = createSecureContext({ ca, ...pair });
+    return (host) => ({
+      secureContext,
+      rejectUnauthorized: true,
+      checkServerIdentity: (_, certificate) =>
+        skipsNameCheck === true || (isInstanceName && certificate.subject?.CN === serverName)
+          ? undefined
+          : checkServerIdentity(serverName ?? host, certificate),
+    });
+  } catch (cause) {
+    throw new Error(
+      `${client?.certificateFile} and ${client?.keyFile} are not a PEM certificate and its key: ${wordsOf(cause)}`,
+      { cause },
+    );
+  }
+}
+
+/** The server chooses them, and they reach terminals and logs. */
+function wordsOf(error: unknown): string {
+  const { message, code } = error as NodeJS.ErrnoException;
+  return String(message || code)
+    .slice(0, 300)
+    .replaceAll(/\p{C}/gu, ' ');
+}

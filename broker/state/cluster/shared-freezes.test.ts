@@ -1,0 +1,98 @@
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { RestrictionWrites } from '../restriction-writes.ts';
+import type { FreezeRow } from '../tables/freeze-rows.ts';
+import { SharedFreezes } from './shared-freezes.ts';
+
+function brokerOf(member: MemoryMember) {
+  const writes = new RestrictionWrites();
+  const sent = { times: 0 };
+  const sending = { wasHeldUp: member.cluster.unsentCount > 0, onSent: () => void sent.times++ };
+  return {
+    ...member,
+    writes,
+    sent,
+    freezes: new SharedFreezes(member.store, member.cluster, writes, sending),
+  };
+}
+type Broker = ReturnType<typeof brokerOf>;
+
+let all: MemoryCluster;
+let a: Broker;
+let b: Broker;
+beforeEach(async () => {
+  all = new MemoryCluster(['a', 'b']);
+  [a, b] = (await all.startAll()).map(brokerOf) as [Broker, Broker];
+});
+afterEach(() => all[Symbol.asyncDispose]());
+
+const row = (by = 'alice'): FreezeRow => ({ kind: 'rule', subject: 'r', reason: 'drill', by, since: 'now' });
+const holds = ({ freezes }: Broker) => freezes.isFrozen('rule', 'r') && freezes.rules.has('r');
+const inTouch = (one: Broker) =>
+  once(one, () => one.cluster.obstacle === undefined && one.cluster.unsentCount === 0);
+
+test('holds here before the journal has it, at the other once that has confirmed, and is lifted there for both', async () => {
+  const freezing = a.freezes.put(row());
+  expect(holds(a)).toBe(true);
+  await freezing;
+  await a.cluster.confirmed(4000);
+  expect(holds(b)).toBe(true);
+  expect(await b.freezes.lift(b.freezes.get('rule', 'r')!)).toBe(true);
+  await a.cluster.catchUp();
+  expect([a, b].map(holds)).toEqual([false, false]);
+  expect([a.freezes.rules.size, a.sent.times]).toEqual([0, 0]);
+});
+
+test.each([true, false])(
+  'a freeze outlasts the lifting of an older one (lifting first: %s)',
+  async (isLiftingFirst) => {
+    await a.freezes.put(row());
+    await b.cluster.catchUp();
+    const older = b.freezes.get('rule', 'r')!;
+    const steps = [() => b.freezes.lift(older), () => a.freezes.put(row('bob'))];
+    await Promise.all((isLiftingFirst ? steps : steps.toReversed()).map((step) => step()));
+    for (const one of [a, b]) await one.cluster.catchUp();
+    expect([a, b].map(({ freezes }) => freezes.list())).toEqual([[row('bob')], [row('bob')]]);
+    expect(await b.freezes.lift(older)).toBe(false);
+  },
+);
+
+test('without the database it holds here, over a restart too, cannot be lifted, and spreads later', async () => {
+  a.line.isCut = true;
+  await a.freezes.put(row());
+  await expect(a.freezes.lift(row())).rejects.toMatchObject({ reason: 'STATE_UNAVAILABLE' });
+  expect([a, b].map(holds)).toEqual([true, false]);
+  await all.stop(a);
+  const journal = Object.assign(all.database.connect(), { isCut: true });
+  a = brokerOf(await all.start('a', { store: a.store, journal }));
+  expect([holds(a), a.freezes.isUnsent(row()), a.sent.times]).toEqual([true, true, 0]);
+  journal.isCut = false;
+  await once(b, () => holds(b));
+  await once(a, () => a.sent.times === 1);
+  expect(holds(a)).toBe(true);
+});
+
+test('what could not be sent at first is not written again after another broker has lifted it', async () => {
+  a.line.isCut = true;
+  await a.freezes.put(row());
+  a.line.isCut = false;
+  await once(b, () => holds(b));
+  await inTouch(a);
+  await b.freezes.lift(row());
+  await a.writes.settle();
+  for (const one of [a, b]) await one.cluster.catchUp();
+  expect([a, b].map(holds)).toEqual([false, false]);
+});
+
+test('a lifting whose outcome is not known leaves it in force, and the journal decides', async () => {
+  await a.freezes.put(row());
+  a.line.mishap = 'held up';
+  await expect(a.freezes.lift(row())).rejects.toMatchObject({ performed: 'unknown' });
+  expect(holds(a)).toBe(true);
+  a.line.deliver();
+  a.line.isCut = false;
+  await once(a, () => !holds(a));
+  await a.writes.settle();
+  await b.cluster.catchUp();
+  expect([a, b].map(holds)).toEqual([false, false]);
+});

@@ -1,0 +1,68 @@
+/** The content of a snapshot: the state's own file without what is this broker's alone, compressed with gzip. */
+
+import { readFile, writeFile } from 'node:fs/promises';
+import { promisify } from 'node:util';
+import { gunzip, gzip } from 'node:zlib';
+import { removeStateCopy, StateError, StateStore } from '../sqlite/database.ts';
+import type { Position } from './journal.ts';
+import { OWN_TABLES } from './ports.ts';
+import { Replica } from './replica.ts';
+
+/** @param file for the time that it takes, in a directory that nobody else can read */
+export async function takeSnapshot(
+  { store }: Replica,
+  file: string,
+): Promise<{ readonly position: Position; readonly content: Uint8Array }> {
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => removeStateCopy(file));
+  await store.copyTo(file);
+  const copy = cleanup.adopt(new StateStore(file), (open) => open.close());
+  const { position } = new Replica(copy);
+  // What is deleted is overwritten with zeros, which take no room once compressed.
+  copy.sql('PRAGMA secure_delete = ON').run();
+  copy.sql('PRAGMA synchronous = OFF').run();
+  for (const table of Object.keys(OWN_TABLES))
+    if (table !== 'written_by') copy.sql(`DELETE FROM ${table}`).run();
+  copy.close();
+  return { position, content: await promisify(gzip)(await readFile(file)) };
+}
+
+/**
+ * Replaces all shared tables, or none. To be called with content that a broker of the cluster has signed, and no other.
+ *
+ * @throws StateError when it is of a newer version, or lacks records that this state has
+ */
+export async function installSnapshot(
+  replica: Replica,
+  file: string,
+  snapshot: { readonly cluster: string; readonly position: Position; readonly content: Uint8Array },
+): Promise<void> {
+  const { store } = replica;
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => removeStateCopy(file));
+  await removeStateCopy(file);
+  await writeFile(file, await promisify(gunzip)(snapshot.content), { mode: 0o600, flag: 'wx' });
+  // Brings it to this version's schema.
+  new StateStore(file).close();
+  store.sql('ATTACH ? AS snapshot').run(file);
+  cleanup.defer(() => void store.sql('DETACH snapshot').run());
+  const ahead = store
+    .sql(
+      `SELECT origin FROM main.cluster_origin AS ours WHERE number >
+       coalesce((SELECT number FROM snapshot.cluster_origin WHERE origin = ours.origin), 0)`,
+    )
+    .get();
+  if (ahead !== undefined)
+    throw new StateError(
+      `the cluster has gone on without what this broker has seen of ${ahead['origin']}: see deploy/runbooks/database-restored.md`,
+    );
+  store.transaction(() =>
+    store.applying(() => {
+      for (const table of [...replica.sharedTables(), 'sqlite_sequence']) {
+        store.sql(`DELETE FROM main.${table}`).run();
+        store.sql(`INSERT INTO main.${table} SELECT * FROM snapshot.${table}`).run();
+      }
+      replica.beginAt(snapshot.cluster, snapshot.position);
+    }),
+  );
+}

@@ -1,0 +1,125 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { EncryptionRows } from '../tables/encryption-rows.ts';
+import { FreezeRows } from '../tables/freeze-rows.ts';
+import { KeyRows, type KeyVersionRow } from '../tables/key-rows.ts';
+import { LogRows } from '../tables/log-rows.ts';
+import { TokenRows } from '../tables/token-rows.ts';
+import { StateError, StateStore } from './database.ts';
+
+let directory: string;
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-state-'));
+});
+afterEach(() => rmSync(directory, { recursive: true }));
+
+const row: KeyVersionRow = {
+  name: 'payments/jwt',
+  version: 1,
+  purpose: 'sign',
+  algorithms: ['RS256', 'PS256'],
+  spec: '{"type":"rsa","modulusBits":2048}',
+  state: 'active',
+  stateSince: '2026-11-21T00:00:00.000Z',
+  compromisedAt: '',
+  createdAt: '2026-11-21T00:00:00.000Z',
+  provenance: 'replicated',
+  verify: 'always',
+  decryptOnly: false,
+  rawSigning: true,
+  madeWith: 2,
+  objects: [
+    {
+      tokenSerial: 'a',
+      ckaId: '01',
+      publicKey: new Uint8Array([1, 2]),
+      proof: new Uint8Array(),
+      takenOffAt: '',
+    },
+    {
+      tokenSerial: 'b',
+      ckaId: '01',
+      publicKey: new Uint8Array([1, 2]),
+      proof: new Uint8Array([9]),
+      takenOffAt: '2026-11-22T00:00:00.000Z',
+    },
+  ],
+};
+
+describe('state store', () => {
+  it('keeps keys, counts, freezes and attempts across a restart', () => {
+    const file = join(directory, 'state.db');
+    const first = new StateStore(file);
+    new KeyRows(first).insert(row);
+    expect(new EncryptionRows(first).reserve('k', 1, 65_536, 2 ** 32)).toBe(65_536);
+    expect(new EncryptionRows(first).reserve('k', 1, 65_536, 2 ** 32)).toBe(131_072);
+    new FreezeRows(first).put({ kind: 'key', subject: 'payments/jwt', reason: 'x', by: 'me', since: 'now' });
+    new TokenRows(first).beginLogin('a', 'file:pin', false);
+    first.close();
+    const second = new StateStore(file);
+    expect(new KeyRows(second).all()).toEqual([row]);
+    expect(new EncryptionRows(second).reserved('k', 1)).toBe(131_072);
+    expect(new FreezeRows(second).all()).toHaveLength(1);
+    expect(new TokenRows(second).lastLogin('a', 'file:pin')?.outcome).toBe('unfinished');
+    second.close();
+  });
+
+  it('refuses a second broker on the same file', () => {
+    const file = join(directory, 'state.db');
+    const first = new StateStore(file);
+    expect(() => new StateStore(file)).toThrow(StateError);
+    first.close();
+  });
+
+  it('refuses the same version twice and leaves nothing of it behind', () => {
+    const store = new StateStore(join(directory, 'state.db'));
+    new KeyRows(store).insert(row);
+    expect(() =>
+      new KeyRows(store).insert({ ...row, objects: [{ ...row.objects[0]!, tokenSerial: 'c' }] }),
+    ).toThrow();
+    expect(new KeyRows(store).all()).toEqual([row]);
+    store.close();
+  });
+
+  it('refuses an object a second owner, whatever the key is called', () => {
+    const store = new StateStore(join(directory, 'state.db'));
+    new KeyRows(store).insert(row);
+    expect(() => new KeyRows(store).insert({ ...row, name: 'another', objects: [row.objects[1]!] })).toThrow(
+      'UNIQUE',
+    );
+    expect(new KeyRows(store).all()).toEqual([row]);
+    store.close();
+  });
+
+  it('N15: of a newer version is not touched, and what to do is said', () => {
+    const file = join(directory, 'state.db');
+    new StateStore(file).close();
+    const newer = new DatabaseSync(file);
+    newer.exec('PRAGMA user_version = 1000');
+    newer.close();
+    expect(() => new StateStore(file)).toThrow(/newer version of Lastmile.*: run that version, or put back/);
+  });
+
+  it('keeps the first finding about a token until it is cleared, and the newest tree that was signed', () => {
+    const file = join(directory, 'state.db');
+    const first = new StateStore(file);
+    new TokenRows(first).putFinding('a', 'wrong bytes');
+    new TokenRows(first).putFinding('a', 'something else');
+    new LogRows(first).putSignedTree('log.example', 7, 'seven');
+    new LogRows(first).putSignedTree('log.example', 5, 'five');
+    first.close();
+    const second = new StateStore(file);
+    expect([new TokenRows(second).finding('a'), new TokenRows(second).finding('b')]).toEqual([
+      'wrong bytes',
+      undefined,
+    ]);
+    expect(new LogRows(second).signedTree('log.example')).toEqual({ treeSize: 7, rootHash: 'seven' });
+    expect(new LogRows(second).signedTree('other.example')).toBeUndefined();
+    new TokenRows(second).clearFinding('a');
+    expect(new TokenRows(second).finding('a')).toBeUndefined();
+    second.close();
+  });
+});

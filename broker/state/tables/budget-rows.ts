@@ -1,0 +1,102 @@
+/** What was used of budgets that never come back: a row for each limit and whom it counts, in the broker's own SQLite file. */
+
+import type { StateStore } from '../sqlite/database.ts';
+import type { Port } from '../sqlite/port.ts';
+
+/** They are taken as `Claim`s. */
+export type BudgetStore = Port<Pick<BudgetRows, 'used' | 'all' | 'raise'>>;
+
+interface BudgetUse {
+  readonly counter: string;
+  readonly subject: string;
+  readonly amount: number;
+}
+
+export interface BudgetClaim extends BudgetUse {
+  readonly kind: 'budget';
+  /** All that the subject may ever use. */
+  readonly max: number;
+  /** Subjects that the counter may have. */
+  readonly maxSubjects: number;
+}
+
+export class BudgetRows {
+  readonly #store: StateStore;
+
+  constructor(store: StateStore) {
+    this.#store = store;
+  }
+
+  /** Undefined when nothing was ever used. */
+  used(counter: string, subject: string): number | undefined {
+    const row = this.#store
+      .sql('SELECT used FROM limit_budget WHERE counter = ? AND subject = ?')
+      .get(counter, subject);
+    return row === undefined ? undefined : (row as { used: number }).used;
+  }
+
+  all(): BudgetUse[] {
+    return this.#store
+      .sql('SELECT counter, subject, used FROM limit_budget')
+      .all()
+      .map((row) => ({
+        counter: String(row.counter),
+        subject: String(row.subject),
+        amount: Number(row.used),
+      }));
+  }
+
+  /** Within a transaction. What keeps it from being taken; undefined: it is. */
+  take(claim: BudgetClaim): 'used-up' | 'too-many-subjects' | undefined {
+    const { counter, subject, amount, max, maxSubjects } = claim;
+    if (this.#store.sql('SELECT 1 FROM limit_spent WHERE counter = ?').get(counter) !== undefined)
+      return 'used-up';
+    const used = this.used(counter, subject);
+    if (used === undefined && this.#subjects(counter) >= maxSubjects) return 'too-many-subjects';
+    if ((used ?? 0) + amount > max) return 'used-up';
+    if (amount > 0) this.#add(claim);
+    return undefined;
+  }
+
+  /** For every subject and for good, whatever `max` becomes. */
+  spend(counter: string): void {
+    this.#store.sql('INSERT INTO limit_spent VALUES (?) ON CONFLICT DO NOTHING').run(counter);
+  }
+
+  giveBack({ counter, subject, amount }: BudgetUse): void {
+    this.#add({ counter, subject, amount: -amount });
+  }
+
+  #add({ counter, subject, amount }: BudgetUse): void {
+    this.#store
+      .sql(
+        `INSERT INTO limit_budget (counter, subject, used) VALUES (?, ?, max(0, ?))
+         ON CONFLICT DO UPDATE SET used = max(0, used + ?)`,
+      )
+      .run(counter, subject, amount, amount);
+  }
+
+  #subjects(counter: string): number {
+    const row = this.#store
+      .sql('SELECT count(*) AS subjects FROM limit_budget WHERE counter = ?')
+      .get(counter);
+    return (row as { subjects: number }).subjects;
+  }
+
+  /** Never lowers one. How many it raised. */
+  raise(totals: Iterable<BudgetUse>): number {
+    return this.#store.transaction(() => {
+      let raised = 0;
+      for (const { counter, subject, amount } of totals) {
+        const { changes } = this.#store
+          .sql(
+            `INSERT INTO limit_budget (counter, subject, used) VALUES (?, ?, ?)
+             ON CONFLICT DO UPDATE SET used = excluded.used WHERE used < excluded.used`,
+          )
+          .run(counter, subject, amount);
+        raised += Number(changes);
+      }
+      return raised;
+    });
+  }
+}

@@ -1,0 +1,251 @@
+/**
+ * The values that guards have seen, in the broker's own SQLite file. What is in here may have been signed.
+ *
+ * A number takes some 60 bytes, and only the last few are kept; a value that may be signed once takes some 90 bytes,
+ * for ever.
+ */
+
+import type { StateStore } from '../sqlite/database.ts';
+import type { Port } from '../sqlite/port.ts';
+import { LogRows } from './log-rows.ts';
+
+/** A guard's value as the log knows it: a number, or the SHA-256 of a text. */
+export type GuardValue = {
+  readonly guard: string;
+} & (
+  | { readonly kind: 'monotonic'; readonly value: bigint }
+  | { readonly kind: 'unique'; readonly hash: Uint8Array }
+);
+
+/**
+ * A value for exactly one content, given as its SHA-256. A number has to be above all that may have been signed with, and
+ * any value is let through once more for the identical content.
+ */
+export type GuardClaim = GuardValue & {
+  readonly key: string;
+  readonly content: Uint8Array;
+} & (
+    | {
+        readonly kind: 'monotonic';
+        /** A number that was signed with, or may have been: those below it are not needed any more. */
+        readonly signed: bigint | undefined;
+      }
+    /** How many values the guard may remember for the key. */
+    | { readonly kind: 'unique'; readonly maxValues: number }
+  );
+
+/** What entries of the log tell of one use. */
+export interface LoggedGuards {
+  readonly key: string;
+  readonly guards: readonly GuardValue[];
+  /** SHA-256 of what was signed, where the entry has it: nothing else may be tried again with these values. */
+  readonly content?: Uint8Array | undefined;
+}
+
+/** Where one guard stands for one key. */
+export interface GuardHead {
+  readonly guard: string;
+  readonly key: string;
+  readonly kind: GuardValue['kind'];
+  readonly count: number;
+  /** Of a `monotonic` guard that has one. */
+  readonly highest: bigint | undefined;
+}
+
+/** All values that guards have seen, for whoever holds them against the log. They are taken as `Claim`s. */
+export type GuardStore = Port<Pick<GuardRows, 'progress' | 'absorb' | 'heads'>>;
+
+const UNKNOWN_CONTENT = new Uint8Array(32);
+
+type History = { readonly id: number; readonly count: number };
+
+interface ContentRow {
+  readonly content: Uint8Array;
+}
+
+export class GuardRows {
+  readonly #store: StateStore;
+
+  constructor(store: StateStore) {
+    this.#store = store;
+  }
+
+  /** Within a transaction. What keeps it from being taken; undefined: it is. */
+  take(claim: GuardClaim): 'not-higher' | 'other-content' | 'too-many-values' | undefined {
+    const { id, count } = this.#history(claim);
+    if (claim.kind === 'monotonic') {
+      const { value, content, signed } = claim;
+      const highest = this.#highest(id);
+      if (highest === undefined || value > highest.value) {
+        this.#putNumber(id, value, content);
+        if (signed !== undefined) this.#deleteNumbersBelow(id, signed);
+        return undefined;
+      }
+      if (value < highest.value || !isSame(highest.content, content)) return 'not-higher';
+    } else {
+      const known = this.#contentOf(id, claim.hash);
+      if (known === undefined) {
+        if (count >= claim.maxValues) return 'too-many-values';
+        this.#putValue(id, claim.hash, claim.content);
+        return undefined;
+      }
+      if (!isSame(known, claim.content)) return 'other-content';
+    }
+    this.#addReservations(id, claim, 1);
+    return undefined;
+  }
+
+  /** A value is free again once all have given it back who took it: with any of the others it may have been signed. */
+  giveBack(claim: GuardClaim): void {
+    const { id } = this.#history(claim);
+    this.#addReservations(id, claim, -1);
+    if (claim.kind === 'monotonic') {
+      this.#store
+        .sql('DELETE FROM guard_number WHERE history = ? AND value = ? AND reservations <= 0')
+        .run(id, claim.value);
+      return;
+    }
+    const { changes } = this.#store
+      .sql('DELETE FROM guard_value WHERE history = ? AND hash = ? AND reservations <= 0')
+      .run(id, claim.hash);
+    this.#store.sql('UPDATE guard_history SET count = count - ? WHERE id = ?').run(changes, id);
+  }
+
+  /** Adds what is lacking of these uses, and notes the progress. How many values that were, of each use. */
+  absorb(uses: readonly LoggedGuards[], progress: number): readonly number[] {
+    return this.#store.transaction(() => {
+      new LogRows(this.#store).putProgress('guards', progress);
+      return uses.map(
+        ({ key, guards, content = UNKNOWN_CONTENT }) =>
+          guards.filter((guard) => this.#absorb({ ...guard, key }, content)).length,
+      );
+    });
+  }
+
+  /** How many values of each use `absorb` would add. */
+  lacking(uses: readonly LoggedGuards[]): readonly number[] {
+    return uses.map(({ key, guards }) => guards.filter((guard) => this.#lacks({ ...guard, key })).length);
+  }
+
+  /** As `absorb`, for brokers that share the values and have a log each. */
+  add(uses: readonly LoggedGuards[]): void {
+    this.#store.transaction(() => {
+      for (const { key, guards, content = UNKNOWN_CONTENT } of uses)
+        for (const guard of guards) this.#absorb({ ...guard, key }, content);
+    });
+  }
+
+  /** Entries of the log that the values are known to agree with. */
+  progress(): number {
+    return new LogRows(this.#store).progress('guards');
+  }
+
+  heads(): readonly GuardHead[] {
+    const statement = this.#store.sql(
+      `SELECT guard, key, kind, count, (SELECT max(value) FROM guard_number WHERE history = id) AS highest
+       FROM guard_history ORDER BY id`,
+    );
+    statement.setReadBigInts(true);
+    const rows = statement.all() as unknown as readonly {
+      guard: string;
+      key: string;
+      kind: GuardValue['kind'];
+      count: bigint;
+      highest: bigint | null;
+    }[];
+    return rows.map(({ guard, key, kind, count, highest }) => ({
+      guard: guard.slice(kind.length + 1),
+      key,
+      kind,
+      count: Number(count),
+      highest: highest ?? undefined,
+    }));
+  }
+
+  #lacks(logged: GuardValue & { readonly key: string }): boolean {
+    const id = this.#find(logged)?.id;
+    if (id === undefined) return true;
+    if (logged.kind === 'unique') return this.#contentOf(id, logged.hash) === undefined;
+    const highest = this.#highest(id);
+    return highest === undefined || highest.value < logged.value;
+  }
+
+  /** Whether it was missing. */
+  #absorb(logged: GuardValue & { readonly key: string }, content: Uint8Array): boolean {
+    const { id } = this.#history(logged);
+    if (logged.kind === 'unique') {
+      if (this.#contentOf(id, logged.hash) !== undefined) return false;
+      this.#putValue(id, logged.hash, content);
+      return true;
+    }
+    const highest = this.#highest(id);
+    if (highest !== undefined && highest.value >= logged.value) return false;
+    this.#putNumber(id, logged.value, content);
+    this.#deleteNumbersBelow(id, logged.value);
+    return true;
+  }
+
+  #find({ guard, key, kind }: Pick<GuardHead, 'guard' | 'key' | 'kind'>): History | undefined {
+    return this.#store
+      .sql('SELECT id, count FROM guard_history WHERE guard = ? AND key = ?')
+      .get(`${kind} ${guard}`, key) as History | undefined;
+  }
+
+  #history(of: Pick<GuardHead, 'guard' | 'key' | 'kind'>): History {
+    const { guard, key, kind } = of;
+    const row =
+      this.#find(of) ??
+      this.#store
+        .sql('INSERT INTO guard_history (guard, key, kind, count) VALUES (?, ?, ?, 0) RETURNING id, count')
+        .get(`${kind} ${guard}`, key, kind);
+    return row as History;
+  }
+
+  #highest(history: number): (ContentRow & { readonly value: bigint }) | undefined {
+    const statement = this.#store.sql(
+      'SELECT value, content FROM guard_number WHERE history = ? ORDER BY value DESC LIMIT 1',
+    );
+    statement.setReadBigInts(true);
+    return statement.get(history) as (ContentRow & { readonly value: bigint }) | undefined;
+  }
+
+  #putNumber(history: number, value: bigint, content: Uint8Array): void {
+    this.#store
+      .sql('INSERT INTO guard_number (history, value, content) VALUES (?, ?, ?)')
+      .run(history, value, content);
+  }
+
+  #deleteNumbersBelow(history: number, value: bigint): void {
+    this.#store.sql('DELETE FROM guard_number WHERE history = ? AND value < ?').run(history, value);
+  }
+
+  #contentOf(history: number, hash: Uint8Array): Uint8Array | undefined {
+    const row = this.#store
+      .sql('SELECT content FROM guard_value WHERE history = ? AND hash = ?')
+      .get(history, hash) as ContentRow | undefined;
+    return row?.content;
+  }
+
+  #putValue(history: number, hash: Uint8Array, content: Uint8Array): void {
+    this.#store
+      .sql('INSERT INTO guard_value (history, hash, content) VALUES (?, ?, ?)')
+      .run(history, hash, content);
+    this.#store.sql('UPDATE guard_history SET count = count + 1 WHERE id = ?').run(history);
+  }
+
+  #addReservations(history: number, claim: GuardClaim, count: number): void {
+    if (claim.kind === 'monotonic') {
+      this.#store
+        .sql('UPDATE guard_number SET reservations = reservations + ? WHERE history = ? AND value = ?')
+        .run(count, history, claim.value);
+    } else {
+      this.#store
+        .sql('UPDATE guard_value SET reservations = reservations + ? WHERE history = ? AND hash = ?')
+        .run(count, history, claim.hash);
+    }
+  }
+}
+
+function isSame(a: Uint8Array, b: Uint8Array): boolean {
+  return Buffer.compare(a, b) === 0;
+}
