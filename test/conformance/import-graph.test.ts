@@ -43,16 +43,16 @@ describe('the import graph', () => {
       ({ from, to }) => to === 'node:child_process' && /^(broker|hsm-adapters)\//.test(from),
     );
     expect(starters.map(({ from }) => from).sort()).toEqual([
+      // The egress process was itself started that way, and may not inspect its descriptors.
+      'broker/api/egress/child/hook.ts',
       // In an approver's own terminal, with what that has.
       'broker/cli/approver/approver-signature.ts',
       // Likewise, in an auditor's.
       'broker/cli/audit/review/linters.ts',
-      // A command runs cp on two of the user's own files.
-      'broker/cli/input/file-attributes.ts',
-      // The courier was started so itself, and may not look at its descriptors.
-      'broker/api/egress/child/hook.ts',
       // As a workload, to show that openssl agrees.
       'broker/cli/demo/demo-client.ts',
+      // A command runs cp on two of the user's own files.
+      'broker/cli/input/file-attributes.ts',
       // Asks git for `lastmile version`, never in a broker.
       'broker/common/telemetry/version.ts',
       // The type alone.

@@ -1,7 +1,7 @@
 /** Records digests of everything that decides: build, Node, configuration, policy, trust bundle, tokens and modules. */
 
 import { createHash } from 'node:crypto';
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -173,7 +173,8 @@ function describeToken(token: TokenAdapter): Record<string, string | boolean> {
 /** SHA-256 over the sorted list of every program file and its digest. */
 function buildDigest(root: string): string {
   const digest = createHash('sha256');
-  for (const directory of SOURCES) {
+  // A build has no `policy/`: that code is in the bundles.
+  for (const directory of SOURCES.filter((name) => existsSync(join(root, name)))) {
     const files = readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
       .filter((file) => /\.(ts|js|proto)$/.test(file) && !file.includes('.test.'))
       .sort();

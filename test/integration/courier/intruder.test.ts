@@ -9,7 +9,7 @@ import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.t
 const INTRUDER = `
 import { execFileSync } from 'node:child_process';
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
-import { connectToParent, dropPrivileges, readChildArguments } from '../../../hsm-adapters/processes/child-side.ts';
+import { connectToParent, dropPrivileges, readChildArguments } from '../../../../hsm-adapters/processes/child-side.ts';
 const { user } = readChildArguments();
 const channel = connectToParent({
   frame(type, id, payload) {

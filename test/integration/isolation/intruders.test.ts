@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -73,12 +73,8 @@ async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
   };
   for (const program of ['intrusions.ts', 'targets.ts'])
     install(program, `hsm-adapters/processes/${program}`, './');
-  install('intruder.ts', PROGRAMS.gateway, '../../../hsm-adapters/processes/');
-  install('intruder.ts', PROGRAMS['publication-gateway'], '../../../../hsm-adapters/processes/');
-  for (const program of [PROGRAMS.verifier, PROGRAMS.fetcher, PROGRAMS['workload-api']])
-    install('intruder.ts', program, '../../../../hsm-adapters/processes/');
-  install('intruder.ts', PROGRAMS.courier, '../../../hsm-adapters/processes/');
-  install('intruder.ts', PROGRAMS['token-worker'], '../../processes/');
+  for (const program of Object.values(PROGRAMS))
+    install('intruder.ts', program, `${relative(dirname(program), 'hsm-adapters/processes')}/`);
 
   const instance = join(base, 'instance');
   const scratch = join(base, 'scratch');
