@@ -3,13 +3,11 @@
  *
  * The text is untrusted until it is accepted: size and depth are bounded while the parser runs, anchors, aliases,
  * tags and directives are refused (no billion laughs, no types by name), and names are strings without duplicates.
- * The `yaml` package says what a text means; `plain-yaml.ts` is a short cut to the same for most texts.
  */
 
 import { Composer, CST, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, type Node, Parser } from 'yaml';
 import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
 import { mayHaveNearMiss, specialIndent, valueNearMiss, withCause } from './near-misses.ts';
-import { type Place, readPlainYaml } from './plain-yaml.ts';
 import { quoteSource, type SourceIssue } from './source-issue.ts';
 
 interface YamlSourceOptions {
@@ -17,6 +15,16 @@ interface YamlSourceOptions {
   readonly file?: string | undefined;
   /** Default 1 MiB. */
   readonly maxBytes?: number | undefined;
+}
+
+/** The position of a value and its children, as offsets in code units. */
+interface Place {
+  readonly at: number | undefined;
+  /** Set for the value of a mapping key. */
+  readonly name: string | undefined;
+  readonly nameAt: number | undefined;
+  /** In document order. */
+  readonly parts: readonly Place[] | undefined;
 }
 
 export type YamlPath = readonly (string | number)[];
@@ -41,9 +49,9 @@ export class YamlSource {
   readonly value: unknown;
   readonly #root: Place;
   readonly #text: string;
-  #lines: LineCounter | undefined;
+  readonly #lines: LineCounter;
 
-  constructor(file: string | undefined, value: unknown, root: Place, text: string, lines?: LineCounter) {
+  constructor(file: string | undefined, value: unknown, root: Place, text: string, lines: LineCounter) {
     this.file = file;
     this.value = value;
     this.#root = root;
@@ -61,7 +69,7 @@ export class YamlSource {
     hints: { at?: 'key' | 'value'; expected?: string | undefined; nearest?: string | undefined } = {},
   ): SourceIssue {
     const offset = this.#offset(path, hints.at ?? 'value');
-    const { line, col } = this.#position(offset);
+    const { line, col } = this.#lines.linePos(offset);
     return {
       file: this.file,
       line: Math.max(line, 1),
@@ -86,7 +94,7 @@ export class YamlSource {
         start += Math.min(offset, value.length);
       else start = this.#offset(path, 'value');
     }
-    const { line, col } = this.#position(start);
+    const { line, col } = this.#lines.linePos(start);
     return {
       file: this.file,
       line: Math.max(line, 1),
@@ -136,11 +144,6 @@ export class YamlSource {
     }
     return offset;
   }
-
-  #position(offset: number): { readonly line: number; readonly col: number } {
-    this.#lines ??= linesOf(this.#text);
-    return this.#lines.linePos(offset);
-  }
 }
 
 function linesOf(text: string): LineCounter {
@@ -185,9 +188,7 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
     );
   }
 
-  const plain = readPlainYaml(text);
-  if (plain !== undefined) return { ok: true, source: new YamlSource(file, plain.value, plain, text) };
-  const parsed = parseWithPackage(text, file);
+  const parsed = parseDocument(text, file);
   const indent = parsed.ok ? undefined : specialIndent(text);
   if (parsed.ok || indent === undefined) return parsed;
   const { line, col } = linesOf(text).linePos(indent.offset);
@@ -202,7 +203,7 @@ function refusing(file: string | undefined): (line: number, column: number, mess
 }
 
 /** Any YAML, and every mistake in it. The text is of bounded size and has no forbidden character. */
-export function parseWithPackage(text: string, file: string | undefined): ParsedYaml {
+function parseDocument(text: string, file: string | undefined): ParsedYaml {
   const refuse = refusing(file);
   const lines = new LineCounter();
   const at = (offset: number, message: string): ParsedYaml => {

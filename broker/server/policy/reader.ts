@@ -48,12 +48,12 @@ const ENTRY = new URL(
   import.meta.url.endsWith('.ts') ? './reader-thread.ts' : './reader-thread.js',
   import.meta.url,
 );
-const MAX_HEAP_MIB = 1024;
+const MAX_HEAP_MIB = 2048;
 /** Parsing makes a tree of short-lived objects many times the size of the text. */
 const YOUNG_HEAP_MIB = 192;
 const LIMIT_MS = 60_000;
 /** So much is read in less time than a thread takes to start. */
-const MAX_BYTES_IN_ONE_GO = 32 * 1024;
+const MAX_BYTES_IN_ONE_GO = 8 * 1024;
 const BYTES_IN_COPY = 64 * 1024;
 
 /**
