@@ -1,44 +1,13 @@
 /** What a policy is asked and what it answers: the words of a decision. */
 
 import type { IdentityFacts } from './names/identity-facts.ts';
+import type { Content, FactsType, Operation } from './operations.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
 import type { Ownership, Tenant } from './tenant.ts';
 
 /** `now`: `nbf` is there, and is the moment of signing. */
 export const JWT_NOT_BEFORE = ['now', 'none'] as const;
 export type JwtNotBefore = (typeof JWT_NOT_BEFORE)[number];
-
-/** What a workload may ask for; a rule's `operations` names these. */
-export const OPERATIONS = [
-  'sign',
-  'verify',
-  'sign-jwt',
-  'sign-certificate',
-  'sign-dsse',
-  'encrypt',
-  'decrypt',
-  're-encrypt',
-  'mac',
-  'verify-mac',
-  'generate-data-key',
-  'random',
-] as const;
-export type Operation = (typeof OPERATIONS)[number];
-
-/** The broker builds what is signed, and rules look at what it says. */
-export const TYPED_OPERATIONS = ['sign-jwt', 'sign-certificate', 'sign-dsse'] as const satisfies Operation[];
-export type TypedOperation = (typeof TYPED_OPERATIONS)[number];
-/** What the facts of a typed operation are called: `request.jwt`. */
-export type FactsType = 'jwt' | 'x509' | 'dsse';
-export const FACTS_TYPE: { readonly [operation in Operation]?: FactsType } = {
-  'sign-jwt': 'jwt',
-  'sign-certificate': 'x509',
-  'sign-dsse': 'dsse',
-};
-
-/** What a request hands in. */
-export const CONTENTS = ['message', 'digest', 'ciphertext', 'plaintext', 'typed', 'none'] as const;
-export type Content = (typeof CONTENTS)[number];
 
 /** Everything a decision about a key use may look at. Plain data; nothing is fetched. */
 export interface KeyUseQuestion {

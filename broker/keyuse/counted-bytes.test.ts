@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { type KeyUseQuestion, OPERATIONS, type Operation, type PolicySet } from '../../policy/decision.ts';
+import type { KeyUseQuestion, PolicySet } from '../../policy/decision.ts';
+import { OPERATIONS, type Operation } from '../../policy/operations.ts';
 import { CertificateFixture, NONE, NOW, ROOT, SELF } from '../../test/fakes/certificate-fixture.ts';
 import {
   API,

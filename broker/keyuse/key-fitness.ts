@@ -1,31 +1,17 @@
 /** Whether a key is for what is asked of it: its purpose, its state and its algorithms. Policy has allowed the use by then. */
 
-import { type Algorithm, type KeyPurpose, parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
-import type { Decision, Operation } from '../../policy/decision.ts';
+import { type Algorithm, parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
+import type { Decision } from '../../policy/decision.ts';
+import type { Operation } from '../../policy/operations.ts';
+import { operationsReturning, PURPOSE_OF } from '../../policy/operations.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
 import type { Reason } from '../proto/reasons.ts';
 import { type Objecting, type Permitted, Refused, type Use } from './use.ts';
 
-/** What a key must have been made for. Random bytes need no key. */
-export const PURPOSE_OF: Readonly<Record<Operation, KeyPurpose | undefined>> = {
-  sign: 'sign',
-  verify: 'sign',
-  'sign-jwt': 'sign',
-  'sign-certificate': 'sign',
-  'sign-dsse': 'sign',
-  encrypt: 'encrypt',
-  'generate-data-key': 'encrypt',
-  decrypt: 'encrypt',
-  're-encrypt': 'encrypt',
-  mac: 'mac',
-  'verify-mac': 'mac',
-  random: undefined,
-};
-
 /** What was made is still read with a key that makes nothing new. */
-const READING: ReadonlySet<Operation> = new Set<Operation>(['verify', 'verify-mac']);
+const READING = operationsReturning('verdict');
 
 type Step = Pick<Use, 'operation' | 'opened'>;
 

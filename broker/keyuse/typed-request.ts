@@ -1,10 +1,9 @@
 /** What a type of typed signing (`broker/keyuse/certificates/issuance/`) makes of a request: sign what you understand. */
 
 import type { Facts } from '../../policy/decision.ts';
+import type { TypedOperation } from '../../policy/operations.ts';
 import type { CertificateSummary } from '../state/tables/certificate-rows.ts';
 import type { Content } from './request-form.ts';
-
-export type TypedOperation = 'sign-jwt' | 'sign-certificate' | 'sign-dsse';
 
 /** What is known once a key version and a token are chosen; asked for again on every attempt. */
 export interface SigningKey {

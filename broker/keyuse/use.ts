@@ -2,7 +2,8 @@
 
 import type { OperationContext } from '../../hsm-adapters/adapter.ts';
 import type { Algorithm } from '../../hsm-adapters/algorithms.ts';
-import type { Circumstances, Decision, Operation } from '../../policy/decision.ts';
+import type { Circumstances, Decision } from '../../policy/decision.ts';
+import type { Operation } from '../../policy/operations.ts';
 import type { Attempt, DigestedContent, EntryValue } from '../audit/entry/entry.ts';
 import type { Failure } from '../common/errors/failure.ts';
 import type { Caller } from '../identity/caller.ts';

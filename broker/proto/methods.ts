@@ -1,9 +1,8 @@
 /**
- * Every method of the public contract and the number it has inside the product's own pipes. A gateway passes
- * request bytes through undecoded, so it needs the names and nothing of the messages.
- *
- * A test compares this table with the .proto files.
+ * The table of RPCs, in the order of the .proto files (a test compares the two). Policy, cluster and tenant code derive
+ * their method lists from it. It imports nothing, because gateways and `policy/` need the names without the messages.
  */
+
 export type ServiceName = 'KeyUse' | 'Attestation' | 'Admin' | 'Audit' | 'Approvals' | 'Health';
 
 export interface Method {
@@ -13,7 +12,7 @@ export interface Method {
   /** gRPC path, `/lastmile.v1.KeyUse/Sign`. */
   readonly path: string;
   readonly streaming: boolean;
-  /** It waits for news, for as long as its caller does: that takes no place which a request could have. */
+  /** A long poll. It does not count against the limit on concurrent requests. */
   readonly isWatch: boolean;
 }
 
@@ -38,114 +37,164 @@ const KEY_USE = [
   'SignDsse',
 ] as const;
 const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
-const ADMIN = [
-  'GetStatus',
-  'ListKeyVersions',
-  'GetKey',
-  'ListKeyConsumers',
-  'CreateKey',
-  'ImportKey',
-  'TakeOffReplicas',
-  'RotateKey',
-  'RotateLogKey',
-  'ListRotations',
-  'PauseRotation',
-  'ResumeRotation',
-  'RollBackRotation',
-  'PlanRotations',
-  'StartRotationPlan',
-  'ListRotationPlans',
-  'PauseRotationPlan',
-  'ResumeRotationPlan',
-  'CancelRotationPlan',
-  'PrepareKeyVersion',
-  'ActivateKeyVersion',
-  'SuspendKeyVersion',
-  'ResumeKeyVersion',
-  'DeactivateKeyVersion',
-  'CompromiseKeyVersion',
-  'GetOutstanding',
-  'RaiseMinDecryptVersion',
-  'LowerMinDecryptVersion',
-  'DestroyKeyVersion',
-  'CreateCsr',
-  'ListCertificates',
-  'RevokeCertificates',
-  'ListTokens',
-  'UnblockToken',
-  'AcceptToken',
-  'DrainToken',
-  'UndrainToken',
-  'ChangePin',
-  'HoldLogins',
-  'ReleaseLogins',
-  'SwapModule',
-  'ListTokenChanges',
-  'ReadmitToken',
-  'GetReadmission',
-  'BindKeyVersion',
-  'ReplenishKey',
-  'Freeze',
-  'Unfreeze',
-  'ListFreezes',
-  'AcceptClock',
-  'RebuildAuditIndex',
-  'AcknowledgeFindings',
-  'UpgradeBroker',
-  'RollBackBroker',
-  'GetUpgrade',
-  'DrainBroker',
-  'SnapshotState',
-  'GoOnWithout',
-  'RewriteJournal',
-  'DiffConfiguration',
-  'ReloadConfiguration',
-  'ListOwners',
-  'GetTenantPolicy',
-  'SetTenantPolicy',
-  'CheckPolicy',
-  'ExplainPolicy',
-  'ReloadPolicy',
-  'GetPolicy',
-  'ListPolicies',
-  'ProposePolicy',
-  'ActivatePolicy',
-  'GetPolicyStage',
-  'AbortPolicyStage',
-] as const;
-const AUDIT = [
-  'Query',
-  'Count',
-  'Tail',
-  'CountUses',
-  'GetEntry',
-  'GetEvidence',
-  'GetAccess',
-  'RecordRelint',
-  'Reconcile',
-  'Export',
-  'GetCheckpoint',
-  'GetProof',
-  'ReadTile',
-] as const;
 
-const APPROVALS = [
-  'List',
-  'Get',
-  'GetAttachment',
-  'Approve',
-  'Reject',
-  'Withdraw',
-  'Watch',
-  'AcceptState',
-] as const;
+/** How the control listener treats a method. */
+export interface ControlTraits {
+  /**
+   * The effect on a cluster. A replicated change waits for the other brokers to confirm it. A broker with a stale replica
+   * refuses every effect but `none` and `restrictive`, because the caller may since have been frozen or lost its role.
+   * - `none`: a read, or a repair that an operator needs to bring a broker back or take it out.
+   * - `local`: changes only this broker.
+   * - `restrictive`: replicated, and only removes access.
+   * - `permissive`: replicated, and a broker that has not seen it yet is still safe.
+   * - `mixed`: replicated, and may do both.
+   */
+  readonly effect: 'none' | 'local' | 'restrictive' | 'permissive' | 'mixed';
+  /**
+   * How a call by a tenant's owner is confined to the tenant. Without it, owners may not call the method.
+   * - `key`: the request's `key` must be the tenant's.
+   * - `open`: the handler applies the role's scope, or the response is public.
+   * - `custom`: by an entry in `api/control/tenants/confinement.ts`.
+   */
+  readonly tenant?: 'key' | 'open' | 'custom';
+  /** A `lifecycle` rule of the policy can require approval for it. */
+  readonly approval?: true;
+}
+
+const ADMIN = {
+  GetStatus: { effect: 'none' },
+  ListKeyVersions: { effect: 'none', tenant: 'custom' },
+  GetKey: { effect: 'none', tenant: 'key' },
+  ListKeyConsumers: { effect: 'none', tenant: 'key' },
+  CreateKey: { effect: 'permissive', tenant: 'custom', approval: true },
+  ImportKey: { effect: 'permissive', approval: true },
+  TakeOffReplicas: { effect: 'mixed' },
+  RotateKey: { effect: 'permissive', tenant: 'key', approval: true },
+  RotateLogKey: { effect: 'permissive', approval: true },
+  ListRotations: { effect: 'none', tenant: 'custom' },
+  PauseRotation: { effect: 'restrictive', tenant: 'key' },
+  ResumeRotation: { effect: 'permissive', tenant: 'key' },
+  RollBackRotation: { effect: 'mixed', tenant: 'key' },
+  PlanRotations: { effect: 'none' },
+  StartRotationPlan: { effect: 'permissive' },
+  ListRotationPlans: { effect: 'none' },
+  PauseRotationPlan: { effect: 'restrictive' },
+  ResumeRotationPlan: { effect: 'permissive' },
+  CancelRotationPlan: { effect: 'restrictive' },
+  PrepareKeyVersion: { effect: 'permissive', tenant: 'key', approval: true },
+  ActivateKeyVersion: { effect: 'permissive', tenant: 'key', approval: true },
+  SuspendKeyVersion: { effect: 'restrictive', tenant: 'key' },
+  ResumeKeyVersion: { effect: 'permissive', tenant: 'key', approval: true },
+  DeactivateKeyVersion: { effect: 'restrictive', tenant: 'key' },
+  CompromiseKeyVersion: { effect: 'restrictive', tenant: 'key' },
+  GetOutstanding: { effect: 'none', tenant: 'key' },
+  RaiseMinDecryptVersion: { effect: 'restrictive', tenant: 'key' },
+  LowerMinDecryptVersion: { effect: 'permissive', tenant: 'key', approval: true },
+  DestroyKeyVersion: { effect: 'mixed', tenant: 'key', approval: true },
+  CreateCsr: { effect: 'local', tenant: 'key' },
+  ListCertificates: { effect: 'none', tenant: 'custom' },
+  RevokeCertificates: { effect: 'restrictive', tenant: 'custom' },
+  ListTokens: { effect: 'none' },
+  UnblockToken: { effect: 'permissive' },
+  AcceptToken: { effect: 'permissive' },
+  DrainToken: { effect: 'restrictive' },
+  UndrainToken: { effect: 'permissive' },
+  ChangePin: { effect: 'permissive' },
+  HoldLogins: { effect: 'restrictive' },
+  ReleaseLogins: { effect: 'permissive' },
+  SwapModule: { effect: 'local' },
+  ListTokenChanges: { effect: 'none' },
+  ReadmitToken: { effect: 'mixed' },
+  GetReadmission: { effect: 'none' },
+  BindKeyVersion: { effect: 'permissive', approval: true },
+  ReplenishKey: { effect: 'permissive' },
+  Freeze: { effect: 'restrictive', tenant: 'custom' },
+  Unfreeze: { effect: 'permissive', tenant: 'custom' },
+  ListFreezes: { effect: 'none', tenant: 'custom' },
+  AcceptClock: { effect: 'local' },
+  RebuildAuditIndex: { effect: 'none' },
+  AcknowledgeFindings: { effect: 'local' },
+  UpgradeBroker: { effect: 'none' },
+  RollBackBroker: { effect: 'none' },
+  GetUpgrade: { effect: 'none' },
+  DrainBroker: { effect: 'none' },
+  SnapshotState: { effect: 'none' },
+  GoOnWithout: { effect: 'none' },
+  RewriteJournal: { effect: 'none' },
+  DiffConfiguration: { effect: 'none' },
+  ReloadConfiguration: { effect: 'none' },
+  ListOwners: { effect: 'none', tenant: 'custom' },
+  GetTenantPolicy: { effect: 'none', tenant: 'custom' },
+  SetTenantPolicy: { effect: 'mixed', tenant: 'custom' },
+  CheckPolicy: { effect: 'none' },
+  ExplainPolicy: { effect: 'none', tenant: 'custom' },
+  ReloadPolicy: { effect: 'mixed' },
+  GetPolicy: { effect: 'none' },
+  ListPolicies: { effect: 'none' },
+  ProposePolicy: { effect: 'permissive' },
+  ActivatePolicy: { effect: 'mixed' },
+  GetPolicyStage: { effect: 'none' },
+  AbortPolicyStage: { effect: 'mixed' },
+} as const satisfies Record<string, ControlTraits>;
+
+const AUDIT = {
+  Query: { effect: 'none', tenant: 'open' },
+  Count: { effect: 'none', tenant: 'open' },
+  Tail: { effect: 'none', tenant: 'open' },
+  CountUses: { effect: 'none', tenant: 'key' },
+  GetEntry: { effect: 'none', tenant: 'open' },
+  GetEvidence: { effect: 'none' },
+  GetAccess: { effect: 'none' },
+  RecordRelint: { effect: 'none' },
+  Reconcile: { effect: 'none' },
+  Export: { effect: 'none' },
+  GetCheckpoint: { effect: 'none', tenant: 'custom' },
+  GetProof: { effect: 'none', tenant: 'open' },
+  ReadTile: { effect: 'none' },
+} as const satisfies Record<string, ControlTraits>;
+
+const APPROVALS = {
+  List: { effect: 'none' },
+  Get: { effect: 'none' },
+  GetAttachment: { effect: 'none' },
+  Approve: { effect: 'permissive' },
+  Reject: { effect: 'restrictive' },
+  Withdraw: { effect: 'restrictive' },
+  Watch: { effect: 'none' },
+  AcceptState: { effect: 'mixed' },
+} as const satisfies Record<string, ControlTraits>;
+
+const CONTROL = { Admin: ADMIN, Audit: AUDIT, Approvals: APPROVALS };
+type Control = typeof CONTROL;
+
+/** The qualified names, such as `Admin.CreateKey`, of the control methods whose traits match `Traits`. */
+export type ControlMethod<Traits> = {
+  [S in keyof Control]: {
+    [M in keyof Control[S] & string]: Control[S][M] extends Traits ? `${S}.${M}` : never;
+  }[keyof Control[S] & string];
+}[keyof Control];
+
+/** By qualified name. */
+export const CONTROL_TRAITS: ReadonlyMap<string, ControlTraits> = new Map(
+  Object.entries(CONTROL).flatMap(([service, methods]) =>
+    Object.entries(methods).map(([name, traits]) => [`${service}.${name}`, traits] as const),
+  ),
+);
+
+/** Lists the control methods that have a trait. */
+export function methodsWith<Trait extends keyof ControlTraits>(
+  trait: Trait,
+): readonly ControlMethod<Record<Trait, unknown>>[] {
+  const names = [...CONTROL_TRAITS].filter(([, traits]) => trait in traits).map(([name]) => name);
+  return names as ControlMethod<Record<Trait, unknown>>[];
+}
 
 export type KeyUseMethod = (typeof KEY_USE)[number];
-export type AdminMethod = (typeof ADMIN)[number];
-export type AuditMethod = (typeof AUDIT)[number];
-export type ApprovalsMethod = (typeof APPROVALS)[number];
+export type AdminMethod = keyof typeof ADMIN;
+export type AuditMethod = keyof typeof AUDIT;
+export type ApprovalsMethod = keyof typeof APPROVALS;
 
-/** What its messages are named by: `<name>Request`, `<name>Response`. Those of the other services, by the method. */
+/** The prefix of each method's `Request` and `Response` messages. Other services use the method's name. */
 export const APPROVALS_MESSAGES: Readonly<Record<ApprovalsMethod, string>> = {
   List: 'ListApprovals',
   Get: 'GetApproval',
@@ -168,16 +217,16 @@ function number(service: ServiceName, names: readonly string[], first: number): 
   }));
 }
 
-/** Numbers are stable within one build only: parent and children always run the same one. */
+/** Numbers are stable within one build only: a broker and its child processes always run the same build. */
 export const METHODS: readonly Method[] = [
   ...number('KeyUse', KEY_USE, 1),
   ...number('Attestation', ATTESTATION, 48),
-  ...number('Admin', ADMIN, 64),
-  ...number('Audit', AUDIT, 192),
-  ...number('Approvals', APPROVALS, 224),
+  ...number('Admin', Object.keys(ADMIN), 64),
+  ...number('Audit', Object.keys(AUDIT), 192),
+  ...number('Approvals', Object.keys(APPROVALS), 224),
 ];
 
-/** grpc.health.v1, on every listener: what load balancers and probes ask. Not in METHODS, which is our own contract. */
+/** grpc.health.v1, served on every listener for load balancers and probes. METHODS holds only Lastmile's own API. */
 export const HEALTH_CHECK: Method = {
   number: 255,
   service: 'Health',

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Operation } from '../decision.ts';
+import type { Operation } from '../operations.ts';
 import { compileExpression, type ExpressionKind } from './expression.ts';
 
 const EVERY: readonly Operation[] = [

@@ -5,22 +5,18 @@
  */
 
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
+import type { EvidenceSource } from '../names/identity-facts.ts';
 import {
   CONTENTS,
   FACTS_TYPE,
   type FactsType,
+  OPERATION_ALGORITHMS,
+  OPERATION_CONTENTS,
   OPERATIONS,
   type Operation,
   TYPED_OPERATIONS,
-} from '../decision.ts';
-import type { EvidenceSource } from '../names/identity-facts.ts';
-import {
-  EVIDENCE_KINDS,
-  KEY_USAGES,
-  OPERATION_ALGORITHMS,
-  OPERATION_CONTENTS,
-  SUBJECT_ATTRIBUTES,
-} from '../schema/vocabulary.ts';
+} from '../operations.ts';
+import { EVIDENCE_KINDS, KEY_USAGES, SUBJECT_ATTRIBUTES } from '../schema/vocabulary.ts';
 
 /** The type of a value, as far as it is known before there is one. */
 export type Shape =

@@ -4,8 +4,9 @@
  * a condition hold that holds for no request.
  */
 
-import type { Facts, FactsType, FactValue } from '../decision.ts';
+import type { Facts, FactValue } from '../decision.ts';
 import { parseInstant } from '../names/instant.ts';
+import type { FactsType } from '../operations.ts';
 import { nearestName, quoteSource } from '../source/source-issue.ts';
 import { type Shape, type TypedFactsShapes, typedShapes } from './fact-shapes.ts';
 

@@ -6,11 +6,11 @@
  * one. What is left out is left out by name, so that a part that is added later has to be thought about here.
  */
 
-import { TYPED_OPERATIONS } from '../decision.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedLifecycleRule } from '../load/load-quorum.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import { isKeyName } from '../names/key-name.ts';
+import { TYPED_OPERATIONS } from '../operations.ts';
 import { GOVERNANCE_RULE, type Quorum } from '../quorum.ts';
 import { matchesPattern, type Pattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';

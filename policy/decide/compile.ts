@@ -1,19 +1,17 @@
 /** Compiles a policy file to decisions that cost the same however many rules there are about others. */
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
-import {
-  type CertificateProfile,
-  type Decision,
-  type ExplainedDecision,
-  type IdentityAtMoment,
-  type JwtNotBefore,
-  type KeyUseQuestion,
-  type MethodDecision,
-  type MethodQuestion,
-  OPERATIONS,
-  type Operation,
-  type OwnRule,
-  type PolicySet,
+import type {
+  CertificateProfile,
+  Decision,
+  ExplainedDecision,
+  IdentityAtMoment,
+  JwtNotBefore,
+  KeyUseQuestion,
+  MethodDecision,
+  MethodQuestion,
+  OwnRule,
+  PolicySet,
 } from '../decision.ts';
 import { type LoadedPolicy, loadPolicy, type PolicyOptions } from '../load/load.ts';
 import { termsByKey } from '../load/load-keys.ts';
@@ -21,11 +19,12 @@ import type { LoadedRole } from '../load/load-roles.ts';
 import { MIN_FRESHNESS_MS } from '../load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { RecentMemo } from '../names/recent-memo.ts';
+import { OPERATION_ALGORITHMS, OPERATIONS, type Operation } from '../operations.ts';
 import { matchesPattern, type Pattern, parseSpiffeIdPattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { DEFAULT_WEIGHT } from '../schema/schema.ts';
-import { OPERATION_ALGORITHMS, roleMethodMatches } from '../schema/vocabulary.ts';
+import { roleMethodMatches } from '../schema/vocabulary.ts';
 import { PolicyError } from '../source/source-issue.ts';
 import { authorityOf } from './authority.ts';
 import {

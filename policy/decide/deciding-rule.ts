@@ -4,10 +4,11 @@
  */
 
 import { ALGORITHMS, currentName } from '../../hsm-adapters/algorithms.ts';
-import type { Decision, KeyUseQuestion, Operation, RuleVerdict } from '../decision.ts';
+import type { Decision, KeyUseQuestion, RuleVerdict } from '../decision.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import { formatDuration } from '../names/duration.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
+import type { Operation } from '../operations.ts';
 import { matchesPattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { quorumWords } from '../rule/quorum-words.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';

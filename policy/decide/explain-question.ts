@@ -1,19 +1,11 @@
 /** Makes the question that a policy is asked out of a request that a person describes. */
 
 import { rehearsedFacts } from '../condition/rehearsed-facts.ts';
-import {
-  type Circumstances,
-  CONTENTS,
-  FACTS_TYPE,
-  type Facts,
-  type FactsType,
-  type KeyUseQuestion,
-  OPERATIONS,
-} from '../decision.ts';
+import type { Circumstances, Facts, KeyUseQuestion } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { parseInstant } from '../names/instant.ts';
+import { CONTENTS, FACTS_TYPE, type FactsType, OPERATION_CONTENTS, OPERATIONS } from '../operations.ts';
 import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
-import { OPERATION_CONTENTS } from '../schema/vocabulary.ts';
 import { parseYamlSource } from '../source/source.ts';
 import { formatSourceIssue } from '../source/source-issue.ts';
 import { readSource } from '../source/source-schema.ts';

@@ -1,7 +1,7 @@
 /** The rules of one policy, indexed by whom and what they are about: the part of compiling that grows with the file. */
 
-import { TYPED_OPERATIONS } from '../decision.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
+import { TYPED_OPERATIONS } from '../operations.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import type { DecidingRule } from './deciding-rule.ts';
 import { RuleAtMoment } from './rule-at-moment.ts';

@@ -3,13 +3,12 @@
  * patterns of both files.
  */
 
-import { OPERATIONS, type Operation, TYPED_OPERATIONS } from '../decision.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { PolicyText } from '../load/policy-text.ts';
+import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
-import { OPERATION_ALGORITHMS } from '../schema/vocabulary.ts';
 import { canonical, listOf, type PartChange } from './diff-parts.ts';
 import { sharedStandIn, standIns } from './stand-in-names.ts';
 

@@ -3,11 +3,11 @@
  * names as `diff-access.ts` does: what is not proven here counts as giving, whatever it comes to.
  */
 
-import { TYPED_OPERATIONS } from '../decision.ts';
 import { rulesOverlap } from '../load/idle-rules.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { PolicyDocument, PolicyText } from '../load/policy-text.ts';
+import { TYPED_OPERATIONS } from '../operations.ts';
 import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
 import { canonical, listOf } from './diff-parts.ts';

@@ -1,11 +1,11 @@
 /** Rules that are right and probably not meant: they never match, or change nothing. Warned about, never refused. */
 
-import { type Limit, type Operation, TYPED_OPERATIONS } from '../decision.ts';
+import type { Limit } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
+import { OPERATION_ALGORITHMS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { matchesPattern, type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { dayOfInstant, opensWithin } from '../rule/windows.ts';
-import { OPERATION_ALGORITHMS } from '../schema/vocabulary.ts';
 import type { Report } from '../source/report.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import type { LoadedRule } from './load-rule.ts';

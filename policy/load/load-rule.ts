@@ -2,10 +2,11 @@
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import { type CompiledExpression, compileExpression, type ExpressionKind } from '../condition/expression.ts';
-import { type Limit, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../decision.ts';
+import type { Limit } from '../decision.ts';
 import { formatDuration, parseDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
 import type { RecentMemo } from '../names/recent-memo.ts';
+import { OPERATIONS, type Operation, operationsReturning, TYPED_OPERATIONS } from '../operations.ts';
 import type { Quorum } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
 import type { IdentityTerms } from '../rule/identity-terms.ts';
@@ -304,7 +305,7 @@ function loadGuards(rule: RuleDocument, path: YamlPath, context: RuleContext): L
 }
 
 /** Operations that nobody can be asked about: they sign nothing, open nothing, and some run without the token. */
-const NEEDS_NOBODY: ReadonlySet<Operation> = new Set(['verify', 'verify-mac', 'random']);
+const NEEDS_NOBODY = operationsReturning('verdict', 'random');
 
 function loadQuorum(
   rule: RuleDocument,

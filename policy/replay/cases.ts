@@ -6,19 +6,12 @@
 import { z } from 'zod';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { rehearsedFacts } from '../condition/rehearsed-facts.ts';
-import {
-  type Circumstances,
-  CONTENTS,
-  FACTS_TYPE,
-  type KeyUseQuestion,
-  OPERATIONS,
-  type Operation,
-} from '../decision.ts';
+import type { Circumstances, KeyUseQuestion } from '../decision.ts';
 import { parseInstant } from '../names/instant.ts';
 import { isKeyName } from '../names/key-name.ts';
+import { CONTENTS, FACTS_TYPE, OPERATION_CONTENTS, OPERATIONS, type Operation } from '../operations.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
-import { OPERATION_CONTENTS } from '../schema/vocabulary.ts';
 import { parseYamlSource, type YamlPath, type YamlSource } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
 import { readSource } from '../source/source-schema.ts';

@@ -1,8 +1,9 @@
 /** Entries of the log as a replay reads them: which request each tells of, and what was recorded of it. */
 
-import { type Circumstances, type KeyUseQuestion, OPERATIONS, type Operation } from '../decision.ts';
+import type { Circumstances, KeyUseQuestion } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { hostOfPeer } from '../names/peer-address.ts';
+import { OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { recordedAttested } from '../schema/identity-schema.ts';
 import { decodeInputs } from './replay-inputs.ts';
 
@@ -43,7 +44,7 @@ type RecordedEntry =
 const OTHER: RecordedEntry = { kind: 'other' };
 /** Refusals that are the policy's; all others come before it or after it. */
 const POLICY_REASONS: ReadonlySet<unknown> = new Set(['POLICY_DENIED', 'RATE_LIMITED', 'APPROVAL_REQUIRED']);
-const TYPED: ReadonlySet<string> = new Set(['sign-jwt', 'sign-certificate', 'sign-dsse']);
+const TYPED: ReadonlySet<string> = new Set(TYPED_OPERATIONS);
 
 /** Reads one entry of the log, parsed as JSON. Never throws: what is not understood is `other`. */
 export function readRecordedEntry(entry: unknown): RecordedEntry {

@@ -8,7 +8,8 @@
  * `expires`: when a JWT or a certificate does, in milliseconds of the Unix epoch.
  */
 
-import { type Circumstances, CONTENTS, type Facts, type FactValue } from '../decision.ts';
+import type { Circumstances, Facts, FactValue } from '../decision.ts';
+import { CONTENTS } from '../operations.ts';
 import { PERSONAL_CLAIMS } from './personal-claims.ts';
 
 /** What may stand in an entry. */

@@ -3,8 +3,9 @@
  * the order of the log; what is kept of them is bounded, however many they are.
  */
 
-import type { KeyUseQuestion, Operation } from '../decision.ts';
+import type { KeyUseQuestion } from '../decision.ts';
 import { subjectIn } from '../names/identity-facts.ts';
+import type { Operation } from '../operations.ts';
 import { RawKeys, type RecordedRequest, readRecordedEntry } from './recorded-entry.ts';
 import { type PlayedDecision, PolicyPlayer, type ReplayedPolicy, whyDenied } from './replay-player.ts';
 

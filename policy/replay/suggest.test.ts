@@ -1,9 +1,9 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compilePolicy } from '../decide/compile.ts';
-import type { Operation } from '../decision.ts';
 import { checkPolicy } from '../load/check.ts';
-import { OPERATION_ALGORITHMS } from '../schema/vocabulary.ts';
+import type { Operation } from '../operations.ts';
+import { OPERATION_ALGORITHMS } from '../operations.ts';
 import { Simulation } from './replay.ts';
 import { encodeInputs } from './replay-inputs.ts';
 import { SuggestionBuilder } from './suggest.ts';

@@ -5,11 +5,11 @@
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import { compilePolicy } from '../decide/compile.ts';
-import { type KeyUseQuestion, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../decision.ts';
+import type { KeyUseQuestion } from '../decision.ts';
 import { subjectIn } from '../names/identity-facts.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
+import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
-import { OPERATION_ALGORITHMS } from '../schema/vocabulary.ts';
 import { RawKeys, readRecordedEntry } from './recorded-entry.ts';
 import { PolicyPlayer } from './replay-player.ts';
 

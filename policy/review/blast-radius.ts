@@ -1,9 +1,10 @@
 /** What the thief of a workload's identity could do in a stretch of time: an upper bound, never an estimate. */
 
 import { burstOf, EXACT_UP_TO } from '../counting/smooth-window.ts';
-import type { Limit, Operation } from '../decision.ts';
+import type { Limit } from '../decision.ts';
 import type { DynamicParts, LoadedRule } from '../load/load-rule.ts';
 import { formatDuration } from '../names/duration.ts';
+import type { Operation } from '../operations.ts';
 import { quorumWords } from '../rule/quorum-words.ts';
 import { isOpenAtInstant } from '../rule/windows.ts';
 import type { Permission } from './permissions.ts';

@@ -1,9 +1,10 @@
 /** Spells a policy out for the keys that exist: which workload may do what with which of them, and by which rules. */
 
 import { compileLoadedPolicy } from '../decide/compile.ts';
-import type { Operation, PolicySet } from '../decision.ts';
+import type { PolicySet } from '../decision.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
+import type { Operation } from '../operations.ts';
 import { matchesPattern } from '../rule/pattern.ts';
 
 /** An operation that some version of a key can do now. */

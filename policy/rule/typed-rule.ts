@@ -1,8 +1,9 @@
 /** What a rule demands of what is signed: declared, so that it can be shown and compared. All of it must hold. */
 
-import type { Circumstances, Facts, JwtNotBefore, Operation } from '../decision.ts';
+import type { Circumstances, Facts, JwtNotBefore } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
 import { matchesText } from '../names/text-pattern.ts';
+import type { Operation } from '../operations.ts';
 
 /** Plain data: it crosses threads. */
 export interface TypedConstraints {

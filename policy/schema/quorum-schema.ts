@@ -1,6 +1,7 @@
 /** `approvers`, `groups`, `lifecycle` and `governance` of a policy file: who has to agree to what. */
 
 import { z } from 'zod';
+import { methodsWith } from '../../broker/proto/methods.ts';
 import { APPROVAL_METHODS } from '../quorum.ts';
 import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
 
@@ -10,18 +11,7 @@ export const MAX_GROUPS = 256;
 const MAX_APPROVALS = 64;
 
 /** Methods of Admin that `lifecycle` can put behind approvals. */
-export const LIFECYCLE_METHODS = [
-  'Admin.CreateKey',
-  'Admin.ImportKey',
-  'Admin.BindKeyVersion',
-  'Admin.RotateKey',
-  'Admin.RotateLogKey',
-  'Admin.PrepareKeyVersion',
-  'Admin.ActivateKeyVersion',
-  'Admin.ResumeKeyVersion',
-  'Admin.LowerMinDecryptVersion',
-  'Admin.DestroyKeyVersion',
-] as const;
+export const LIFECYCLE_METHODS = methodsWith('approval');
 export type LifecycleMethod = (typeof LIFECYCLE_METHODS)[number];
 
 const approverKey = z

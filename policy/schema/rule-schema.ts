@@ -2,8 +2,9 @@
 
 import { z } from 'zod';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
-import { JWT_NOT_BEFORE, OPERATIONS } from '../decision.ts';
+import { JWT_NOT_BEFORE } from '../decision.ts';
 import { ANY_REGION, REGION, REGION_RULE } from '../names/region.ts';
+import { OPERATIONS } from '../operations.ts';
 import { quorum } from './quorum-schema.ts';
 import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';
 import { EVIDENCE_KINDS, STRENGTHS } from './vocabulary.ts';

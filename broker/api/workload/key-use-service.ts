@@ -5,7 +5,6 @@ import { leafHash } from '../../audit/tlog/hash.ts';
 import { asFailure, denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
-import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
 import type { Signed } from '../../keyuse/operations/signing.ts';
 import type { Content } from '../../keyuse/request-form.ts';
@@ -26,6 +25,7 @@ import type { KeyUseHandlers } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 import { wireStatus } from '../wire/status.ts';
 import type { KeyUse } from './key-use.ts';
+import { idempotentOperation, operationHandler } from './operation-handler.ts';
 import { type TypedSources, typedHandlers } from './typed-handlers.ts';
 
 /** What GetReceipt needs of the log. */
@@ -43,55 +43,26 @@ export function keyUseHandlers(
   typed: TypedSources = { profileOf: () => undefined, notBeforeOf: () => 'none', now: Date.now },
 ): Omit<KeyUseHandlers, 'GetTrail'> {
   const log = (leafIndex: number): object => ({ origin: receipts.origin, leafIndex });
-  const onceSign = keyUse.once('Sign');
-  const onceVerify = keyUse.once('Verify');
-  const onceEncrypt = keyUse.once('Encrypt');
-  const onceDecrypt = keyUse.once('Decrypt');
-  const onceReEncrypt = keyUse.once('ReEncrypt');
-  const onceMac = keyUse.once('Mac');
-  const onceVerifyMac = keyUse.once('VerifyMac');
-  const onceDataKey = keyUse.once('GenerateDataKey');
-  const onceRandom = keyUse.once('GenerateRandom');
   const signRequest = message<SignRequest__Output>('SignRequest');
   const signResponse = reply('SignResponse');
   const streamRequest = message<SignStreamRequest__Output>('SignStreamRequest');
   const streamResponse = reply('SignStreamResponse');
 
-  function sign(caller: Caller, call: Call, request: SignRequest__Output): Promise<Signed> {
-    call.waitsForApproval = request.waitForApproval;
-    call.isEmergency = request.emergency;
-    return onceSign(caller, call, request, () =>
-      keyUse.signing.sign(caller, call, {
-        key: request.key,
-        version: request.version,
-        algorithm: request.algorithm,
-        content: contentOf(request),
-        der: isDer(request.signatureFormat),
-      }),
-    );
-  }
+  const sign = idempotentOperation(keyUse, 'Sign', (caller, call, request: SignRequest__Output) =>
+    keyUse.signing.sign(caller, call, {
+      key: request.key,
+      version: request.version,
+      algorithm: request.algorithm,
+      content: contentOf(request),
+      der: isDer(request.signatureFormat),
+    }),
+  );
   const signed = ({ signature, version, leafIndex }: Signed): object => ({
     signature,
     version,
     log: log(leafIndex),
   });
 
-  const verifyRequest = message<VerifyRequest__Output>('VerifyRequest');
-  const verifyResponse = reply('VerifyResponse');
-  const encryptRequest = message<EncryptRequest__Output>('EncryptRequest');
-  const encryptResponse = reply('EncryptResponse');
-  const decryptRequest = message<DecryptRequest__Output>('DecryptRequest');
-  const decryptResponse = reply('DecryptResponse');
-  const reEncryptRequest = message<ReEncryptRequest__Output>('ReEncryptRequest');
-  const reEncryptResponse = reply('ReEncryptResponse');
-  const macRequest = message<MacRequest__Output>('MacRequest');
-  const macResponse = reply('MacResponse');
-  const verifyMacRequest = message<VerifyMacRequest__Output>('VerifyMacRequest');
-  const verifyMacResponse = reply('VerifyMacResponse');
-  const dataKeyRequest = message<GenerateDataKeyRequest__Output>('GenerateDataKeyRequest');
-  const dataKeyResponse = reply('GenerateDataKeyResponse');
-  const randomRequest = message<GenerateRandomRequest__Output>('GenerateRandomRequest');
-  const randomResponse = reply('GenerateRandomResponse');
   const publicKeyRequest = message<GetPublicKeyRequest__Output>('GetPublicKeyRequest');
   const publicKeyResponse = reply('GetPublicKeyResponse');
   const listKeysRequest = message<object>('ListKeysRequest');
@@ -127,9 +98,10 @@ export function keyUseHandlers(
       }
     },
 
-    Verify: async (caller, call, payload) => {
-      const request = verifyRequest.decode(payload);
-      const { valid, version } = await onceVerify(caller, call, request, () =>
+    Verify: operationHandler(
+      keyUse,
+      'Verify',
+      (caller, call, request: VerifyRequest__Output) =>
         keyUse.verification.verify(caller, call, {
           key: request.key,
           version: request.version,
@@ -138,90 +110,68 @@ export function keyUseHandlers(
           signature: request.signature,
           der: isDer(request.signatureFormat),
         }),
-      );
-      return verifyResponse({ valid, version });
-    },
+      ({ valid, version }) => ({ valid, version }),
+    ),
 
-    Encrypt: async (caller, call, payload) => {
-      const request = encryptRequest.decode(payload);
-      call.waitsForApproval = request.waitForApproval;
-      call.isEmergency = request.emergency;
-      const done = await onceEncrypt(caller, call, request, () =>
-        keyUse.encryption.encrypt(caller, call, request),
-      );
-      return encryptResponse({
-        ciphertext: done.ciphertext,
-        version: done.version,
-        log: log(done.leafIndex),
-      });
-    },
+    Encrypt: operationHandler(
+      keyUse,
+      'Encrypt',
+      (caller, call, request: EncryptRequest__Output) => keyUse.encryption.encrypt(caller, call, request),
+      ({ ciphertext, version, leafIndex }) => ({ ciphertext, version, log: log(leafIndex) }),
+    ),
 
-    Decrypt: async (caller, call, payload) => {
-      const request = decryptRequest.decode(payload);
-      call.waitsForApproval = request.waitForApproval;
-      call.isEmergency = request.emergency;
-      const done = await onceDecrypt(caller, call, request, () =>
-        keyUse.encryption.decrypt(caller, call, request),
-      );
-      return decryptResponse({
-        ...(await plaintextFor(caller, done.plaintext)),
-        version: done.version,
-        log: log(done.leafIndex),
-      });
-    },
+    Decrypt: operationHandler(
+      keyUse,
+      'Decrypt',
+      (caller, call, request: DecryptRequest__Output) => keyUse.encryption.decrypt(caller, call, request),
+      async ({ plaintext, version, leafIndex }, caller) => ({
+        ...(await plaintextFor(caller, plaintext)),
+        version,
+        log: log(leafIndex),
+      }),
+    ),
 
-    ReEncrypt: async (caller, call, payload) => {
-      const request = reEncryptRequest.decode(payload);
-      call.waitsForApproval = request.waitForApproval;
-      call.isEmergency = request.emergency;
-      const done = await onceReEncrypt(caller, call, request, () =>
-        keyUse.encryption.reEncrypt(caller, call, request),
-      );
-      return reEncryptResponse({
-        ciphertext: done.ciphertext,
-        version: done.version,
-        log: log(done.leafIndex),
-      });
-    },
+    ReEncrypt: operationHandler(
+      keyUse,
+      'ReEncrypt',
+      (caller, call, request: ReEncryptRequest__Output) => keyUse.encryption.reEncrypt(caller, call, request),
+      ({ ciphertext, version, leafIndex }) => ({ ciphertext, version, log: log(leafIndex) }),
+    ),
 
-    Mac: async (caller, call, payload) => {
-      const request = macRequest.decode(payload);
-      call.waitsForApproval = request.waitForApproval;
-      call.isEmergency = request.emergency;
-      const done = await onceMac(caller, call, request, () => keyUse.macs.compute(caller, call, request));
-      return macResponse({ mac: done.mac, version: done.version, log: log(done.leafIndex) });
-    },
+    Mac: operationHandler(
+      keyUse,
+      'Mac',
+      (caller, call, request: MacRequest__Output) => keyUse.macs.compute(caller, call, request),
+      ({ mac, version, leafIndex }) => ({ mac, version, log: log(leafIndex) }),
+    ),
 
-    VerifyMac: async (caller, call, payload) => {
-      const request = verifyMacRequest.decode(payload);
-      const done = await onceVerifyMac(caller, call, request, () =>
-        keyUse.macs.verify(caller, call, request),
-      );
-      return verifyMacResponse({ valid: done.valid, version: done.version, log: log(done.leafIndex) });
-    },
+    VerifyMac: operationHandler(
+      keyUse,
+      'VerifyMac',
+      (caller, call, request: VerifyMacRequest__Output) => keyUse.macs.verify(caller, call, request),
+      ({ valid, version, leafIndex }) => ({ valid, version, log: log(leafIndex) }),
+    ),
 
-    GenerateDataKey: async (caller, call, payload) => {
-      const request = dataKeyRequest.decode(payload);
-      call.waitsForApproval = request.waitForApproval;
-      call.isEmergency = request.emergency;
-      const done = await onceDataKey(caller, call, request, () =>
+    GenerateDataKey: operationHandler(
+      keyUse,
+      'GenerateDataKey',
+      (caller, call, request: GenerateDataKeyRequest__Output) =>
         keyUse.encryption.generateDataKey(caller, call, request),
-      );
-      return dataKeyResponse({
-        ...(await plaintextFor(caller, done.plaintext)),
-        wrapped: done.wrapped,
-        version: done.version,
-        log: log(done.leafIndex),
-      });
-    },
+      async ({ plaintext, wrapped, version, leafIndex }, caller) => ({
+        ...(await plaintextFor(caller, plaintext)),
+        wrapped,
+        version,
+        log: log(leafIndex),
+      }),
+    ),
 
-    GenerateRandom: async (caller, call, payload) => {
-      const request = randomRequest.decode(payload);
-      const { random, leafIndex } = await onceRandom(caller, call, request, () =>
+    GenerateRandom: operationHandler(
+      keyUse,
+      'GenerateRandom',
+      (caller, call, request: GenerateRandomRequest__Output) =>
         keyUse.random.draw(caller, call, request.length),
-      );
-      return randomResponse({ random, log: log(leafIndex) });
-    },
+      ({ random, leafIndex }) => ({ random, log: log(leafIndex) }),
+    ),
 
     GetPublicKey: async (caller, call, payload) => {
       const request = publicKeyRequest.decode(payload);

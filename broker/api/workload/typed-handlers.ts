@@ -14,10 +14,9 @@ import type { TypedRequest } from '../../keyuse/typed-request.ts';
 import type { SignCertificateRequest__Output } from '../../proto/gen/lastmile/v1/SignCertificateRequest.ts';
 import type { SignDsseRequest__Output } from '../../proto/gen/lastmile/v1/SignDsseRequest.ts';
 import type { SignJwtRequest__Output } from '../../proto/gen/lastmile/v1/SignJwtRequest.ts';
-import { message, reply } from '../wire/messages.ts';
+import type { Handler } from '../wire/handler.ts';
 import type { KeyUse } from './key-use.ts';
-
-type Handler = (caller: Caller, call: Call, payload: Uint8Array) => Promise<Uint8Array>;
+import { operationHandler } from './operation-handler.ts';
 
 export interface TypedSources {
   /** The profile of the policy in force, by its id. */
@@ -38,25 +37,14 @@ export function typedHandlers(
   sources: TypedSources,
   log: (leafIndex: number) => object,
 ): Readonly<Record<'SignJwt' | 'SignCertificate' | 'SignDsse', Handler>> {
-  const jwt = message<SignJwtRequest__Output>('SignJwtRequest');
-  const certificate = message<SignCertificateRequest__Output>('SignCertificateRequest');
-  const dsse = message<SignDsseRequest__Output>('SignDsseRequest');
-  const jwtResponse = reply('SignJwtResponse');
-  const certificateResponse = reply('SignCertificateResponse');
-  const dsseResponse = reply('SignDsseResponse');
-
-  const onceJwt = keyUse.once('SignJwt');
-  const onceCertificate = keyUse.once('SignCertificate');
-  const onceDsse = keyUse.once('SignDsse');
   /** Of a request that is made again: the moment of its first try. */
   const momentOf = (call: Call): number => call.request?.at ?? sources.now();
 
   return {
-    SignJwt: async (caller, call, payload) => {
-      const request = jwt.decode(payload);
-      call.waitsForApproval = request.waitForApproval;
-      call.isEmergency = request.emergency;
-      const done = await onceJwt(caller, call, request, async () => {
+    SignJwt: operationHandler(
+      keyUse,
+      'SignJwt',
+      async (caller, call, request: SignJwtRequest__Output) => {
         const typed = await made(caller, call, 'sign-jwt', request, () =>
           jwtRequest(
             request,
@@ -65,19 +53,18 @@ export function typedHandlers(
           ),
         );
         return keyUse.typedSigning.sign(caller, call, typed);
-      });
-      return jwtResponse({
+      },
+      (done) => ({
         jwt: Buffer.from(done.result).toString('ascii'),
         version: done.version,
         log: log(done.leafIndex),
-      });
-    },
-    SignCertificate: async (caller, call, payload) => {
-      const request = certificate.decode(payload);
-      call.waitsForApproval = request.waitForApproval;
-      call.isEmergency = request.emergency;
-      const { key, version, algorithm, profile, lifetimeSeconds } = request;
-      const done = await onceCertificate(caller, call, request, async () => {
+      }),
+    ),
+    SignCertificate: operationHandler(
+      keyUse,
+      'SignCertificate',
+      async (caller, call, request: SignCertificateRequest__Output) => {
+        const { key, version, algorithm, profile, lifetimeSeconds } = request;
         const typed = await made(caller, call, 'sign-certificate', request, async () => {
           // Loaded by the first who asks: most brokers sign no certificates.
           const { certificateRequest, isSameFor } = await import(
@@ -104,23 +91,22 @@ export function typedHandlers(
           return at(momentOf(call));
         });
         return keyUse.typedSigning.sign(caller, call, typed);
-      });
-      return certificateResponse({
+      },
+      (done) => ({
         certificate: done.result,
         version: done.version,
         log: log(done.leafIndex),
-      });
-    },
-    SignDsse: async (caller, call, payload) => {
-      const request = dsse.decode(payload);
-      call.waitsForApproval = request.waitForApproval;
-      call.isEmergency = request.emergency;
-      const done = await onceDsse(caller, call, request, async () => {
+      }),
+    ),
+    SignDsse: operationHandler(
+      keyUse,
+      'SignDsse',
+      async (caller, call, request: SignDsseRequest__Output) => {
         const typed = await made(caller, call, 'sign-dsse', request, () => dsseRequest(request));
         return keyUse.typedSigning.sign(caller, call, typed);
-      });
-      return dsseResponse({ envelope: done.result, version: done.version, log: log(done.leafIndex) });
-    },
+      },
+      (done) => ({ envelope: done.result, version: done.version, log: log(done.leafIndex) }),
+    ),
   };
 
   /** A request that nothing can be made of is a refusal of key use like any other: on record before it is told. */

@@ -2,9 +2,9 @@
 
 import { type Command, Option } from 'commander';
 import { type AskedRequest, AskedRequestError, questionOf } from '../../../policy/decide/explain-question.ts';
-import { OPERATIONS, type Operation } from '../../../policy/decision.ts';
 import { checkPolicy, type PolicyCheck } from '../../../policy/load/check.ts';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import { OPERATIONS, type Operation } from '../../../policy/operations.ts';
 import { type ExplainedRequest, explainRequest, explainText } from '../../../policy/replay/explained.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';

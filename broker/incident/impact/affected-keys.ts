@@ -1,5 +1,6 @@
 /** Which key versions a compromise has harmed, who depends on them, and whether they have been replaced. */
 
+import { ENCRYPTING, operationsReturning } from '../../../policy/operations.ts';
 import { isWithdrawn, type KeyState } from '../../keys/key-state.ts';
 import { type Tally, tally } from './activity.ts';
 import { cite, type Inquiry, RELEASED, regroup, spanOf, sumOf } from './inquiry.ts';
@@ -12,8 +13,7 @@ type State = NonNullable<AffectedKey['state']>;
 /** The worst first. */
 const HARMS: readonly Harm[] = ['exposed', 'misused', 'issued', 'data-lost'];
 /** They give the caller no secret and nothing of its own choice. Any other operation harms, also one of a later build. */
-const HARMLESS = ['verify', 'verify-mac', 're-encrypt'];
-const ENCRYPTING = ['generate-data-key', 'encrypt', 're-encrypt'];
+const HARMLESS = [...operationsReturning('verdict'), 're-encrypt'];
 const LESSER_HARMS = new Map<string, Harm>([
   ['decrypt', 'data-lost'],
   ['generate-data-key', 'data-lost'],
@@ -52,7 +52,7 @@ export async function affectedKeys(
       dependents: regroup(uses, (values) => values.slice(3))
         .map((group) => ({ workload: group.values[0]!, ...spanOf(group) }))
         .sort((one, other) => other.lastLeaf - one.lastLeaf),
-      ciphertexts: sumOf(uses.filter(({ values }) => ENCRYPTING.includes(values[1]!))),
+      ciphertexts: sumOf(uses.filter(({ values }) => ENCRYPTING.has(values[1]!))),
     };
   });
 }

@@ -1,5 +1,6 @@
 /** What affected uses left behind: data keys in other hands, and JWTs and certificates that may still be valid. */
 
+import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
@@ -97,9 +98,7 @@ async function originsOf(
   while (open.length > 0) {
     const makers = new Map<string | undefined, Found>();
     for (const output of batchesOf(open.map(({ at }) => at.input))) {
-      for (const maker of await inquiry.everywhere([
-        { output, operation: ['generate-data-key', 'encrypt', 're-encrypt'] },
-      ]))
+      for (const maker of await inquiry.everywhere([{ output, operation: [...ENCRYPTING] }]))
         makers.set(maker.entry.output?.sha256, maker);
     }
     open = open.flatMap(({ entry, at, leaves }) => {

@@ -1,5 +1,6 @@
 /** How many calls of which object an entry tells of. */
 
+import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 
@@ -10,7 +11,7 @@ type Catalog = Pick<KeyCatalog, 'find'>;
 export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls): void {
   const { kind, key, version, operation, attempts } = entry;
   if (kind !== 'key-use' || key === undefined || version === undefined || attempts === undefined) return;
-  const seals = operation === 'encrypt' || operation === 'generate-data-key' || operation === 're-encrypt';
+  const seals = ENCRYPTING.has(operation ?? '');
   // Re-encryption opens with the ciphertext's version until that has gone well, and then seals with the entry's.
   let isOpening = operation === 're-encrypt';
   for (const { token, outcome } of attempts) {

@@ -1,5 +1,6 @@
 /** What a version of a key has encrypted and nobody has encrypted anew since: counted from the log, by the digests of ciphertexts. */
 
+import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
@@ -53,7 +54,6 @@ interface OutstandingOfWorkload {
   readonly lastAt: string;
 }
 
-const SEALING: ReadonlySet<string> = new Set(['encrypt', 're-encrypt', 'generate-data-key']);
 const PAGE = 1000;
 const MAX_WORKLOADS = 1000;
 /** Digests that are held at a time: some 30 MiB. */
@@ -166,7 +166,7 @@ async function countShare(
         decision: 'allow',
         limit: PAGE,
         before,
-        isVisible: ({ operation }) => SEALING.has(operation),
+        isVisible: ({ operation }) => ENCRYPTING.has(operation),
       },
       signal,
     );

@@ -1,10 +1,11 @@
 /** What a version of a key has made, by the sums of the log. */
 
+import { operationsReturning } from '../../../policy/operations.ts';
 import type { VersionUse } from '../../audit/entry/version-use.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 /** Operations that leave nothing behind. */
-const READING: ReadonlySet<string> = new Set(['verify', 'verify-mac', 'decrypt']);
+const READING = operationsReturning('verdict', 'plaintext');
 /** The broker's own. An issuer signs CRLs for as long as it is active: they must not be what keeps it so. */
 const UPKEEP: ReadonlySet<string> = new Set(['sign-csr', 'sign-crl']);
 

@@ -1,14 +1,15 @@
 /** What a caller is told of keys without using one: which it may use, and their public halves. */
 
-import type { Operation, PolicySet } from '../../../policy/decision.ts';
+import type { PolicySet } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import type { Operation } from '../../../policy/operations.ts';
+import { PURPOSE_OF } from '../../../policy/operations.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog, KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
 import type { Call } from '../idempotency/call.ts';
-import { PURPOSE_OF } from '../key-fitness.ts';
 import { acceptsProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 import { Refused } from '../use.ts';

@@ -4,6 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isKeyName, isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { RecentMemo } from '../../../policy/names/recent-memo.ts';
+import { PURPOSE_OF } from '../../../policy/operations.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
@@ -13,7 +14,6 @@ import { isWithdrawn } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { Rotation } from '../../keys/rotation/step.ts';
 import type { Call } from '../idempotency/call.ts';
-import { PURPOSE_OF } from '../key-fitness.ts';
 import { acceptsProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 

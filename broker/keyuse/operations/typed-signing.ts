@@ -5,6 +5,7 @@
 
 import { hash as digestNow } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
+import type { TypedOperation } from '../../../policy/operations.ts';
 import { digestsOf } from '../../audit/entry/digests.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
@@ -23,7 +24,7 @@ import type { RequestUse } from '../idempotency/request-use.ts';
 import type { StoredResult } from '../idempotency/stored-request.ts';
 import { describeContent } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
-import type { BuiltContent, SigningKey, TypedOperation, TypedRequest } from '../typed-request.ts';
+import type { BuiltContent, SigningKey, TypedRequest } from '../typed-request.ts';
 import { type Done, isPlain, type KeyPermitted, Refused } from '../use.ts';
 import { digestIn } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';

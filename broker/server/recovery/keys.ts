@@ -1,5 +1,6 @@
 /** Puts settings of keys, what was stopped or planned anew, and counts of encryptions right in the state from the log. */
 
+import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import type { EncryptionRows } from '../../state/tables/encryption-rows.ts';
@@ -193,7 +194,6 @@ export class DestructionReplay implements Replayer {
   }
 }
 
-const ENCRYPTING: ReadonlySet<string> = new Set(['encrypt', 're-encrypt', 'generate-data-key']);
 /** What may have been made without an entry between a reservation that was lost and the end of the log: a block. */
 const UNTOLD = 65_536;
 

@@ -1,8 +1,9 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
-import { type KeyUseQuestion, OPERATIONS, type PolicySet } from '../../../policy/decision.ts';
-import { OPERATION_ALGORITHMS, ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
+import type { KeyUseQuestion, PolicySet } from '../../../policy/decision.ts';
+import { OPERATION_ALGORITHMS, OPERATIONS } from '../../../policy/operations.ts';
+import { ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
 import { runsOf } from '../../fakes/property-runs.ts';
 import { type NaiveRule, naiveDecision } from './naive-policy.ts';

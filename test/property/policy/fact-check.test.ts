@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 import { Activation, compileExpression } from '../../../policy/condition/expression.ts';
 import { type Shape, typedShapes } from '../../../policy/condition/fact-shapes.ts';
-import type { Circumstances, FactsType, FactValue, KeyUseQuestion } from '../../../policy/decision.ts';
+import type { Circumstances, FactValue, KeyUseQuestion } from '../../../policy/decision.ts';
+import type { FactsType } from '../../../policy/operations.ts';
 
 /**
  * F6: what the checker says and what happens, for every fact of a fixed type, every operator and values of every kind. What

@@ -7,7 +7,8 @@ import { certificateRequest } from '../../../broker/keyuse/certificates/issuance
 import { dsseRequest } from '../../../broker/keyuse/typed/sign-dsse.ts';
 import { jwtRequest } from '../../../broker/keyuse/typed/sign-jwt.ts';
 import { type Shape, typedShapes } from '../../../policy/condition/fact-shapes.ts';
-import type { Facts, FactsType } from '../../../policy/decision.ts';
+import type { Facts } from '../../../policy/decision.ts';
+import type { FactsType } from '../../../policy/operations.ts';
 import { KEY_USAGES, SUBJECT_ATTRIBUTES } from '../../../policy/schema/vocabulary.ts';
 import { byCsr, CertificateFixture, input, NOW, ROOT, SELF } from '../../fakes/certificate-fixture.ts';
 

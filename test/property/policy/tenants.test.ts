@@ -1,7 +1,8 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
-import { OPERATIONS, type PolicySet } from '../../../policy/decision.ts';
+import type { PolicySet } from '../../../policy/decision.ts';
+import { OPERATIONS } from '../../../policy/operations.ts';
 import { ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
 import { ANNA, BEN, CLEO, DAN, load, NOW, person } from '../../fakes/quorum-policy.ts';

@@ -1,6 +1,6 @@
 /** Audit's methods for reviews. The broker hands out facts; spelling a policy out takes long, and is the caller's work. */
 
-import { OPERATIONS } from '../../../../policy/decision.ts';
+import { OPERATIONS } from '../../../../policy/operations.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
 import { canonicalize } from '../../../audit/entry/canonical.ts';
 import type { EntryValue } from '../../../audit/entry/entry.ts';

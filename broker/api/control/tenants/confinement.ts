@@ -7,12 +7,12 @@
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { matchesPattern, parseSpiffeIdPattern, spiffeIdSegments } from '../../../../policy/rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
-import type { TENANT_METHODS } from '../../../../policy/schema/vocabulary.ts';
 import { isIdOf, isWithin, type Tenant } from '../../../../policy/tenant.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { FreezeRequest__Output } from '../../../proto/gen/lastmile/v1/FreezeRequest.ts';
 import type { RevokeCertificatesRequest__Output } from '../../../proto/gen/lastmile/v1/RevokeCertificatesRequest.ts';
+import { CONTROL_TRAITS, type ControlMethod } from '../../../proto/methods.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 
 export interface ConfinementServices {
@@ -82,13 +82,7 @@ function only<Name extends string, Item>(name: Name, isOwn: (item: Item, tenant:
 const hasOwnKey = ({ key }: { readonly key: string }, tenant: Tenant): boolean => isOwnKey(tenant, key);
 const none = (): undefined => undefined;
 
-const OF_KEY: Confined = { objection: foreignKey };
-/** The method goes by the `scope` of the role, which is the tenant's keys. */
-const BY_SCOPE: Confined = { objection: none };
-/** Hashes and signatures, as everybody may have them. */
-const NAMES_NOTHING: Confined = { objection: none };
-
-const CONFINED: Readonly<Record<(typeof TENANT_METHODS)[number], Confined>> = {
+const CUSTOM: Readonly<Record<ControlMethod<{ tenant: 'custom' }>, Confined>> = {
   'Admin.ListOwners': {
     objection: none,
     shown: (answer: Readonly<Record<'tenants' | 'keys' | 'rules', { name: string }[]>>, tenant) => ({
@@ -109,8 +103,6 @@ const CONFINED: Readonly<Record<(typeof TENANT_METHODS)[number], Confined>> = {
     ),
   },
   'Admin.ListKeyVersions': { objection: none, shown: only('keys', hasOwnKey) },
-  'Admin.GetKey': OF_KEY,
-  'Admin.ListKeyConsumers': OF_KEY,
   'Admin.CreateKey': {
     objection(request: { readonly key: string }, tenant, { catalog }) {
       const isFull = catalog.names().filter((key) => isOwnKey(tenant, key)).length >= tenant.limits.keys;
@@ -120,22 +112,7 @@ const CONFINED: Readonly<Record<(typeof TENANT_METHODS)[number], Confined>> = {
     },
     isAlone: true,
   },
-  'Admin.RotateKey': OF_KEY,
   'Admin.ListRotations': { objection: none, shown: only('rotations', hasOwnKey) },
-  'Admin.PauseRotation': OF_KEY,
-  'Admin.ResumeRotation': OF_KEY,
-  'Admin.RollBackRotation': OF_KEY,
-  'Admin.PrepareKeyVersion': OF_KEY,
-  'Admin.ActivateKeyVersion': OF_KEY,
-  'Admin.SuspendKeyVersion': OF_KEY,
-  'Admin.ResumeKeyVersion': OF_KEY,
-  'Admin.DeactivateKeyVersion': OF_KEY,
-  'Admin.CompromiseKeyVersion': OF_KEY,
-  'Admin.GetOutstanding': OF_KEY,
-  'Admin.RaiseMinDecryptVersion': OF_KEY,
-  'Admin.LowerMinDecryptVersion': OF_KEY,
-  'Admin.DestroyKeyVersion': OF_KEY,
-  'Admin.CreateCsr': OF_KEY,
   'Admin.ListCertificates': { objection: foreignIssuer },
   'Admin.RevokeCertificates': {
     objection: (request: RevokeCertificatesRequest__Output, tenant) =>
@@ -147,18 +124,17 @@ const CONFINED: Readonly<Record<(typeof TENANT_METHODS)[number], Confined>> = {
   'Admin.Freeze': { objection: foreignFreeze },
   'Admin.Unfreeze': { objection: foreignFreeze },
   'Admin.ListFreezes': { objection: none, shown: only('freezes', isOwnFreeze) },
-  'Audit.Query': BY_SCOPE,
-  'Audit.Count': BY_SCOPE,
-  'Audit.Tail': BY_SCOPE,
-  'Audit.CountUses': OF_KEY,
-  'Audit.GetEntry': BY_SCOPE,
   'Audit.GetCheckpoint': {
     objection: ({ commitHeads }: { readonly commitHeads: boolean }) =>
       commitHeads ? 'the heads of all subjects are committed by operators' : undefined,
   },
-  'Audit.GetProof': NAMES_NOTHING,
 };
-const BY_METHOD: ReadonlyMap<string, Confined> = new Map(Object.entries(CONFINED));
+
+const BY_METHOD = new Map<string, Confined>(Object.entries(CUSTOM));
+for (const [method, { tenant }] of CONTROL_TRAITS) {
+  if (tenant === 'key') BY_METHOD.set(method, { objection: foreignKey });
+  if (tenant === 'open') BY_METHOD.set(method, { objection: none });
+}
 
 interface OwnersCall {
   readonly tenant: Tenant;

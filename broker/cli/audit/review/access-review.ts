@@ -1,10 +1,9 @@
 /** `lastmile audit access-review`: who could use which keys, against who did. */
 
 import type { Command } from 'commander';
-import { OPERATIONS } from '../../../../policy/decision.ts';
+import { OPERATION_ALGORITHMS, OPERATIONS } from '../../../../policy/operations.ts';
 import { reviewAccess, type SeenAccess, type Usage } from '../../../../policy/review/access-review.ts';
 import { type KeyAbility, Permissions } from '../../../../policy/review/permissions.ts';
-import { OPERATION_ALGORITHMS } from '../../../../policy/schema/vocabulary.ts';
 import type { Dimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { countAll, type Questions } from '../../../audit/query/questions.ts';

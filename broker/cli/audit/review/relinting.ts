@@ -1,7 +1,8 @@
 /** Holds the typed signatures of a period against a policy, its profiles and linters, and groups what is found. */
 
 import { availableParallelism } from 'node:os';
-import { type PolicySet, TYPED_OPERATIONS } from '../../../../policy/decision.ts';
+import type { PolicySet } from '../../../../policy/decision.ts';
+import { TYPED_OPERATIONS } from '../../../../policy/operations.ts';
 import { readRecordedEntry } from '../../../../policy/replay/recorded-entry.ts';
 import { whyDenied } from '../../../../policy/replay/replay-player.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';

@@ -1,0 +1,43 @@
+/** Builds the handler of a key operation: decode the request, run it idempotently, and encode the response. */
+
+import type { Caller } from '../../identity/caller.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
+import type { Handler } from '../wire/handler.ts';
+import { message, reply } from '../wire/messages.ts';
+import type { KeyUse } from './key-use.ts';
+
+interface OperationRequest {
+  readonly requestId: Uint8Array;
+  readonly waitForApproval?: boolean;
+  readonly emergency?: boolean;
+}
+
+type Run<Request, Result> = (caller: Caller, call: Call, request: Request) => Promise<Result>;
+
+/** Wraps `run` so that it honours the request's `request_id` and approval options. */
+export function idempotentOperation<Request extends OperationRequest, Result extends object>(
+  keyUse: Pick<KeyUse, 'once'>,
+  method: string,
+  run: Run<Request, Result>,
+): Run<Request, Result> {
+  const once = keyUse.once(method);
+  return (caller, call, request) => {
+    call.waitsForApproval = request.waitForApproval === true;
+    call.isEmergency = request.emergency === true;
+    return once(caller, call, request, () => run(caller, call, request));
+  };
+}
+
+/** @param respond builds the response from the result. It also runs for a retry that gets a cached result. */
+export function operationHandler<Request extends OperationRequest, Result extends object>(
+  keyUse: Pick<KeyUse, 'once'>,
+  method: string,
+  run: Run<Request, Result>,
+  respond: (result: Result, caller: Caller) => object | Promise<object>,
+): Handler {
+  const { decode } = message<Request>(`${method}Request`);
+  const encode = reply(`${method}Response`);
+  const perform = idempotentOperation(keyUse, method, run);
+  return async (caller, call, payload) =>
+    encode(await respond(await perform(caller, call, decode(payload)), caller));
+}

@@ -1,0 +1,68 @@
+/** The table of key operations. Policy, key checks, rotation, recovery and impact reports derive their lists from it. */
+
+import { ALGORITHMS, type KeyPurpose, purposeOf } from '../hsm-adapters/algorithms.ts';
+
+/** The kinds of input that a request can carry. */
+export const CONTENTS = ['message', 'digest', 'ciphertext', 'plaintext', 'typed', 'none'] as const;
+export type Content = (typeof CONTENTS)[number];
+
+/** The name under which conditions see the facts of a typed operation, as in `request.jwt`. */
+export type FactsType = 'jwt' | 'x509' | 'dsse';
+
+interface OperationTraits {
+  /** The purpose that the key must have. Absent if the operation uses no key. */
+  readonly purpose?: KeyPurpose;
+  /** The inputs that it accepts. The first is the default. */
+  readonly contents: readonly [Content, ...Content[]];
+  /** The output that the caller receives. A `verdict` is only valid or invalid. */
+  readonly result: 'signature' | 'mac' | 'verdict' | 'ciphertext' | 'plaintext' | 'data-key' | 'random';
+  /** Set for typed signing, where the broker builds the signed bytes and rules inspect their fields. */
+  readonly facts?: FactsType;
+}
+
+const TABLE = {
+  sign: { purpose: 'sign', contents: ['message', 'digest'], result: 'signature' },
+  verify: { purpose: 'sign', contents: ['message', 'digest'], result: 'verdict' },
+  'sign-jwt': { purpose: 'sign', contents: ['typed'], result: 'signature', facts: 'jwt' },
+  'sign-certificate': { purpose: 'sign', contents: ['typed'], result: 'signature', facts: 'x509' },
+  'sign-dsse': { purpose: 'sign', contents: ['typed'], result: 'signature', facts: 'dsse' },
+  encrypt: { purpose: 'encrypt', contents: ['plaintext'], result: 'ciphertext' },
+  decrypt: { purpose: 'encrypt', contents: ['ciphertext'], result: 'plaintext' },
+  're-encrypt': { purpose: 'encrypt', contents: ['ciphertext'], result: 'ciphertext' },
+  mac: { purpose: 'mac', contents: ['message'], result: 'mac' },
+  'verify-mac': { purpose: 'mac', contents: ['message'], result: 'verdict' },
+  'generate-data-key': { purpose: 'encrypt', contents: ['none'], result: 'data-key' },
+  random: { contents: ['none'], result: 'random' },
+} as const satisfies Record<string, OperationTraits>;
+
+/** A value of a rule's `operations`. */
+export type Operation = keyof typeof TABLE;
+export type TypedOperation = {
+  [O in Operation]: (typeof TABLE)[O] extends { facts: FactsType } ? O : never;
+}[Operation];
+
+/** In table order, which is the order in which rule hashes list them: append only. */
+export const OPERATIONS = Object.keys(TABLE) as readonly Operation[];
+
+function column<T>(of: (traits: OperationTraits) => T): Readonly<Record<Operation, T>> {
+  return Object.fromEntries(OPERATIONS.map((name) => [name, of(TABLE[name])])) as Record<Operation, T>;
+}
+
+export const PURPOSE_OF = column(({ purpose }) => purpose);
+export const FACTS_TYPE = column(({ facts }) => facts);
+export const OPERATION_CONTENTS = column(({ contents }) => contents);
+/** The algorithms that apply to each operation. Empty if it uses no key. */
+export const OPERATION_ALGORITHMS = column(({ purpose }) =>
+  ALGORITHMS.filter((one) => purposeOf(one) === purpose),
+);
+export const TYPED_OPERATIONS = OPERATIONS.filter(
+  (name) => FACTS_TYPE[name] !== undefined,
+) as readonly TypedOperation[];
+
+/** The operations with one of these results. A set of strings, because audit entries may name operations of a later version. */
+export function operationsReturning(...results: readonly OperationTraits['result'][]): ReadonlySet<string> {
+  return new Set(OPERATIONS.filter((name) => results.includes(TABLE[name].result)));
+}
+
+/** The operations that produce a ciphertext. */
+export const ENCRYPTING = operationsReturning('ciphertext', 'data-key');
