@@ -1,4 +1,7 @@
-/** `attestation` of lastmile.yaml: its schema, whose descriptions are the reference, the defaults of each issuer's type, and what it must not say. */
+/**
+ * Defines the `attestation` section of lastmile.yaml: its schema, the defaults for each issuer type, and its
+ * validation.
+ */
 
 import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
@@ -18,7 +21,9 @@ const claim = z
   .string()
   .regex(/^(?!__proto__$)[!-z~]{1,128}$/, 'must be the name of a claim, or a JSON Pointer');
 
-/** These carry or locate a key, or change how a JWS is processed, so ignoring them is not safe. */
+/**
+ * These JWS header parameters carry or locate a key, or change how the JWS is processed, so they are unsafe to ignore.
+ */
 const RESERVED_HEADERS = ['crit', 'b64', 'cty', 'enc', 'zip', 'jku', 'jwk', 'x5c', 'x5u'];
 const extraHeader = z
   .string()
@@ -141,7 +146,7 @@ export const attestationSchema = z
   .describe('Which evidence workloads can exchange for a credential that is bound to their key.');
 
 export interface AttestationConfig {
-  /** Empty where no JWT is accepted. */
+  /** Empty if JWTs are not accepted. */
   readonly audience: string;
   readonly credentialLifetimeMs: number;
   readonly selfSigned: boolean;
@@ -234,7 +239,8 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
 function clash(one: Issuer, other: Issuer): FileFinding {
   const name = quoteSource(other.name);
   if (one.name === other.name) return `another issuer is named ${name}`;
-  // One JWT must never be both: whoever was handed a subject's token could pass as that workload.
+  // A JWT must never be valid for both a workload and a subject, or the recipient of a subject's JWT could authenticate
+  // with it.
   if (one.issuer === other.issuer && (one.vouchesFor === other.vouchesFor || one.audience === other.audience))
     return `has the same \`issuer\` as ${name}, which needs another \`vouches_for\` and another \`audience\``;
   if (

@@ -1,13 +1,16 @@
-/** Compares two versions of lastmile.yaml key by key, and says which keys can change while the broker serves. */
+/** Diffs two versions of lastmile.yaml key by key, and defines which keys can be reloaded without a restart. */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { ListenAddress } from '../../common/config/values.ts';
 import type { ConfigDocument } from './schema.ts';
 
-/** An item of a list that is told from the others by one of its values. */
+/** A list item that is identified by a field instead of by its position. */
 type Named = { name: string } | { origin: string };
 
-/** The keys of a document as the reference writes them. A group is a key of its own only where it can come and go. */
+/**
+ * The key paths of a document, as the configuration reference spells them. A group counts as a key only if it is
+ * optional.
+ */
 type KeysOf<Group, Prefix extends string = ''> = {
   [Name in keyof Group & string]-?: KeysAt<Group[Name], `${Prefix}${Name}`>;
 }[keyof Group & string];
@@ -27,7 +30,10 @@ const LOG = 'it says which log this is';
 const CLUSTER = 'a state joins and leaves a cluster while no broker has it open';
 const USERS = 'a process cannot change its user';
 
-/** Why a key needs a restart. A key that is added to the schema does not compile until it is here. */
+/**
+ * The reason why each key needs a restart, or `LIVE`. A key that is added to the schema must be listed here, or type
+ * checking fails.
+ */
 const NEEDS_RESTART: Readonly<Record<string, string>> = {
   version: 'it says how the file is read',
   profile: 'everything that runs was checked under it',
@@ -215,32 +221,38 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'telemetry.log_level': LIVE,
 } satisfies Record<KeysOf<ConfigDocument>, string>;
 
-/** People put credentials into URLs, arguments and variables: these values reach neither the log nor a caller. */
+/**
+ * URLs, arguments and environment variables may contain credentials, so their values are never logged or returned to
+ * callers.
+ */
 const NOT_SHOWN = /\.(url|jwks_url|hook|command|environment)$/;
 
-/** Why a key, such as `tokens[].sessions`, needs a restart. Empty: it changes live. Undefined: it only groups others. */
+/**
+ * Returns the reason why a key such as `tokens[].sessions` needs a restart. The result is empty for a reloadable key,
+ * and undefined for a key that only groups others.
+ */
 export function needsRestart(key: string): string | undefined {
   return NEEDS_RESTART[key];
 }
 
-/** lastmile.yaml, or a part of it. */
+/** The content of lastmile.yaml or of one of its sections, both parsed and as written. */
 export interface Settings {
-  /** With defaults and units applied: `60s` and `1m` are the same. */
+  /** Normalised with defaults and units, so that `60s` equals `1m`. */
   readonly parsed: unknown;
   readonly written: unknown;
 }
 
-/** ConfigurationChange of admin.proto. */
+/** Mirrors `ConfigurationChange` in admin.proto. */
 export interface ConfigChange {
-  /** Tokens and destinations by their names: `tokens[a].sessions`. */
+  /** The key path, with list items identified by name: `tokens[a].sessions`. */
   readonly key: string;
-  /** For people: `4 -> 8`, `added`, `removed`. */
+  /** A description for display, such as `4 -> 8`, `added` or `removed`. */
   readonly change: string;
-  /** Why; empty when it changes live. */
+  /** The reason for the restart, or empty if the key is reloadable. */
   readonly needsRestart: string;
 }
 
-/** Comments, the order of keys, and the order of tokens and of destinations make no difference. */
+/** Lists the changed keys. Ignores comments and the order of keys, tokens and destinations. */
 export function changesBetween(before: Settings, after: Settings, key = ''): readonly ConfigChange[] {
   if (isDeepStrictEqual(before.parsed, after.parsed)) return [];
   const general = key.replace(/\[.*?\]/g, '[]');

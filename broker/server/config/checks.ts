@@ -1,6 +1,6 @@
 /**
- * What lastmile.yaml must not say though its schema allows it: where parts contradict each other, or would weaken what
- * the profile promises. Looks at no file but that one.
+ * Validates the constraints on lastmile.yaml that the schema cannot express: conflicting keys, and settings that would
+ * weaken the deployment profile. Reads no other files.
  */
 
 import { isAbsolute, resolve } from 'node:path';
@@ -18,7 +18,7 @@ import type { ConfigDocument } from './schema.ts';
 import { checkOtlp, checkSinks } from './sinks.ts';
 import { checkTrustDomains } from './trust-domains.ts';
 
-/** Adds everything found; nothing for a file that can be used. */
+/** Adds every problem in `document` to `findings`. */
 export function checkDocument(document: ConfigDocument, findings: Findings): void {
   for (const [i, administrator] of document.administrators.entries()) {
     findings.add(['administrators', i], administratorFinding(administrator, document.trust_domain));
@@ -84,7 +84,10 @@ function checkListeners(document: ConfigDocument, findings: Findings): void {
   }
 }
 
-/** From `uid_base` on, and more than processes are given: none of these ids may be `nobody` or invalid. */
+/**
+ * An upper bound on the user ids allocated from `uid_base`. The range must not include 65534 (`nobody`) or 65535
+ * (invalid).
+ */
 const MAX_USERS = 130;
 
 function checkIsolation({ profile, isolation }: ConfigDocument, findings: Findings): void {
@@ -107,7 +110,10 @@ function checkIsolation({ profile, isolation }: ConfigDocument, findings: Findin
 
 type TokenDocument = ConfigDocument['tokens'][number];
 
-/** Nothing is taken for granted: a token that passed for a near one would be given keys that are pinned. */
+/**
+ * Requires a region on the broker and on every token, or on none. With a default, a remote token could be treated as
+ * local and receive region-pinned keys.
+ */
 function checkRegions({ region, tokens }: ConfigDocument, findings: Findings): void {
   for (const [i, token] of tokens.entries()) {
     if (region !== undefined && token.region === undefined)
@@ -151,7 +157,7 @@ function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void
   }
 }
 
-/** What must not hold production keys, or cannot be reached in a way that protects them. */
+/** Rejects HSM profiles that are unfit for production keys, or whose connection to the device does not protect them. */
 function checkProfiles(tokens: readonly TokenDocument[], findings: Findings): void {
   for (const [i, { profile }] of tokens.entries()) {
     const objection = productionObjection(profile);
@@ -169,7 +175,10 @@ function checkPin(pin: TokenDocument['pin'], path: YamlPath, findings: Findings)
   }
 }
 
-/** These load code into the worker, or carry what must be a reference. */
+/**
+ * Rejects invalid variable names, variables that can load code into the worker, and names that suggest an inline
+ * secret.
+ */
 function environmentFinding(name: string): FileFinding {
   if (!/^[A-Za-z_][A-Za-z0-9_]{0,127}$/.test(name))
     return `${quoteSource(name)} is not the name of a variable`;

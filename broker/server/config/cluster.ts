@@ -1,4 +1,7 @@
-/** `cluster` of lastmile.yaml: which brokers share their state, and through which database. The descriptions are the reference. */
+/**
+ * Defines the `cluster` section of lastmile.yaml: the member brokers and the database through which they replicate
+ * state.
+ */
 
 import { isIP } from 'node:net';
 import { z } from 'zod';
@@ -135,7 +138,7 @@ export interface ClusterConfig {
     readonly timeoutMs: number;
   };
   readonly graceMs: number;
-  /** Whether to spend on a database whose fail-over may lose that. */
+  /** True if uses may be reserved on a database that could lose them in a failover. */
   readonly acceptsLoss: boolean;
 }
 
@@ -177,7 +180,7 @@ export function checkCluster({ cluster, audit }: Document, findings: Findings): 
   }
 }
 
-/** Of a document that `checkCluster` has passed. `at` makes a path absolute. */
+/** Converts a document that has passed `checkCluster`. `at` makes a path absolute. */
 export function toCluster(
   { cluster, profile }: Document,
   at: (path: string) => string,

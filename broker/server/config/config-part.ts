@@ -1,22 +1,37 @@
-/** How a part of the broker takes a changed lastmile.yaml: in two steps, so that all parts take it or none does. */
+/**
+ * Defines the two-phase protocol for reloading lastmile.yaml, so that either every component applies a change or none
+ * does.
+ */
 
 import type { LastmileConfig } from './config.ts';
 
-/** A part of the broker that goes by keys of lastmile.yaml which change live. */
+/** A component that depends on reloadable keys of lastmile.yaml. */
 export interface ConfigPart {
-  /** Why `next` is refused. It may come from a caller of `config diff`: no file that it names is looked at. */
+  /**
+   * Returns the reasons to reject `next`. Must not access files that `next` names, because a caller of `config diff`
+   * may have supplied it.
+   */
   objections?(next: LastmileConfig): Promise<readonly string[]>;
-  /** Does all that can fail. Undefined: nothing changes for this part. @throws Error that says why `next` is refused */
+  /**
+   * Performs every step that can fail. Returns undefined if this component is unaffected.
+   * @throws Error with the reason to reject `next`
+   */
   prepare(next: LastmileConfig, before: LastmileConfig): Promise<Prepared | undefined>;
-  /** Where the part has fallen back from `current` by itself. `reload` then tries again, though the file is the same. */
+  /**
+   * Lists the settings of `current` that the component has reverted by itself. If there are any, `reload` retries even
+   * an unchanged file.
+   */
   lapses?(current: LastmileConfig): readonly string[];
 }
 
 export interface Prepared {
-  /** Checks again what can change while later parts prepare, in the same turn of the event loop as `commit`. @throws */
+  /**
+   * Rechecks conditions that may have changed while later components prepared, and throws to reject the reload. Runs in
+   * the same event-loop turn as `commit`.
+   */
   check?(): void;
-  /** Switches before it first waits. What it returns settles when child processes have followed. */
+  /** Applies the change before its first `await`. The result settles when child processes have applied it too. */
   commit(): unknown;
-  /** Instead of `commit`, when another part refuses. */
+  /** Called instead of `commit` if the reload is rejected. */
   undo?(): unknown;
 }

@@ -1,4 +1,4 @@
-/** Reads lastmile.yaml and checks it: what the broker is configured with. */
+/** Loads and validates lastmile.yaml. */
 
 import { createHash } from 'node:crypto';
 import { dirname, resolve } from 'node:path';
@@ -28,26 +28,26 @@ import { type ConfigDocument, configSchema } from './schema.ts';
 import { type OtlpConfig, toOtlp, toSink } from './sinks.ts';
 import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
 
-/** lastmile.yaml, read and checked. All paths are absolute. */
+/** The validated content of lastmile.yaml. All paths are absolute. */
 export interface LastmileConfig {
-  /** The file itself. */
+  /** The path of lastmile.yaml. */
   readonly file: string;
-  /** Relative paths start here. */
+  /** The base directory for relative paths. */
   readonly directory: string;
-  /** SHA-256 of the file's bytes, hex: part of the software generation. */
+  /** The hex SHA-256 of the file, recorded in the runtime manifest. */
   readonly sha256: string;
   readonly profile: 'development' | 'production';
-  /** Undefined: nor has any token one. */
+  /** If undefined, no token has a region either. */
   readonly region?: string | undefined;
   readonly trustDomain: string;
   readonly trustBundle: string | undefined;
-  /** All that are served, `trustDomain` first. */
+  /** All accepted trust domains, starting with `trustDomain`. */
   readonly trustDomains: readonly TrustDomainConfig[];
   readonly workloadApi:
     | { readonly socket: string | undefined; readonly spiffeId: string | undefined }
     | undefined;
   readonly broker: {
-    /** Undefined, with `key`: they come from the Workload API. */
+    /** If `certificate` and `key` are undefined, the Workload API supplies them. */
     readonly certificate: string | undefined;
     readonly key: string | undefined;
     readonly dnsName: string | undefined;
@@ -55,21 +55,21 @@ export interface LastmileConfig {
   readonly listen: {
     readonly workloads: ListenAddress;
     readonly gateways: number;
-    /** Addresses and networks. */
+    /** The IP addresses and networks of load balancers that send a PROXY header. */
     readonly balancers: readonly string[];
     readonly control: ListenAddress;
-    /** The approvers' pages. */
+    /** The listener for the approval pages. */
     readonly pages: HttpsListenerConfig | undefined;
-    /** Where public keys are published, for verifiers who are no clients. */
+    /** The listener that publishes public keys to unauthenticated verifiers. */
     readonly publication: HttpsListenerConfig | undefined;
-    /** Where scrapers and probes ask, in plain HTTP. */
+    /** The plain HTTP listener for metrics and health probes. */
     readonly metrics?: ListenAddress | undefined;
   };
-  /** Who is told; undefined: nobody. */
+  /** The notification settings. Undefined if no notifications are sent. */
   readonly courier:
     | { readonly destinations: readonly Destination[]; readonly giveUpAfterMs: number }
     | undefined;
-  /** Undefined: outbound connections are direct. */
+  /** The forward proxy. Undefined if outbound connections are direct. */
   readonly egress?: Egress | undefined;
   /** SPIFFE IDs. */
   readonly administrators: readonly string[];
@@ -88,7 +88,7 @@ export interface LastmileConfig {
     readonly refusalQuotaBytesPerHour: number;
     readonly sinks: readonly SinkConfig[];
   };
-  /** `audit.witnesses` with its policy read, which `loadConfig` does and `parseConfig` does not. */
+  /** `audit.witnesses` with its policy file loaded. Set by `loadConfig`, but not by `parseConfig`. */
   readonly witnesses?: {
     readonly policy: WitnessPolicyFile;
     readonly caFile: string | undefined;
@@ -96,10 +96,10 @@ export interface LastmileConfig {
   };
   readonly tokens: readonly TokenConfig[];
   readonly reconciliation: ReconciliationConfig;
-  /** Undefined: this broker is alone. */
+  /** Undefined for a standalone broker. */
   readonly cluster?: ClusterConfig | undefined;
   readonly isolation: {
-    /** `users`: refuse to start where it cannot be. */
+    /** With `users`, the broker refuses to start unless it can give each process its own user. */
     readonly mode: 'users' | 'shared' | 'auto';
     readonly uidBase: number;
   };
@@ -112,19 +112,19 @@ export interface LastmileConfig {
     readonly maxRequestsPerWorkload: number;
   };
   readonly telemetry: {
-    /** Absolute. Undefined: no metrics. */
+    /** Undefined if no metrics file is written. */
     readonly metricsFile: string | undefined;
     readonly intervalMs: number;
     readonly otlp: OtlpConfig | undefined;
   };
   readonly logLevel: LogLevel;
-  /** Every path above, and the file itself, with what each leads to. */
+  /** Every configured path, including lastmile.yaml itself, with the kind of file it names. */
   readonly places: readonly Place[];
-  /** To compare it with another file. */
+  /** The input to `changesBetween`. */
   readonly settings: Settings;
 }
 
-/** A configuration that is refused: everything found wrong in it, each with file, line and column. */
+/** Reports every problem in an invalid configuration, each with its file, line and column. */
 export class ConfigError extends Error {
   override readonly name = 'ConfigError';
   readonly issues: readonly SourceIssue[];
@@ -137,10 +137,10 @@ export class ConfigError extends Error {
 export const MAX_CONFIG_BYTES: number = 1024 * 1024;
 
 /**
- * Reads the file and looks at what it refers to: missing files, secrets that others can read, development keys in
- * production. A PIN file that is missing is that token's trouble, not the broker's: it is found by its worker.
+ * Loads the configuration and checks the files that it names: missing files, secrets that other users can read, and
+ * development keys in production. A missing PIN file affects only its token, so the token's worker reports it instead.
  *
- * @param bytes of the file, where the caller has read it
+ * @param bytes the file's content, if the caller has already read it
  * @throws ConfigError
  */
 export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
@@ -175,7 +175,7 @@ function readBytes(path: string): Uint8Array {
   }
 }
 
-/** An issue about a file that the configuration names, at the key that names it. */
+/** Builds an issue about a configured file, positioned at the key that names the file. */
 export function issueAt({ file }: LastmileConfig, { key, yaml }: Place, message: string): SourceIssue {
   return parse(readBytes(file), file, file).source.issue(yaml, `${key}: ${message}`);
 }
@@ -189,7 +189,7 @@ function remedyFor(cause: unknown): string {
 }
 
 /**
- * As `loadConfig`, without looking at any file but the bytes given. `shown`: what messages call the file.
+ * Like `loadConfig`, but reads no files. `shown` is the file name to use in messages.
  *
  * @throws ConfigError
  */
@@ -217,7 +217,7 @@ function parse(
   };
 }
 
-/** Collects everything that is wrong, each with its place in the file. */
+/** Collects validation problems with their source positions. */
 class Issues implements Findings {
   readonly #issues: SourceIssue[] = [];
   readonly #source: YamlSource;

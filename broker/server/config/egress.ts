@@ -1,4 +1,4 @@
-/** `egress` of lastmile.yaml: the forward proxy of the fetcher and the courier. */
+/** Defines the `egress` section of lastmile.yaml: the forward proxy for the fetcher and the egress process. */
 
 import { z } from 'zod';
 import { type Egress, parseNoProxy } from '../../common/http/proxy.ts';

@@ -7,7 +7,9 @@ import type { ConfigPart } from './config-part.ts';
 /** Canonical JSON by configuration key. An upgrade passes it between versions, so it must not depend on defaults. */
 export type AuthenticationSettings = Readonly<Record<string, string>>;
 
-/** The settings that let somebody authenticate. The content of the files that they name is not included. */
+/**
+ * Returns the settings that determine who can authenticate. The content of the files that they name is not included.
+ */
 export function authenticationSettings(config: LastmileConfig): AuthenticationSettings {
   const { attestation, trustDomains, workloadApi, settings } = config;
   const written = settings.written as { attestation?: { issuers?: readonly { name: string }[] } };
@@ -20,7 +22,7 @@ export function authenticationSettings(config: LastmileConfig): AuthenticationSe
         [...sources, socket].map((one) => one ?? ''),
       ] as const;
     }),
-    // The whole issuer, so that a key that is added to the schema is covered too.
+    // Compare the entire issuer, so that keys added to the schema later are covered too.
     ...(written.attestation?.issuers ?? []).map(
       (one) => [`attestation.issuers[${one.name}]`, { ...one }] as const,
     ),

@@ -1,4 +1,4 @@
-/** The parts of lastmile.yaml about what people and receivers outside see: the approvers' pages, and who is told. */
+/** Defines the sections of lastmile.yaml for notification destinations, witnesses and the HTTPS listeners. */
 
 import { isAbsolute, resolve } from 'node:path';
 import { z } from 'zod';
@@ -69,7 +69,7 @@ export const witnessesSchema = z
   .optional()
   .describe('Who cosigns checkpoints, so that not even the holder of the log’s key can rewrite it.');
 
-/** A listener for whoever shows no certificate: of the approvers' pages, or of what is published. */
+/** An HTTPS listener without client certificates, used for the approval pages and for key publication. */
 export interface HttpsListenerConfig {
   readonly address: ListenAddress;
   readonly name: string;

@@ -1,4 +1,4 @@
-/** Which user each child process runs as. The kernel then keeps their files and memory apart. */
+/** Assigns a user to each child process, so that the kernel isolates their files and memory from each other. */
 
 import { stat } from 'node:fs/promises';
 import { isolationReport, type RoleUsers, roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
@@ -6,12 +6,12 @@ import { storesOf, type TokenPlace } from '../../../hsm-adapters/supervisor/toke
 import type { ProcessUsers } from '../../keys/tokens/process-users.ts';
 import type { LastmileConfig } from './config.ts';
 
-/** Users by role as lastmile.yaml wants them; undefined where there are none to be had. */
+/** Returns the user for each process role. A role's user is undefined if all processes share one user. */
 export function configuredUsers({ mode, uidBase }: LastmileConfig['isolation']): RoleUsers {
   return roleUsers({ uidBase, ...(mode === 'shared' ? { isRoot: false } : {}) });
 }
 
-/** @throws Error when users of their own are wanted and cannot be had */
+/** @throws Error if `isolation.mode` is `users` and the broker does not run as root */
 export async function processUsers(config: LastmileConfig): Promise<ProcessUsers> {
   const { isolation } = config;
   const roles = configuredUsers(isolation);
@@ -34,8 +34,9 @@ export async function processUsers(config: LastmileConfig): Promise<ProcessUsers
 }
 
 /**
- * Of the token workers, in the order of `tokens`: the user that owns the token's files. A token without files goes by its
- * position, and has the first free number where that one is another token's or in `taken`.
+ * Returns each token worker's user, in the order of `tokens`. A worker runs as the worker user that owns its token's
+ * files. If there is none, the token's position selects the user, or the first free one if that user belongs to another
+ * token or is in `taken`.
  */
 export async function workerUsers(
   { isolation, tokens }: Pick<LastmileConfig, 'isolation' | 'tokens'>,
@@ -53,8 +54,8 @@ export async function workerUsers(
 }
 
 /**
- * Which worker's user the token's files belong to: the number stays with them, whatever the order in lastmile.yaml. Its
- * directory decides, and then what the tokens are in.
+ * Returns the index of the worker user that owns the token's files, which keeps the user stable when tokens are
+ * reordered in lastmile.yaml. Checks the working directory first, then the token's storage.
  */
 export async function ownerAmongWorkers(token: TokenPlace, uidBase: number): Promise<number | undefined> {
   for (const path of [token.directory, ...(await storesOf(token)).map((store) => store.path)]) {
@@ -68,7 +69,8 @@ async function ownerOf(path: string): Promise<number | undefined> {
   try {
     return (await stat(path)).uid;
   } catch (error) {
-    // Missing or closed: the worker's start names it (token-files.ts), and other tokens serve.
+    // The path is missing or inaccessible. The worker reports that at startup (token-files.ts), and other tokens still
+    // serve.
     if ((error as NodeJS.ErrnoException).code === undefined) throw error;
     return undefined;
   }

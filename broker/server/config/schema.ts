@@ -1,8 +1,8 @@
 /**
- * lastmile.yaml. The descriptions are the reference: `deploy/configuration.md` and the JSON Schema for editors are
- * generated from them (`node broker/server/config/reference.ts`).
+ * Defines the schema of lastmile.yaml. `node broker/server/config/reference.ts` generates
+ * docs/reference/configuration.md and the JSON Schema for editors from the descriptions.
  *
- * Secrets are never values here, only references to where they are.
+ * The configuration only refers to secrets and never contains them.
  */
 
 import { z } from 'zod';

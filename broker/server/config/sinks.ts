@@ -1,6 +1,5 @@
 /**
- * Where the courier carries copies of the log, traces and metrics: `audit.sinks`, `telemetry.otlp` and `telemetry.traces` of
- * lastmile.yaml. Their schemas, what has to hold between their keys, and what broker and courier get of them.
+ * Defines and validates the export settings of lastmile.yaml: `audit.sinks`, `telemetry.otlp` and `telemetry.traces`.
  */
 
 import { z } from 'zod';
@@ -12,7 +11,7 @@ import { leadsTo, type PlaceKind } from '../../common/config/paths.ts';
 import { duration, isLoopback, size } from '../../common/config/values.ts';
 import type { Sampling } from '../../common/telemetry/traces/sampler.ts';
 
-/** RFC 5424, 6.2.1. */
+/** Syslog facility codes (RFC 5424, section 6.2.1). */
 const FACILITIES = {
   user: 1,
   daemon: 3,
@@ -28,15 +27,15 @@ const FACILITIES = {
   local6: 22,
   local7: 23,
 } as const;
-/** Below the 8,096 at which rsyslog cuts unless it is told otherwise. */
+/** Stays below 8,096 bytes, where rsyslog truncates by default. */
 const DEFAULT_MESSAGE_BYTES = 8_000;
-/** A sink that works is up to an interval behind, and more after one failed attempt. */
+/** A healthy sink lags by up to one interval, and by more after a single failed attempt. */
 const MIN_INTERVALS_OF_LAG = 4;
 const SCHEMES = { otlp: ['https', 'http'], syslog: ['tls', 'tcp'], jsonl: ['https', 'tls', 'http', 'tcp'] };
 
 const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096)).optional();
 
-/** How the courier and a receiver know each other. */
+/** The TLS and authentication keys that sinks and the OTLP collector have in common. */
 const CREDENTIAL_KEYS = {
   ca: path('roots').describe(
     'PEM file with the roots that the receiver is trusted by, instead of the public ones.',
@@ -126,7 +125,7 @@ export function checkSinks(sinks: readonly SinkDocument[], findings: Findings): 
   }
 }
 
-/** Never quotes the URL: people put credentials into them. */
+/** Never quotes the URL, which may contain credentials. */
 function urlFinding(text: string, format: SinkDocument['format'], what = 'entries'): FileFinding {
   const url = URL.parse(text);
   const scheme = url?.protocol.slice(0, -1) ?? '';
@@ -215,7 +214,7 @@ interface TelemetryDocument {
 export interface OtlpConfig {
   readonly collector: CollectorConfig;
   readonly sendsMetrics: boolean;
-  /** Undefined: nothing is traced. */
+  /** Undefined if tracing is disabled. */
   readonly traces: Sampling | undefined;
 }
 

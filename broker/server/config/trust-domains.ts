@@ -1,4 +1,7 @@
-/** The keys of lastmile.yaml that say which trust domains are served, and where their bundles and the broker's SVID come from. */
+/**
+ * Defines the keys of lastmile.yaml for accepted trust domains, and for the sources of their bundles and of the
+ * broker's SVID.
+ */
 
 import { z } from 'zod';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
@@ -80,7 +83,7 @@ interface Document {
 export interface TrustDomainConfig {
   readonly name: string;
   readonly file: { readonly key: string; readonly path: string } | undefined;
-  /** With `spiffeId` the profile is `https_spiffe`. */
+  /** The endpoint profile is `https_spiffe` if `spiffeId` is set, and `https_web` otherwise. */
   readonly endpoint?:
     | {
         readonly url: string;
@@ -91,7 +94,7 @@ export interface TrustDomainConfig {
     | undefined;
 }
 
-/** The broker's own comes first. */
+/** Returns all accepted trust domains, starting with the broker's own. */
 export function toTrustDomains(
   document: Document,
   at: (path: string) => string,

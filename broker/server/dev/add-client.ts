@@ -1,4 +1,4 @@
-/** `lastmile client add`: one more identity of a development instance. */
+/** Implements `lastmile client add`, which adds an identity to a development instance. */
 
 import { access, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,8 +10,8 @@ import { requireDevelopmentInstance } from './instance.ts';
 import { requireAuthority } from './renew.ts';
 
 /**
- * Issues an X.509-SVID for one more workload or person of a development instance, with a client profile for
- * `--as NAME`. Makes new files only: a key that is there already is never written over, whoever made it.
+ * Issues an X.509-SVID for a workload or person, and writes a client profile for `--as NAME`. Never overwrites an
+ * existing file.
  *
  * @throws InitError
  */
@@ -37,7 +37,7 @@ export async function addClient(
   const svid = await issueX509Svid(authority, { spiffeId }, now);
   const written: string[] = [];
   try {
-    // The certificate last of the two: one is only ever there with its key.
+    // Write the key first, so that a certificate never exists without its key.
     for (const [file, pem] of [
       [`pki/${name}.key`, svid.keyPem],
       [`pki/${name}.crt`, svid.certificatePem],
@@ -52,7 +52,7 @@ export async function addClient(
   }
 }
 
-/** @throws InitError when nobody but the broker, or nobody at all, is to have it */
+/** @throws InitError if the ID is malformed, has no path, is in another trust domain, or is the broker's own */
 function checkSpiffeId(text: string, trustDomain: string, brokerId: string): void {
   const invalid = (why: string): InitError => new InitError('SPIFFE_ID_INVALID', `the SPIFFE ID ${why}`);
   let id: SpiffeId;

@@ -1,4 +1,4 @@
-/** Writes the files by which the clients of an instance reach the broker. */
+/** Creates and updates a development instance's client profiles from its configuration. */
 
 import { X509Certificate } from 'node:crypto';
 import { isAbsolute, join, relative } from 'node:path';
@@ -12,7 +12,7 @@ import { followReach, maintainedAddresses, type Reach } from './client-profiles.
 import { InitError } from './init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 
-/** The profiles of a development instance say how the broker is reached now, whatever lastmile.yaml said before. */
+/** Updates the managed client profiles to the broker's current addresses and identity. */
 export async function keepProfilesCurrent(
   config: LastmileConfig,
   listening: { readonly workloads: string; readonly control: string },
@@ -23,7 +23,7 @@ export async function keepProfilesCurrent(
 }
 
 /**
- * One more identity, which reaches the broker as those that are there do.
+ * Adds an identity with the same connection settings as the existing client profiles.
  *
  * @throws InitError, ConfigError
  */
@@ -36,7 +36,8 @@ export async function addClientTo({
   readonly name: string;
   readonly spiffeId: string;
 }): Promise<{ readonly certificate: string; readonly key: string; readonly profile: string }> {
-  // First: what makes nothing in a production instance is no fault in its configuration.
+  // Check this before loading the configuration, so that a production instance gets this error instead of a
+  // configuration error.
   await requireDevelopmentInstance(directory).catch((cause: unknown) => {
     if (!(cause instanceof InitError)) throw cause;
     throw new InitError(
@@ -47,7 +48,7 @@ export async function addClientTo({
   });
   const config = loadConfig(join(directory, 'lastmile.yaml'));
   const { workloads, control } = config.listen;
-  // A port that the system chooses stands in the profiles alone.
+  // If lastmile.yaml says port 0, only the client profiles record the actual port.
   const addresses = (await maintainedAddresses(directory)) ?? {
     workloads: formatAddress(workloads),
     control: formatAddress(control),
@@ -61,13 +62,13 @@ export async function addClientTo({
   };
 }
 
-/** How clients reach a broker with this configuration. */
+/** Derives the clients' connection settings from the broker's configuration. */
 async function reachOf(
   config: LastmileConfig,
   { workloads, control }: Readonly<Record<'workloads' | 'control', string>>,
 ): Promise<Reach> {
   const { trustBundle, broker } = config;
-  // Clients read PEM files. Where the broker has none, theirs stays the CA that has issued their SVIDs.
+  // Clients read only PEM. If the broker has no PEM bundle, they keep trusting the CA that issued their SVIDs.
   const isPem = trustBundle !== undefined && !(await readText(trustBundle)).trimStart().startsWith('{');
   return {
     target: workloads,
@@ -87,7 +88,7 @@ async function brokerIdOf({ broker, workloadApi, trustDomain }: LastmileConfig):
   );
 }
 
-/** Relative to the instance where it is in there, so that an instance can be moved. */
+/** Returns a relative path for a file inside the instance, so that the instance can be moved. */
 function withinInstance(directory: string, file: string): string {
   const path = relative(directory, file);
   return path.startsWith('..') || isAbsolute(path) ? file : path;

@@ -1,4 +1,4 @@
-/** Client profiles: where a broker is met, and as whom, for `--as NAME`. */
+/** Writes and updates the client profiles that `--as NAME` selects. */
 
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { readBytes } from '../../common/text/read-file.ts';
 import { BROKER_DNS_NAME, BROKER_ID } from './demo-identities.ts';
 import { InitError } from './init-error.ts';
 
-/** Where a broker is met, and what it must prove: the same for everybody who connects to it. */
+/** The broker's addresses and expected identity, which are the same for all clients. */
 export interface Reach {
   /** `host:port` of KeyUse. */
   readonly target: string;
@@ -17,28 +17,28 @@ export interface Reach {
   readonly control: string;
   /** The exact SPIFFE ID that the broker must prove. */
   readonly brokerId: string;
-  /** For TLS stacks that check names and know no SPIFFE; absent: the broker's certificate has none for that. */
+  /** For TLS clients that verify DNS names instead of SPIFFE IDs. Absent if `broker.dns_name` is not set. */
   readonly brokerDnsName?: string | undefined;
   /** Relative to the instance, or absolute. */
   readonly trustBundle: string;
 }
 
 /**
- * `client/<name>.json`: how one identity reaches the broker, for `--as NAME`, the demonstration and whoever writes
- * a client of their own. Paths are relative to the instance.
+ * The content of `client/<name>.json`: one identity's connection settings, used by `--as NAME`, the demo and custom
+ * clients. Paths are relative to the instance.
  */
 export interface ClientProfile extends Reach {
   readonly certificate: string;
   readonly key: string;
-  /** There as long as the file is the broker's to keep up to date. */
+  /** Present while the broker manages this file. */
   readonly maintained?: string;
 }
 
-/** Whoever takes this line out of a profile has taken the file over. */
+/** Marks a managed profile. Removing the field stops the broker from updating the file. */
 const MAINTAINED =
   'rewritten when lastmile.yaml says something else: take this line out, and the file is yours alone';
 
-/** Of an instance as `lastmile init` makes it, listening on the loopback. */
+/** Returns the connection settings of a new development instance, which listens on loopback. */
 export function loopbackReach(ports: {
   readonly workloadsPort: number;
   readonly controlPort: number;
@@ -53,9 +53,9 @@ export function loopbackReach(ports: {
 }
 
 /**
- * Writes the profile of an identity whose certificate is `pki/<name>.crt`.
+ * Writes the client profile for the identity whose certificate is `pki/<name>.crt`.
  *
- * @throws InitError (`NAME_TAKEN`) when there is a file of that name, which is left as it is
+ * @throws InitError (`NAME_TAKEN`) if the profile exists; the file is not modified
  */
 export async function createClientProfile(directory: string, name: string, reach: Reach): Promise<void> {
   const profile: ClientProfile = {
@@ -70,10 +70,10 @@ export async function createClientProfile(directory: string, name: string, reach
 }
 
 /**
- * Has every profile that is ours say how the broker is reached now, and leaves all others alone. A profile is ours as
- * long as it says so; one of a version that did not, when it has the members and the values that were written then.
+ * Updates the connection settings in every managed profile, and leaves other profiles alone. A profile is managed if it
+ * has the `maintained` field, or if it matches the output of a version that predates that field.
  *
- * @returns the names of those that were changed
+ * @returns the names of the changed profiles
  */
 export async function followReach(directory: string, reach: Reach): Promise<readonly string[]> {
   const changed: string[] = [];
@@ -89,7 +89,7 @@ export async function followReach(directory: string, reach: Reach): Promise<read
   return changed;
 }
 
-/** Where the profiles that are ours say that the broker listens; undefined: there is none. */
+/** Returns the broker's addresses from the first managed profile, or undefined if there is none. */
 export async function maintainedAddresses(
   directory: string,
 ): Promise<{ readonly workloads: string; readonly control: string } | undefined> {
@@ -129,7 +129,7 @@ function parseOurs(bytes: Buffer, name: string): Record<string, unknown> | undef
   return typeof profile['maintained'] === 'string' || isOfOldVersion(profile, name) ? profile : undefined;
 }
 
-/** Written before profiles said whose they are: nothing in them but the ports could differ. */
+/** True for an unedited profile that predates the `maintained` field. Only the ports varied in those profiles. */
 function isOfOldVersion(profile: Record<string, unknown>, name: string): boolean {
   const { target, control, ...rest } = profile;
   const { target: _, control: __, ...expected } = loopbackReach({ workloadsPort: 0, controlPort: 0 });

@@ -1,13 +1,13 @@
 /**
- * Who and what a development instance has from its first minute: the names that the demonstration, the README
- * and the comments of the written files speak of.
+ * Lists the identities and keys of a new development instance. The demo, the docs and the generated files refer to
+ * these names.
  */
 export const TRUST_DOMAIN = 'example.org';
 export const BROKER_ID = 'spiffe://example.org/lastmile/broker';
-/** Stock gRPC clients check a DNS name: this one is in the broker's certificate and in no other. */
+/** Standard gRPC clients verify a DNS name. Only the broker's certificate has this one. */
 export const BROKER_DNS_NAME = 'lastmile.internal';
 
-/** Everybody who gets a client profile. The names are those of `--as NAME`. */
+/** The identities that get a client profile. `--as NAME` selects one by its name. */
 export const CLIENTS = [
   { name: 'payments', spiffeId: 'spiffe://example.org/ns/payments/sa/api' },
   { name: 'billing', spiffeId: 'spiffe://example.org/ns/billing/sa/invoices' },
@@ -24,7 +24,7 @@ interface DemoKey {
   readonly algorithms: readonly string[];
 }
 
-/** The keys that policy.yaml speaks of, to be created on all tokens of the instance. */
+/** The keys that the generated policy.yaml refers to. Each is created on every token. */
 export const DEMO_KEYS: readonly DemoKey[] = [
   { key: 'payments/jwt', purpose: 'sign', algorithms: ['ES256'] },
   { key: 'payments/data', purpose: 'encrypt', algorithms: ['A256GCM'] },

@@ -1,4 +1,4 @@
-/** Why an instance was not made. The message is for the person who ran `lastmile init` and says what to do. */
+/** Defines the error for a failure to create or change an instance. Its message tells the user how to proceed. */
 type InitReason =
   | 'INSTANCE_EXISTS'
   | 'DIRECTORY_NOT_EMPTY'

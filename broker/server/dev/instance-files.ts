@@ -1,4 +1,7 @@
-/** The text files of a development instance. They are written once; from then on they belong to whoever edits them. */
+/**
+ * Holds the templates for a development instance's text files. `lastmile init` writes them once, and users may then
+ * edit them.
+ */
 
 import { commandName } from '../../common/command-hint.ts';
 import {

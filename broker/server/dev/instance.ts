@@ -1,4 +1,4 @@
-/** `lastmile init`: makes a development instance, whole or not at all. */
+/** Creates a development instance atomically, for `lastmile init`. */
 
 import { randomInt } from 'node:crypto';
 import { chmod, chown, lstat, mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
@@ -17,24 +17,24 @@ import {
 } from './instance-files.ts';
 import { findSoftHsm2 } from './module-path.ts';
 
-/** A user that a token worker runs as: the token's files must be its own. */
+/** The user of a token's worker, which must own the token's files. */
 interface FileOwner {
   readonly uid: number;
   readonly gid: number;
 }
 
 interface NewToken {
-  /** `a`, `b`: its name in lastmile.yaml and the name of its directory. */
+  /** The token's name in lastmile.yaml, such as `a`. Also the name of its directory. */
   readonly name: string;
-  /** Undefined: the user that runs init, as where all processes share one user. */
+  /** Defaults to the user that runs `init`, which suits processes that share one user. */
   readonly owner?: FileOwner | undefined;
 }
 
-/** What a callback needs to initialise one token; paths are absolute and hold only while the callback runs. */
+/** The input to `initialiseToken`. Paths are absolute, and valid only while that callback runs. */
 export interface PreparedToken extends NewToken {
   readonly module: string;
   readonly label: string;
-  /** Working directory of whatever loads the module. */
+  /** The working directory for the process that loads the module. */
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly pinFile: string;
@@ -46,16 +46,16 @@ export interface InstanceOptions {
   readonly tokens: readonly NewToken[];
   readonly workloadsPort?: number | undefined;
   readonly controlPort?: number | undefined;
-  /** Written to lastmile.yaml; the users themselves are the caller's. */
+  /** Only written to lastmile.yaml. The caller chooses each token's `owner`. */
   readonly uidBase?: number | undefined;
-  /** Path of SoftHSM2's library; found where distributions put it when absent. */
+  /** The path of the SoftHSM2 library. By default, `findSoftHsm2` locates it. */
   readonly module?: string | undefined;
-  /** Moves an existing instance aside, to a name that ends in its time, instead of refusing. Nothing is deleted. */
+  /** Renames an existing instance with a timestamp suffix instead of failing. Nothing is deleted. */
   readonly replace?: boolean | undefined;
   /** Milliseconds since the epoch. */
   readonly now?: number | undefined;
   readonly initialiseToken: (token: PreparedToken) => Promise<void>;
-  /** Creates the keys, with the instance complete but for them. Its files are still at `directory`, not at their final place. */
+  /** Creates the keys, as the last step. `directory` is the temporary directory, not the instance's final path. */
   readonly createKeys: (instance: { readonly directory: string }) => Promise<void>;
 }
 
@@ -64,10 +64,10 @@ export const DEFAULT_CONTROL_PORT = 7444;
 export const DEFAULT_UID_BASE = 64000;
 
 /**
- * Makes a development instance.
+ * Creates a development instance.
  *
- * Everything is written to `<directory>.unfinished`, which becomes `directory` by one rename at the very end: an
- * instance is there whole or not at all. What a crash leaves has never been in use, and the next run removes it.
+ * Writes everything to `<directory>.unfinished` and renames it at the end, so a partial instance never appears at
+ * `directory`. Files left by a crash have never been used, and the next run removes them.
  *
  * @throws InitError
  */
@@ -111,7 +111,7 @@ export async function createInstance(
       .replace(/\.\d+Z$/, 'Z')}`;
     await rename(directory, replaced);
   }
-  // A crash between the two renames leaves both instances whole, under the names that the messages have.
+  // A crash between the two renames leaves both instances intact, at `replaced` and `unfinished`.
   await rename(unfinished, directory);
   await syncDirectory(dirname(directory));
   return { replaced };
@@ -131,11 +131,17 @@ async function inspect(directory: string): Promise<'nothing' | 'instance' | 'som
   return names.includes('lastmile.yaml') ? 'instance' : 'something else';
 }
 
-/** The directories of an instance, and everything else that an init has written by the time it can die. */
+/**
+ * `DIRECTORIES` are an instance's subdirectories. `CONTENTS` lists everything that an interrupted `init` can leave
+ * behind.
+ */
 const DIRECTORIES = ['pki', 'client', 'secrets', 'tokens', 'state', 'audit'] as const;
 const CONTENTS: readonly string[] = [...DIRECTORIES, 'lastmile.yaml', 'policy.yaml', CLAIM];
 
-/** Makes the unfinished directory ours, clearing what an init that died has left, and nothing else. */
+/**
+ * Creates the temporary directory and claims it with a PID file. Removes the leftovers of a crashed `init`, but no
+ * other files.
+ */
 async function claim(unfinished: string): Promise<void> {
   await mkdir(dirname(unfinished), { recursive: true });
   if (!(await makeDirectory(unfinished))) {
@@ -147,7 +153,9 @@ async function claim(unfinished: string): Promise<void> {
   await writeFile(join(unfinished, CLAIM), `${process.pid}\n`, { mode: 0o600, flag: 'wx' });
 }
 
-/** An init that died left its claim and nothing that init does not write, or an empty directory. */
+/**
+ * Removes the directory only if it is empty, or has a PID file and contains nothing except files that `init` writes.
+ */
 async function clear(unfinished: string, isClaimed: boolean): Promise<void> {
   const isDirectory = (await lstat(unfinished)).isDirectory();
   const names = isDirectory ? await readdir(unfinished) : [];
@@ -165,7 +173,7 @@ function anotherInit(unfinished: string, pid: number | undefined): InitError {
   return new InitError('ANOTHER_INIT', `${who} is at work in ${unfinished}: wait for it`);
 }
 
-/** False when it is there already. */
+/** Returns false if the path already exists. */
 async function makeDirectory(path: string): Promise<boolean> {
   try {
     await mkdir(path, { mode: 0o700 });
@@ -226,7 +234,7 @@ async function populate(
 }
 
 async function writePki(directory: string, now: number): Promise<void> {
-  // Loaded here and not at the top: certificate libraries are heavy, and every other command does without.
+  // Imported lazily, because the certificate libraries are slow to load and most commands do not need them.
   const { createDevelopmentCa, issueX509Svid } = await import('./pki.ts');
   const ca = await createDevelopmentCa(TRUST_DOMAIN, now);
   await write(join(directory, 'pki', 'DEVELOPMENT'), DEVELOPMENT_MARKER);
@@ -252,7 +260,7 @@ async function prepareToken(directory: string, token: NewToken, module: string):
   const tokenDirectory = join(directory, 'tokens', token.name);
   const pinFile = join(directory, 'secrets', `token-${token.name}.pin`);
   const soPinFile = join(directory, 'secrets', `token-${token.name}.so-pin`);
-  // The PINs stay with the user that runs the broker: a worker reads its own before it drops to its user.
+  // The broker's user keeps ownership of the PIN files. A worker reads its PIN before it drops privileges.
   await write(pinFile, newPin());
   await write(soPinFile, newPin());
   await mkdir(join(tokenDirectory, 'objects'), { recursive: true, mode: 0o700 });
@@ -274,7 +282,7 @@ async function prepareToken(directory: string, token: NewToken, module: string):
   };
 }
 
-/** 16 digits: some modules take nothing but digits. */
+/** Generates 16 digits, because some modules accept only numeric PINs. */
 function newPin(): string {
   return Array.from({ length: 16 }, () => randomInt(10)).join('');
 }
@@ -283,7 +291,7 @@ async function write(path: string, text: string): Promise<void> {
   await writeFile(path, text, { mode: 0o600, flag: 'wx', flush: true });
 }
 
-/** @throws InitError when `directory` is not a development instance, whose certificates are then nobody's to renew */
+/** @throws InitError if `directory` is not a development instance; Lastmile must not issue or renew its certificates */
 export async function requireDevelopmentInstance(directory: string): Promise<void> {
   try {
     await stat(join(directory, 'pki', 'DEVELOPMENT'));
@@ -297,7 +305,6 @@ export async function requireDevelopmentInstance(directory: string): Promise<voi
   }
 }
 
-/** Whether there is an instance at `directory`. */
 export async function hasInstance(directory: string): Promise<boolean> {
   return (await inspect(directory)) === 'instance';
 }

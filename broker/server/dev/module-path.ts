@@ -3,7 +3,10 @@
 import { statSync } from 'node:fs';
 import { InitError } from './init-error.ts';
 
-/** Where distributions put SoftHSM2's PKCS#11 library. deploy/bootstrap.sh looks in the same places; a test compares. */
+/**
+ * The paths at which distributions install the SoftHSM2 library. A test checks that deploy/bootstrap.sh has the same
+ * list.
+ */
 export const SOFTHSM2_PLACES = [
   '/usr/lib/softhsm/libsofthsm2.so',
   '/usr/lib/x86_64-linux-gnu/softhsm/libsofthsm2.so',
@@ -14,9 +17,9 @@ export const SOFTHSM2_PLACES = [
 ] as const;
 
 /**
- * The first of `places` that exists.
+ * Returns the first of `places` that exists.
  *
- * @throws the system's error for one that cannot be looked at: that is not one that is missing
+ * @throws InitError if none exists. A system error for an inaccessible path is rethrown, not treated as a missing file.
  */
 export function findSoftHsm2(places: readonly string[] = SOFTHSM2_PLACES): string {
   const present = places.find((place) => statSync(place, { throwIfNoEntry: false }) !== undefined);

@@ -1,9 +1,8 @@
 /**
- * The certificate authority of a development instance, and the X.509-SVIDs it issues.
+ * Implements the certificate authority that issues a development instance's X.509-SVIDs.
  *
- * Its private key is a file: it is for one machine and for trying things out, and a production configuration
- * refuses it by its name. A real deployment takes SVIDs from its SPIFFE issuer and has nothing of this module,
- * which is why only `lastmile init` loads it.
+ * Its private key is a file, so it is only suitable for experiments on one machine, and a production configuration
+ * rejects it by name. Production deployments get SVIDs from their SPIFFE issuer and do not load this module.
  */
 
 import 'reflect-metadata';
@@ -25,13 +24,13 @@ import {
 } from '@peculiar/x509';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 
-/** The CA's common name, by which a production configuration knows that a trust bundle is not for production. */
+/** The CA's common name. A production configuration rejects trust bundles that contain it. */
 export const DEVELOPMENT_CA_NAME = 'Lastmile development CA';
 
 const DAY_MS = 24 * 60 * 60 * 1000;
 export const CA_LIFE_MS = 10 * 365 * DAY_MS;
 export const SVID_LIFE_MS = 30 * DAY_MS;
-/** A certificate is valid a little before it is made: clocks of virtual machines run apart. */
+/** Certificates are backdated to tolerate clock skew between virtual machines. */
 const BACKDATED_MS = 5 * 60 * 1000;
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256' } as const;
@@ -49,7 +48,7 @@ export interface SvidRequest {
   readonly ipAddresses?: readonly string[] | undefined;
 }
 
-/** Makes a CA for `trustDomain`, an EC P-256 key and a self-signed certificate of ten years. */
+/** Creates a CA for `trustDomain`, with a P-256 key and a self-signed certificate that is valid for ten years. */
 export async function createDevelopmentCa(trustDomain: string, now: number): Promise<PemPair> {
   const uri = parseSpiffeId(`spiffe://${trustDomain}`).id;
   const crypto = provider();
@@ -63,7 +62,7 @@ export async function createDevelopmentCa(trustDomain: string, now: number): Pro
       signingAlgorithm: SIGNING_ALGORITHM,
       keys,
       extensions: [
-        // Leaves only: nobody can be made an intermediate CA.
+        // Path length 0: the CA cannot have intermediates.
         new BasicConstraintsExtension(true, 0, true),
         new KeyUsagesExtension(KeyUsageFlags.keyCertSign | KeyUsageFlags.cRLSign, true),
         new SubjectAlternativeNameExtension([{ type: 'url', value: uri }]),
@@ -76,10 +75,10 @@ export async function createDevelopmentCa(trustDomain: string, now: number): Pro
 }
 
 /**
- * Issues an X.509-SVID (SPIFFE X509-SVID.md, sections 2 to 4) that is valid for `SVID_LIFE_MS` from `now`, or as
- * long as the CA is, whichever is shorter.
+ * Issues an X.509-SVID (SPIFFE X509-SVID.md, sections 2 to 4). It expires `SVID_LIFE_MS` after `now`, or with the CA if
+ * that is sooner.
  *
- * @throws SpiffeIdError when `spiffeId` is malformed; Error when it is not of the CA's trust domain or has no path
+ * @throws SpiffeIdError if `spiffeId` is malformed; Error if it has no path or is outside the CA's trust domain
  */
 export async function issueX509Svid(ca: PemPair, request: SvidRequest, now: number): Promise<PemPair> {
   const crypto = provider();
@@ -119,8 +118,8 @@ export async function issueX509Svid(ca: PemPair, request: SvidRequest, now: numb
 }
 
 /**
- * The same certificate with another serial number, valid for `SVID_LIFE_MS` from `now` or as long as the CA is: key,
- * subject and extensions are those it had, whichever tool wrote them. Whether the CA issued it is the caller's to know.
+ * Reissues a certificate with a new serial number and the validity period of a new SVID. Keeps its key, subject and
+ * extensions, even if another tool created it. The caller must check that this CA issued it.
  */
 export async function issueAgain(ca: PemPair, certificatePem: string, now: number): Promise<string> {
   const crypto = provider();
@@ -138,7 +137,7 @@ export async function issueAgain(ca: PemPair, certificatePem: string, now: numbe
   return pem(certificate);
 }
 
-/** What every certificate has of its issuer. */
+/** Returns the fields and signing parameters that all issued certificates have in common. */
 async function issued(ca: PemPair, issuer: X509Certificate, now: number) {
   return {
     serialNumber: newSerialNumber(),
@@ -150,7 +149,7 @@ async function issued(ca: PemPair, issuer: X509Certificate, now: number) {
   };
 }
 
-/** That the CA issues for. */
+/** Returns the trust domain in a CA certificate's URI SAN. */
 export function trustDomainOf(certificatePem: string): string {
   const ca = new X509Certificate(certificatePem);
   const names = ca.getExtension(SubjectAlternativeNameExtension)?.names.items ?? [];
@@ -188,7 +187,7 @@ function newSerialNumber(): string {
   return bytes.toString('hex');
 }
 
-/** X.509 times have no fractions. */
+/** X.509 times have no fractional seconds. */
 function wholeSeconds(ms: number): Date {
   return new Date(Math.floor(ms / 1000) * 1000);
 }

@@ -13,25 +13,28 @@ import { requireDevelopmentInstance } from './instance.ts';
 import type { PemPair } from './pki.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1000;
-/** A third of an SVID's life: whoever starts the instance now and then never meets an expired one. */
+/**
+ * A third of an SVID's lifetime, so that an instance that is started occasionally renews its certificates before they
+ * expire.
+ */
 const RENEWED_BEFORE_MS = 10 * DAY_MS;
 
 interface Renewal {
-  /** Names of the files in `pki/` that were issued anew, without `.crt`. */
+  /** The names of the renewed files in `pki/`, without `.crt`. */
   readonly renewed: readonly string[];
-  /** Files in `pki/` that are due, and are somebody else's to renew. */
+  /** The files in `pki/` that could not be renewed, each with the reason. */
   readonly left: readonly { readonly name: string; readonly why: string }[];
 }
 
 /**
- * Issues anew every certificate of a development instance that expires within ten days, and that the CA beside it
- * has issued: that is told by its signature. A certificate of any other issuer, whatever its place and its names, is
- * left as it is, byte for byte, and so is whatever is not exactly one certificate.
+ * Renews each certificate that expires within ten days and has a valid signature from the instance's CA. Never modifies
+ * a certificate from another issuer, regardless of its path and names, or a file that does not contain exactly one
+ * certificate.
  *
- * Key pair, subject and extensions stay as they are. One file changes, so that a client that reads in between never
- * has a certificate beside the wrong key; a crash leaves the old certificate or the new one.
+ * The key pair, subject and extensions stay the same. Only the certificate file is replaced, so a concurrent reader
+ * never sees a mismatched key, and a crash leaves either the old certificate or the new one.
  *
- * @throws InitError for an instance that `lastmile init` did not make
+ * @throws InitError if `lastmile init` did not create the instance
  */
 export async function renewSvids(directory: string, now: number = Date.now()): Promise<Renewal> {
   await requireDevelopmentInstance(directory);
@@ -76,7 +79,10 @@ async function renewIfDue(
   return { why: 'somebody else has just written it' };
 }
 
-/** The CA of a development instance, to issue with. @throws InitError when there is none, or none that is valid */
+/**
+ * Loads the development CA.
+ * @throws InitError if it is missing or invalid
+ */
 export async function requireAuthority(directory: string, now: number): Promise<PemPair> {
   const authority = await readAuthority(directory, now);
   if (typeof authority !== 'string') return authority;
@@ -97,7 +103,9 @@ function parseCertificates(text: string): (X509Certificate | undefined)[] {
   );
 }
 
-/** The CA that init made, or why there is none to issue with. Its certificate may stand in `ca.crt` among others. */
+/**
+ * Returns the CA that `init` created, or the reason why it is unusable. `ca.crt` may contain other certificates too.
+ */
 async function readAuthority(directory: string, now: number): Promise<Authority | string> {
   const keyPem = await readIfPresent(join(directory, 'pki', 'ca.key'));
   if (keyPem === undefined) return 'the key of the development CA, pki/ca.key, is not there';
@@ -119,7 +127,7 @@ async function readAuthority(directory: string, now: number): Promise<Authority 
   return 'pki/ca.crt holds no certificate of the key pki/ca.key';
 }
 
-/** Why a certificate is not this CA's to issue anew; undefined: it is. */
+/** Returns the reason why this CA must not renew the certificate, or undefined if it may. */
 function objection(certificate: X509Certificate, authority: Authority): string | undefined {
   if (
     !certificate.checkIssued(authority.certificate) ||
@@ -130,7 +138,7 @@ function objection(certificate: X509Certificate, authority: Authority): string |
   return certificate.ca ? 'it is the certificate of a CA' : undefined;
 }
 
-/** At least one, or what the file holds instead. */
+/** Returns the file's certificates, or a description of the problem if there are none or one is malformed. */
 function certificatesIn(bytes: Buffer): readonly [X509Certificate, ...X509Certificate[]] | string {
   const parsed = parseCertificates(bytes.toString('utf8'));
   const readable = parsed.filter((certificate) => certificate !== undefined);
@@ -139,7 +147,7 @@ function certificatesIn(bytes: Buffer): readonly [X509Certificate, ...X509Certif
   return first === undefined ? 'it holds no certificate in PEM' : [first, ...others];
 }
 
-/** Why a file could not be read: one that is not there for us is no reason not to serve. */
+/** Converts a read error to a message, because an unreadable certificate file must not prevent startup. */
 function systemError(error: unknown): string {
   if (error instanceof InputFileError) return error.message;
   if (!(error instanceof Error && 'syscall' in error && 'code' in error)) throw error;
