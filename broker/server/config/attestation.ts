@@ -34,88 +34,105 @@ const issuer = z.strictObject({
   name: z
     .string()
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe('What rules, entries and freezes call it.'),
+    .describe('The name that identifies this issuer in rules, audit entries and freezes.'),
   type: z
     .enum(['github', 'gitlab', 'kubernetes', 'oidc'])
-    .describe('Sets the defaults of the other keys (broker/identity/attest/README.md).'),
+    .describe(
+      'The kind of issuer, which sets the defaults of the other keys. See [workload identity](../guides/workload-identity.md).',
+    ),
   issuer: text()
     .optional()
-    .describe('`iss` of its JWTs, exactly. Default for `github` and `gitlab`: that of the public service.'),
-  audience: audience.optional().describe('Instead of `attestation.audience`, where the issuer dictates it.'),
+    .describe(
+      'The exact `iss` claim of the issuer’s JWTs. For `github` and `gitlab`, defaults to that of the public service.',
+    ),
+  audience: audience
+    .optional()
+    .describe('Overrides `attestation.audience` for an issuer that requires a particular audience.'),
   extra_audiences: z
     .array(audience)
     .max(32)
     .optional()
     .describe(
-      'Other values that `aud` may have beside the broker’s, such as Keycloak’s `account`. Each of those services could present a bearer token here.',
+      'Other values that `aud` may contain alongside the broker’s audience, such as Keycloak’s `account`. Each of these services could present a bearer token it received to the broker.',
     ),
   extra_headers: z
     .array(extraHeader)
     .max(16)
     .optional()
-    .describe('Other header parameters that its JWTs may have, such as Clerk’s `cat`. They are ignored.'),
+    .describe('Additional JWT header parameters to accept and ignore, such as Clerk’s `cat`.'),
   jwks_file: leadsTo('jwks', text())
     .optional()
-    .describe('File with its public keys, a JWK Set. Watched. This or `jwks_url`.'),
+    .describe(
+      'A file with the issuer’s public keys as a JWK Set, reloaded when it changes. Cannot be combined with `jwks_url`.',
+    ),
   jwks_url: text()
     .optional()
     .describe(
-      '`https://…` of its JWK Set; `http://` for loopback addresses in development. Redirects are not followed. `github` and `gitlab` have a default; other types use OpenID discovery at `issuer`.',
+      'The `https://` URL of the issuer’s JWK Set. In development, loopback addresses may use `http://`. Redirects are not followed. `github` and `gitlab` have a default; other types use OpenID discovery at `issuer`.',
     ),
   jwks_ca: leadsTo('roots', text())
     .optional()
     .describe(
-      'PEM file with the roots that `jwks_url` is trusted by, instead of the public ones. Read at each fetch.',
+      'A PEM file with the CA certificates that verify `jwks_url`, replacing the public roots. Read at each fetch.',
     ),
   jwks_token_file: leadsTo('password', text())
     .optional()
     .describe(
-      'File of mode 0400 or 0600 with a bearer token for discovery and `jwks_url`, as a Kubernetes API server needs. Read at each fetch.',
+      'A file of mode 0400 or 0600 with a bearer token for discovery and `jwks_url`, as a Kubernetes API server requires. Read at each fetch.',
     ),
   jwks_refresh: duration({ min: '1s', max: '1d' })
     .prefault('5m')
     .describe(
-      'How often `jwks_url` is fetched. A JWT that no known key has signed has it fetched sooner, at most once in 10 seconds.',
+      'How often to fetch `jwks_url`. A JWT signed by an unknown key triggers an early fetch, at most once every 10 seconds.',
     ),
   jwks_max_age: duration({ min: '2s', max: '7d' })
     .prefault('1d')
-    .describe('How long the last keys count while the JWK Set cannot be loaded.'),
+    .describe('How long cached keys stay valid while the JWK Set cannot be loaded.'),
   spiffe_id: text()
     .optional()
     .describe(
-      'Template of the SPIFFE ID, such as `spiffe://example.org/ci/{project_id}`. Each `{claim}` is a whole segment. Default: by `type`, below the name of the issuer.',
+      'A template that maps claims to a SPIFFE ID, such as `spiffe://example.org/ci/{project_id}`. Each `{claim}` must be a complete path segment. The default depends on `type`, and its path starts with the issuer’s name.',
     ),
   require: z
     .record(claim, z.array(text()).min(1).max(256))
     .default({})
     .describe(
-      'Claims, each with a list of the values that it may have, in quotes. `github` needs `repository_owner_id`, `repository_id` or `enterprise_id`; `gitlab` needs `namespace_id` or `project_id`.',
+      'Required claims, each with a list of allowed values in quotes. `github` needs `repository_owner_id`, `repository_id` or `enterprise_id`; `gitlab` needs `namespace_id` or `project_id`.',
     ),
   record: z
     .array(claim)
     .max(16)
     .default([])
-    .describe('Claims that rules see and every entry holds, beside those that `type` brings.'),
+    .describe(
+      'Claims to expose to rules and record in every audit entry, in addition to the defaults for `type`.',
+    ),
   strength: z
     .enum(['said', 'observed'])
     .optional()
     .describe(
-      '`observed`: the issuer has started the workload itself. Default: `said` for `oidc`, otherwise `observed`.',
+      '`observed` means that the issuer started the workload itself; `said` means that it only asserts the identity. Defaults to `said` for `oidc`, otherwise `observed`.',
     ),
   vouches_for: z
     .enum(['workloads', 'subjects'])
     .default('workloads')
-    .describe('`subjects`: its JWTs name somebody whom a workload acts for, and never the caller.'),
+    .describe(
+      'With `subjects`, the issuer’s JWTs identify the party on whose behalf a workload acts, and never authenticate a caller.',
+    ),
   max_lifetime: duration({ min: '1m', max: '30d' })
     .prefault('1d')
-    .describe('A JWT that is valid for longer is refused.'),
+    .describe('JWTs with a longer validity period are rejected.'),
   rebind: z
     .enum(['never', 'same-pod'])
     .default('never')
     .describe(
-      '`same-pod`, for `kubernetes`: a restarted container may bind its bearer token to a new key, which ends the former credential. So may a thief.',
+      'With `same-pod` (`kubernetes` only), a restarted container can bind its bearer token to a new key, which revokes the previous credential. An attacker who steals the bearer token can do the same.',
     ),
-  rebinds_per_hour: z.int().min(1).max(60).default(6).describe('How often one pod may do that.'),
+  rebinds_per_hour: z
+    .int()
+    .min(1)
+    .max(60)
+    .default(6)
+    .describe('The maximum number of rebinds per pod per hour.'),
 });
 
 export const attestationSchema = z
@@ -123,15 +140,17 @@ export const attestationSchema = z
     audience: audience
       .optional()
       .describe(
-        'The only `aud` of every JWT: a name that no other service has, such as `https://lastmile.example.org`. Needed with `jwt_svid` or `issuers`.',
+        'The `aud` claim that every JWT must have. Choose a name that no other service uses, such as `https://lastmile.example.org`. Required with `jwt_svid` or `issuers`.',
       ),
     credential_lifetime: duration({ min: '1s', max: '1h' })
       .prefault('10m')
-      .describe('How long a credential counts.'),
+      .describe('How long a credential is valid.'),
     self_signed: z
       .boolean()
       .default(false)
-      .describe('Lets workloads without an X.509-SVID connect with a self-signed certificate, to attest.'),
+      .describe(
+        'Lets workloads without an X.509-SVID connect with a self-signed certificate in order to attest.',
+      ),
     jwt_svid: z
       .boolean()
       .default(false)
@@ -143,7 +162,7 @@ export const attestationSchema = z
       .describe('OIDC issuers whose JWTs are accepted as evidence.'),
   })
   .prefault({})
-  .describe('Which evidence workloads can exchange for a credential that is bound to their key.');
+  .describe('The evidence that workloads can exchange for a credential bound to their key.');
 
 export interface AttestationConfig {
   /** Empty if JWTs are not accepted. */
@@ -201,7 +220,10 @@ export function toAttestation(document: ConfigDocument, at: (path: string) => st
 export function checkAttestation(document: ConfigDocument, findings: Findings): void {
   const { audience, jwtSvid, issuers } = toAttestation(document, (path) => path);
   if (audience === '' && (jwtSvid || issuers.length > 0))
-    findings.add(['attestation'], 'needs `audience`: without it a JWT for any other service would count');
+    findings.add(
+      ['attestation'],
+      'needs `audience`: without it, a JWT issued for any other service would be accepted',
+    );
   for (const [i, issuer] of issuers.entries()) {
     const add = (message: FileFinding, ...key: string[]) =>
       findings.add(['attestation', 'issuers', i, ...key], message);
@@ -223,20 +245,20 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
     else if (urlFinding(jwks.url, document.profile) !== undefined)
       add('needs `jwks_file` or `jwks_url`: OpenID discovery needs an `issuer` that begins with https://');
     if (issuer.extraAudiences?.includes(issuer.audience))
-      add('must list only other audiences than the broker’s', 'extra_audiences');
+      add('must not include the broker’s own audience', 'extra_audiences');
     if (jwks.maxAgeMs <= jwks.refreshMs) add('`jwks_max_age` must be longer than `jwks_refresh`');
     add(templateObjection(issuer.spiffeId, document.trust_domain), 'spiffe_id');
     if (owners?.every((claim) => issuer.require[claim] === undefined))
       add(
-        `everybody with an account gets JWTs from it: name yours under \`require\`, by ${owners.join(' or ')}`,
+        `any account can get JWTs from this issuer: restrict it to yours under \`require\`, with ${owners.join(' or ')}`,
       );
     if (issuer.rebindsPerHour !== undefined && (type !== 'kubernetes' || issuer.vouchesFor === 'subjects'))
       add('applies to workloads of `type: kubernetes` only', 'rebind');
-    for (const other of issuers.slice(0, i)) add(clash(issuer, other));
+    for (const other of issuers.slice(0, i)) add(issuerConflict(issuer, other));
   }
 }
 
-function clash(one: Issuer, other: Issuer): FileFinding {
+function issuerConflict(one: Issuer, other: Issuer): FileFinding {
   const name = quoteSource(other.name);
   if (one.name === other.name) return `another issuer is named ${name}`;
   // A JWT must never be valid for both a workload and a subject, or the recipient of a subject's JWT could authenticate
@@ -249,7 +271,7 @@ function clash(one: Issuer, other: Issuer): FileFinding {
   )
     return `has the same \`issuer\` as ${name}, so neither may list the other’s \`audience\` in \`extra_audiences\``;
   if ([one.vouchesFor, other.vouchesFor].includes('subjects') && canMeet(one.spiffeId, other.spiffeId))
-    return `its \`spiffe_id\` can give the same IDs as that of ${name}: subjects need IDs of their own`;
+    return `its \`spiffe_id\` can produce the same IDs as that of ${name}: subjects need IDs of their own`;
   return undefined;
 }
 

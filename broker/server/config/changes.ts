@@ -23,11 +23,11 @@ type KeysAt<Value, Key extends string> = Value extends readonly (infer Item exte
       : KeysOf<Value, `${Key}.`>;
 
 const LIVE = '';
-const LISTENER = 'listeners are opened at the start';
-const PASSKEYS = 'passkeys are bound to the address of the pages';
-const ISSUERS = 'issuers are named by the address of what is published';
-const LOG = 'it says which log this is';
-const CLUSTER = 'a state joins and leaves a cluster while no broker has it open';
+const LISTENER = 'listeners are opened at startup';
+const PASSKEYS = 'passkeys are bound to the origin of the approval pages';
+const ISSUERS = 'issuer URLs contain the publication address';
+const LOG = 'it identifies the audit log';
+const CLUSTER = 'a broker can only join or leave a cluster while it is stopped';
 const USERS = 'a process cannot change its user';
 
 /**
@@ -35,10 +35,10 @@ const USERS = 'a process cannot change its user';
  * checking fails.
  */
 const NEEDS_RESTART: Readonly<Record<string, string>> = {
-  version: 'it says how the file is read',
-  profile: 'everything that runs was checked under it',
-  region: 'a broker stands where its machine does',
-  trust_domain: 'every connection and the policy belong to it',
+  version: 'it determines how the file is parsed',
+  profile: 'the startup checks depend on it',
+  region: 'the region is a property of the machine',
+  trust_domain: 'the policy and all connections depend on it',
   trust_bundle: LIVE,
   'trust_domains[]': LIVE,
   'trust_domains[].name': LIVE,
@@ -97,8 +97,8 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'attestation.issuers[].max_lifetime': LIVE,
   'attestation.issuers[].rebind': LIVE,
   'attestation.issuers[].rebinds_per_hour': LIVE,
-  policy: 'the policy changes through its own file',
-  state: 'the state is open and locked',
+  policy: 'the policy is updated by editing the existing file',
+  state: 'the state database is open and locked',
   'audit.directory': LOG,
   'audit.origin': LOG,
   'audit.key': LOG,
@@ -177,7 +177,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'reconciliation.tokens[].without_other_brokers': LIVE,
   cluster: CLUSTER,
   'cluster.name': CLUSTER,
-  'cluster.key': 'records that are under way are signed with it',
+  'cluster.key': 'pending records are signed with it',
   'cluster.members[]': LIVE,
   'cluster.members[].origin': LIVE,
   'cluster.members[].public_key': LIVE,
@@ -201,7 +201,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'limits.max_deadline': LIVE,
   'limits.max_connections': LIVE,
   'limits.max_connections_per_address': LIVE,
-  'limits.max_streams_per_connection': 'the HTTP/2 server of a gateway takes it at its start',
+  'limits.max_streams_per_connection': 'gateways set it when their HTTP/2 server starts',
   'limits.max_stream_in_flight': LIVE,
   'limits.max_requests_per_workload': LIVE,
   'telemetry.metrics_file': LIVE,
@@ -225,7 +225,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
  * URLs, arguments and environment variables may contain credentials, so their values are never logged or returned to
  * callers.
  */
-const NOT_SHOWN = /\.(url|jwks_url|hook|command|environment)$/;
+const REDACTED_KEYS = /\.(url|jwks_url|hook|command|environment)$/;
 
 /**
  * Returns the reason why a key such as `tokens[].sessions` needs a restart. The result is empty for a reloadable key,
@@ -259,7 +259,7 @@ export function changesBetween(before: Settings, after: Settings, key = ''): rea
   const one = (change: string) => [{ key, change, needsRestart: NEEDS_RESTART[general]! }];
   const isList = `${general}[]` in NEEDS_RESTART;
   if (key !== '' && !isList && !Object.keys(NEEDS_RESTART).some((other) => other.startsWith(`${general}.`)))
-    return one(NOT_SHOWN.test(key) ? 'changed' : describe(before, after));
+    return one(REDACTED_KEYS.test(key) ? 'changed' : describe(before, after));
   if (before.parsed === undefined) return one('added');
   if (after.parsed === undefined) return one('removed');
   const member = ({ parsed, written }: Settings, name: string): Settings => ({

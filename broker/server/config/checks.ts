@@ -27,7 +27,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   checkListeners(document, findings);
   checkIsolation(document, findings);
   if (resolve('/', document.state) === resolve('/', document.audit.directory)) {
-    findings.add(['audit', 'directory'], 'is the directory of `state` too; the log has one of its own');
+    findings.add(['audit', 'directory'], 'is the same directory as `state`; the audit log needs its own');
   }
   if (document.audit.public_tiles && document.listen.publication === undefined)
     findings.add(['audit', 'public_tiles'], 'needs `listen.publication`, which serves them');
@@ -48,7 +48,7 @@ function administratorFinding(administrator: string, trustDomain: string): FileF
     if (id.segments.length === 0)
       return `${quoteSource(administrator)} is a trust domain; name a person or a tool in it`;
     if (id.trustDomain !== trustDomain) {
-      return `${quoteSource(administrator)} is not of the trust domain ${quoteSource(trustDomain)}`;
+      return `${quoteSource(administrator)} is not in the trust domain ${quoteSource(trustDomain)}`;
     }
     return undefined;
   } catch (error) {
@@ -119,7 +119,7 @@ function checkRegions({ region, tokens }: ConfigDocument, findings: Findings): v
     if (region !== undefined && token.region === undefined)
       findings.add(['tokens', i, 'name'], 'the broker has a `region`, so this token needs one too');
     if (region === undefined && token.region !== undefined)
-      findings.add(['tokens', i, 'region'], 'needs `region` of the broker, at the top of the file');
+      findings.add(['tokens', i, 'region'], 'needs the broker’s `region` to be set at the top of the file');
   }
 }
 
@@ -134,7 +134,7 @@ function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void
     if (!isAbsolute(token.module)) {
       findings.add(
         [...path, 'module'],
-        'must be an absolute path: a library found by searching is anybody’s library',
+        'must be an absolute path: a library search could load an untrusted file',
       );
     }
     if ((token.serial === undefined) === (token.label === undefined)) {

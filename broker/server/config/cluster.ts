@@ -13,31 +13,36 @@ const HOST = /^(?:([A-Za-z0-9._-]{1,253})|\[([0-9A-Fa-f:.]{2,45})\])(?::([1-9]\d
 const POSTGRES_PORT = 5432;
 
 const member = z.strictObject({
-  origin: logOrigin().describe('Its `audit.origin`.'),
+  origin: logOrigin().describe('The member’s `audit.origin`.'),
   public_key: z
     .string()
     .regex(
       /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/,
       'must be the 32 bytes of an Ed25519 public key in base64',
     )
-    .describe('The public half of its `cluster.key`: 32 bytes in base64.'),
+    .describe('The public key of the member’s `cluster.key`: 32 bytes in base64.'),
 });
 
 const database = z.strictObject({
   hosts: z
-    .array(z.string().regex(HOST, 'must be a name or an IP address, and a port unless that is 5432'))
+    .array(z.string().regex(HOST, 'must be a host name or an IP address, with a port unless it is 5432'))
     .min(1)
     .max(8)
     .describe(
-      'The primary and its standbys, such as `db1.example.org:5432`. The one that takes writes is used.',
+      'The primary and its standbys, such as `db1.example.org:5432`. The broker uses the host that accepts writes.',
     ),
-  name: z.string().min(1).max(63).default('lastmile').describe('Of a database that is this cluster’s alone.'),
+  name: z
+    .string()
+    .min(1)
+    .max(63)
+    .default('lastmile')
+    .describe('The name of a database dedicated to this cluster.'),
   user: z
     .string()
     .min(1)
     .max(63)
     .default('lastmile')
-    .describe('A role that owns it, the same at all brokers.'),
+    .describe('The role that owns the database. Must be the same on all brokers.'),
   password: z
     .strictObject({
       file: path('password')
@@ -51,7 +56,7 @@ const database = z.strictObject({
     })
     .optional()
     .describe(
-      'The role’s password, read at each connection. Exactly one of the two. Optional with `certificate`.',
+      'The role’s password, read at each connection. Set exactly one of `file` and `credential`. Optional with `certificate`.',
     ),
   tls: z
     .enum(['verify', 'verify-ca', 'none'])
@@ -59,7 +64,11 @@ const database = z.strictObject({
     .describe(
       '`verify`: check the server certificate’s chain and name. `verify-ca`: check only the chain, for a `ca` that certifies no other server. `none`: on loopback only.',
     ),
-  ca: path('roots').optional().describe('PEM: the roots of that certificate. Default: those of Node.'),
+  ca: path('roots')
+    .optional()
+    .describe(
+      'A PEM file with the CA certificates that verify the server. Defaults to Node’s built-in roots.',
+    ),
   server_name: z
     .string()
     .regex(/^[A-Za-z0-9._:-]{1,253}$/, 'must be a host name, an IP address or PROJECT:INSTANCE')
@@ -67,8 +76,10 @@ const database = z.strictObject({
     .describe('The name that `tls: verify` expects in the certificate. Default: the name in `hosts`.'),
   certificate: path('certificate')
     .optional()
-    .describe('PEM: a client certificate and its intermediates, read at each connection.'),
-  key: path('private-key').optional().describe('PEM file with its private key, of mode 0400 or 0600.'),
+    .describe('A PEM file with a client certificate and its intermediates, read at each connection.'),
+  key: path('private-key')
+    .optional()
+    .describe('A PEM file of mode 0400 or 0600 with the certificate’s private key.'),
   never_promoted: z
     .array(z.string().min(1).max(63))
     .max(64)
@@ -78,7 +89,9 @@ const database = z.strictObject({
     ),
   timeout: duration({ min: '200ms', max: '30s' })
     .prefault('2s')
-    .describe('For a connection and for a statement. Then the database counts as away.'),
+    .describe(
+      'The timeout for connecting and for each statement. After it, the database is considered unreachable.',
+    ),
 });
 
 export const clusterSchema = z
@@ -86,35 +99,37 @@ export const clusterSchema = z
     name: z
       .string()
       .regex(/^[a-z0-9][a-z0-9.-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9, dot and dash')
-      .describe('The same at all brokers.'),
+      .describe('The cluster’s name. Must be the same on all brokers.'),
     key: path('private-key').describe(
-      'PEM file of mode 0400 or 0600: the Ed25519 key with which this broker signs what it tells the others.',
+      'A PEM file of mode 0400 or 0600 with the Ed25519 key that signs this broker’s replicated records.',
     ),
     members: z
       .array(member)
       .min(1)
       .max(32)
       .describe(
-        'All brokers, this one too, in the same order everywhere. The first founds the cluster with its state.',
+        'All brokers, including this one, in the same order on every broker. The first member initialises the cluster from its state.',
       ),
     database: database.describe(
-      'PostgreSQL 14 or later. It orders what brokers have signed, and is believed nothing.',
+      'PostgreSQL 14 or later. The database is untrusted: it only orders the records that brokers sign.',
     ),
     grace: duration({ min: '2s', max: '7d' })
       .prefault('1h')
       .describe(
-        'How long a broker without the database goes on under rules that say no `freshness` of their own.',
+        'How long a broker keeps serving without the database, for rules that do not set `freshness`.',
       ),
     accept: z
       .array(z.enum(['fail-over-may-lose-spends']))
       .max(1)
       .default([])
       .describe(
-        '`fail-over-may-lose-spends`: in production too, spend on a database that has a standby and no synchronous one.',
+        '`fail-over-may-lose-spends` lets a production broker enforce limits, guards and approvals on a database whose standbys are all asynchronous. A failover can then lose recorded uses.',
       ),
   })
   .optional()
-  .describe('Makes this broker one of several ([cluster.md](cluster.md)). Without it the broker is alone.');
+  .describe(
+    'Makes this broker a member of a [cluster](../guides/cluster.md). Omit it for a standalone broker.',
+  );
 
 export interface ClusterConfig {
   readonly name: string;
@@ -152,7 +167,10 @@ export function checkCluster({ cluster, audit }: Document, findings: Findings): 
   if (cluster === undefined) return;
   const { members, database } = cluster;
   if (!members.some(({ origin }) => origin === audit.origin))
-    findings.add(['cluster', 'members'], `lacks this broker, whose \`audit.origin\` is ${audit.origin}`);
+    findings.add(
+      ['cluster', 'members'],
+      `does not list this broker, whose \`audit.origin\` is ${audit.origin}`,
+    );
   for (const [i, one] of members.entries())
     for (const key of ['origin', 'public_key'] as const)
       if (members.findIndex((other) => other[key] === one[key]) < i)
@@ -166,7 +184,7 @@ export function checkCluster({ cluster, audit }: Document, findings: Findings): 
   if ((certificate === undefined) !== (database.key === undefined))
     refuse('needs both `certificate` and `key`, or neither');
   for (const key of ['ca', 'server_name', 'certificate'] as const)
-    if (tls === 'none' && database[key] !== undefined) refuse('is of no use with `tls: none`', key);
+    if (tls === 'none' && database[key] !== undefined) refuse('has no effect with `tls: none`', key);
   if (tls === 'verify-ca' && database.ca === undefined)
     refuse('`verify-ca` needs `ca`: without it, any publicly trusted certificate would pass', 'tls');
   if (tls === 'verify-ca' && database.server_name !== undefined)
@@ -174,9 +192,9 @@ export function checkCluster({ cluster, audit }: Document, findings: Findings): 
   for (const [i, text] of database.hosts.entries()) {
     const { host, port } = hostOf(text);
     if (port > 65_535 || (text.startsWith('[') && isIP(host) !== 6))
-      refuse('is no address and port', 'hosts', i);
+      refuse('is not a valid address and port', 'hosts', i);
     else if (tls === 'none' && !isLoopback(host))
-      refuse('is no loopback address, and so needs `tls: verify`', 'hosts', i);
+      refuse('is not a loopback address, so it needs `tls: verify`', 'hosts', i);
   }
 }
 

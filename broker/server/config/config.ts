@@ -185,7 +185,7 @@ function remedyFor(cause: unknown): string {
   if (code === 'EACCES')
     return `; this is user id ${process.getuid?.()}: run the command as the file's owner, or as root`;
   if (code !== 'ENOENT') return '';
-  return `; put it there (in a container: mount its directory), or have ${commandName('init')} write one: with --production, or for development without`;
+  return `; put it there (in a container, mount its directory), or create one with ${commandName('init')} (add --production for a production instance)`;
 }
 
 /**

@@ -14,7 +14,9 @@ export const egressSchema = z
       .string()
       .max(2048)
       .refine(isProxyUrl, 'must be http://HOST:PORT, without a user, password or path')
-      .describe('`http://HOST:PORT` of a proxy that allows `CONNECT`. TLS still ends at the destination.'),
+      .describe(
+        'The `http://HOST:PORT` URL of a proxy that allows `CONNECT`. TLS still terminates at the destination.',
+      ),
     no_proxy: z
       .array(
         z
@@ -32,7 +34,9 @@ export const egressSchema = z
       ),
   })
   .optional()
-  .describe('A forward proxy for JWKS, bundles, sinks, webhooks, witnesses and OTLP ([how](egress.md)).');
+  .describe(
+    'A [forward proxy](../guides/outbound-proxy.md) for JWKS, trust bundles, sinks, webhooks, witnesses and OTLP.',
+  );
 
 export function toEgress(egress: z.output<typeof egressSchema>): Egress | undefined {
   return egress && { proxy: egress.proxy, noProxy: egress.no_proxy };

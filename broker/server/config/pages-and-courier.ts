@@ -18,20 +18,20 @@ const secret = z
       .describe('The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.'),
   })
   .describe(
-    'Where the secret for signatures is: one a line, `whsec_` and base64, or text of at least 24 bytes. Exactly one of the two.',
+    'The source of the webhook signing secrets, one per line: `whsec_` followed by base64, or text of at least 24 bytes. Set exactly one of `file` and `credential`.',
   );
 
 export const destinationSchema = z.strictObject({
   name: z
     .string()
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe('What the log calls it.'),
+    .describe('The name that identifies this destination in logs.'),
   events: z
     .array(z.enum(NOTICE_TYPES))
     .min(1)
     .max(NOTICE_TYPES.length)
     .default([...NOTICE_TYPES])
-    .describe('What it is told.'),
+    .describe('The event types to deliver.'),
   webhook: z
     .strictObject({
       url: z
@@ -39,35 +39,45 @@ export const destinationSchema = z.strictObject({
         .min(1)
         .max(2048)
         .describe(
-          '`https://…`; `http://` for loopback addresses in development. Redirects are not followed.',
+          'The receiver’s `https://` URL. In development, loopback addresses may use `http://`. Redirects are not followed.',
         ),
       secret,
       ca: path('roots')
         .optional()
-        .describe('PEM file with the roots that this receiver is trusted by, instead of the public ones.'),
+        .describe(
+          'A PEM file with the CA certificates that verify the receiver, replacing the public roots.',
+        ),
     })
     .optional()
-    .describe('JSON by POST, signed (broker/courier/README.md). This or `hook`.'),
+    .describe(
+      'Delivers each event as a signed JSON POST request. See [webhooks](../guides/webhooks.md). Set either this or `hook`.',
+    ),
   hook: program('hook')
     .optional()
     .describe(
-      'A program by its absolute path, and its arguments. No shell; JSON comes on standard input. This or `webhook`.',
+      'The absolute path and arguments of a program to run for each event. It runs without a shell and reads JSON from standard input. Set either this or `webhook`.',
     ),
-  timeout: duration({ min: '100ms', max: '2m' }).prefault('10s').describe('For one attempt.'),
+  timeout: duration({ min: '100ms', max: '2m' })
+    .prefault('10s')
+    .describe('The timeout for each delivery attempt.'),
 });
 
 export const witnessesSchema = z
   .strictObject({
     policy: path('witness-policy').describe(
-      'A c2sp.org/tlog-policy file: the witnesses with their URLs, and the quorum. Read again at every reload.',
+      'A c2sp.org/tlog-policy file that lists the witnesses, their URLs and the quorum. Read again at every reload.',
     ),
     ca: path('roots')
       .optional()
-      .describe('PEM: the roots of their TLS certificates. Default: those of Node.'),
-    timeout: duration({ min: '100ms', max: '20s' }).prefault('5s').describe('For one request.'),
+      .describe(
+        'A PEM file with the CA certificates that verify the witnesses’ TLS certificates. Defaults to Node’s built-in roots.',
+      ),
+    timeout: duration({ min: '100ms', max: '20s' }).prefault('5s').describe('The timeout for each request.'),
   })
   .optional()
-  .describe('Who cosigns checkpoints, so that not even the holder of the log’s key can rewrite it.');
+  .describe(
+    '[Witnesses](../guides/witnesses.md) that cosign checkpoints, so that even the holder of the log key cannot rewrite the audit log.',
+  );
 
 /** An HTTPS listener without client certificates, used for the approval pages and for key publication. */
 export interface HttpsListenerConfig {
@@ -116,8 +126,9 @@ export function checkCourier({ courier, profile }: ConfigDocument, findings: Fin
 function webhookFinding(text: string, profile: ConfigDocument['profile']): FileFinding {
   const url = URL.parse(text);
   if (url === null) return `${quoteSource(text)} is not a URL`;
-  if (url.username !== '' || url.password !== '') return 'holds a secret: deliveries are signed instead';
-  if (url.hash !== '') return `${quoteSource(text)} has a fragment, which no receiver is told`;
+  if (url.username !== '' || url.password !== '')
+    return 'must not contain a user or password: deliveries are signed instead';
+  if (url.hash !== '') return `${quoteSource(text)} has a fragment, which is never sent to the receiver`;
   if (url.protocol === 'https:') return undefined;
   const host = url.hostname.replace(/^\[|\]$/g, '');
   const isAllowed = url.protocol === 'http:' && profile === 'development' && isLoopback(host);

@@ -24,7 +24,7 @@ const pin = z
     file: path('pin')
       .optional()
       .describe(
-        'A file of mode 0400 or 0600. UTF-8, or UTF-16 with a byte-order mark. The mark and final line ends are not part of the PIN.',
+        'A file of mode 0400 or 0600, in UTF-8, or in UTF-16 with a byte-order mark. The mark and trailing newlines are not part of the PIN.',
       ),
     credential: credential('pin-credential')
       .optional()
@@ -32,37 +32,42 @@ const pin = z
     command: program('pin-command')
       .optional()
       .describe(
-        'A program by its absolute path, and its arguments. No shell. Its output goes to the worker alone.',
+        'The absolute path and arguments of a program that prints the PIN. It runs without a shell, and only the worker reads its output.',
       ),
   })
   .describe(
-    'Where the worker gets the user PIN. Exactly one of the three. A PIN itself is never written here.',
+    'The source of the user PIN. Set exactly one of `file`, `credential` and `command`. The PIN itself cannot be written here.',
   );
 
 const token = z.strictObject({
   name: z
     .string()
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe(`What operators call it: ${commandName('tokens')}, ${commandName('keys create --token')}.`),
-  module: path('module').describe('The PKCS#11 library, by its absolute path.'),
-  profile: z.enum(PROFILE_NAMES).default('generic').describe('What is known about this module.'),
+    .describe(
+      `The name that identifies the token in commands such as ${commandName('tokens')} and ${commandName('keys create --token')}.`,
+    ),
+  module: path('module').describe('The absolute path of the PKCS#11 library.'),
+  profile: z
+    .enum(PROFILE_NAMES)
+    .default('generic')
+    .describe('The HSM profile, which describes the module’s known capabilities and quirks.'),
   serial: z
     .string()
     .min(1)
     .max(16)
     .optional()
-    .describe('The serial number of the token, in quotes. This or `label`; the slot number does not matter.'),
+    .describe('The token’s serial number, in quotes. Set either this or `label`. Slot numbers are not used.'),
   label: z
     .string()
     .min(1)
     .max(32)
     .optional()
-    .describe('The label of the token. Refused at start when two have it.'),
+    .describe('The token’s label. Rejected at startup if two tokens have this label.'),
   pin,
   next_pin: pin
     .optional()
     .describe(
-      `Where the PIN comes from that ${commandName('tokens change-pin')} gives the token. It is used from that change on, until you make it \`pin\`.`,
+      `The source of the new PIN for ${commandName('tokens change-pin')}. After the change, the broker logs in with it until you move it to \`pin\`.`,
     ),
   require: z
     .strictObject({
@@ -71,45 +76,47 @@ const token = z.strictObject({
         .refine(isFirmwareCondition, 'must be a condition on a version, such as ">=7.8.4"')
         .optional()
         .describe(
-          'A version behind `>=`, `>`, `=`, `<=` or `<`, in quotes. PKCS#11 tells two numbers of it: a token that says `7.8` does not fulfil `>=7.8.4`, for nobody can know.',
+          'A comparison operator (`>=`, `>`, `=`, `<=` or `<`) and a version, in quotes. PKCS#11 reports only the major and minor version, so a token that reports `7.8` does not satisfy `>=7.8.4`.',
         ),
       mode: z
         .literal('fips')
         .optional()
         .describe(
-          '`fips`: the token says that it is validated by NIST (CMVP), which modules can do from PKCS#11 3.2 on. Others do not fulfil it.',
+          '`fips` requires the token to report a NIST (CMVP) validation. Only modules that implement PKCS#11 3.2 or later can report one.',
         ),
     })
     .optional()
     .describe(
-      `What the token has to say of itself (${commandName('tokens list')} shows it). Otherwise it gets no PIN and serves nothing, and ${commandName('status')} says why.`,
+      `Conditions on the properties that the token reports, as shown by ${commandName('tokens list')}. A token that fails them is never sent the PIN and is not used; ${commandName('status')} shows why.`,
     ),
   region: region()
     .optional()
-    .describe('Where the device stands. Every token has one where the broker has, and none otherwise.'),
+    .describe('The device’s region. Required if the broker has a `region`, and not allowed otherwise.'),
   sessions: z
     .int()
     .min(1)
     .max(1024)
     .default(8)
-    .describe('PKCS#11 sessions kept open: how many operations run at once.'),
+    .describe('The number of PKCS#11 sessions to keep open, which limits concurrent operations.'),
   directory: path('token-directory')
     .default('.')
-    .describe('Working directory of the worker. Some modules read relative paths.'),
+    .describe('The worker’s working directory, for modules that read relative paths.'),
   environment: leadsTo('module-variable', z.record(z.string(), z.string().max(4096)))
     .default({})
     .describe(
-      'Variables that the module needs, such as `SOFTHSM2_CONF`. The worker has no others. Never a PIN.',
+      'Environment variables for the module, such as `SOFTHSM2_CONF`. The worker inherits no others. Never put a PIN here.',
     ),
   groups: z
     .array(z.string().regex(/^[a-z_][a-z0-9_-]{0,31}$/, 'must be the name of a group'))
     .max(16)
     .default([])
-    .describe('Groups that the worker keeps, where the module insists (openCryptoki: `pkcs11`).'),
+    .describe(
+      'Supplementary groups for the worker, if the module requires them. openCryptoki requires `pkcs11`.',
+    ),
   hang_limit: duration({ min: '1s', max: '10m' })
     .prefault('10s')
     .describe(
-      'A single call that takes longer means that the module hangs: the worker is killed and replaced.',
+      'If one PKCS#11 call takes longer than this, the broker treats the module as hung, kills the worker and starts a new one.',
     ),
 });
 
@@ -124,60 +131,66 @@ const dnsName = (meaning: string) =>
 
 const pages = z
   .strictObject({
-    address: listenAddress().prefault('127.0.0.1:7445').describe('IP address and port, for browsers.'),
+    address: listenAddress()
+      .prefault('127.0.0.1:7445')
+      .describe('The IP address and port to listen on for browsers.'),
     name: dnsName(
-      'The DNS name in the address bar. Passkeys are bound to it: with another name, everybody has to enrol again.',
+      'The DNS name in the pages’ URL. Passkeys are bound to it, so every approver must enrol again if it changes.',
     ),
     public_port: z
       .int()
       .min(1)
       .max(65_535)
       .optional()
-      .describe('The port in the address bar, where something forwards it. Default: that of `address`.'),
+      .describe(
+        'The port in the pages’ URL, if traffic is forwarded from another port. Defaults to the port of `address`.',
+      ),
     certificate: path('certificate').describe(
-      'PEM file: a certificate for that name that browsers trust, and intermediates. Watched like that of the broker.',
+      'A PEM file with a certificate for `name` that browsers trust, and its intermediates. Reloaded when it changes.',
     ),
-    key: path('private-key').describe('PEM file with its private key, of mode 0400 or 0600.'),
+    key: path('private-key').describe('A PEM file of mode 0400 or 0600 with the certificate’s private key.'),
   })
   .describe(
-    'The pages on which approvers read acts and approve them with passkeys, served by the process of `control`. Without it there are none.',
+    'The web pages on which approvers review requests and approve them with passkeys. The control gateway serves them. Disabled if omitted.',
   );
 
 const publication = z
   .strictObject({
     ...pages.shape,
-    address: listenAddress().prefault('127.0.0.1:7446').describe('IP address and port, for verifiers.'),
+    address: listenAddress()
+      .prefault('127.0.0.1:7446')
+      .describe('The IP address and port to listen on for verifiers.'),
     name: dnsName(
-      'The DNS name in the addresses of what is published. Issuers of tokens are named by it: with another name, they are others.',
+      'The DNS name in published URLs. JWT issuer URLs contain it, so changing it changes the issuers.',
     ),
     public_port: pages.shape.public_port.describe(
-      'The port in those addresses, where something forwards it. Default: that of `address`.',
+      'The port in published URLs, if traffic is forwarded from another port. Defaults to the port of `address`.',
     ),
     certificate: path('certificate').describe(
-      'PEM file: a certificate for that name that verifiers trust, and intermediates. Watched like that of the broker.',
+      'A PEM file with a certificate for `name` that verifiers trust, and its intermediates. Reloaded when it changes.',
     ),
   })
   .describe(
-    'Where verifiers who are no clients ask for public keys (JWKS) and their status, served by a process of its own. What is published, `keys` of the policy says. Without it nothing is.',
+    'Serves public keys (JWKS) and their status to unauthenticated verifiers, from a separate process. The policy’s `keys` section selects the keys to publish. Disabled if omitted.',
   );
 
 export const configSchema = z.strictObject({
-  version: z.literal(1).describe('Of the format.'),
+  version: z.literal(1).describe('The version of the file format.'),
   profile: z
     .enum(['development', 'production'])
     .describe(
-      `\`development\` listens on loopback only. \`production\` refuses what ${commandName('init')} makes for development, and every file that others can change, also by a directory on the way to it.`,
+      `The deployment profile. \`development\` listens on loopback only. \`production\` rejects the development files that ${commandName('init')} creates, and any file that other users can modify, directly or through a parent directory.`,
     ),
   trust_domain: trustDomainName().describe('The SPIFFE trust domain of the broker and its operators.'),
   region: region()
     .optional()
     .describe(
-      'Where this broker stands. It uses the tokens of its own region, and those of another only where a rule has `other-regions`.',
+      'The broker’s region. The broker uses tokens in other regions only for rules with `other-regions`.',
     ),
   trust_bundle: path('trust-bundle')
     .optional()
     .describe(
-      'File with its authorities: PEM roots, or a SPIFFE bundle (JWKS), which can hold the keys of JWT-SVIDs too. Watched, and taken up whole when it changes; connections that rest on a root that is gone are ended. This or `workload_api`.',
+      'A file with the trust domain’s authorities: PEM roots, or a SPIFFE bundle (JWKS), which can also contain JWT-SVID keys. Reloaded atomically when it changes; connections that depend on a removed root are closed. Omit it to get the bundle from `workload_api`.',
     ),
   trust_domains: trustDomainsSchema,
   workload_api: workloadApiSchema,
@@ -185,61 +198,68 @@ export const configSchema = z.strictObject({
     .strictObject({
       certificate: path('certificate')
         .describe(
-          'PEM file: the certificate of the broker, its X.509-SVID, and intermediates. Watched, and taken up when it and the key belong together. This or `workload_api`.',
+          'A PEM file with the broker’s X.509-SVID and its intermediates. Reloaded when it changes, once it matches the key. Omit it to get the SVID from `workload_api`.',
         )
         .optional(),
-      key: path('private-key').optional().describe('PEM file with its private key, of mode 0400 or 0600.'),
+      key: path('private-key')
+        .optional()
+        .describe('A PEM file of mode 0400 or 0600 with the certificate’s private key.'),
       dns_name: dnsName(
-        'The DNS name that only this certificate has; stock gRPC clients check it.',
+        'A DNS name that appears only in this certificate. Standard gRPC clients verify it.',
       ).optional(),
     })
     .prefault({})
-    .describe('What the broker shows to its clients.'),
+    .describe('The broker’s TLS server identity.'),
   listen: z
     .strictObject({
       workloads: listenAddress()
         .prefault('127.0.0.1:7443')
-        .describe('Where workloads connect: key use and nothing else.'),
-      gateways: z.int().min(1).max(64).default(1).describe('Processes that share that port.'),
+        .describe('The address for workloads. It serves key use only.'),
+      gateways: z
+        .int()
+        .min(1)
+        .max(64)
+        .default(1)
+        .describe('The number of gateway processes that share the `workloads` port.'),
       balancers: z
         .array(network())
         .max(256)
         .default([])
         .describe(
-          'Addresses or networks, such as `10.0.3.0/28`, whose connections to `listen.workloads` begin with a PROXY header of version 2: the client that it names is the peer in rules, limits and entries. They are refused without one, and everybody else with one.',
+          'The addresses or networks of load balancers, such as `10.0.3.0/28`. Their connections to `listen.workloads` must start with a PROXY v2 header, and all other connections must not. Rules, limits and audit entries use the client address from the header.',
         ),
       control: listenAddress()
         .prefault('127.0.0.1:7444')
-        .describe('Where operators and auditors connect. Keep it on loopback or on a network of their own.'),
+        .describe('The address for operators and auditors. Keep it on loopback or on a separate network.'),
       pages: pages.optional(),
       publication: publication.optional(),
       metrics: listenAddress()
         .optional()
         .describe(
-          'Where Prometheus and probes ask for `/metrics`, `/livez` and `/readyz`, such as `127.0.0.1:9464`. Plain HTTP without authentication, served by a process of its own. Without it nothing answers them.',
+          'The address that serves `/metrics`, `/livez` and `/readyz`, such as `127.0.0.1:9464`. A separate process serves them over plain HTTP without authentication. Disabled if omitted.',
         ),
     })
     .prefault({})
-    .describe('IP addresses and ports. Port 0 takes any that is free.'),
+    .describe('The IP addresses and ports to listen on. Port 0 selects a free port.'),
   administrators: z
     .array(z.string().min(1).max(2048))
     .min(1)
     .max(64)
     .describe(
-      'SPIFFE IDs that may call all of Admin and Audit, so that there is somebody before there are roles. While the policy has `governance`, adding one needs a restart.',
+      'SPIFFE IDs that may call every Admin and Audit method, even before the policy defines any roles. If the policy has `governance`, adding one needs a restart.',
     ),
   attestation: attestationSchema,
   policy: path('policy').describe(
-    'The policy file. Watched, and reloaded whole when it changes. In a cluster it [changes nothing](cluster/policy.md).',
+    'The policy file, reloaded atomically when it changes. In a cluster, [editing it has no effect](../guides/cluster.md#change-the-policy).',
   ),
   state: path('state-directory').describe(
-    'Directory for what the broker remembers: key catalog, freezes, counters, login attempts.',
+    'The directory for persistent state: the key catalog, freezes, counters and login attempts.',
   ),
   audit: z
     .strictObject({
-      directory: path('log-directory').describe('Directory of the log.'),
+      directory: path('log-directory').describe('The directory for the audit log.'),
       origin: logOrigin().describe(
-        'The first line of checkpoints: a name for this log that no other log has, such as `example.org/lastmile/1`.',
+        'A unique name for this audit log, such as `example.org/lastmile/1`. It is the first line of every checkpoint.',
       ),
       key: z
         .string()
@@ -250,58 +270,66 @@ export const configSchema = z.strictObject({
         ),
       checkpoint_interval: duration({ min: '100ms', max: '1h' })
         .prefault('1s')
-        .describe('How often a grown log is signed.'),
+        .describe('How often to sign a checkpoint if the log has grown.'),
       heads_interval: duration({ min: '1s', max: '1d' })
         .prefault('5m')
         .describe(
-          'How often an entry `log.heads` commits to the end of every chain. Also in an idle log: monitors take it as the heartbeat.',
+          'How often to write a `log.heads` entry, which commits to the head of every per-subject chain. An idle log gets one too, so monitors can use it as a heartbeat.',
         ),
       public_tiles: z
         .boolean()
         .default(false)
         .describe(
-          'Serves the checkpoint and the tiles of hashes to anybody, under `/log/` of `listen.publication`. They show how fast the log grows, and nothing of its entries.',
+          'Serves the checkpoint and the hash tiles without authentication, under `/log/` on `listen.publication`. They reveal how fast the log grows, but not the content of its entries.',
         ),
       witnesses: witnessesSchema,
       retention: z
         .strictObject({
-          keep: duration({ min: '7d', max: '36500d' }).describe('How long entries stay in the log at least.'),
+          keep: duration({ min: '7d', max: '36500d' }).describe(
+            'The minimum time that entries stay in the audit log.',
+          ),
           archive: path('log-directory').describe(
-            "Where older ones are moved: a directory that exists and is this log's alone. Lastmile deletes no entry from it.",
+            'The directory that receives older entries. It must exist and be dedicated to this log. Lastmile never deletes entries from it.',
           ),
         })
         .optional()
         .describe(
-          'Moves old entries and evidence to an archive; their hashes stay. Without it the log keeps everything.',
+          'Moves old entries and evidence to an archive, and keeps their hashes. If omitted, the log keeps everything.',
         ),
       refusal_window: duration({ min: '1s', max: '1h' })
         .prefault('60s')
-        .describe('Repeats of a refusal within this time become one entry.'),
+        .describe('Repeats of the same refusal within this time are combined into one entry.'),
       refusal_quota: size({ min: '16KiB', max: '1GiB' })
         .prefault('1MiB')
         .describe(
-          'Bytes of log that the refusals of one workload may fill in an hour; then its connections close.',
+          'The audit log space that one workload’s refusals may use per hour. Beyond it, the broker closes the workload’s connections.',
         ),
       sinks: sinksSchema,
     })
-    .describe('The tamper-evident log.'),
+    .describe('The tamper-evident audit log.'),
   courier: z
     .strictObject({
       destinations: z
         .array(destinationSchema)
         .min(1)
         .max(32)
-        .describe('Who is told. Nobody else can be: the process that calls out knows no other address.'),
+        .describe('The recipients of notifications. The egress process cannot notify any other address.'),
       give_up_after: duration({ min: '1m', max: '30d' })
         .prefault('1d')
-        .describe('What was not taken by then is given up, which the operator’s log says.'),
+        .describe(
+          'How long to retry a notification. After that, it is dropped and the operational log reports it.',
+        ),
     })
     .optional()
     .describe(
-      'Tells others that approvals wait for them, were given or refused, and that emergency access was used.',
+      'Sends notifications when an approval request is pending, approved or rejected, and when emergency access is used.',
     ),
   egress: egressSchema,
-  tokens: z.array(token).min(1).max(64).describe('The HSM tokens that hold keys. One worker process each.'),
+  tokens: z
+    .array(token)
+    .min(1)
+    .max(64)
+    .describe('The HSM tokens that hold keys. Each has its own worker process.'),
   reconciliation: reconciliationSchema,
   cluster: clusterSchema,
   isolation: z
@@ -310,78 +338,80 @@ export const configSchema = z.strictObject({
         .enum(['users', 'shared', 'auto'])
         .optional()
         .describe(
-          '`users`: every child process drops to a user of its own, which needs a start as root. `shared`: all run as one user, and `status` says so. `auto`: the first where possible. Default: `users` in production, where nothing else is accepted, and `auto` in development.',
+          '`users` runs each child process as its own user, which requires starting the broker as root. `shared` runs all processes as one user, which `status` reports. `auto` selects `users` if possible. Production accepts only `users`, its default; development defaults to `auto`.',
         ),
       uid_base: z
         .int()
         .min(1000)
         .max(2_000_000_000)
         .default(64_000)
-        .describe('The first of the user ids that child processes get.'),
+        .describe('The first user id of the range assigned to child processes.'),
     })
     .prefault({})
-    .describe('User ids are the boundary between the processes.'),
+    .describe('Isolates the broker’s processes from each other by user id.'),
   limits: z
     .strictObject({
       max_deadline: duration({ min: '100ms', max: '10m' })
         .prefault('30s')
-        .describe('Upper bound for every deadline, and the deadline of callers that give none.'),
+        .describe('The maximum request deadline. It also applies to requests that set none.'),
       max_connections: z
         .int()
         .min(1)
         .max(1_000_000)
         .default(4096)
         .describe(
-          'Connections that one gateway has let in. Handshakes that are not finished have places of their own.',
+          'The maximum number of established connections per gateway. Pending handshakes have a separate limit.',
         ),
       max_connections_per_address: z
         .int()
         .min(1)
         .max(1_000_000)
         .default(1024)
-        .describe('Of them, from one IP address.'),
+        .describe('The maximum number of established connections per gateway from one IP address.'),
       max_streams_per_connection: z
         .int()
         .min(1)
         .max(65_536)
         .default(256)
-        .describe('HTTP/2 streams at once on one connection.'),
+        .describe('The maximum number of concurrent HTTP/2 streams per connection.'),
       max_stream_in_flight: z
         .int()
         .min(1)
         .max(65_536)
         .default(256)
-        .describe('Messages of one `SignStream` that are not answered yet; beyond that it is not read.'),
+        .describe(
+          'The maximum number of unanswered messages on one `SignStream`. At the limit, the gateway stops reading the stream.',
+        ),
       max_requests_per_workload: z
         .int()
         .min(1)
         .max(16_384)
         .default(1024)
         .describe(
-          'Requests of one SPIFFE ID that one gateway has open. Beyond it that workload, and nobody else, is told `BUSY`.',
+          'The maximum number of concurrent requests per SPIFFE ID and gateway. Further requests from that workload get `BUSY`; other workloads are unaffected.',
         ),
     })
     .prefault({})
-    .describe('Bounds on what one caller can hold.'),
+    .describe('Limits on the resources that callers can occupy.'),
   telemetry: z
     .strictObject({
       metrics_file: path('metrics')
         .optional()
         .describe(
-          'File for metrics in the text format of Prometheus, for the textfile collector of a node exporter, such as `/var/lib/prometheus/node-exporter/lastmile.prom`. Its directory exists. Without it no file is written.',
+          'A file to which metrics are written in the Prometheus text format, for the node exporter’s textfile collector, such as `/var/lib/prometheus/node-exporter/lastmile.prom`. Its directory must exist. Disabled if omitted.',
         ),
-      interval: duration({ min: '1s', max: '1h' }).prefault('15s').describe('How often it is written.'),
+      interval: duration({ min: '1s', max: '1h' }).prefault('15s').describe('How often to export metrics.'),
       otlp: otlpSchema,
       traces: tracesSchema,
       log_level: z
         .enum(['info', 'warn', 'error'])
         .default('info')
         .describe(
-          'The least level of the operator’s log on standard error, but for a few lines about starts and upgrades. The audit log has no levels.',
+          'The minimum level of the operational log on standard error. A few startup and upgrade lines are always written. The audit log is unaffected.',
         ),
     })
     .prefault({})
-    .describe('What operators watch. Names no workload and no key.'),
+    .describe('Metrics, traces and the operational log. Metrics contain no workload or key names.'),
 });
 
 export type ConfigDocument = z.output<typeof configSchema>;

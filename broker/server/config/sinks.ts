@@ -38,14 +38,12 @@ const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096)).opt
 /** The TLS and authentication keys that sinks and the OTLP collector have in common. */
 const CREDENTIAL_KEYS = {
   ca: path('roots').describe(
-    'PEM file with the roots that the receiver is trusted by, instead of the public ones.',
+    'A PEM file with the CA certificates that verify the receiver, replacing the public roots.',
   ),
-  certificate: path('certificate').describe(
-    'PEM file: a client certificate for the receiver, and intermediates.',
-  ),
-  key: path('private-key').describe('PEM file with its private key, of mode 0400 or 0600.'),
+  certificate: path('certificate').describe('A PEM file with a client certificate and its intermediates.'),
+  key: path('private-key').describe('A PEM file of mode 0400 or 0600 with the certificate’s private key.'),
   headers_file: path('webhook-secret').describe(
-    'For HTTP: a file of mode 0400 or 0600 with lines such as `Authorization: Bearer …`.',
+    'A file of mode 0400 or 0600 with HTTP headers to send, one per line, such as `Authorization: Bearer …`.',
   ),
 };
 
@@ -53,7 +51,9 @@ const sink = z.strictObject({
   name: z
     .string()
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe('How far the sink has come is kept under this name: with a new one it starts over.'),
+    .describe(
+      'The name under which the sink’s progress is stored. Renaming a sink restarts its export from the beginning.',
+    ),
   format: z
     .enum(['otlp', 'jsonl', 'syslog'])
     .describe('OpenTelemetry logs (OTLP/HTTP), JSON lines, or syslog (RFC 5424, octet-counted).'),
@@ -63,41 +63,42 @@ const sink = z.strictObject({
     .max(2048)
     .optional()
     .describe(
-      '`https://…` for `otlp` and `jsonl`, `tls://HOST:PORT` for `syslog` and `jsonl`; `http://` and `tcp://` to loopback addresses. This or `file`.',
+      'The receiver’s URL: `https://…` for `otlp` and `jsonl`, or `tls://HOST:PORT` for `syslog` and `jsonl`. Loopback addresses may use `http://` and `tcp://`. Set either this or `file`.',
     ),
   file: path('sink-file').describe(
-    'For `jsonl`: a file to append to, in a directory that the courier’s user can write.',
+    'For `jsonl`: a file to append to. The egress process’s user must be able to write to its directory.',
   ),
   ...CREDENTIAL_KEYS,
   facility: z
     .enum(Object.keys(FACILITIES) as (keyof typeof FACILITIES)[])
     .optional()
-    .describe('For `syslog`. Default: `local0`.'),
+    .describe('For `syslog`: the facility. Default: `local0`.'),
   max_message: size({ min: '1KiB', max: '1MiB' })
     .optional()
     .describe(
-      `For \`syslog\`: the longest message that the receiver takes whole. Longer entries go in parts. Default: \`${DEFAULT_MESSAGE_BYTES}B\`.`,
+      `For \`syslog\`: the longest message that the receiver accepts without truncating it. Longer entries are split. Default: \`${DEFAULT_MESSAGE_BYTES}B\`.`,
     ),
   first_entry: z.int().min(0).default(0).describe('Entries before this leaf index are not sent.'),
-  mandatory: z
-    .boolean()
-    .default(false)
-    .describe('Key use stops while the sink is further behind than `max_lag`.'),
+  mandatory: z.boolean().default(false).describe('Stops key use while the sink lags by more than `max_lag`.'),
   max_lag: duration({ min: '1s', max: '1d' })
     .prefault('60s')
-    .describe('The sink is behind, which is a warning, when an entry has waited for it this long.'),
+    .describe('The broker warns that the sink is behind when an entry has been undelivered for this long.'),
   interval: duration({ min: '100ms', max: '5m' }).prefault('1s').describe('How often new entries are sent.'),
-  timeout: duration({ min: '1s', max: '2m' }).prefault('10s').describe('For one attempt over the network.'),
+  timeout: duration({ min: '1s', max: '2m' })
+    .prefault('10s')
+    .describe('The timeout for each network delivery attempt.'),
   queue_size: size({ min: '1MiB', max: '1GiB' })
     .prefault('64MiB')
-    .describe('Of its queue on disk. What has no room there waits in the log.'),
+    .describe('The maximum size of the sink’s disk queue. Entries that do not fit wait in the audit log.'),
 });
 
 export const sinksSchema = z
   .array(sink)
   .max(16)
   .default([])
-  .describe('Other systems that get a copy of every entry ([how](audit/sinks.md)).');
+  .describe(
+    'External systems that receive a copy of every audit entry. See [exporting the audit log](../guides/export-audit-log.md).',
+  );
 
 type SinkDocument = z.output<typeof sink>;
 
@@ -111,7 +112,7 @@ export function checkSinks(sinks: readonly SinkDocument[], findings: Findings): 
       findings.add(at, `the sink ${quoteSource(one.name)} needs exactly one of \`url\` and \`file\``);
     if (one.url !== undefined) findings.add([...at, 'url'], urlFinding(one.url, one.format));
     if ((one.certificate === undefined) !== (one.key === undefined))
-      findings.add(at, '`certificate` and `key` go together');
+      findings.add(at, '`certificate` and `key` must be set together');
     if (one.max_lag < MIN_INTERVALS_OF_LAG * one.interval)
       findings.add(at, `\`max_lag\` must be at least ${MIN_INTERVALS_OF_LAG} times \`interval\``);
     const onlyFor = (what: string, applies: boolean, ...keys: (keyof SinkDocument)[]): void => {
@@ -130,15 +131,16 @@ function urlFinding(text: string, format: SinkDocument['format'], what = 'entrie
   const url = URL.parse(text);
   const scheme = url?.protocol.slice(0, -1) ?? '';
   if (url === null || !SCHEMES[format].includes(scheme)) {
-    const why = scheme === 'udp' ? ': UDP loses and cuts messages unnoticed' : '';
+    const why = scheme === 'udp' ? ': UDP silently drops and truncates messages' : '';
     return `must be a URL that begins with ${SCHEMES[format].map((one) => `${one}://`).join(' or ')}${why}`;
   }
-  if (url.username !== '' || url.password !== '') return 'holds a secret: that belongs into `headers_file`';
+  if (url.username !== '' || url.password !== '')
+    return 'must not contain a user or password: put credentials in `headers_file`';
   if (!scheme.startsWith('http') && (Number(url.port) === 0 || url.href !== `${scheme}://${url.host}`))
     return `must be ${scheme}://HOST:PORT`;
   if (scheme === 'https' || scheme === 'tls' || isLoopback(url.hostname.replace(/^\[|\]$/g, '')))
     return undefined;
-  return `${scheme}:// is only for loopback addresses such as 127.0.0.1: ${what} leave the machine over TLS`;
+  return `${scheme}:// is only for loopback addresses such as 127.0.0.1: ${what} must use TLS to leave the machine`;
 }
 
 export function toSink(one: SinkDocument, at: (path: string) => string): SinkConfig {
@@ -178,33 +180,37 @@ export const otlpSchema = z
       .min(1)
       .max(2048)
       .describe(
-        'OTLP/HTTP, such as `https://collector.example.org:4318`; `http://` to loopback addresses. `/v1/traces` and `/v1/metrics` are appended.',
+        'The collector’s OTLP/HTTP base URL, such as `https://collector.example.org:4318`. Loopback addresses may use `http://`. `/v1/traces` and `/v1/metrics` are appended.',
       ),
     ...CREDENTIAL_KEYS,
-    timeout: duration({ min: '1s', max: '2m' }).prefault('10s').describe('For one attempt.'),
-    metrics: z.boolean().default(true).describe('Metrics are sent too, at every `telemetry.interval`.'),
+    timeout: duration({ min: '1s', max: '2m' })
+      .prefault('10s')
+      .describe('The timeout for each export attempt.'),
+    metrics: z.boolean().default(true).describe('Also exports metrics, every `telemetry.interval`.'),
   })
   .optional()
-  .describe('An OpenTelemetry collector, which the courier sends traces and metrics to ([how](tracing.md)).');
+  .describe(
+    'An OpenTelemetry collector that receives traces and metrics from the egress process. See [tracing](../guides/tracing.md).',
+  );
 
 export const tracesSchema = z
   .strictObject({
-    ratio: z.number().min(0).max(1).default(0.01).describe('The share of requests that is traced by chance.'),
+    ratio: z.number().min(0).max(1).default(0.01).describe('The fraction of requests to sample at random.'),
     follow_callers: z
       .boolean()
       .default(true)
-      .describe('The sampled flag of a caller’s `traceparent` decides whether its request is traced.'),
+      .describe('Lets the sampled flag in a caller’s `traceparent` decide whether its request is traced.'),
     per_workload: z
       .int()
       .min(1)
       .max(10_000)
       .default(100)
       .describe(
-        'Requests a second that one workload can have traced by that flag, beyond `ratio`. All workloads together: ten times as many.',
+        'The maximum number of requests per second that one workload can trace with the sampled flag, in addition to `ratio`. The limit for all workloads together is ten times this.',
       ),
   })
   .optional()
-  .describe('Turns tracing on; `{}` will do. Needs `otlp`.');
+  .describe('Enables tracing. Use `{}` for the defaults. Requires `otlp`.');
 
 interface TelemetryDocument {
   readonly otlp?: z.output<typeof otlpSchema>;
@@ -221,18 +227,18 @@ export interface OtlpConfig {
 export function checkOtlp({ otlp, traces }: TelemetryDocument, findings: Findings): void {
   if (otlp === undefined) {
     if (traces !== undefined)
-      findings.add(['telemetry', 'traces'], 'needs `telemetry.otlp`: the collector that they are sent to');
+      findings.add(['telemetry', 'traces'], 'needs `telemetry.otlp`, the collector that receives the traces');
     return;
   }
   const at = ['telemetry', 'otlp'];
   findings.add([...at, 'url'], urlFinding(otlp.url, 'otlp', 'traces and metrics'));
   if ((otlp.certificate === undefined) !== (otlp.key === undefined))
-    findings.add(at, '`certificate` and `key` go together');
+    findings.add(at, '`certificate` and `key` must be set together');
   for (const key of ['ca', 'certificate', 'key'] as const)
     if (otlp[key] !== undefined && !/^https:/i.test(otlp.url))
       findings.add([...at, key], 'is only for https://');
   if (!otlp.metrics && traces === undefined)
-    findings.add(at, 'would be sent nothing: add `telemetry.traces`, or take `metrics: false` out');
+    findings.add(at, 'has nothing to export: add `telemetry.traces`, or remove `metrics: false`');
 }
 
 export function toOtlp(

@@ -28,11 +28,13 @@ const endpoint = z.strictObject({
       (url) => /^https:\/\/[^/@\s\\]+(\/\S*)?$/.test(url) && URL.canParse(url),
       'must be an https URL without user or password',
     )
-    .describe('`https://…`. Redirects are not followed.'),
+    .describe('The endpoint’s `https://` URL. Redirects are not followed.'),
   profile: z
     .enum(['https_web', 'https_spiffe'])
     .describe('How the server is verified: by its host name, or by its X.509-SVID.'),
-  ca: file().describe('For `https_web`: PEM file with the roots of the server, instead of the public ones.'),
+  ca: file().describe(
+    'For `https_web`: a PEM file with the CA certificates that verify the server, replacing the public roots.',
+  ),
   spiffe_id: spiffeId().describe('For `https_spiffe`: the SPIFFE ID of the server.'),
 });
 
@@ -40,18 +42,18 @@ export const trustDomainsSchema = z
   .array(
     z.strictObject({
       name: trustDomainName().describe(
-        'The trust domain. It may be `trust_domain` itself, in place of `trust_bundle`.',
+        'The trust domain’s name. You can list the broker’s own `trust_domain` here instead of setting `trust_bundle`.',
       ),
       bundle_file: file().describe(
-        'Its bundle, as for `trust_bundle`. Beside `endpoint`: the bundle that counts until the first one is fetched.',
+        'A file with the trust bundle, in the same formats as `trust_bundle`. With `endpoint`, it is the initial bundle, used until the first fetch.',
       ),
-      endpoint: endpoint.optional().describe('Its SPIFFE bundle endpoint.'),
+      endpoint: endpoint.optional().describe('The trust domain’s SPIFFE bundle endpoint.'),
     }),
   )
   .max(32)
   .default([])
   .describe(
-    'More trust domains whose workloads are served (broker/identity/README.md). One with neither `bundle_file` nor `endpoint` gets its bundle from `workload_api`.',
+    'Additional trust domains whose workloads may connect. See [identity](../concepts/identity.md). A trust domain without `bundle_file` or `endpoint` gets its bundle from `workload_api`.',
   );
 
 export const workloadApiSchema = z
@@ -62,12 +64,12 @@ export const workloadApiSchema = z
       .optional()
       .describe('`unix:///path` or `tcp://IP:port`. Default: `$SPIFFE_ENDPOINT_SOCKET`.'),
     spiffe_id: spiffeId().describe(
-      'Which X.509-SVID the broker shows, where the agent gives it several. Default: the first.',
+      'Selects the broker’s X.509-SVID if the agent supplies several. Defaults to the first.',
     ),
   })
   .optional()
   .describe(
-    'The SPIFFE Workload API. It supplies every bundle that has no other source, and the broker’s X.509-SVID where `broker.certificate` is left out.',
+    'The SPIFFE Workload API. It supplies every bundle that has no other source, and the broker’s X.509-SVID if `broker.certificate` is omitted.',
   );
 
 interface Document {
@@ -136,7 +138,7 @@ export function checkTrustDomains(document: Document, findings: Findings): void 
   )
     findings.add(
       ['workload_api', 'spiffe_id'],
-      `must be of ${own}, and stands in place of \`broker.certificate\``,
+      `must be in ${own}, and cannot be combined with \`broker.certificate\``,
     );
   if (
     api !== undefined &&
@@ -160,11 +162,11 @@ export function checkTrustDomains(document: Document, findings: Findings): void 
     } else if (server === undefined || endpoint.ca !== undefined)
       add('`https_spiffe` needs `spiffe_id` and takes no `ca`', 'endpoint');
     else if (name === own && server !== own)
-      add(`the server must be of ${own}: ${server} could otherwise make itself an administrator`, 'endpoint');
+      add(`the server must be in ${own}: ${server} could otherwise make itself an administrator`, 'endpoint');
     else if (server === name && bundle_file === undefined)
-      add(`the server is of ${name} itself: the first fetch needs \`bundle_file\``, 'endpoint');
+      add(`the server is in ${name} itself: the first fetch needs \`bundle_file\``, 'endpoint');
     else if (server !== own && !names.includes(server))
-      add(`the server is of ${server}: add that to \`trust_domains\``, 'endpoint');
+      add(`the server is in ${server}: add that to \`trust_domains\``, 'endpoint');
   }
 }
 

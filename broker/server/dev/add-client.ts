@@ -30,7 +30,7 @@ export async function addClient(
     );
   }
   for (const file of [`pki/${name}.crt`, `pki/${name}.key`, `client/${name}.json`])
-    if (await isThere(join(directory, file))) throw taken(file);
+    if (await exists(join(directory, file))) throw nameTakenError(file);
   const authority = await requireAuthority(directory, now);
   const { issueX509Svid, trustDomainOf } = await import('./pki.ts');
   checkSpiffeId(spiffeId, trustDomainOf(authority.certificatePem), reach.brokerId);
@@ -42,7 +42,7 @@ export async function addClient(
       [`pki/${name}.key`, svid.keyPem],
       [`pki/${name}.crt`, svid.certificatePem],
     ] as const) {
-      if (!(await createFile(join(directory, file), pem))) throw taken(file);
+      if (!(await createFile(join(directory, file), pem))) throw nameTakenError(file);
       written.push(file);
     }
     await createClientProfile(directory, name, reach);
@@ -60,19 +60,20 @@ function checkSpiffeId(text: string, trustDomain: string, brokerId: string): voi
     id = parseSpiffeId(text);
   } catch (error) {
     if (!(error instanceof SpiffeIdError)) throw error;
-    throw invalid(`is none: ${error.message}`);
+    throw invalid(`is invalid: ${error.message}`);
   }
   if (id.trustDomain !== trustDomain)
-    throw invalid(`is of ${id.trustDomain}, and this instance serves spiffe://${trustDomain}/…`);
-  if (id.segments.length === 0) throw invalid('names a trust domain, and nobody in it: it needs a path');
-  if (id.id === brokerId) throw invalid('is that of the broker: whoever had it could pose as the broker');
+    throw invalid(`is in ${id.trustDomain}, but this instance serves spiffe://${trustDomain}/…`);
+  if (id.segments.length === 0) throw invalid('names only a trust domain: it needs a path');
+  if (id.id === brokerId)
+    throw invalid('belongs to the broker: a client with it could impersonate the broker');
 }
 
-function taken(file: string): InitError {
-  return new InitError('NAME_TAKEN', `there is a file ${file} already: choose another name`);
+function nameTakenError(file: string): InitError {
+  return new InitError('NAME_TAKEN', `${file} already exists: choose another name`);
 }
 
-async function isThere(file: string): Promise<boolean> {
+async function exists(file: string): Promise<boolean> {
   try {
     await access(file);
     return true;

@@ -18,8 +18,9 @@ export async function keepProfilesCurrent(
   listening: { readonly workloads: string; readonly control: string },
   log: Log,
 ): Promise<void> {
-  const names = await followReach(config.directory, await reachOf(config, listening));
-  if (names.length > 0) log('info', 'client profiles follow the configuration', { names: names.join(' ') });
+  const names = await followReach(config.directory, await connectionSettingsOf(config, listening));
+  if (names.length > 0)
+    log('info', 'client profiles updated to match the configuration', { names: names.join(' ') });
 }
 
 /**
@@ -42,7 +43,7 @@ export async function addClientTo({
     if (!(cause instanceof InitError)) throw cause;
     throw new InitError(
       cause.reason,
-      `${cause.message}: here identities come from your SPIFFE issuer, and a profile names their files (deploy/clients.md)`,
+      `${cause.message}: get identities from your SPIFFE issuer, and name their files in a client profile (docs/guides/client-profiles.md)`,
       cause,
     );
   });
@@ -53,7 +54,7 @@ export async function addClientTo({
     workloads: formatAddress(workloads),
     control: formatAddress(control),
   };
-  await addClient(directory, { name, spiffeId }, await reachOf(config, addresses));
+  await addClient(directory, { name, spiffeId }, await connectionSettingsOf(config, addresses));
   const file = (path: string): string => join(directory, path);
   return {
     certificate: file(`pki/${name}.crt`),
@@ -63,7 +64,7 @@ export async function addClientTo({
 }
 
 /** Derives the clients' connection settings from the broker's configuration. */
-async function reachOf(
+async function connectionSettingsOf(
   config: LastmileConfig,
   { workloads, control }: Readonly<Record<'workloads' | 'control', string>>,
 ): Promise<Reach> {

@@ -36,7 +36,7 @@ export interface ClientProfile extends Reach {
 
 /** Marks a managed profile. Removing the field stops the broker from updating the file. */
 const MAINTAINED =
-  'rewritten when lastmile.yaml says something else: take this line out, and the file is yours alone';
+  'the broker rewrites this file to match lastmile.yaml: remove this line to manage the file yourself';
 
 /** Returns the connection settings of a new development instance, which listens on loopback. */
 export function loopbackReach(ports: {
@@ -65,7 +65,7 @@ export async function createClientProfile(directory: string, name: string, reach
     maintained: MAINTAINED,
   };
   if (!(await createFile(fileOf(directory, name), text(profile)))) {
-    throw new InitError('NAME_TAKEN', `there is a profile client/${name}.json already: choose another name`);
+    throw new InitError('NAME_TAKEN', `the profile client/${name}.json already exists: choose another name`);
   }
 }
 
@@ -79,7 +79,7 @@ export async function followReach(directory: string, reach: Reach): Promise<read
   const changed: string[] = [];
   for (const name of await profileNames(directory)) {
     const bytes = await readBytes(fileOf(directory, name));
-    const profile = parseOurs(bytes, name);
+    const profile = parseManagedProfile(bytes, name);
     if (profile === undefined) continue;
     const { target, control, brokerId, brokerDnsName, trustBundle, maintained, ...own } = profile;
     const next = text({ ...reach, ...own, maintained: MAINTAINED });
@@ -94,7 +94,7 @@ export async function maintainedAddresses(
   directory: string,
 ): Promise<{ readonly workloads: string; readonly control: string } | undefined> {
   for (const name of await profileNames(directory)) {
-    const { target, control } = parseOurs(await readBytes(fileOf(directory, name)), name) ?? {};
+    const { target, control } = parseManagedProfile(await readBytes(fileOf(directory, name)), name) ?? {};
     if (typeof target === 'string' && typeof control === 'string') return { workloads: target, control };
   }
   return undefined;
@@ -116,7 +116,7 @@ async function profileNames(directory: string): Promise<readonly string[]> {
   }
 }
 
-function parseOurs(bytes: Buffer, name: string): Record<string, unknown> | undefined {
+function parseManagedProfile(bytes: Buffer, name: string): Record<string, unknown> | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(decodeText(bytes, name));
@@ -126,11 +126,11 @@ function parseOurs(bytes: Buffer, name: string): Record<string, unknown> | undef
   }
   if (typeof parsed !== 'object' || parsed === null) return undefined;
   const profile = parsed as Record<string, unknown>;
-  return typeof profile['maintained'] === 'string' || isOfOldVersion(profile, name) ? profile : undefined;
+  return typeof profile['maintained'] === 'string' || isLegacyProfile(profile, name) ? profile : undefined;
 }
 
 /** True for an unedited profile that predates the `maintained` field. Only the ports varied in those profiles. */
-function isOfOldVersion(profile: Record<string, unknown>, name: string): boolean {
+function isLegacyProfile(profile: Record<string, unknown>, name: string): boolean {
   const { target, control, ...rest } = profile;
   const { target: _, control: __, ...expected } = loopbackReach({ workloadsPort: 0, controlPort: 0 });
   return (

@@ -37,24 +37,24 @@ slots.mechanisms = ALL
 library.reset_on_fork = false
 `;
 
-export const DEVELOPMENT_MARKER = `This certificate authority and the PINs beside it were made by ${commandName('init')} for development: its private key
-is a file. A configuration with \`profile: production\` refuses it.
+export const DEVELOPMENT_MARKER = `${commandName('init')} created this certificate authority and this instance's PINs for development only.
+The CA's private key is an ordinary file. A configuration with \`profile: production\` rejects this CA.
 `;
 
 export function lastmileYaml(texts: InstanceTexts): string {
-  return `# Lastmile: configuration of this instance. Paths are relative to this file. Unknown keys are refused.
-# Every key is described in deploy/configuration.md; secrets stand in files that are named here, never in here.
+  return `# Lastmile broker configuration. Paths are relative to this file. Unknown keys are errors.
+# docs/reference/configuration.md describes every key. Keep secrets in separate files, never in this one.
 version: 1
 
-# development: listens on loopback only, and shows everywhere that this is not production.
+# A development broker listens on loopback only, and marks its output as not for production.
 profile: development
 
-# Who can connect: workloads whose X.509-SVID chains to these roots and is of this trust domain.
+# To connect, a client needs an X.509-SVID in this trust domain that chains to a root in this bundle.
 trust_domain: ${TRUST_DOMAIN}
 trust_bundle: pki/ca.crt
 
-# The broker's own X.509-SVID, ${BROKER_ID}. Clients without SPIFFE check the
-# DNS name, which no other certificate of this trust domain has.
+# The broker's own X.509-SVID, ${BROKER_ID}. Clients without SPIFFE support
+# verify the DNS name instead, so no other certificate in this trust domain may have that name.
 broker:
   certificate: pki/broker.crt
   key: pki/broker.key
@@ -63,29 +63,29 @@ broker:
 listen:
   workloads: 127.0.0.1:${texts.workloadsPort}
   control: 127.0.0.1:${texts.controlPort}
-  # Processes that share the workloads' port.
+  # The number of gateway processes that share the port for workloads.
   gateways: 1
 
-# May call every method of Admin and Audit, whatever the policy says: the one who can repair the policy.
-# Everybody else who operates or audits is a role in the policy.
+# Administrators can call every Admin and Audit method without a role, so they can repair a broken policy.
+# Give other operators and auditors a role in the policy.
 administrators:
   - ${ADMINISTRATOR}
 
-# Read again when it changes and on SIGHUP. A file with a mistake is refused whole, and the old policy stays.
+# Reloaded when it changes and on SIGHUP. If the new file is invalid, the previous policy stays active.
 policy: policy.yaml
 
-# Key catalog, freezes, login attempts, counts of encryptions.
+# The directory for the key catalog, freezes, login attempts and encryption counters.
 state: state
 
 audit:
   directory: audit
-  # The first line of every checkpoint. It names this log for good.
+  # The audit log's permanent name, which is the first line of every checkpoint.
   origin: ${TRUST_DOMAIN}/lastmile/development
 
-# A key that is on several tokens is used on whichever is healthy and least busy.
+# The PKCS#11 tokens that hold keys. If several hold a key, the broker uses the least busy healthy one.
 tokens:
 ${texts.tokens.map((token) => tokenYaml(token, texts.module)).join('')}
-# Each process drops to a user of its own when the broker is started as root; ${commandName('status')} says whether it did.
+# If the broker starts as root, each child process runs as its own user. Check with ${commandName('status')}.
 isolation:
   mode: auto
   uid_base: ${texts.uidBase}
@@ -96,7 +96,7 @@ function tokenYaml(token: string, module: string): string {
   return `  - name: ${token}
     module: ${JSON.stringify(module)}
     profile: softhsm2
-    # By label or serial, never by slot number: slots change their order.
+    # Select a token by label or serial number. Slot numbers are not stable.
     label: ${tokenLabel(token)}
     pin: { file: secrets/token-${token}.pin }
     sessions: 4
@@ -105,23 +105,25 @@ function tokenYaml(token: string, module: string): string {
 `;
 }
 
-export const POLICY_YAML = `# Who may do what. Everything that no rule allows is denied; a rule with \`effect: deny\` wins over all others.
+export const POLICY_YAML = `# Lastmile policy. A request is denied unless a rule allows it. Rules with \`effect: deny\` take precedence.
 #
-# Patterns: \`*\` stands for one path segment, \`**\` for any number of them.
-# Operations: sign, verify, encrypt, decrypt, re-encrypt, mac, verify-mac, generate-data-key, random; and those where the broker builds
-# what is signed: sign-jwt, sign-certificate, sign-dsse. A key that a rule names for one of these signs no bare bytes.
+# Patterns: \`*\` matches one path segment, and \`**\` matches any number of segments.
+# Operations: sign, verify, encrypt, decrypt, re-encrypt, mac, verify-mac, generate-data-key, random.
+# Typed signing operations, in which the broker builds the signed document: sign-jwt, sign-certificate, sign-dsse.
+# A key that any rule names for typed signing cannot sign raw bytes.
 #
-# Try a change before it counts:   lastmile policy check .lastmile/policy.yaml
-# Ask why something is refused:    lastmile policy explain --workload ID --key NAME --operation sign
+# Validate this file:  lastmile policy check .lastmile/policy.yaml
+# Explain a decision:  lastmile policy explain --workload ID --key NAME --operation sign
 version: 1
 
-# People who operate and audit. No identity may be in a role and match a rule below.
+# Roles are for operators and auditors. A role member must not also match a rule that allows key use.
 roles:
   - id: auditors
     members: [${AUDITOR}]
     allow: { methods: ["Audit.*"] }
 
-# What certificates may be. Those that the CA of this one issues need a profile with its certificate as their issuer.
+# Certificate profiles constrain sign-certificate. This one allows a self-signed root CA.
+# To issue certificates from that CA, add a profile with the CA's certificate as its issuer.
 certificateProfiles:
   - id: root
     issuer: self

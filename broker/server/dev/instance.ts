@@ -81,7 +81,7 @@ export async function createInstance(
   if (existing === 'instance' && options.replace !== true) {
     throw new InitError(
       'INSTANCE_EXISTS',
-      `${directory} already holds an instance, with keys that exist nowhere else: it is left as it is. ` +
+      `${directory} already holds an instance, whose keys exist nowhere else, so it was not changed. ` +
         'Choose another directory, or move it away first',
     );
   }
@@ -97,7 +97,7 @@ export async function createInstance(
   try {
     await populate(unfinished, options, module, now);
     await options.createKeys({ directory: unfinished });
-    await rm(join(unfinished, CLAIM));
+    await rm(join(unfinished, PID_FILE));
   } catch (error) {
     await rm(unfinished, { recursive: true, force: true });
     throw error;
@@ -117,7 +117,7 @@ export async function createInstance(
   return { replaced };
 }
 
-const CLAIM = 'init.pid';
+const PID_FILE = 'init.pid';
 
 async function inspect(directory: string): Promise<'nothing' | 'instance' | 'something else'> {
   let names: string[];
@@ -136,7 +136,7 @@ async function inspect(directory: string): Promise<'nothing' | 'instance' | 'som
  * behind.
  */
 const DIRECTORIES = ['pki', 'client', 'secrets', 'tokens', 'state', 'audit'] as const;
-const CONTENTS: readonly string[] = [...DIRECTORIES, 'lastmile.yaml', 'policy.yaml', CLAIM];
+const CONTENTS: readonly string[] = [...DIRECTORIES, 'lastmile.yaml', 'policy.yaml', PID_FILE];
 
 /**
  * Creates the temporary directory and claims it with a PID file. Removes the leftovers of a crashed `init`, but no
@@ -145,12 +145,12 @@ const CONTENTS: readonly string[] = [...DIRECTORIES, 'lastmile.yaml', 'policy.ya
 async function claim(unfinished: string): Promise<void> {
   await mkdir(dirname(unfinished), { recursive: true });
   if (!(await makeDirectory(unfinished))) {
-    const owner = await readClaim(unfinished);
+    const owner = await readPidFile(unfinished);
     if (owner !== undefined && isAlive(owner)) throw anotherInit(unfinished, owner);
     await clear(unfinished, owner !== undefined);
     if (!(await makeDirectory(unfinished))) throw anotherInit(unfinished, undefined);
   }
-  await writeFile(join(unfinished, CLAIM), `${process.pid}\n`, { mode: 0o600, flag: 'wx' });
+  await writeFile(join(unfinished, PID_FILE), `${process.pid}\n`, { mode: 0o600, flag: 'wx' });
 }
 
 /**
@@ -162,7 +162,7 @@ async function clear(unfinished: string, isClaimed: boolean): Promise<void> {
   if (!isDirectory || (names.length > 0 && !(isClaimed && names.every((name) => CONTENTS.includes(name))))) {
     throw new InitError(
       'DIRECTORY_NOT_EMPTY',
-      `${unfinished}, where the instance would be made, is not what ${commandName('init')} left: move it away first`,
+      `${unfinished} is needed as a temporary directory, but ${commandName('init')} did not create it: move it away first`,
     );
   }
   await rm(unfinished, { recursive: true });
@@ -170,7 +170,7 @@ async function clear(unfinished: string, isClaimed: boolean): Promise<void> {
 
 function anotherInit(unfinished: string, pid: number | undefined): InitError {
   const who = pid === undefined ? 'another init' : `another init (process ${pid})`;
-  return new InitError('ANOTHER_INIT', `${who} is at work in ${unfinished}: wait for it`);
+  return new InitError('ANOTHER_INIT', `${who} is running in ${unfinished}: wait for it`);
 }
 
 /** Returns false if the path already exists. */
@@ -184,9 +184,9 @@ async function makeDirectory(path: string): Promise<boolean> {
   }
 }
 
-async function readClaim(unfinished: string): Promise<number | undefined> {
+async function readPidFile(unfinished: string): Promise<number | undefined> {
   try {
-    const text = await readFile(join(unfinished, CLAIM), 'utf8');
+    const text = await readFile(join(unfinished, PID_FILE), 'utf8');
     return /^\d{1,10}\n?$/.test(text) ? Number(text) : undefined;
   } catch (error) {
     if (isFileMissing(error) || (error as NodeJS.ErrnoException).code === 'ENOTDIR') return undefined;
@@ -299,7 +299,7 @@ export async function requireDevelopmentInstance(directory: string): Promise<voi
     if (!isFileMissing(error)) throw error;
     throw new InitError(
       'NOT_A_DEVELOPMENT_INSTANCE',
-      `${directory} is not a development instance made by ${commandName('init')}`,
+      `${directory} is not a development instance created by ${commandName('init')}`,
       error,
     );
   }

@@ -107,7 +107,7 @@ export async function issueX509Svid(ca: PemPair, request: SvidRequest, now: numb
   ];
   const certificate = await X509CertificateGenerator.create(
     {
-      ...(await issued(ca, issuer, now)),
+      ...(await issuanceParameters(ca, issuer, now)),
       subject: [{ O: [trustDomain] }, { CN: [spiffeId.segments.at(-1) ?? trustDomain] }],
       publicKey: keys.publicKey,
       extensions,
@@ -127,7 +127,7 @@ export async function issueAgain(ca: PemPair, certificatePem: string, now: numbe
   const old = new X509Certificate(certificatePem);
   const certificate = await X509CertificateGenerator.create(
     {
-      ...(await issued(ca, issuer, now)),
+      ...(await issuanceParameters(ca, issuer, now)),
       subject: old.subjectName,
       publicKey: old.publicKey,
       extensions: old.extensions,
@@ -138,7 +138,7 @@ export async function issueAgain(ca: PemPair, certificatePem: string, now: numbe
 }
 
 /** Returns the fields and signing parameters that all issued certificates have in common. */
-async function issued(ca: PemPair, issuer: X509Certificate, now: number) {
+async function issuanceParameters(ca: PemPair, issuer: X509Certificate, now: number) {
   return {
     serialNumber: newSerialNumber(),
     issuer: issuer.subjectName,

@@ -17,7 +17,7 @@ const DAY_MS = 24 * 60 * 60 * 1000;
  * A third of an SVID's lifetime, so that an instance that is started occasionally renews its certificates before they
  * expire.
  */
-const RENEWED_BEFORE_MS = 10 * DAY_MS;
+const RENEWAL_WINDOW_MS = 10 * DAY_MS;
 
 interface Renewal {
   /** The names of the renewed files in `pki/`, without `.crt`. */
@@ -60,23 +60,23 @@ async function renewIfDue(
   issuer: () => Promise<Authority | string>,
   now: number,
 ): Promise<Outcome> {
-  const content = await readBytes(file).catch(systemError);
+  const content = await readBytes(file).catch(readErrorMessage);
   if (typeof content === 'string') return { why: content };
   const certificates = certificatesIn(content);
   if (typeof certificates === 'string') return { why: certificates };
   const [certificate, ...others] = certificates;
-  if (certificate.validToDate.getTime() - now > RENEWED_BEFORE_MS) return 'not due';
+  if (certificate.validToDate.getTime() - now > RENEWAL_WINDOW_MS) return 'not due';
   if (others.length > 0) return { why: 'it holds a chain, and this CA issues single certificates' };
   const authority = await issuer();
   if (typeof authority === 'string') return { why: authority };
-  const why = objection(certificate, authority);
+  const why = renewalRejection(certificate, authority);
   if (why !== undefined) return { why };
 
   const { issueAgain } = await import('./pki.ts');
   const pem = await issueAgain(authority, certificate.toString(), now);
   const text = content.toString('utf8').replace(PEM_CERTIFICATE, () => pem.trimEnd());
   if (await replaceFile(file, text, { expected: content })) return 'renewed';
-  return { why: 'somebody else has just written it' };
+  return { why: 'another process changed it during the renewal' };
 }
 
 /**
@@ -86,7 +86,7 @@ async function renewIfDue(
 export async function requireAuthority(directory: string, now: number): Promise<PemPair> {
   const authority = await readAuthority(directory, now);
   if (typeof authority !== 'string') return authority;
-  throw new InitError('CERTIFICATE_AUTHORITY_UNUSABLE', `nothing can be issued here: ${authority}`);
+  throw new InitError('CERTIFICATE_AUTHORITY_UNUSABLE', `cannot issue certificates: ${authority}`);
 }
 
 interface Authority extends PemPair {
@@ -108,7 +108,7 @@ function parseCertificates(text: string): (X509Certificate | undefined)[] {
  */
 async function readAuthority(directory: string, now: number): Promise<Authority | string> {
   const keyPem = await readIfPresent(join(directory, 'pki', 'ca.key'));
-  if (keyPem === undefined) return 'the key of the development CA, pki/ca.key, is not there';
+  if (keyPem === undefined) return 'the key of the development CA, pki/ca.key, is missing';
   const publicKey = publicKeyOf(keyPem);
   if (publicKey === undefined) return 'pki/ca.key is not a private key';
   const { DEVELOPMENT_CA_NAME } = await import('./pki.ts');
@@ -117,23 +117,23 @@ async function readAuthority(directory: string, now: number): Promise<Authority 
   )) {
     if (certificate === undefined || !certificate.publicKey.equals(publicKey)) continue;
     if (!certificate.ca || !certificate.subject.split('\n').includes(`CN=${DEVELOPMENT_CA_NAME}`)) {
-      return `the CA in pki/ is not the one that ${commandName('init')} made`;
+      return `the CA in pki/ is not the one that ${commandName('init')} created`;
     }
     if (certificate.validToDate.getTime() <= now) {
-      return `the development CA has expired: move the instance away and make a new one with ${lastmile`init`}`;
+      return `the development CA has expired: move the instance away and create a new one with ${lastmile`init`}`;
     }
     return { certificate, certificatePem: certificate.toString(), keyPem };
   }
-  return 'pki/ca.crt holds no certificate of the key pki/ca.key';
+  return 'pki/ca.crt has no certificate for the key pki/ca.key';
 }
 
 /** Returns the reason why this CA must not renew the certificate, or undefined if it may. */
-function objection(certificate: X509Certificate, authority: Authority): string | undefined {
+function renewalRejection(certificate: X509Certificate, authority: Authority): string | undefined {
   if (
     !certificate.checkIssued(authority.certificate) ||
     !certificate.verify(authority.certificate.publicKey)
   ) {
-    return 'it was not issued by the CA of this instance: renew it where it comes from';
+    return 'it was not issued by the CA of this instance: renew it with its issuer';
   }
   return certificate.ca ? 'it is the certificate of a CA' : undefined;
 }
@@ -148,7 +148,7 @@ function certificatesIn(bytes: Buffer): readonly [X509Certificate, ...X509Certif
 }
 
 /** Converts a read error to a message, because an unreadable certificate file must not prevent startup. */
-function systemError(error: unknown): string {
+function readErrorMessage(error: unknown): string {
   if (error instanceof InputFileError) return error.message;
   if (!(error instanceof Error && 'syscall' in error && 'code' in error)) throw error;
   return `it cannot be read: ${String(error.code)}`;
