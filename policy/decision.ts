@@ -1,15 +1,15 @@
-/** What a policy is asked and what it answers: the words of a decision. */
+/** Defines the types of policy queries and decisions, and the interface of a compiled policy. */
 
 import type { IdentityFacts } from './names/identity-facts.ts';
 import type { Content, FactsType, Operation } from './operations.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
 import type { Ownership, Tenant } from './tenant.ts';
 
-/** `now`: `nbf` is there, and is the moment of signing. */
+/** `now` sets `nbf` to the signing time; `none` omits it. */
 export const JWT_NOT_BEFORE = ['now', 'none'] as const;
 export type JwtNotBefore = (typeof JWT_NOT_BEFORE)[number];
 
-/** Everything a decision about a key use may look at. Plain data; nothing is fetched. */
+/** The complete input to a key use decision. It is plain data, and evaluation fetches nothing else. */
 export interface KeyUseQuestion {
   readonly spiffeId: string;
   readonly operation: Operation;
@@ -17,19 +17,19 @@ export interface KeyUseQuestion {
   readonly key: string;
   readonly algorithm: string;
   /**
-   * What windows, conditions and typed rules look at. Without it, they do not hold in an allow rule and match in a
-   * deny rule.
+   * The input to windows, conditions and content constraints. If it is absent, those terms fail in an allow rule and
+   * match in a deny rule.
    */
   readonly circumstances?: Circumstances | undefined;
-  /** Set by the policy itself while it asks a subject's own rules: `spiffeId` is the subject then, and this is the caller. */
+  /** The caller. The policy sets it internally while evaluating a subject's rules, when `spiffeId` is the subject. */
   readonly actor?: string | undefined;
-  /** Ids of allow rules that hold for nobody at present. A deny rule among them denies all the same. */
+  /** Ids of frozen rules. A frozen allow rule allows nothing; a deny rule ignores the freeze. */
   readonly frozenRules?: ReadonlySet<string> | undefined;
-  /** Of a broker in a cluster, in milliseconds: rules whose `freshness` is less allow nothing. */
+  /** In a cluster, the age of the broker's local replica. A rule with a shorter `freshness` allows nothing. */
   readonly viewAgeMs?: number | undefined;
 }
 
-/** What a condition can compute with. Frozen by whoever makes it; plain prototypes only. */
+/** A value that a condition can read. Its creator must freeze it, and objects must have plain prototypes. */
 export type FactValue =
   | string
   | bigint
@@ -41,21 +41,23 @@ export type FactValue =
   | { readonly [name: string]: FactValue };
 export type Facts = { readonly [name: string]: FactValue };
 
-/** The moment and the request, as the broker saw them; all of it goes into the entry, so that it can be replayed. */
+/**
+ * The time and request details that the broker observed. They go into the audit entry, so the decision can be replayed.
+ */
 export interface Circumstances extends IdentityFacts {
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly now: number;
-  /** How far `now` may be wrong, milliseconds; Infinity: nobody knows. Windows fail closed beyond the policy's bound. */
+  /** The uncertainty of `now`, or Infinity if it is unknown. Windows fail closed above `clock.maxDoubt`. */
   readonly clockDoubtMs: number;
   /**
-   * Of what is handed in: message, digest, plaintext, ciphertext; claims, CSR (without one, public key and names),
-   * payload. Of data keys and random bytes: how many are asked for. For conditions and limits on bytes.
+   * The input size, for conditions and byte limits: the message, digest, plaintext, ciphertext, claims, payload or CSR
+   * (without a CSR, the public key and names). For data keys and random bytes, the requested size.
    */
   readonly bytes: number;
   readonly content: Content;
-  /** The version that the caller pinned; 0: the active one. */
+  /** The key version that the caller pinned, or 0 for the active version. */
   readonly version: number;
-  /** Typed signing: what is to be built, under its type's name. */
+  /** For typed signing, the content to sign. */
   readonly typed?: { readonly type: FactsType; readonly facts: Facts } | undefined;
   /** Without the port. Empty when unknown. */
   readonly peerAddress: string;
@@ -63,58 +65,60 @@ export interface Circumstances extends IdentityFacts {
 
 export type LimitScope = 'workload' | 'key' | 'workload-and-key' | 'trust-domain' | 'rule' | 'subject';
 
-/** One of a rule's limits. All of a request are checked and consumed in one step, by whoever keeps the counters. */
+/** One limit of a rule. The owner of the counters checks and charges all of a request's limits atomically. */
 export interface Limit {
-  /** Names the counter: the rule's id and what is counted, but not `max`, so that a changed number keeps the count. */
+  /**
+   * Identifies the counter by the rule id and the counted quantity. It omits `max`, so changing `max` keeps the count.
+   */
   readonly id: string;
   readonly max: number;
-  /** Milliseconds; undefined: for life, it never comes back. */
+  /** The window length. Undefined for a lifetime budget, which never resets. */
   readonly perMs: number | undefined;
   readonly by: LimitScope;
   readonly unit: 'calls' | 'bytes';
-  /** `smooth`: no interval of `perMs` sees more than 1.1 × max. `fixed`: a window from first use. */
+  /** `smooth`: no interval of `perMs` admits more than 1.1 × `max`. `fixed`: each window starts at its first use. */
   readonly window: 'smooth' | 'fixed';
-  /** How much may come at once, below `max`; it comes back at `max` in `perMs`, evenly. Not for life. */
+  /** The largest burst, at most `max`. It refills evenly at `max` per `perMs`. Not allowed for lifetime budgets. */
   readonly burst?: number | undefined;
-  /** It is of one of the subject's own rules, and counts as if the subject had asked. */
+  /** True if the limit comes from the subject's rule. It is then charged as if the subject had made the request. */
   readonly isOfSubject?: boolean | undefined;
 }
 
-/** What must hold against history. The value is reserved durably before a token is asked. */
+/** A check against signing history. The value is reserved durably before the operation goes to the token. */
 export interface Guard {
-  /** Names the history: the rule's id and the expression. */
+  /** Identifies the history by the rule id and the expression. */
   readonly id: string;
   readonly kind: 'monotonic' | 'unique';
-  /** The value that this request brings: an integer for `monotonic`, text for `unique`. */
+  /** This request's value: an integer for `monotonic`, a string for `unique`. */
   readonly value: bigint | string;
 }
 
-/** One allow rule that holds, and what it costs to use it. */
+/** A matching allow rule, with the limits, guards and quorum that the broker must enforce to use it. */
 export interface Allowance {
   readonly rule: string;
-  /** On behalf of a subject, two rules hold together. `rule` is then the one with a quorum, or else the actor's. */
+  /** The two matching rules of a delegated request. `rule` is then the one with a quorum, or else the actor's. */
   readonly rules?: { readonly actor: string; readonly subject: string } | undefined;
   readonly limits: readonly Limit[];
   readonly guards: readonly Guard[];
-  /** Absent: nobody has to agree. */
+  /** Absent if no approval is required. */
   readonly quorum?: Quorum | undefined;
-  /** Windows and dates again, at the moment the operation leaves for the token. */
+  /** Rechecks the time-dependent terms just before the operation goes to the token. */
   isOpenAt(now: number, clockDoubtMs: number): boolean;
 }
 
-/** A rule on probation: what it would have said. Recorded, not enforced. */
+/** The outcome of a dry-run rule. It is audited but not enforced. */
 export interface Observation {
   readonly rule: string;
-  /** Empty: it holds, but for what only counters can say. */
+  /** The terms that failed, not including limits. Empty if the rule matched. */
   readonly missing: readonly string[];
-  /** To be counted, and told when one of them would have refused. */
+  /** The broker counts these and records whether one would have denied the request. */
   readonly limits: readonly Limit[];
 }
 
-/** Everything a decision about a method of Admin, Audit or Approvals may look at. */
+/** The complete input to a decision about an Admin, Audit or Approvals method. */
 export interface MethodQuestion {
   readonly spiffeId: string;
-  /** `Admin.CreateKey`. */
+  /** For example `Admin.CreateKey`. */
   readonly method: string;
 }
 
@@ -122,43 +126,45 @@ export interface RuleVerdict {
   readonly rule: string;
   readonly effect: 'allow' | 'deny';
   readonly matched: boolean;
-  /** It was asked about the subject that the caller acts for, not about the caller. */
+  /** True if the rule was evaluated for the delegating subject instead of the caller. */
   readonly forSubject?: boolean | undefined;
   /**
-   * What did not hold, in words: `workload does not match`, `operation decrypt is not among sign, verify`. Of a rule that
-   * matches, what is left to be done: `needs 2 approvals of treasury, within 15m`.
+   * The terms that failed, such as `workload does not match`. For a matching rule, any remaining requirement, such as
+   * `needs 2 approvals of treasury, within 15m`.
    */
   readonly missing: readonly string[];
 }
 
 export interface Decision {
   readonly effect: 'allow' | 'deny';
-  /** The deciding rule's id; empty when no rule matched (default deny). */
+  /** The deciding rule's id. Empty for a default deny. */
   readonly rule: string;
   /** `sha256:…` of the policy file's bytes. */
   readonly policyHash: string;
   /**
-   * Every allow rule that holds: what costs nothing first, then those without a quorum, then those with one, those for
-   * emergencies last; each by id. The first whose limits have room decides; when that has a quorum, all have that
-   * hold and have room, and what is decided is that people are to be asked. Absent: `rule` costs nothing and has no windows, or the decision is a denial.
+   * Every matching allow rule, in the order to try them: rules without limits or guards, other rules without a quorum,
+   * rules with a quorum, and emergency rules, by id within each class. The first whose limits have capacity decides. If
+   * it has a quorum, so do all the remaining ones, and the request needs approval.
+   *
+   * Absent for a denial, or if `rule` is unconditional.
    */
   readonly alternatives?: readonly Allowance[] | undefined;
   readonly observed?: readonly Observation[] | undefined;
-  /** Of a denial by default: what the caller's identity lacks, or what is too old, in words that the caller may hear. */
+  /** For a default deny, the identity terms that the caller did not meet. Safe to return to the caller. */
   readonly missing?: readonly string[] | undefined;
-  /** Of such a denial: an allow rule has `proof: required`, and the request has no proof. */
+  /** For a default deny, true if an allow rule has `proof: required` and the request has no proof. */
   readonly lacksProof?: boolean | undefined;
 }
 
-/** An identity at a moment: all that `evidence`, `proof` and `subjects` of a rule look at. */
+/** The input to a rule's `evidence`, `proof` and `subjects` terms. */
 export type IdentityAtMoment = IdentityFacts & Pick<Circumstances, 'now' | 'clockDoubtMs'>;
 
-/** An allow rule, as a workload that it names may see it. */
+/** An allow rule, reduced to the fields that a matching workload may see. */
 export interface OwnRule {
   readonly id: string;
   readonly keys: string[];
   readonly operations: Operation[];
-  /** What the rule's `evidence`, `proof` and `subjects` ask for and the identity lacks, in words. */
+  /** The `evidence`, `proof` and `subjects` terms that the identity does not meet. */
   readonly missing: string[];
 }
 
@@ -167,11 +173,11 @@ export interface ExplainedDecision extends Decision {
 }
 
 export interface MethodDecision extends Decision {
-  /** Of a denial: the caller has a role, which does not allow this method. Otherwise it has none, as a workload. */
+  /** Set on a denial if the caller has a role, but none that allows this method. Unset for callers without a role. */
   readonly isMember?: true | undefined;
-  /** The caller is an owner of this tenant, and is to see and change nothing else. */
+  /** Set if the caller is an owner of this tenant. The broker must then confine the call to that tenant. */
   readonly tenant?: Tenant | undefined;
-  /** What an auditor's role may see; undefined: everything. */
+  /** Restricts the audit entries that the role can see. Undefined means no restriction. */
   readonly scope?:
     | {
         readonly trustDomains?: readonly string[];
@@ -181,50 +187,50 @@ export interface MethodDecision extends Decision {
     | undefined;
 }
 
-/** Why bare bytes are not signed where `takesRawSigning` says no, as operators are told it. */
+/** The reason that operators see when `takesRawSigning` denies a request. */
 export const RAW_REFUSED =
   'a rule for typed signing names the key, which then signs bare bytes only where its catalog entry says so';
 
-/** Where verifiers who are no clients find public keys. */
+/** Settings for publishing public keys to verifiers that are not Lastmile clients. */
 export interface Publication {
-  /** The path below which they are. */
+  /** The URL path under which the keys are served. */
   readonly as: string;
-  /** Milliseconds, whole seconds of them counting: how long verifiers may go on with what they have. */
+  /** How long verifiers may cache the keys. Only whole seconds count. */
   readonly maxAgeMs: number;
-  /** What operators know of them. Of other audiences nothing is known. */
+  /** The algorithms that each known audience accepts. Nothing is assumed about other audiences. */
   readonly verifiers: readonly { readonly audience: string; readonly algorithms: readonly string[] }[];
 }
 
-/** What `keys` says of a key. */
+/** The settings for a key from the policy's `keys` section. */
 export interface KeyTerms {
   readonly id: string;
-  /** Undefined: nobody outside learns of it. */
+  /** Undefined if the key is not published. */
   readonly publication: Publication | undefined;
   readonly rotation: RotationTerms;
-  /** The one region whose tokens may have it. */
+  /** The only region whose tokens may hold the key. */
   readonly residency?: string | undefined;
-  /** Milliseconds between the wish to destroy a version and the deed. Undefined: the policy does not say. */
+  /** The delay between a request to destroy a version and its destruction. Undefined if the policy sets none. */
   readonly destroyAfterMs?: number | undefined;
   readonly owner?: string | undefined;
 }
 
-/** How versions of a key are replaced: milliseconds. Undefined: the policy does not say. */
+/** The rotation settings of a key. A field is undefined if the policy does not set it. */
 export interface RotationTerms {
   readonly everyMs: number | undefined;
-  /** A count, of what a version has made. */
+  /** Rotate after a version has been used this many times. */
   readonly afterUses?: number | undefined;
-  /** When automatic rotations may act. Undefined: always. */
+  /** When automatic rotation may run. Undefined means at any time. */
   readonly windows?: { readonly text: string; isOpen(now: number, doubtMs: number): boolean } | undefined;
   readonly overlapMs: number | undefined;
   readonly keepMs: number | undefined;
-  /** After the overlap, for workloads that do not know the next version. */
+  /** How long to wait, after the overlap, for workloads that have not fetched the next version. */
   readonly waitLimitMs: number | undefined;
-  /** How far back workloads count that have looked at the key. */
+  /** Rotation waits for workloads that fetched the key within this period. */
   readonly lookbackMs: number | undefined;
   readonly afterLimit: 'stop' | 'activate' | undefined;
 }
 
-/** A compiled policy: immutable; a reload makes another. */
+/** A compiled policy. It is immutable; a reload creates a new one. */
 export interface PolicySet extends ApprovalPolicy {
   readonly hash: string;
   readonly ruleCount: number;
@@ -233,60 +239,62 @@ export interface PolicySet extends ApprovalPolicy {
   explain(question: KeyUseQuestion): ExplainedDecision;
   decideMethod(question: MethodQuestion): MethodDecision;
   /**
-   * What this identity may do with this key in at least one algorithm; empty: it may not learn that the key exists.
-   * For reads (`GetPublicKey`, `ListKeys`), which are allowed where any use is. With a `subject`: what both may do.
+   * Returns the operations that the identity may perform with the key under at least one algorithm. With `subject`,
+   * returns those that both may perform. `GetPublicKey` and `ListKeys` must hide the key if the result is empty.
    */
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];
-  /** Ids of the rules, allow and deny, that `decide` considers for this question, whatever its circumstances. */
+  /** Returns the ids of the allow and deny rules that `decide` considers for this query, ignoring `circumstances`. */
   concerning(question: KeyUseQuestion): string[];
-  /** Every allow rule by its id, with its `dormant-after` and `freshness` in milliseconds and its `not-before` in those of the Unix epoch. */
+  /** Every allow rule by id, with its `dormant-after`, `freshness` and `not-before` (in Unix milliseconds). */
   readonly allowRules: ReadonlyMap<
     string,
     {
       readonly dormantAfterMs?: number | undefined;
       readonly notBefore?: number | undefined;
       readonly freshnessMs?: number | undefined;
-      /** It has limits, guards or a quorum. */
+      /** True if the rule has limits, guards or a quorum. */
       readonly isStateful?: boolean;
     }
   >;
-  /** The allow rules that name this workload, in the order of the file. */
+  /** Returns the allow rules whose `workloads` match this SPIFFE ID, in file order. */
   ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[];
-  /** False: an allow rule of typed signing names the key, so that nobody signs with it what is not understood. */
+  /**
+   * False if a typed signing allow rule names the key, because raw signing could then bypass that rule's constraints.
+   */
   takesRawSigning(key: string): boolean;
   /**
-   * Whether a JWT has `nbf` when nobody says: `now` where allow rules about both names say so in `jwt.notBefore` and none
-   * says `none`. The rules of `subject`, for whom the caller acts, count too.
+   * Returns the `nbf` default for a JWT request. It is `now` if some allow rule for this workload and key sets
+   * `jwt.notBefore: now` and none sets `none`. The rules of the delegating `subject` count too.
    */
   jwtNotBefore(spiffeId: string, key: string, subject?: string): JwtNotBefore;
-  /** Share of a busy token, 1 to 1000; 100 for whoever is not named. */
+  /** Returns the workload's share of a busy token, from 1 to 1000. Defaults to 100. */
   weight(spiffeId: string): number;
   /**
-   * Who has to agree before this method of Admin changes this key; undefined: nobody. The key's name need not be
-   * well-formed.
+   * Returns the quorum that must approve this Admin method for this key, or undefined if there is none. The key name
+   * may be malformed.
    */
   lifecycleQuorum(method: string, key: string): Required<Pick<Allowance, 'rule' | 'quorum'>> | undefined;
-  /** Undefined: `keys` names it nowhere. */
+  /** Returns the `keys` entry that matches the key, if any. */
   keyTerms(key: string): KeyTerms | undefined;
   residencyOf(key: string): KeyTerms['residency'];
-  /** `other-regions`, by the id of each rule that has it. */
+  /** The `other-regions` of each rule that sets it, by rule id. */
   readonly otherRegions: ReadonlyMap<string, readonly string[]>;
-  /** Every path that keys are published under, also while there is no key for it. */
+  /** Every publication path, including those that have no keys yet. */
   readonly publications: readonly Publication[];
   certificateProfile(id: string): CertificateProfile | undefined;
   readonly certificateProfiles: readonly CertificateProfile[];
-  /** Everything that waits for people: `governance`, then rules of `lifecycle`, then other rules. */
+  /** Every quorum: `governance` first, then `lifecycle` rules, then other rules. */
   readonly quorums: readonly { readonly rule: string; readonly quorum: Quorum }[];
-  /** Rules on probation; whether their time has passed is for whoever has a clock. */
+  /** Dry-run rules, including expired ones. The caller must compare `until` with its clock. */
   readonly observing: readonly { readonly rule: string; readonly until: number }[];
-  /** Milliseconds; a clock in more doubt closes windows. */
+  /** Windows fail closed if the clock uncertainty exceeds this. */
   readonly maxClockDoubtMs: number;
 }
 
-/** What a certificate may be, as the builder of certificates takes it: durations are seconds. */
+/** A certificate profile in the form that the certificate builder uses. Durations are in seconds. */
 export interface CertificateProfile {
   readonly id: string;
-  /** Of the tenant whose profile it is: it is for no key outside. */
+  /** For a tenant's profile, the tenant's key prefix. The profile applies only to keys under it. */
   readonly keyPrefix?: string;
   readonly issuer: string;
   readonly subject: {

@@ -1,9 +1,10 @@
 /**
- * What an expression may be made of, and what it may cost at most: both are known before it is evaluated once.
+ * Restricts CEL to a safe subset and bounds an expression's worst-case cost before it is ever evaluated.
  *
- * Left out on purpose, beside what the language does not have: `cel.bind` (texts that double with every step),
- * `split`, `join` and `json` (results that are larger than what the request brought), and time zones in accessors
- * (they depend on the machine's own; windows are the place for them).
+ * These features are excluded on purpose:
+ * - `cel.bind`, which can double a string at every step.
+ * - `split`, `join` and `json`, whose results can be larger than the request.
+ * - Time zone arguments of accessors, which depend on the host's zone. Rules use `windows` instead.
  */
 
 import type { ASTNode } from '@marcbachmann/cel-js';
@@ -22,16 +23,18 @@ export class BoundsError extends Error {
   }
 }
 
-/** Of facts that an expression asks for and can never have. Versions before this check took it. */
+/**
+ * A type error found by `checkFacts`. Earlier versions accepted such expressions, so an active policy may have them.
+ */
 export class FactError extends BoundsError {}
 
 const MAX_COMPREHENSION_DEPTH = 2;
-/** Steps of evaluation at the worst request; a tenth of a second, if every one of them fails. */
+/** Evaluation steps for the worst-case request. This takes about 100 ms if every step raises an error. */
 const MAX_COST = 2_000_000;
 const MAX_PATTERN_LENGTH = 512;
 
 const COMPREHENSIONS: ReadonlySet<string> = new Set(['all', 'exists', 'exists_one', 'map', 'filter']);
-/** In steps: what goes through a text of the largest size counts for more. */
+/** Cost of each function in steps. Functions that scan a string are priced for the longest allowed string. */
 const FUNCTIONS: ReadonlyMap<string, number> = new Map([
   ...['has', 'bool', 'int', 'uint', 'double', 'dyn', 'type', 'timestamp', 'duration'].map(
     (name): [string, number] => [name, 4],
@@ -55,12 +58,12 @@ const METHODS: ReadonlyMap<string, number> = new Map([
 const WITHOUT_ARGUMENTS = /^(?:get[A-Z]|size$)/;
 const COMPARISON_COST = 16;
 
-/** As CEL reads them, when a request is decided: other than in the rest of a policy, hours are the largest unit. */
+/** CEL's duration syntax. Unlike durations elsewhere in a policy, its largest unit is the hour. */
 const CEL_DURATION = /^[+-]?(?:\d+(?:\.\d+)?(?:h|ms|m|s|us|µs|ns))+$/;
 
 interface Measure {
   readonly cost: number;
-  /** Entries at most, if the value is a list or a map. */
+  /** Maximum number of entries, if the value is a list or a map. */
   readonly length: number;
 }
 
@@ -69,8 +72,8 @@ export interface Uses {
 }
 
 /**
- * Walks what the parser made, before it is checked. The pattern of every `matches` becomes a compiled one of linear
- * time: the library's own, which backtracks, is reached by none.
+ * Validates a parsed expression and bounds its cost. Call it before type checking. It also replaces the pattern of
+ * every `matches` call with a `LinearPattern`, so the library's backtracking matcher never runs.
  *
  * @throws BoundsError
  */
@@ -213,7 +216,7 @@ function bindPattern(argument: ASTNode | undefined, offset: number): void {
     if (linear.programSize > MAX_PATTERN_PROGRAM) {
       throw new BoundsError(argument.pos, 'the pattern is too large once its repetitions are written out');
     }
-    // The node is ours: parsed for this expression alone, and not looked at by anybody yet.
+    // Mutating the node is safe: it was parsed for this expression only and has not been checked yet.
     (argument as { args: unknown }).args = linear;
   } catch (error) {
     if (!(error instanceof RE2JSException)) throw error;

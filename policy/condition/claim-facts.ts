@@ -1,12 +1,20 @@
-/** `claims` and `subject` of a condition. Prior actors are in neither: they never make a rule hold (RFC 8693, 4.1). */
+/**
+ * Builds the `claims` and `subject` variables of a condition. Prior actors are left out because they must not affect
+ * access decisions (RFC 8693, section 4.1).
+ */
 
 import type { Attested } from '../names/attested.ts';
 import { FactsError, WorkloadFacts } from './facts.ts';
 
-/** By the name of their issuer, so that no issuer can say what another one is trusted to say. */
+/** Claims grouped by issuer name, so that one issuer cannot assert a claim in another's place. */
 export type Claims = ReadonlyMap<string, ReadonlyMap<string, string>>;
 
-/** @throws FactsError when two pieces of one issuer differ: a caller must not put together what no one token says */
+/**
+ * Groups the claims of the evidence by issuer.
+ *
+ * @throws FactsError if two pieces of evidence from one issuer have different claims. Merging them would let a caller
+ * assemble claims that no single JWT asserts.
+ */
 export function claimsOf(evidence: Attested['evidence']): Claims {
   const byIssuer = new Map<string, ReadonlyMap<string, string>>();
   for (const { kind, issuer, claims } of evidence) {
@@ -20,7 +28,7 @@ export function claimsOf(evidence: Attested['evidence']): Claims {
   return byIssuer;
 }
 
-/** All of it is empty where the caller acts for itself. */
+/** The `subject` variable. All fields are empty without delegation. */
 export class SubjectFacts extends WorkloadFacts {
   readonly claims: Claims;
 

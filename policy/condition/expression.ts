@@ -1,6 +1,6 @@
 /**
- * Expressions of the Common Expression Language (CEL): `when`, and the values of guards. Everything that can be wrong
- * is found when a policy is loaded; what fails afterwards, whatever it is, is a failure and never a value.
+ * Compiles and evaluates the Common Expression Language (CEL) expressions of `when` and of guards. Static errors are
+ * reported when the policy loads. A runtime error always yields a failed evaluation, never a value.
  */
 
 import {
@@ -21,7 +21,9 @@ import { nameOf } from './fact-types.ts';
 import { ConnectionFacts, FactsError, KeyFacts, RequestFacts, WorkloadFacts } from './facts.ts';
 import { beginPatternSteps, LinearPattern, PatternStepsError } from './linear-pattern.ts';
 
-/** What the value must be: of `when` a boolean, of `monotonic` a whole number, of `unique` a text or a whole number. */
+/**
+ * Determines the result type: a boolean for `condition`, an integer for `monotonic`, a string or integer for `unique`.
+ */
 export type ExpressionKind = 'condition' | 'monotonic' | 'unique';
 
 export interface Expression {
@@ -33,29 +35,29 @@ export interface Expression {
 
 export type Evaluation =
   | { readonly ok: true; readonly value: boolean | bigint | string }
-  /** In words, bounded, without line breaks. */
+  /** `message` is a single line of bounded length. */
   | { readonly ok: false; readonly message: string };
 
 export type CompiledExpression =
   | { readonly ok: true; readonly expression: Expression; readonly warnings: readonly FactWarning[] }
-  /** `offset`: in the text, UTF-16 code units. */
+  /** `offset` is the error's position in the expression, in UTF-16 code units. */
   | {
       readonly ok: false;
       readonly message: string;
       readonly offset: number;
-      /** It can be evaluated, and asks for facts that it can never have. */
+      /** True for a `FactError`: the expression can be evaluated, but misuses a field's name or type. */
       readonly isAboutFacts?: boolean | undefined;
     };
 
 const MAX_EXPRESSION_LENGTH = 4096;
 const MAX_MESSAGE_LENGTH = 320;
-/** Longer texts are not kept as history; an author takes a digest or a part. */
+/** Longer values are not stored in a guard's history. Rules should guard a digest or a substring instead. */
 const MAX_UNIQUE_LENGTH = 1024;
 
 const DURATION = 'google.protobuf.Duration';
 
 const environment: Environment = makeEnvironment();
-// The library does not export its class, and no other way makes one.
+// The library does not export its duration class, so take the constructor from an instance.
 const Duration = environment.evaluate('duration("1s")').constructor as new (seconds: bigint) => object;
 
 function makeEnvironment(): Environment {
@@ -103,7 +105,8 @@ function makeEnvironment(): Environment {
         async: false,
       },
     );
-  // `request.jwt.lifetime <= 3600` means seconds: whoever writes that must not be told "no such overload" by a denial.
+  // Compare durations with integers as seconds. Otherwise `request.jwt.lifetime <= 3600` would deny every request with
+  // "no such overload".
   const seconds = (duration: number | { valueOf(): number } | bigint): number =>
     typeof duration === 'bigint' ? Number(duration) * 1000 : duration.valueOf();
   for (const [left, right] of [
@@ -120,8 +123,10 @@ function makeEnvironment(): Environment {
 }
 
 /**
- * @param context of the policy: with it, names and types of facts are checked as well, as when a policy is read; without,
- *   an expression that was read already is made ready
+ * Compiles an expression, or returns the first error in it.
+ *
+ * @param context enables checking of field names and types, as at policy load. Omit it for an expression that was
+ * already checked.
  */
 export function compileExpression(
   text: string,
@@ -143,7 +148,7 @@ export function compileExpression(
       return { ok: false, message: `is ${article(type)}, where ${EXPECTED[kind]} is needed`, offset: 0 };
     }
     if (context !== undefined) {
-      // Of an expression by itself: the checker has put its own into the one above.
+      // Parse again: binding and the library's type checker have modified the first tree.
       const { shape, warnings } = checkFacts(environment.parse(text).ast as ASTNode, text, context);
       if (!RESULT_KINDS[kind].includes(shape.kind))
         throw new FactError(0, `is ${nameOf(shape)}, where ${EXPECTED[kind]} is needed`);
@@ -175,7 +180,7 @@ function article(type: string): string {
   return type === 'int' ? 'a whole number' : `of the type ${type}`;
 }
 
-// What the library may throw for a text is not all typed: a crash of its is a text that is not understood.
+// The library can also throw untyped errors on bad input. Report those as an invalid expression.
 function refusal(error: unknown): CompiledExpression {
   if (error instanceof FactError)
     return { ok: false, message: plain(error.message), offset: error.offset, isAboutFacts: true };
@@ -201,8 +206,8 @@ class CelExpression implements Expression {
 
   evaluate(activation: Activation): Evaluation {
     if (this.usesNow && !activation.isNowKnown) return { ok: false, message: 'the clock is in doubt' };
-    // Inside of a loop an error is an answer like any other, and a caller can make every round of it one: stack traces,
-    // which nobody would read, were half of the time of the worst request. Synchronous, so nobody else goes without.
+    // A caller can make every iteration of a loop throw. Capturing the unused stack traces takes half of the worst-case
+    // time, so disable them. Evaluation is synchronous, so no other code is affected.
     const { stackTraceLimit } = Error;
     Error.stackTraceLimit = 0;
     let value: unknown;
@@ -232,7 +237,7 @@ class CelExpression implements Expression {
           if (value.length > MAX_UNIQUE_LENGTH) {
             return { ok: false, message: `the text is longer than ${MAX_UNIQUE_LENGTH} characters` };
           }
-          // Otherwise everything that has none would be one thing.
+          // Otherwise all requests that leave the field empty would share one value.
           if (value === '') return { ok: false, message: 'the text is empty' };
           return { ok: true, value };
         }
@@ -250,13 +255,13 @@ function failure(error: unknown): string {
   return 'it cannot be computed';
 }
 
-// Messages quote what a request or an author wrote, and are shown in terminals.
+// Messages quote requests and policy text and are shown in terminals, so strip control characters and truncate.
 function plain(message: string): string {
   const safe = message.replace(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, '?');
   return safe.length > MAX_MESSAGE_LENGTH ? `${safe.slice(0, MAX_MESSAGE_LENGTH)}…` : safe;
 }
 
-/** The variables of one request; made once, for all expressions that are asked about it. */
+/** The CEL variables of one request, shared by all expressions that are evaluated for it. */
 export class Activation {
   readonly request: RequestFacts;
   readonly workload: WorkloadFacts;
@@ -264,16 +269,16 @@ export class Activation {
   readonly key: KeyFacts;
   readonly connection: ConnectionFacts;
   readonly now: Date;
-  /** False: the clock is in more doubt than the policy allows. */
+  /** False if the clock uncertainty exceeds `clock.maxDoubt`. */
   readonly isNowKnown: boolean;
-  /** The caller, also while a subject's own rules are asked. */
+  /** The caller. It differs from `workload` while a subject's own rules are evaluated. */
   readonly actor: WorkloadFacts;
   readonly #attested: Attested | undefined;
   #claims: Claims | undefined;
   #subject: SubjectFacts | undefined;
 
   /**
-   * `spiffeId` and `key` of the question must be well-formed.
+   * `question.spiffeId` and `question.key` must be well-formed.
    *
    * @throws FactsError
    */

@@ -1,10 +1,9 @@
 /**
- * Finds what an expression asks of facts and can never have: a name that is not there, a comparison that is never true, a
- * step that is an error for every request. In a deny rule such an expression would deny nothing, or everything, and in an
- * allow rule the other way round, without a word to anybody.
+ * Type-checks an expression against the facts that a request can have. It finds unknown fields, comparisons that are
+ * never true and operations that always fail. Such mistakes would silently make a rule match all requests or none.
  *
- * Types are those of `fact-shapes.ts`; claims of a JWT without a fixed name have none, and neither has what went through
- * `dyn()`, which is the way to say that a comparison is meant as it stands. Nothing here is evaluated.
+ * The types come from `fact-shapes.ts`. Custom JWT claims are untyped, and so is the result of `dyn()`, which authors
+ * can use to bypass the check. Nothing is evaluated here.
  */
 
 import type { ASTNode } from '@marcbachmann/cel-js';
@@ -27,16 +26,16 @@ import { FactWording } from './fact-wording.ts';
 
 type Scope = ReadonlyMap<string, Shape>;
 
-/** Probably not meant; `offset` in UTF-16 code units. */
+/** A probable mistake. `offset` is in UTF-16 code units. */
 export interface FactWarning {
   readonly offset: number;
   readonly message: string;
 }
 
 /**
- * @param root as it was parsed, and nothing done to it yet
- * @returns the type of the whole, as far as it is known
- * @throws FactError where it stands, with the right form where there is one
+ * @param root the unmodified tree from the parser
+ * @returns the expression's type, as far as it is known, and any warnings
+ * @throws FactError at the position of the mistake, with a suggested fix if there is one
  */
 export function checkFacts(
   root: ASTNode,
@@ -250,7 +249,7 @@ class FactCheck {
     }
   }
 
-  /** A word that there is, and that is never that of the operations in question. */
+  /** Warns about a comparison with a valid enumerated value that cannot occur for the rule's operations. */
   #warnOfOthers(...[one, other]: readonly [readonly [ASTNode, Shape], readonly [ASTNode, Shape]]): void {
     for (const [[fact, a], [, b]] of [
       [one, other],
@@ -336,7 +335,10 @@ class FactCheck {
     return result;
   }
 
-  /** Listeners on `[::]` used to show callers of IPv4 so, and rules were written for it. */
+  /**
+   * Rejects IPv4-mapped IPv6 literals. Listeners on `[::]` once reported IPv4 peers in that form, and rules relied on
+   * it.
+   */
   #notMapped(method: string, receiver: ASTNode, [arg]: readonly ASTNode[]): void {
     const mapped =
       arg?.op === 'value' && typeof arg.args === 'string' ? /^::ffff:(.*)$/i.exec(arg.args) : null;

@@ -1,7 +1,9 @@
 /**
- * What conditions compute with, by name and type: of the request, of what is to be signed, of who asks. Only the claims of
- * a JWT have names that nobody knows beforehand. The checker (`fact-check.ts`) and rehearsals (`rehearsed-facts.ts`) read
- * it; that the broker makes exactly these is held by `test/property/policy/fact-shapes.test.ts`.
+ * Declares the names and types of facts, the values that conditions can read about a request, its caller and the
+ * content to sign. Only custom JWT claims have names that are not known in advance.
+ *
+ * `fact-check.ts` and `rehearsed-facts.ts` use these types. `test/property/policy/fact-shapes.test.ts` checks that they
+ * match the facts that the broker produces.
  */
 
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
@@ -18,20 +20,20 @@ import {
 } from '../operations.ts';
 import { EVIDENCE_KINDS, KEY_USAGES, SUBJECT_ATTRIBUTES } from '../schema/vocabulary.ts';
 
-/** The type of a value, as far as it is known before there is one. */
+/** The static type of a value. */
 export type Shape =
-  /** `words`: it is one of these; undefined: any text. `possible`: of those, what it can be for the operations in question. */
+  /** A string. `words` lists its values if it is enumerated; `possible` narrows them to the rule's operations. */
   | {
       readonly kind: 'text';
       readonly words?: readonly string[] | undefined;
       readonly possible?: readonly string[] | undefined;
-      /** It stands in the expression. */
+      /** True for a string literal in the expression. */
       readonly isLiteral?: boolean | undefined;
-      /** It is an IP address, in the form of `peer-address.ts`, or empty. */
+      /** True for an IP address, which is in the canonical form of `peer-address.ts` or empty. */
       readonly isAddress?: boolean | undefined;
     }
   | { readonly kind: 'list'; readonly of: Shape }
-  /** `items`: those of a list that stands there. */
+  /** A list literal, with the type of each item. */
   | { readonly kind: 'literal-list'; readonly items: readonly Shape[] }
   | RecordShape
   | { readonly kind: 'whole' | 'number' | 'bool' | 'duration' | 'timestamp' | 'bytes' | 'null' }
@@ -40,11 +42,11 @@ export type Shape =
 export interface RecordShape {
   readonly kind: 'record';
   readonly fields: { readonly [name: string]: Shape };
-  /** Of names that are not among the fields; undefined: there are none. */
+  /** The type of names that are not in `fields`. Undefined if no other names exist. */
   readonly rest?: Shape | undefined;
-  /** Names that could be expected and are not there, with the reason in words. */
+  /** Fields that an author might expect but that never exist, each with an explanation. */
   readonly absent?: { readonly [name: string]: string } | undefined;
-  /** It stands in the expression, and has these names and no others. */
+  /** True for a map literal in the expression, which has exactly these fields. */
   readonly isLiteral?: boolean | undefined;
 }
 
@@ -68,7 +70,7 @@ const record = (
 
 export type TypedFactsShapes = Readonly<Record<FactsType, RecordShape>>;
 
-/** @param profiles ids of the certificate profiles of the policy; undefined: any */
+/** @param profiles ids of the policy's certificate profiles; omit to accept any id */
 export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
   return {
     jwt: record(
@@ -133,16 +135,16 @@ export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
   };
 }
 
-/** Of the rule that an expression stands in. */
+/** Describes the rule and policy that contain an expression. */
 export interface FactContext {
-  /** Ids of the certificate profiles that there are. */
+  /** Ids of the defined certificate profiles. */
   readonly profiles: readonly string[];
   readonly operations: readonly Operation[];
-  /** Undefined: any issuer, and any claim. */
+  /** The configured evidence sources. If undefined, any issuer and claim name is accepted. */
   readonly sources?: readonly EvidenceSource[] | undefined;
 }
 
-/** Claims by the name of their issuer. */
+/** Returns the type of `claims`: a map from issuer name to that issuer's claims. */
 function claimsShape(sources: readonly EvidenceSource[] | undefined): Shape {
   if (sources === undefined) return record({}, { rest: record({}, { rest: TEXT }) });
   const issuers = [...Map.groupBy(sources, ({ issuer }) => issuer)].map(([issuer, same]) => [
@@ -152,7 +154,7 @@ function claimsShape(sources: readonly EvidenceSource[] | undefined): Shape {
   return record(Object.fromEntries(issuers));
 }
 
-/** The variables of an expression. */
+/** Returns the types of the variables that an expression can use. */
 export function variableShapes({
   profiles,
   operations,
@@ -175,7 +177,7 @@ export function variableShapes({
     request: record(
       {
         operation: { kind: 'text', words: OPERATIONS, possible: operations },
-        // Of a request that names none, it is empty.
+        // Empty if the request specifies no algorithm.
         algorithm: {
           kind: 'text',
           words: [...ALGORITHMS, ''],

@@ -1,6 +1,4 @@
-/**
- * What can be equal, ordered or joined, by the types of `fact-shapes.ts`. Pure; whatever is not known may be anything.
- */
+/** Defines the typing rules for equality, ordering and arithmetic. An unknown type is compatible with every type. */
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import { peerAddress } from '../names/peer-address.ts';
@@ -8,7 +6,7 @@ import { peerAddress } from '../names/peer-address.ts';
 import { nearestName } from '../source/source-issue.ts';
 import { BOOL, DURATION, type RecordShape, type Shape, TEXT, UNKNOWN, WHOLE } from './fact-shapes.ts';
 
-/** Of a value that stands in an expression. */
+/** Returns the type of a literal. */
 export function literal(value: unknown): Shape {
   switch (typeof value) {
     case 'string':
@@ -50,7 +48,7 @@ export function wordsOf(shape: Shape): string {
     : `only values that are ${NAMES[shape.kind]}`;
 }
 
-/** Undefined: they can be equal. A text says why they cannot, `true` that their types are others. */
+/** Returns undefined if the two values can be equal. Otherwise returns the reason, or `true` if their types differ. */
 export function mismatch(a: Shape, b: Shape): string | true | undefined {
   if (a.kind === 'unknown' || b.kind === 'unknown') return undefined;
   if (isNumber(a) && isNumber(b)) return undefined;
@@ -60,7 +58,9 @@ export function mismatch(a: Shape, b: Shape): string | true | undefined {
   return a.kind === b.kind ? undefined : true;
 }
 
-/** Of two that stand there nothing is said: whoever wrote both sees what they are. */
+/**
+ * Checks a string literal against an enumerated value or an address. Two literals are not checked against each other.
+ */
 function otherWord(a: TextShape, b: TextShape): string | undefined {
   const [{ words: said }, { words: possible, isLiteral, isAddress }] = a.isLiteral === true ? [a, b] : [b, a];
   const [word] = said ?? [];
@@ -72,7 +72,7 @@ function otherWord(a: TextShape, b: TextShape): string | undefined {
   if (word === undefined || possible === undefined || isLiteral === true || possible.includes(word))
     return undefined;
   if (possible.length === 0) return 'there is none';
-  // The older name is that of callers: rules are asked about the newer one.
+  // Callers may use an algorithm's legacy name, but rules always see the current one.
   const meant = currentName(word) === word ? nearestName(word, possible) : currentName(word);
   const all = `it is one of ${possible.filter((one) => one !== '').join(', ')}`;
   return meant === undefined || !possible.includes(meant) ? all : `did you mean "${meant}"? ${all}`;
@@ -92,7 +92,7 @@ function listMismatch(a: ListShape, b: ListShape): string | true | undefined {
   return firstOf(items.items.map((item) => mismatch(item, list.of)));
 }
 
-/** Of a map that stands there, each name has to be one that the facts can have. Which of those are there nobody knows. */
+/** Checks that each key of a map literal is a possible field. Which fields are present is only known at run time. */
 function recordMismatch(a: RecordShape, b: RecordShape): string | true | undefined {
   const [facts, written] = b.isLiteral === true ? [a, b] : [b, a];
   if (written.isLiteral !== true || facts.isLiteral === true) return undefined;
@@ -139,7 +139,7 @@ export function orderOf(shape: Shape): string | undefined {
   return hasOrder ? shape.kind : undefined;
 }
 
-/** Undefined: they cannot be joined. */
+/** Returns the result type of an arithmetic operator, or undefined if it does not apply to these types. */
 export function resultOf(op: string, a: Shape, b: Shape): Shape | undefined {
   if (isNumber(a) && a.kind === b.kind) return op === '%' && a.kind === 'number' ? undefined : a;
   if (op === '+') {

@@ -1,4 +1,4 @@
-/** How a mistake in a condition is told: what stands there, what it is, and the form that was probably meant. */
+/** Formats type errors in conditions, quoting the operand, naming its type and suggesting a fix. */
 
 import type { ASTNode } from '@marcbachmann/cel-js';
 import type { Shape } from './fact-shapes.ts';
@@ -7,7 +7,7 @@ import { mismatch, nameOf } from './fact-types.ts';
 export class FactWording {
   readonly #source: string;
 
-  /** @param source of the expression that the nodes are from */
+  /** @param source the text of the expression that the nodes belong to */
   constructor(source: string) {
     this.#source = source;
   }
@@ -27,7 +27,7 @@ export class FactWording {
     return `${this.named(left, a)}, and ${how} ${this.operand(right, b)}${hint}`;
   }
 
-  /** What was probably meant, as it has to be written. */
+  /** Suggests the expression that the author probably meant. */
   #rightForm(
     op: string,
     [fact, a]: readonly [ASTNode, Shape],
@@ -51,7 +51,7 @@ export class FactWording {
     return undefined;
   }
 
-  /** Of a literal, what it is; of everything else how it is written as well. */
+  /** Describes an operand by its type, and also quotes it unless it is a literal. */
   operand(node: ASTNode, shape: Shape): string {
     return node.op === 'value' || node.op === 'list'
       ? nameOf(shape)

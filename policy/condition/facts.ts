@@ -1,28 +1,28 @@
 /**
- * What an expression computes with. Everything that a request brings is copied into fresh maps and lists, bounded in
- * size, so that an expression can neither change what others see nor be made expensive by whoever asks.
+ * Builds the values that expressions read. Request data is copied into new maps and lists of bounded size, so an
+ * expression cannot modify shared data and a caller cannot make evaluation expensive.
  */
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import type { FactValue, KeyUseQuestion } from '../decision.ts';
 import { peerAddress as normalAddress } from '../names/peer-address.ts';
 
-/** Raised for facts that are too large or not of a known kind: an expression that looks at them fails. */
+/** Thrown for facts that are too large or of an unsupported type. An expression that reads them fails. */
 export class FactsError extends Error {
   override readonly name = 'FactsError';
 }
 
 const MAX_FACT_STRING = 8192;
 export const MAX_FACT_ENTRIES = 256;
-/** Of all facts of one request together: values, and characters of text. */
+/** Totals across all facts of one request. */
 const MAX_FACT_VALUES = 4096;
 const MAX_FACT_CHARACTERS = 65_536;
 const MAX_FACT_DEPTH = 20;
 const MAX_INT = 2n ** 63n - 1n;
 
-/** What CEL calls a map: own names only, whatever they are (`constructor` is a claim like any other). */
+/** A CEL map. It has no inherited keys, so `constructor` is an ordinary claim name. */
 type CelMap = ReadonlyMap<string, unknown>;
-/** Makes a CEL duration of whole seconds. */
+/** Creates a CEL duration from whole seconds. */
 type DurationOf = (seconds: bigint) => unknown;
 
 export class RequestFacts {
@@ -63,7 +63,7 @@ export class RequestFacts {
     if (typed?.type !== type) return undefined;
     if (this.#map === undefined) {
       const map = new FactsCopy().map(typed.facts, 0);
-      // Every type says for how long it will be valid in whole seconds.
+      // Typed facts give `lifetime` in whole seconds; conditions see a duration.
       const lifetime = map.get('lifetime');
       if (typeof lifetime === 'bigint') map.set('lifetime', this.#durationOf(lifetime));
       this.#map = map;
@@ -75,7 +75,6 @@ export class RequestFacts {
 export class WorkloadFacts {
   readonly id: string;
   readonly trustDomain: string;
-  /** Segments of the path. */
   readonly path: readonly string[];
 
   constructor(spiffeId: string) {
@@ -102,7 +101,7 @@ export class ConnectionFacts {
   readonly peerAddress: string;
 
   constructor(peerAddress: string) {
-    // Entries of earlier versions, and people, have written it otherwise.
+    // Older audit entries and test cases may spell the address differently.
     this.peerAddress = normalAddress(boundedText(peerAddress)) ?? peerAddress;
   }
 }

@@ -1,16 +1,16 @@
-/** Regular expressions of conditions, matched in linear time and with a bound on the steps of an evaluation. */
+/** Matches the regular expressions of conditions in linear time, within a step budget for each evaluation. */
 
 import { RE2JS } from 're2js';
 
-/** Instructions of a compiled pattern: repetitions such as `a{100}` are written out in them. */
+/** Maximum instructions in a compiled pattern. Repetitions such as `a{100}` are expanded. */
 export const MAX_PATTERN_PROGRAM = 1000;
 /**
- * Instructions times characters that the patterns of one evaluation may take. Linear time is not yet little time: at
- * worst every instruction is looked at for every character, 40 ns each, and that while nobody else is served.
+ * The budget of one evaluation, in instructions times characters. Linear time can still be slow: at worst every
+ * instruction runs for every character, at 40 ns each, and this blocks the event loop.
  */
 const MAX_PATTERN_STEPS = 4_000_000;
 
-/** Evaluation is synchronous, so that one count is enough: of the evaluation that is going on. */
+/** The budget left in the current evaluation. One counter is enough because evaluation is synchronous. */
 let stepsLeft = 0;
 
 export function beginPatternSteps(): void {
@@ -21,7 +21,7 @@ export class PatternStepsError extends Error {
   override readonly name = 'PatternStepsError';
 }
 
-/** A regular expression of RE2's syntax, found anywhere in a text; never backtracks. */
+/** An unanchored RE2 regular expression. It never backtracks. */
 export class LinearPattern {
   readonly programSize: number;
   readonly #pattern: RE2JS;

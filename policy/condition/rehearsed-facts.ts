@@ -1,7 +1,7 @@
 /**
- * Facts of a request that nobody made, as people write them down for `policy test` and `policy explain`: brought into the
- * form that the broker makes, and refused where it never makes such. A rehearsal with `aud` as a text would otherwise let
- * a condition hold that holds for no request.
+ * Converts the facts that users write for `policy test` and `policy explain` to the form that the broker produces, and
+ * rejects facts that it never produces. Otherwise a test with a string `aud` could satisfy a condition that no real
+ * request satisfies.
  */
 
 import type { Facts, FactValue } from '../decision.ts';
@@ -10,7 +10,6 @@ import type { FactsType } from '../operations.ts';
 import { nearestName, quoteSource } from '../source/source-issue.ts';
 import { type Shape, type TypedFactsShapes, typedShapes } from './fact-shapes.ts';
 
-/** Where in the facts, and what is wrong. */
 interface FactProblem {
   readonly path: readonly (string | number)[];
   readonly message: string;
@@ -24,8 +23,8 @@ const SHAPES: TypedFactsShapes = typedShapes();
 const NO_NAMES = { dns: [], uri: [], email: [], ip: [] } as const;
 
 /**
- * @param written as YAML or JSON was read; its depth must be bounded
- * @param now of the request, milliseconds of the Unix epoch
+ * @param written the parsed YAML or JSON; the caller must bound its depth
+ * @param now the request time, in Unix milliseconds
  */
 export function rehearsedFacts(type: FactsType, written: unknown, now: number): RehearsedFacts {
   if (!isRecord(written)) return { ok: false, problems: [{ path: [], message: 'must be names and values' }] };
@@ -35,7 +34,7 @@ export function rehearsedFacts(type: FactsType, written: unknown, now: number): 
   return { ok: true, facts: Object.freeze({ ...given(type, facts, now), ...facts }) };
 }
 
-/** As requests have it: one audience may stand there by itself. */
+/** Wraps a single audience in a list, as the broker does for real requests. */
 function claimed(
   type: FactsType,
   written: Readonly<Record<string, unknown>>,
@@ -44,7 +43,7 @@ function claimed(
   return type === 'jwt' && typeof aud === 'string' ? { ...written, aud: [aud] } : written;
 }
 
-/** What the broker adds where nobody says. */
+/** Returns the defaults that the broker adds to a request. */
 function given(type: FactsType, { lifetime }: Facts, now: number): Facts {
   if (type === 'x509') return NO_NAMES;
   if (type === 'dsse') return {};
@@ -121,7 +120,7 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** What YAML or JSON was read to, as conditions see it: whole numbers are integers. Its depth must be bounded. */
+/** Converts an untyped YAML or JSON value; whole numbers become CEL integers. The caller must bound its depth. */
 function factOf(value: unknown): FactValue {
   if (typeof value === 'number') return Number.isSafeInteger(value) ? BigInt(value) : value;
   if (Array.isArray(value)) return Object.freeze(value.map(factOf));

@@ -1,27 +1,27 @@
-/** Counts uses in windows of one length, each from its first use. */
+/** Implements rate limits with fixed windows, each of which starts at its first use. */
 
 import type { UsageSpan } from './smooth-window.ts';
 
-/** One window of one subject, from its first use. */
+/** One window of a counter. */
 export interface FixedWindow {
   consumed: number;
   readonly endMs: number;
 }
 
-/** The windows of one subject, one after the other. Pure: whoever counts in a window says when it is. */
+/** Counts usage in consecutive windows. It reads no clock: the caller passes the time. */
 export class FixedWindowCounter {
   readonly #perMs: number;
   #window: FixedWindow | undefined;
 
   /**
-   * What an earlier life consumed within the last `perMs` is taken as one window from the first of it: where its
-   * windows began is not known, and this errs on the side of the limit, for no longer than `perMs`.
+   * Restores `history`, the usage from before a restart, as one window that starts at its earliest use. The real window
+   * boundaries are unknown, so this may deny too much, for at most `perMs`.
    */
   constructor(perMs: number, history: readonly UsageSpan[] = [], nowMs = 0) {
     this.#perMs = perMs;
     if (history.length === 0) return;
     const firstMs = Math.min(nowMs, ...history.map(({ startMs }) => startMs));
-    // A span that is partly older than a window may have its later part in this one.
+    // A span that started more than `perMs` ago may still have uses in the current window.
     const startMs = Math.max(firstMs, Math.floor(nowMs) - perMs + 1);
     this.#window = {
       consumed: history.reduce((sum, { amount }) => sum + amount, 0),
@@ -29,7 +29,7 @@ export class FixedWindowCounter {
     };
   }
 
-  /** As `SmoothWindow.waitFor`. */
+  /** See `SmoothWindow.waitFor`. */
   waitFor(amount: number, max: number, nowMs: number): number | undefined {
     if (amount > max) return Number.POSITIVE_INFINITY;
     const window = this.#openAt(nowMs);
@@ -37,7 +37,7 @@ export class FixedWindowCounter {
     return Math.ceil(window.endMs - nowMs);
   }
 
-  /** The window that a use at this moment counts in; a new one when the last is over. */
+  /** Returns the current window, and starts a new one if the last has ended. */
   windowAt(nowMs: number): FixedWindow {
     let window = this.#openAt(nowMs);
     if (window === undefined) {
@@ -51,7 +51,7 @@ export class FixedWindowCounter {
     return this.#openAt(nowMs) === undefined;
   }
 
-  /** One whose uses were all given back has not begun. */
+  /** A window whose uses were all released counts as not started. */
   #openAt(nowMs: number): FixedWindow | undefined {
     const window = this.#window;
     return window !== undefined && window.consumed > 0 && nowMs < window.endMs ? window : undefined;

@@ -1,8 +1,8 @@
-/** Counts uses so that no interval of one length sees many more than the limit, wherever it starts. */
+/** Implements sliding-window rate limits in bounded memory. */
 
 import type { Limit } from '../decision.ts';
 
-/** A stretch of time and what was consumed in it. Whole milliseconds, both ends inclusive. */
+/** The usage in one interval. Times are whole milliseconds, and both ends are inclusive. */
 export interface UsageSpan {
   readonly startMs: number;
   readonly lastMs: number;
@@ -15,60 +15,66 @@ interface Span {
   amount: number;
 }
 
-/** What can be given back while it still counts. */
+/** A reservation. It can be released until its span expires. */
 interface Consumed {
   readonly span: UsageSpan;
   readonly amount: number;
 }
 
-/** The bucket of a limit; undefined: none, or one as large as the window, which would say nothing that the window does not. */
+/**
+ * Returns a limit's bucket size. Returns undefined if `burst` is unset, or is too large to restrict more than `max`
+ * does.
+ */
 export function burstOf({ max, burst }: Pick<Limit, 'max' | 'burst'>): number | undefined {
   return burst !== undefined && burst < max ? burst : undefined;
 }
 
-/** Up to this `max` every use is remembered by itself, and no interval sees more than `max`. */
+/** Limits with a `max` up to this value are exact: each use keeps its own timestamp. */
 export const EXACT_UP_TO = 64;
 const SPANS_PER_WINDOW = 32;
 const SLACK = 20;
-// A level is a sum of fractions: less than a billionth of one use is rounding.
+// The bucket level is a floating-point sum, so ignore an excess below one billionth of a use.
 const ROUNDING = 1e-9;
 
 /**
- * Counts what was consumed in the last `perMs`, so that no interval of that length, wherever it starts, sees more
- * than 1.05 × `max`; `max` itself for a `max` of up to 64.
+ * A sliding-window counter. No interval of length `perMs` admits more than 1.05 × `max`, or more than `max` if `max` is
+ * at most 64.
  *
- * It remembers spans: uses less than `perMs`/32 apart from the first of their span share one. Two conditions admit:
+ * Uses are grouped into spans that are at most `perMs`/32 long. A use is admitted only if both conditions hold:
  *
- *   - spans that began within the last `perMs` hold at most `max`: a caller never gets more than `max` at once, and
- *     one who keeps an even pace of `max` in `perMs` is never refused;
- *   - these and the one span that is only partly older hold at most `max` + `max`/20. A span counts whole until its
- *     last use is `perMs` old, so every use of any interval of that length is in this sum when its last one is
- *     admitted: that is the bound above.
+ * - The spans that started within the last `perMs` total at most `max`. A caller therefore never gets more than `max`
+ *   at once, and a steady rate of `max` per `perMs` is never denied.
+ * - Those spans, plus the one that straddles the start of the window, total at most `max` + `max`/20. A span counts in
+ *   full until its last use is `perMs` old, so this sum includes every use in the last `perMs`. That gives the bound
+ *   above.
  *
- * With `burst`, a bucket of that size that drains at `max` in `perMs` has to have room as well.
+ * With `burst`, the use must also fit a leaky bucket of that size, which drains at `max` per `perMs`.
  *
- * Times are whole milliseconds: a use is stamped with the next one and judged by the last one, which errs on the side
- * of the limit.
+ * Times are whole milliseconds. A use is stamped with the time rounded up and checked against the time rounded down, so
+ * rounding can only deny.
  */
 export class SmoothWindow {
   readonly #perMs: number;
   readonly #spans: Span[] = [];
   #total = 0;
-  /** Of the bucket: what has not drained at `#levelAtMs`. */
+  /** The bucket's level at `#levelAtMs`. */
   #level = 0;
   #levelAtMs = 0;
 
   constructor(perMs: number, history: readonly UsageSpan[] = [], nowMs = 0) {
     this.#perMs = perMs;
     for (const { startMs, lastMs, amount } of history) {
-      // What the clock of an earlier life put into the future counts as of now: it may not be held longer than `perMs`.
+      // Clamp future timestamps from before a restart to now, so that no use counts for longer than `perMs`.
       this.#spans.push({ startMs: Math.min(startMs, nowMs), lastMs: Math.min(lastMs, nowMs), amount });
       this.#total += amount;
     }
     this.#spans.sort((a, b) => a.startMs - b.startMs || a.lastMs - b.lastMs);
   }
 
-  /** Undefined: there is room. Otherwise milliseconds until there is, when nobody else consumes; Infinity: never. */
+  /**
+   * Returns undefined if `amount` fits now. Otherwise returns the milliseconds until it fits, assuming no other use, or
+   * Infinity if it never will.
+   */
   waitFor(amount: number, max: number, burst: number | undefined, nowMs: number): number | undefined {
     if (amount > max || (burst !== undefined && amount > burst)) return Number.POSITIVE_INFINITY;
     const at = Math.floor(nowMs);
@@ -80,12 +86,12 @@ export class SmoothWindow {
     return readyMs <= at ? undefined : Math.ceil(readyMs - nowMs);
   }
 
-  /** To be called only when `waitFor` found room. */
+  /** Call only after `waitFor` returned undefined. */
   consume(amount: number, max: number, burst: number | undefined, nowMs: number): Consumed {
     const stamp = Math.ceil(nowMs);
     const widthMs = max <= EXACT_UP_TO ? 1 : Math.max(1, Math.floor(this.#perMs / SPANS_PER_WINDOW));
     let span = this.#spans.at(-1);
-    // Nothing consumed is nothing to remember, however often.
+    // Store nothing for a zero amount, so that such calls cannot grow the list.
     if (amount === 0) return { span: { startMs: stamp, lastMs: stamp, amount }, amount };
     if (span !== undefined && stamp - span.startMs < widthMs) {
       span.lastMs = Math.max(span.lastMs, stamp);
@@ -104,7 +110,7 @@ export class SmoothWindow {
 
   giveBack({ span, amount }: Consumed): void {
     const index = this.#spans.indexOf(span as Span);
-    // Gone: it no longer counts, and what counts now is not to be made less.
+    // The span has expired, and releasing it must not reduce the current count.
     if (index === -1) return;
     const own = this.#spans[index]!;
     own.amount -= amount;
@@ -113,10 +119,10 @@ export class SmoothWindow {
     this.#level = Math.max(0, this.#level - amount);
   }
 
-  /** As full as a new one. */
+  /** True if the counter is equivalent to a new one. */
   isIdle(nowMs: number): boolean {
     this.#expire(Math.floor(nowMs));
-    // A bucket drains within `perMs`, as it is never larger than `max`.
+    // The bucket is never larger than `max`, so it drains within `perMs`.
     return this.#spans.length === 0 && nowMs - this.#levelAtMs >= this.#perMs;
   }
 

@@ -1,9 +1,10 @@
 /**
- * What gives an approval its meaning, as text: an approval is bound to it. Whatever may change what a rule allows is in
- * it; names of files, descriptions, the order of lists and rules about others are not.
+ * Serializes the parts of a policy that an approval is bound to, its `authority`. That includes everything that can
+ * change which requests the rule allows. It excludes file names, descriptions, list order and unrelated rules.
+ * Approvers sign its digest, so the output must stay stable.
  *
- * Which parts of a policy these are, `test/property/policy/authority-parts.test.ts` finds out by changing every value of
- * one. What is left out is left out by name, so that a part that is added later has to be thought about here.
+ * `test/property/policy/authority-parts.test.ts` checks the selection by mutating every value of a policy. Excluded
+ * fields are destructured by name, so a new field fails to compile until it is handled here.
  */
 
 import type { LoadedPolicy } from '../load/load.ts';
@@ -20,8 +21,8 @@ import { isIdOf, isProfileFor } from '../tenant.ts';
 type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
 
 /**
- * Canonical JSON: names in order, lists whose order means nothing sorted, durations in milliseconds. Empty for a rule
- * that is not there.
+ * Returns the authority as canonical JSON: sorted keys, sorted unordered lists and durations in milliseconds. Returns
+ * an empty string if the rule does not exist.
  */
 export function authorityOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: string): string {
   const meaning = meaningOf(policy, rule, spiffeId, key);
@@ -30,10 +31,10 @@ export function authorityOf(policy: LoadedPolicy, rule: string, spiffeId: string
 
 function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: string): Json | undefined {
   const { rules, governance, certificateProfiles, maxClockDoubtMs, groups: members, ...others } = policy;
-  // Keys and SPIFFE IDs of people are looked at whenever a vote counts; roles and weights say nothing of a key's use, nor
-  // does who learns its public half.
+  // Approvers' keys and SPIFFE IDs are checked each time a vote is counted. Roles, weights and publication settings do
+  // not affect key use.
   const { lifecycle: makingKeys, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
-  // What a tenant's file says is among the rules; who owns them changes nothing of what they allow.
+  // Tenants' rules are already in `rules`, and ownership does not affect decisions.
   const { keys: _published, tenants, ruleOwners: _owners, ...about } = more;
   const { issues: _none, warnings: _words, tolerated: _told, ...forgotten } = about;
   forgotten satisfies Record<string, never>;
@@ -79,7 +80,7 @@ function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: st
   };
 }
 
-/** Of bare bytes nothing is signed with a key that an allow rule of typed signing names: see `takesRawSigning`. */
+/** True if a typed signing allow rule names the key, which disables raw signing. See `takesRawSigning`. */
 function isTypedKey(rules: readonly LoadedRule[], key: string): boolean {
   return rules.some(
     (one) =>
@@ -90,7 +91,10 @@ function isTypedKey(rules: readonly LoadedRule[], key: string): boolean {
   );
 }
 
-/** Beyond doubt not about them: a rule that cannot be told apart from one that is belongs to the meaning. */
+/**
+ * True if the rule may apply to the workload and key. A malformed name counts as a match, so no relevant rule is
+ * missed.
+ */
 function reaches(rule: LoadedRule, spiffeId: string, key: string): boolean {
   const id = spiffeIdOrUndefined(spiffeId);
   return (
@@ -105,7 +109,7 @@ function matchesAny(patterns: readonly Pattern[], segments: readonly string[]): 
 
 function ruleJson(rule: LoadedRule): Json {
   const { id, effect, workloads, keys, operations, algorithms, dynamic, ...others } = rule;
-  // A dormant rule is frozen, and a freeze is looked at whenever an approval is used.
+  // `dormant-after` acts through a freeze, and freezes are checked each time an approval is used.
   const { index: _place, otherRegions, dormantAfterMs: _frozen, freshnessMs, ...rest } = others;
   rest satisfies Record<string, never>;
   return {
@@ -121,7 +125,7 @@ function ruleJson(rule: LoadedRule): Json {
   };
 }
 
-/** Field by field, so that a term that is added later cannot be forgotten here without a word of the type checker. */
+/** Destructures every field, so that the type checker flags a new term that is not handled here. */
 function termsJson(dynamic: NonNullable<LoadedRule['dynamic']>): Json {
   const { schedule, when, evidence, identity, typed, limits, guards, quorum, observeUntil, ...rest } =
     dynamic;
@@ -130,7 +134,7 @@ function termsJson(dynamic: NonNullable<LoadedRule['dynamic']>): Json {
     schedule: json({ ...schedule, windows: sorted(schedule.windows) }),
     when: when ?? null,
     evidence: evidence.toSorted(),
-    // Left out where there is none, so that approvals from before these terms existed stay valid.
+    // Omitted when unset, so that approvals from before these terms existed stay valid.
     ...(identity === undefined
       ? {}
       : { identity: json({ ...identity, subjects: identity.subjects && texts(identity.subjects) }) }),
@@ -155,7 +159,7 @@ function lifecycleJson({ id, methods, keys, quorum }: LoadedLifecycleRule): Json
   };
 }
 
-/** What certificates under the rule may be: a rule that names no profiles allows those of every one. */
+/** Returns the certificate profiles that the rule allows: all of them if it names none. */
 function profilesOf(
   certificateProfiles: LoadedPolicy['certificateProfiles'],
   { operations, dynamic }: LoadedRule,
@@ -176,7 +180,7 @@ function sorted(values: readonly unknown[]): Json {
   return values.map(json).sort((a, b) => (canonicalText(a) < canonicalText(b) ? -1 : 1));
 }
 
-/** What was loaded is plain data; what is not there is left out. */
+/** Converts plain data to JSON values, dropping undefined fields. */
 function json(value: unknown): Json {
   return JSON.parse(JSON.stringify(value)) as Json;
 }

@@ -1,4 +1,4 @@
-/** Compiles a policy file to decisions that cost the same however many rules there are about others. */
+/** Compiles a policy into a `PolicySet`, whose decision cost does not depend on the number of unrelated rules. */
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import type {
@@ -43,18 +43,22 @@ import { lifecycleQuorumOf, quorumsOf } from './rule-quorum.ts';
 import { RuleTable } from './rule-table.ts';
 
 interface CompileOptions extends PolicyOptions {
-  /** `sha256:<hex>` of the bytes; the caller makes it. */
+  /** `sha256:<hex>` of the policy's bytes, computed by the caller. */
   readonly hash: string;
 }
 
-/** @throws PolicyError with every issue found: all of the file is right, or nothing of it is used */
+/**
+ * Loads and compiles a policy. Any error rejects the whole file.
+ *
+ * @throws PolicyError with every issue found
+ */
 export function compilePolicy(bytes: Uint8Array, options: CompileOptions): PolicySet {
   return compileLoadedPolicy(loadPolicy(bytes, options), options.hash);
 }
 
 /**
- * The second half alone. Reading and checking the text take nearly all of the time, and what
- * `loadPolicy` returns is plain data: a broker that must not pause can have it read in another thread.
+ * Compiles a policy that is already loaded. Loading takes nearly all of the time and returns plain data, so the broker
+ * can run it in another thread.
  *
  * @throws PolicyError
  */
@@ -65,14 +69,14 @@ export function compileLoadedPolicy(loaded: LoadedPolicy, hash: string): PolicyS
 }
 
 /**
- * For who fills the table a few rules at a time.
+ * Finishes compilation for a caller that filled the table incrementally.
  *
- * @param table has every rule of `loaded`, in order
+ * @param table must contain every rule of `loaded`, in order
  * @throws PolicyError
  */
 export function policySetOf(loaded: LoadedPolicy, table: RuleTable): PolicySet {
   if (loaded.issues.length > 0) throw new PolicyError(loaded.issues);
-  // A deny rule that is left out would allow.
+  // A missing deny rule would fail open.
   if (table.size !== loaded.rules.length) throw new RangeError('not every rule is in the table');
   return new CompiledPolicy(loaded, table);
 }
@@ -83,17 +87,17 @@ const MEMO_KEYS = 4096;
 const NOBODY: ReadonlySet<string> = new Set();
 const NO_OPERATIONS: readonly Operation[] = Object.freeze([]);
 
-/** What one identity and one key have to do with each other: at least one rule. */
+/** The rules that apply to one identity and key. There is at least one. */
 interface PairRules {
-  /** In the order in which they are considered, whatever the order of the file. */
+  /** In evaluation order, which is independent of file order. */
   readonly rules: readonly DecidingRule[];
   readonly plans: Map<Operation, Map<string, Plan>>;
   usable: readonly Operation[] | undefined;
 }
 
 /**
- * Immutable but for its memos, which only remember. They are bounded, and pairs without any rule are not kept, so
- * that a workload asking for names it made up displaces nothing.
+ * Immutable except for its bounded caches. Identity and key pairs without a rule are not cached, so a workload that
+ * requests arbitrary key names cannot evict useful entries.
  */
 class CompiledPolicy implements PolicySet {
   readonly hash: string;
@@ -151,7 +155,7 @@ class CompiledPolicy implements PolicySet {
     this.#byTypedKey = table.byTypedKey;
     this.allowRules = table.allowRules;
     this.observing = Object.freeze(table.observing);
-    // A role without a scope shows more than one with: it goes first.
+    // Unscoped roles come first because they grant more than scoped ones.
     this.#roles = loaded.roles.toSorted(
       (a, b) => Number(a.scope !== undefined) - Number(b.scope !== undefined) || compareText(a.id, b.id),
     );
@@ -161,7 +165,7 @@ class CompiledPolicy implements PolicySet {
     }
     this.keyTerms = termsByKey(loaded.keys);
     this.ownership = ownershipOf(loaded, this.keyTerms);
-    // Asked at every use of a key, and most policies pin none.
+    // `residencyOf` runs on every key use, and most policies set no `residency`.
     const pinned = loaded.keys.filter(({ residency }) => residency !== undefined);
     const termsOfPinned = termsByKey(pinned);
     this.residencyOf = (key) => (pinned.length === 0 ? undefined : termsOfPinned(key)?.residency);
@@ -252,7 +256,7 @@ class CompiledPolicy implements PolicySet {
     }
     const pair = this.#pair(spiffeId, key);
     if (pair === undefined) return NO_OPERATIONS;
-    // Reads show a key to whoever may do something with it at some time; only a denial for good hides it.
+    // A key is visible to a workload that could use it at some time. Only an unconditional denial hides it.
     pair.usable ??= Object.freeze(
       OPERATIONS.filter((operation) => {
         if (operation === 'random' && key !== '') return false;
@@ -329,7 +333,7 @@ class CompiledPolicy implements PolicySet {
       pair.rules.filter((rule) => concerns(rule, operation, algorithm)),
       this.#defaultDeny,
     );
-    // Callers choose these strings: only the closed lists are remembered.
+    // Callers choose these strings, so cache only known values.
     if (KNOWN_ALGORITHMS.has(algorithm) && OPERATIONS.includes(operation)) {
       if (byAlgorithm === undefined) {
         byAlgorithm = new Map();
@@ -340,9 +344,12 @@ class CompiledPolicy implements PolicySet {
     return plan;
   }
 
-  /** The rules about this identity and this key (empty: those for `random`); undefined when there are none. */
+  /**
+   * Returns the rules for this identity and key, or undefined if there are none. An empty key selects the `random`
+   * rules.
+   */
   #pair(spiffeId: string, key: string): PairRules | undefined {
-    // Neither a well-formed SPIFFE ID nor a key name holds a space, and only well-formed ones are remembered.
+    // The cache key is unambiguous: only well-formed names are cached, and they contain no spaces.
     const name = `${spiffeId} ${key}`;
     const known = this.#pairs.get(name);
     if (known !== undefined) return known;
@@ -387,7 +394,7 @@ class CompiledPolicy implements PolicySet {
   }
 }
 
-// By code unit: the same on every machine.
+// Compares by code unit, so the order does not depend on the locale.
 function compareText(a: string, b: string): number {
   return a < b ? -1 : Number(a > b);
 }

@@ -1,6 +1,5 @@
 /**
- * One rule as it decides: whether it concerns a request, what it takes to be allowed by it, and in words why it does
- * not match.
+ * Evaluates a single rule: whether it applies to a request, how it ranks among allow rules, and why it does not match.
  */
 
 import { ALGORITHMS, currentName } from '../../hsm-adapters/algorithms.ts';
@@ -15,7 +14,7 @@ import { spiffeIdOrUndefined } from '../rule/scope.ts';
 
 import type { RequestView, RuleAtMoment } from './rule-at-moment.ts';
 
-/** The empty one is that of operations that have none, and of callers that name none. */
+/** Includes the empty string, for operations without an algorithm and for callers that specify none. */
 export const KNOWN_ALGORITHMS: ReadonlySet<string> = new Set(['', ...ALGORITHMS]);
 
 export interface DecidingRule extends Omit<LoadedRule, 'dynamic'> {
@@ -23,7 +22,7 @@ export interface DecidingRule extends Omit<LoadedRule, 'dynamic'> {
   readonly dynamic: RuleAtMoment | undefined;
 }
 
-/** What it takes to be allowed by a rule, the least first: in this order allow rules are tried. */
+/** Allow rules are tried in this order, least demanding first. */
 const RANKS = ['nothing', 'nothing-at-times', 'limits', 'probation', 'approvals', 'emergency'] as const;
 
 function rankOf({ dynamic }: DecidingRule): (typeof RANKS)[number] {
@@ -37,12 +36,12 @@ export function byRank(a: DecidingRule, b: DecidingRule): number {
   return RANKS.indexOf(rankOf(a)) - RANKS.indexOf(rankOf(b));
 }
 
-/** By operation and algorithm alone: workload and key are looked up. */
+/** Checks only the operation and algorithm. The indexes have already matched the workload and key. */
 export function concerns(rule: DecidingRule, operation: Operation, algorithm: string): boolean {
   return rule.operations.includes(operation) && algorithmHolds(rule, algorithm);
 }
 
-/** A freeze only takes away: it never lifts a deny rule, which a later policy may have given the same id. */
+/** A freeze only restricts. It never disables a deny rule, even if a later policy reuses the frozen id for one. */
 function isFrozen({ id, effect }: DecidingRule, { frozenRules }: KeyUseQuestion): boolean {
   return effect === 'allow' && frozenRules?.has(id) === true;
 }
@@ -51,23 +50,25 @@ function isStale({ freshnessMs }: DecidingRule, { viewAgeMs = 0 }: KeyUseQuestio
   return freshnessMs !== undefined && viewAgeMs > freshnessMs;
 }
 
-/** It allows nothing at present, whoever asks; other rules hold as before. */
+/** True if the rule is frozen or its `freshness` is exceeded. It then allows nothing; other rules are unaffected. */
 export function isSetAside(rule: DecidingRule, question: KeyUseQuestion): boolean {
   return isFrozen(rule, question) || isStale(rule, question);
 }
 
-/** Of a deny rule that concerns the request. */
+/** True if the deny rule matches. The rule must already apply to the request. */
 export function isDenied({ dynamic }: DecidingRule, view: RequestView): boolean {
   return dynamic === undefined || dynamic.matches(view);
 }
 
-/** An algorithm that is not known cannot make an allow rule hold, and cannot get a caller around a deny rule. */
+/**
+ * Fails closed: an unknown algorithm never satisfies an allow rule's `algorithms`, and always matches a deny rule's.
+ */
 function algorithmHolds(rule: DecidingRule, algorithm: string): boolean {
   if (rule.algorithms === undefined || rule.algorithms.includes(algorithm)) return true;
   return rule.effect === 'deny' && (algorithm === '' || !KNOWN_ALGORITHMS.has(algorithm));
 }
 
-/** For `explain`: what was missing for the rule to match, everything at once. */
+/** Returns every reason why the rule does not match, for `explain`. */
 export function verdictOf(rule: DecidingRule, view: RequestView): RuleVerdict {
   const { question } = view;
   const missing: string[] = [];

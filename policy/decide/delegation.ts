@@ -1,19 +1,20 @@
 /**
- * A request on behalf of a subject is decided twice: for the caller (the actor), and as if the subject had made it. It is
- * allowed where both are, and costs what both rules cost: acting for somebody never gains either of them anything.
+ * Combines the two decisions of a delegated request: one for the caller (the actor), and one as if the subject had made
+ * the request. Both must allow it, and the limits, guards and quorums of both rules apply, so delegation gives neither
+ * party more access.
  */
 
 import type { Allowance, Decision, KeyUseQuestion, Limit, Observation } from '../decision.ts';
 import type { Quorum } from '../quorum.ts';
 import { counterSubject } from '../rule/counter-subject.ts';
 
-/** What an entry has room for, of two rules that both have some. */
+/** The most that fit in an audit entry when two rules are combined. */
 const MAX_LIMITS = 10;
 const MAX_GUARDS = 8;
 
 type SubjectsQuestion = KeyUseQuestion & { readonly actor: string };
 
-/** The same request by the subject, whose only evidence is its own token. Undefined: the caller acts for itself. */
+/** Returns the same request as made by the subject, with its JWT as the only evidence. Undefined without delegation. */
 export function subjectsQuestion(question: KeyUseQuestion): SubjectsQuestion | undefined {
   const { circumstances } = question;
   const onBehalfOf = circumstances?.attested?.onBehalfOf;
@@ -31,7 +32,7 @@ export function subjectsQuestion(question: KeyUseQuestion): SubjectsQuestion | u
   };
 }
 
-/** @param own the actor's decision, which allows */
+/** Combines the actor's decision (`own`), which must be an allow, with the subject's (`theirs`). */
 export function intersection(own: Decision, theirs: Decision, question: SubjectsQuestion): Decision {
   const { policyHash } = own;
   if (theirs.effect === 'deny') {
@@ -71,7 +72,7 @@ function rank({ quorum }: Allowance): number {
   return quorum === undefined ? 0 : 1 + Number(quorum.emergency);
 }
 
-/** A text: why the two cannot hold together. */
+/** Combines two allow rules, or returns the reason why they cannot be combined. */
 function both(own: Allowance, theirs: Allowance, question: SubjectsQuestion): Allowance | string {
   const names = `rule ${own.rule} and the subject's rule ${theirs.rule}`;
   if (
@@ -103,7 +104,7 @@ function termsOf(quorum: Quorum): string {
   return JSON.stringify({ ...quorum, groups: quorum.groups.toSorted(), methods: quorum.methods.toSorted() });
 }
 
-/** The subject's limits, but for counters that the actor's rule takes from already: one use counts once. */
+/** Returns the subject's limits, except those whose counter the actor's rule already charges. One use counts once. */
 function furtherLimits(
   own: readonly Limit[],
   theirs: readonly Limit[],

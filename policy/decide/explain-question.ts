@@ -1,4 +1,4 @@
-/** Makes the question that a policy is asked out of a request that a person describes. */
+/** Builds a policy query from the arguments of `policy explain`. */
 
 import { rehearsedFacts } from '../condition/rehearsed-facts.ts';
 import type { Circumstances, Facts, KeyUseQuestion } from '../decision.ts';
@@ -10,28 +10,28 @@ import { parseYamlSource } from '../source/source.ts';
 import { formatSourceIssue } from '../source/source-issue.ts';
 import { readSource } from '../source/source-schema.ts';
 
-/** A request that nobody made, as a person describes it: what is left empty is as below. */
+/** A hypothetical request, as a user describes it. Empty fields take the defaults below. */
 export interface AskedRequest {
   readonly workload: string;
   readonly key: string;
   readonly operation: string;
   readonly algorithm: string;
-  /** RFC 3339; empty: now. */
+  /** RFC 3339. Defaults to now. */
   readonly at: string;
-  /** How far `at` may be wrong, milliseconds. Without `at`, the clock's own doubt counts as well. */
+  /** The uncertainty of `at`. Without `at`, the clock's own uncertainty is added. */
   readonly clockDoubtMs: number;
-  /** Empty: what the operation is mostly about. */
+  /** Defaults to the operation's usual content kind. */
   readonly content: string;
   readonly bytes: number;
-  /** 0: the active one. */
+  /** 0 selects the active version. */
   readonly version: number;
-  /** Empty: `x509-svid`. */
+  /** Defaults to `x509-svid`. */
   readonly evidence: readonly string[];
-  /** JSON or YAML, in place of `evidence`: `describedIdentity`. */
+  /** JSON or YAML that follows `describedIdentity`. Mutually exclusive with `evidence`. */
   readonly identity?: string;
   /** Without the port. */
   readonly peerAddress: string;
-  /** JSON or YAML: what is to be built, as conditions see it. Empty: nothing. */
+  /** For typed signing: the content as conditions see it, in JSON or YAML. May be empty. */
   readonly facts: string;
 }
 
@@ -41,10 +41,10 @@ export class AskedRequestError extends Error {
 
 const MAX_FACTS_BYTES = 64 * 1024;
 /**
- * The question that a policy is asked for `explain`.
+ * Validates the described request and converts it to a `KeyUseQuestion`.
  *
- * @param clock what `now` is, and how far it may be wrong; milliseconds
- * @throws AskedRequestError what is wrong, in words
+ * @param clock the current time and its uncertainty
+ * @throws AskedRequestError if a field is invalid
  */
 export function questionOf(
   asked: AskedRequest,

@@ -1,13 +1,13 @@
-/** What may not change by a changed file alone. */
+/** Determines whether a policy change needs approval under `governance`. */
 
 import type { Allowance, PolicySet } from '../decision.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
 import { governanceQuorum } from './rule-quorum.ts';
 
 /**
- * What has to be agreed to before `next` may replace the policy in force; undefined: nothing. The governance that counts
- * is the one in force, whatever the next policy says of it. Every other file is another policy: its hash is what
- * decisions are recorded under, so that one word for people in it is a change too.
+ * Returns the quorum that must approve replacing the active policy with `next`, or undefined if none is needed. The
+ * active policy's `governance` applies, never that of `next`. Any change to the file counts, even to a comment, because
+ * decisions are audited under the file's hash.
  */
 export function governedChange(
   inForce: Pick<PolicySet, 'hash' | 'governance'>,

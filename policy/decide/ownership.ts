@@ -1,4 +1,4 @@
-/** Who answers for the keys and rules of a policy. */
+/** Resolves the tenants and owners of a policy's keys and rules. */
 
 import type { PolicySet } from '../decision.ts';
 import type { LoadedPolicy } from '../load/load.ts';
@@ -9,7 +9,7 @@ export function ownershipOf(
   keyTerms: PolicySet['keyTerms'],
 ): Ownership {
   const byPrefix = new Map(tenants.map((tenant) => [tenant.prefix, tenant]));
-  // Asked for every use of a key.
+  // Runs on every key use.
   function tenantOfKey(key: string): Tenant | undefined {
     if (byPrefix.size === 0) return undefined;
     for (let end = key.indexOf('/'); end >= 0; end = key.indexOf('/', end + 1)) {

@@ -1,19 +1,19 @@
-/** The rules that concern one identity, key, operation and algorithm, and what they decide of one request. */
+/** Precomputes the rules for one identity, key, operation and algorithm, and evaluates them for each request. */
 
 import type { Allowance, Decision, Guard, Observation } from '../decision.ts';
 import { NO_PROOF } from '../rule/identity-terms.ts';
 import { type DecidingRule, isDenied } from './deciding-rule.ts';
 import type { RequestView } from './rule-at-moment.ts';
 
-/** Of `Decision.missing`: `explain` has all of it. */
+/** Maximum length of `Decision.missing`. `explain` reports every reason. */
 const MAX_MISSING = 3;
 
-/** What is left to decide once identity, key, operation and algorithm are known. */
+/** Either a constant decision, or the rules that must be evaluated for each request. */
 export type Plan =
   | { readonly decision: Decision }
   | {
       readonly decision: undefined;
-      /** Deny rules that look at the moment or the request. */
+      /** Deny rules, which may depend on the time or the request. */
       readonly denies: readonly DecidingRule[];
       /** In the order of `Decision.alternatives`. */
       readonly allows: readonly DecidingRule[];
@@ -66,7 +66,7 @@ export function decideNow(
         dynamic?.identityGaps(view.question, view.circumstances).map((gap) => ({ id, gap })) ?? [],
     );
     if (gaps.length === 0) return defaultDeny;
-    // A missing proof is never what is cut off.
+    // Put a missing proof first, so that truncation never drops it.
     gaps.sort((a, b) => Number(b.gap === NO_PROOF) - Number(a.gap === NO_PROOF));
     const missing = gaps.slice(0, MAX_MISSING).map(({ id, gap }) => `rule ${id}: ${gap}`);
     return { ...defaultDeny, missing, lacksProof: gaps[0]?.gap === NO_PROOF };

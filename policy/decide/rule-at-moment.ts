@@ -1,4 +1,4 @@
-/** The parts of a rule that depend on the moment and on what is asked for, ready to be decided with. */
+/** Evaluates the dynamic terms of a rule, which depend on the time, the evidence or the request's content. */
 
 import {
   Activation,
@@ -30,21 +30,21 @@ import {
   type Schedule,
 } from '../rule/windows.ts';
 
-/** One request, as the rules that may decide it look at it. Made for one decision and forgotten. */
+/** The evaluation context of one request. It lives for a single decision. */
 export class RequestView {
   readonly question: KeyUseQuestion;
   readonly circumstances: Circumstances | undefined;
   readonly maxDoubtMs: number;
   #activation: Activation | string | undefined;
 
-  /** `spiffeId` and `key` of the question must be well-formed. */
+  /** `question.spiffeId` and `question.key` must be well-formed. */
   constructor(question: KeyUseQuestion, maxDoubtMs: number) {
     this.question = question;
     this.circumstances = question.circumstances;
     this.maxDoubtMs = maxDoubtMs;
   }
 
-  /** The same request at another moment. */
+  /** Returns the context of the same request at another time. */
   at(now: number, clockDoubtMs: number): RequestView {
     const { circumstances } = this;
     if (circumstances === undefined) return this;
@@ -54,7 +54,7 @@ export class RequestView {
     );
   }
 
-  /** A text says why there is none. */
+  /** The request's CEL variables, or the reason why they are unavailable. */
   get activation(): Activation | string {
     this.#activation ??= this.#activate();
     return this.#activation;
@@ -75,8 +75,8 @@ export class RequestView {
 }
 
 /**
- * Compiled when it is first asked: ten thousand of them would hold up whatever else a broker does while it takes up a
- * policy. That each compiles was found out when the file was read.
+ * An expression that is compiled on first use, because compiling ten thousand at once would stall the broker during a
+ * reload. The loader has already checked that it compiles.
  */
 class LazyExpression {
   readonly #text: string;
@@ -117,7 +117,7 @@ interface CompiledGuard {
 
 export class RuleAtMoment {
   readonly limits: readonly Limit[];
-  /** It is never used up, and nobody is asked: neither limits nor guards nor a quorum. */
+  /** True if the rule has no limits, guards or quorum. */
   readonly isFree: boolean;
   readonly observeUntil: number | undefined;
   readonly quorum: Quorum | undefined;
@@ -146,8 +146,8 @@ export class RuleAtMoment {
   }
 
   /**
-   * For an allow rule: what does not hold, in words. Beyond the first gap nothing is looked at unless `all` are asked
-   * for; guards that have a value are pushed to `guards`.
+   * Returns the terms of an allow rule that the request does not meet. Stops at the first failed check unless `all` is
+   * set. Appends the value of each evaluated guard to `guards`.
    */
   gaps(view: RequestView, guards: Guard[], all: boolean): readonly string[] {
     const gaps: string[] = [];
@@ -171,7 +171,7 @@ export class RuleAtMoment {
     return gaps;
   }
 
-  /** For an allow rule: what `evidence`, `proof` and `subjects` ask for and the identity lacks. */
+  /** Returns the `evidence`, `proof` and `subjects` terms of an allow rule that the identity does not meet. */
   identityGaps(
     asker: Pick<KeyUseQuestion, 'spiffeId' | 'actor'>,
     facts: IdentityAtMoment | undefined,
@@ -179,14 +179,14 @@ export class RuleAtMoment {
     return identityGaps(this.#parts.evidence, this.#parts.identity, asker, facts);
   }
 
-  /** For a deny rule. Whatever is not known, or fails, is a match. */
+  /** True if a deny rule matches. Fails closed: missing input or an evaluation error counts as a match. */
   matches(view: RequestView): boolean {
     const { circumstances } = view;
     if (circumstances === undefined) return true;
     return this.#isPossiblyOpen(circumstances, view.maxDoubtMs) && !this.#isSurelyFalse(view);
   }
 
-  /** For a deny rule: why it does not match; empty when it does. */
+  /** Returns the reasons why a deny rule does not match, or an empty list if it does. */
   escapes(view: RequestView): readonly string[] {
     const { circumstances } = view;
     if (circumstances === undefined || this.matches(view)) return [];
@@ -195,7 +195,7 @@ export class RuleAtMoment {
     return describeClosed(this.#schedule, now, clockDoubtMs, view.maxDoubtMs);
   }
 
-  /** Whether what depends on time still holds, for an allow rule that held a moment ago. */
+  /** Rechecks the time-dependent terms of an allow rule that matched earlier. */
   stillHolds(view: RequestView): boolean {
     if (this.#timeGaps(view).length > 0) return false;
     const ages = this.#parts.identity?.evidence?.maxAgeMs !== undefined;
@@ -203,7 +203,10 @@ export class RuleAtMoment {
     return this.#when?.usesNow !== true || this.#conditionGaps(view).length === 0;
   }
 
-  /** Whether what the rule lacks is only recorded. An end that is far away was not checked by anybody: enforced. */
+  /**
+   * True while the rule is a dry run. It is enforced if `until` is more than 14 days away, since a policy loaded
+   * without a clock skips that check.
+   */
   isObserving(view: RequestView): boolean {
     const { circumstances } = view;
     if (this.observeUntil === undefined || circumstances === undefined) return false;
@@ -234,7 +237,7 @@ export class RuleAtMoment {
     return describeClosed(this.#schedule, now, clockDoubtMs, view.maxDoubtMs);
   }
 
-  /** People agree to what they can see. */
+  /** Approvers must be able to see the content, unless the quorum is `blind`. */
   #quorumGaps({ circumstances }: RequestView): readonly string[] {
     if (this.quorum === undefined) return [];
     if (circumstances === undefined)

@@ -1,4 +1,4 @@
-/** Finds the quorum that a policy asks for under the name of a rule. */
+/** Looks up the quorums that a policy requires. */
 
 import type { PolicySet } from '../decision.ts';
 import type { LoadedPolicy } from '../load/load.ts';
@@ -8,7 +8,7 @@ import { GOVERNANCE_RULE } from '../quorum.ts';
 import { matchesPattern } from '../rule/pattern.ts';
 import { isIdOf } from '../tenant.ts';
 
-/** What governance asks for, as a quorum like others: one use, of exactly this change. */
+/** Expresses `governance` as an ordinary quorum that approves exactly one change, once. */
 export function governanceQuorum(governance: Governance): Quorum {
   return {
     ...governance,
@@ -20,7 +20,7 @@ export function governanceQuorum(governance: Governance): Quorum {
   };
 }
 
-/** What a policy asks for under this name: that of a rule, of a rule of `lifecycle`, or `governance`. Undefined: nothing. */
+/** Returns the quorum of a rule, a `lifecycle` rule or `governance` by its id, or undefined if it has none. */
 export function quorumOfRule(
   { rules, lifecycle, governance }: Pick<LoadedPolicy, 'rules' | 'lifecycle' | 'governance'>,
   rule: string,
@@ -31,7 +31,7 @@ export function quorumOfRule(
   );
 }
 
-/** All that a policy asks for, each with the name that `quorumOfRule` knows it by. */
+/** Lists every quorum in the policy, with the id that `quorumOfRule` accepts for it. */
 export function quorumsOf({
   rules,
   lifecycle,
@@ -53,7 +53,8 @@ export function lifecycleQuorumOf(
 ): ReturnType<PolicySet['lifecycleQuorum']> {
   const found = lifecycle.find(({ id, methods, keys }) => {
     if (!methods.some((one) => one === method)) return false;
-    // A name that cannot be one is refused later: here it must not get around anything, nor is it any tenant's business.
+    // A malformed key name is rejected later. Until then it matches every platform rule, so that it cannot bypass
+    // approval, and no tenant's rule.
     if (!isKeyName(key)) return !tenants.some((tenant) => isIdOf(tenant, id));
     return keys === undefined || keys.some((one) => matchesPattern(one, key.split('/')));
   });

@@ -1,4 +1,4 @@
-/** The rules of one policy, indexed by whom and what they are about: the part of compiling that grows with the file. */
+/** Indexes a policy's rules by workload and key. This is the only part of compilation that grows with the file. */
 
 import type { LoadedRule } from '../load/load-rule.ts';
 import { TYPED_OPERATIONS } from '../operations.ts';
@@ -15,22 +15,22 @@ interface AllowTerms {
 
 const NO_TERMS: AllowTerms = Object.freeze({ dormantAfterMs: undefined, notBefore: undefined });
 
-/** Filled in the order of the file, then handed to `policySetOf`, which owns it from there on. */
+/** Add the rules in file order, then pass the table to `policySetOf`, which takes ownership. */
 export class RuleTable {
   readonly hash: string;
   readonly byWorkload = new PatternIndex();
   readonly byKey = new PatternIndex();
-  /** Keys of allow rules of typed signing. */
+  /** The key patterns of allow rules for typed signing. */
   readonly byTypedKey = new PatternIndex();
   readonly otherRegions = new Map<string, readonly string[]>();
   readonly allowRules = new Map<string, AllowTerms>();
   readonly observing: { readonly rule: string; readonly until: number }[] = [];
-  /** The indexes hold places in this list. */
+  /** The indexes store positions in this list. */
   readonly #rules: LoadedRule[] = [];
-  /** Made when a rule is first asked: of a large policy, most never are. */
+  /** Built on first use, because most rules of a large policy are never evaluated. */
   readonly #deciding = new Map<number, DecidingRule>();
 
-  /** @param hash of the policy: every decision names it */
+  /** @param hash the policy hash, which every decision carries */
   constructor(hash: string) {
     this.hash = hash;
   }
@@ -60,7 +60,7 @@ export class RuleTable {
     return this.#rules.length;
   }
 
-  /** @throws RangeError for a place that has no rule */
+  /** @throws RangeError if no rule has this index */
   rule(index: number): DecidingRule {
     const known = this.#deciding.get(index);
     if (known !== undefined) return known;

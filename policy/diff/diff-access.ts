@@ -1,6 +1,6 @@
 /**
- * What the changes of a policy come to, for whom: which no rule says alone. Computed over names that stand for the
- * patterns of both files.
+ * Computes which workloads gain or lose access between two policies, taking all rules into account. It evaluates both
+ * policies on sample names for their patterns.
  */
 
 import type { LoadedPolicy } from '../load/load.ts';
@@ -13,27 +13,27 @@ import { canonical, listOf, type PartChange } from './diff-parts.ts';
 import { sharedStandIn, standIns } from './stand-in-names.ts';
 
 export interface AccessChange {
-  /** `conditions`: allowed before and after, but under other windows, limits, conditions or by another rule of that kind. */
+  /** `conditions` means that access remains, but under different windows, limits or conditions. */
   readonly change: 'gains' | 'loses' | 'conditions';
-  /** Pattern, or both patterns whose common names are meant. */
+  /** A pattern, or two patterns if the change affects their intersection. */
   readonly workloads: string;
   /** Empty for `random`. */
   readonly keys: string;
   readonly operation: Operation;
-  /** Empty: all that the operation has. */
+  /** Empty if the change affects all of the operation's algorithms. */
   readonly algorithms: readonly string[];
-  /** The rules that now decide: those that allow, or those that deny. */
+  /** The allow or deny rules that decide in the new policy. */
   readonly rules: readonly string[];
   /**
-   * These rules are for typed signing, and name the key: it signs bare bytes for nobody any more, but where its catalog
-   * entry says so, which no file knows.
+   * True if `rules` are typed signing rules that name the key and so disable raw signing for all workloads. A key
+   * created with `--raw-signing` is exempt, but the policy file cannot show that.
    */
   readonly isTypedKey: boolean;
-  /** Allowed only where windows, limits, conditions or guards of those rules hold. */
+  /** True if access depends on those rules' windows, limits, conditions or guards. */
   readonly isConditional: boolean;
 }
 
-/** Fields that say whom and what a rule is about; every other one is a condition on it. */
+/** Fields that select requests or only describe the rule. Every other field is a condition. */
 const STATIC_FIELDS: ReadonlySet<string> = new Set([
   'id',
   'effect',
@@ -49,7 +49,7 @@ const MAX_PATTERNS = 2_000;
 
 interface Side {
   readonly rules: readonly RuleOfSide[];
-  /** Keys of allow rules of typed signing. */
+  /** The key patterns of allow rules for typed signing. */
   readonly byTypedKey: PatternIndex;
   readonly byWorkload: PatternIndex;
   readonly byKey: PatternIndex;
@@ -57,35 +57,35 @@ interface Side {
 
 interface RuleOfSide {
   readonly rule: LoadedRule;
-  /** What it asks beyond names; empty: nothing. Worked out when it is first asked for, which of most rules it never is. */
+  /** Returns the rule's conditions as canonical JSON, or an empty string. Lazy, because most rules never need it. */
   readonly terms: () => string;
-  /** It refers to something that has changed. */
+  /** True if the rule refers to a definition that changed, such as a calendar or a group. */
   readonly isRedefined: boolean;
 }
 
 interface StandIn {
-  /** What it stands for, as the report says it. */
+  /** The pattern that the name represents, as shown in the report. */
   readonly text: string;
   readonly segments: readonly string[];
 }
 
-/** What a policy says to one name of a workload and one of a key. */
+/** The access that a policy gives one workload to one key. */
 interface Access {
-  /** `operation algorithm` to the rules that allow it, and their terms. */
+  /** Maps `operation algorithm` to the rules that allow it and their conditions. */
   readonly allowed: Map<string, { readonly rules: string[]; readonly terms: string[] }>;
-  /** `operation algorithm` to the rules that deny it outright. */
+  /** Maps `operation algorithm` to the rules that deny it unconditionally. */
   readonly denied: Map<string, string[]>;
-  /** The rules of typed signing that name the key, whoever they are for: bare bytes are not signed with it. */
+  /** The typed signing rules that name the key, for any workload. They disable raw signing. */
   readonly typed: readonly string[];
 }
 
 /**
- * Only names that a changed rule is about can gain or lose. For each pattern of a changed rule: names of its own, and
- * one for every pattern of either file that it has names in common with. What three patterns and more have in common
- * has no stand-in of its own.
+ * Lists the access changes. Only names that a changed rule matches can be affected. For each pattern of a changed rule,
+ * this samples the pattern itself and its intersection with every other pattern in either file. Intersections of three
+ * or more patterns are not sampled.
  *
- * @param parts of the same two files
- * @param maxPairs of names that are computed
+ * @param parts the result of `partChanges` for the same two files
+ * @param maxPairs the maximum number of workload and key pairs to evaluate
  */
 export function accessChanges(
   beforeText: PolicyText,
@@ -115,7 +115,7 @@ export function accessChanges(
     );
   };
   for (const [workload, key] of patternPairs(changed, all, maxPairs)) {
-    // What holds for the pattern in general is said once; of the names that it shares with others, what differs.
+    // Report the change for the whole pattern once, then only the intersections that differ from it.
     let general: string | undefined;
     for (const one of workloadStandIns(workload)) {
       for (const other of key === undefined ? [undefined] : keyStandIns(key)) {
@@ -136,7 +136,7 @@ export function accessChanges(
   return { access: found, isCut };
 }
 
-/** Of what stands in other lists and is not what it was, as JSON: rules that refer to it mean something else now. */
+/** Returns the JSON-quoted names of changed definitions. A rule that refers to one has changed in meaning. */
 function redefinedNames(before: PolicyText, after: PolicyText, parts: readonly PartChange[]): string[] {
   const changed = parts.filter(({ part, id }) => id !== '' && part !== 'rule' && part !== 'role');
   const people = new Set(changed.filter(({ part }) => part === 'approver').map(({ id }) => id));
@@ -182,7 +182,7 @@ function isTyped({ effect, operations }: LoadedRule): boolean {
   return effect === 'allow' && TYPED_OPERATIONS.some((typed) => operations.includes(typed));
 }
 
-/** The pairs of patterns that rules are about, each once. */
+/** Returns the distinct workload and key pattern pairs that the changed rules affect. */
 function patternPairs(
   changed: readonly RuleOfSide[],
   all: readonly RuleOfSide[],
@@ -198,7 +198,7 @@ function patternPairs(
   };
   for (const { rule } of changed)
     add(rule.workloads, rule.operations.includes('random') ? [undefined] : rule.keys);
-  // What a rule of typed signing says of a key changes what everybody may do who signs bare bytes with it.
+  // A typed signing rule also affects every workload that uses the key for raw signing.
   const signing = all.filter(({ rule }) => rule.effect === 'allow' && rule.operations.includes('sign'));
   for (const { rule: typed } of changed.filter(({ rule }) => isTyped(rule))) {
     for (const { rule } of signing) {
@@ -217,7 +217,7 @@ function distinct(patterns: readonly Pattern[]): Pattern[] {
   return [...new Map(patterns.map((pattern) => [pattern.text, pattern])).values()];
 }
 
-/** Stand-ins of a pattern: its own, and those it shares with others; each name once. */
+/** Returns a function that lists distinct sample names for a pattern and for its intersections with other patterns. */
 function standInsOf(
   patterns: readonly Pattern[],
   taken: ReadonlySet<string>,
@@ -255,7 +255,7 @@ function accessOf(side: Side, workload: readonly string[], key: readonly string[
     denied: new Map(),
     typed: typed.map((index) => side.rules[index]!.rule.id),
   };
-  // In the order of the file, which is that of the indexes.
+  // Rule indexes follow file order.
   const mine = [...side.byWorkload.find(workload)]
     .filter((i) => ofKey?.has(i) !== false)
     .sort((a, b) => a - b);
@@ -270,7 +270,7 @@ function accessOf(side: Side, workload: readonly string[], key: readonly string[
         else {
           const entry = access.allowed.get(what) ?? { rules: [], terms: [] };
           if (rule.effect === 'allow') entry.rules.push(rule.id);
-          // The rule that a term stands in does not matter; that it is a denial does.
+          // A condition's effect matters for the comparison, but the id of its rule does not.
           entry.terms.push(`${rule.effect} ${terms()}`);
           access.allowed.set(what, entry);
         }
@@ -291,12 +291,12 @@ function algorithmsOf(operation: Operation): readonly string[] {
   return algorithms.length === 0 ? [''] : algorithms;
 }
 
-/** Undefined: denied. Otherwise under which terms it is allowed; empty: none. */
+/** Returns the conditions on the operation: an empty string if it is always allowed, or undefined if it is denied. */
 function termsOf(access: Access, what: string): string | undefined {
   const entry = access.allowed.get(what);
   if (access.typed.length > 0 && what.startsWith('sign ')) return undefined;
   if (access.denied.has(what) || entry === undefined || entry.rules.length === 0) return undefined;
-  // An allow rule without terms makes those of other allow rules meaningless; those of deny rules stay.
+  // An unconditional allow rule overrides the conditions of other allow rules, but not those of deny rules.
   const isFree = entry.terms.includes('allow ');
   return entry.terms
     .filter((term) => term !== 'allow ' && !(isFree && term.startsWith('allow ')))

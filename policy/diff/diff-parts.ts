@@ -1,32 +1,32 @@
-/** What changes in the text of a policy: part by part and field by field, whatever it comes to. */
+/** Compares the text of two policies, item by item and field by field, without evaluating the effect. */
 
 import { isMap, type PolicyDocument } from '../load/policy-text.ts';
 
 export interface FieldChange {
-  /** `keys`, `limits`. */
+  /** For example `keys` or `limits`. */
   readonly field: string;
-  /** As JSON; undefined: not there. */
+  /** The value as JSON, or undefined if the field is absent. */
   readonly before: string | undefined;
   readonly after: string | undefined;
 }
 
 export interface PartChange {
   readonly change: 'added' | 'removed' | 'changed';
-  /** `rule`, `role`, or the name of another list of the file. */
+  /** `rule`, `role`, or the name of another section. */
   readonly part: string;
-  /** Its id; empty for a part that has none. */
+  /** Empty for a section without ids. */
   readonly id: string;
   readonly fields: readonly FieldChange[];
 }
 
-/** An item of a list of the file: a rule, a role. */
+/** One item of a section, such as a rule or a role. */
 type Part = { readonly [name: string]: unknown };
 
 export function listOf(value: unknown): readonly Part[] {
   return Array.isArray(value) ? (value as readonly Part[]) : [];
 }
 
-/** JSON with names in order, so that their order in the file is no difference. */
+/** Returns JSON with sorted keys, so that key order in the file does not count as a difference. */
 export function canonical(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map(canonical).join(',')}]`;
   if (typeof value !== 'object' || value === null) return JSON.stringify(value) ?? 'null';
@@ -34,7 +34,7 @@ export function canonical(value: unknown): string {
   return `{${members.map(([name, member]) => `${JSON.stringify(name)}:${canonical(member)}`).join(',')}}`;
 }
 
-/** Lists whose order means nothing: names, operations, methods. */
+/** Sorts lists of strings, such as names, operations and methods, because their order has no meaning. */
 function fieldText(value: unknown): string | undefined {
   if (value === undefined) return undefined;
   if (Array.isArray(value) && value.every((item) => typeof item === 'string')) {
@@ -43,7 +43,7 @@ function fieldText(value: unknown): string | undefined {
   return canonical(value);
 }
 
-/** Empty for files that say the same, in whatever order. */
+/** Lists the changed items. Reordering is not a change. */
 export function partChanges(before: PolicyDocument, after: PolicyDocument): PartChange[] {
   const names = [...new Set([...Object.keys(before), ...Object.keys(after)])].filter(
     (name) => name !== 'version',
@@ -51,7 +51,7 @@ export function partChanges(before: PolicyDocument, after: PolicyDocument): Part
   return names.flatMap((name) => {
     const [old, next] = [before[name], after[name]];
     if (isIdentified(old) && isIdentified(next)) return listChanges(singular(name), old ?? [], next ?? []);
-    // Calendars: lists by their names.
+    // Maps from names to lists, such as `calendars`.
     if (isNamed(old) && isNamed(next)) return listChanges(singular(name), identified(old), identified(next));
     const fields = fieldChanges({ [name]: old }, { [name]: next });
     const change = old === undefined ? 'added' : next === undefined ? 'removed' : 'changed';
@@ -85,7 +85,7 @@ function listChanges(part: string, before: readonly Part[], after: readonly Part
   for (const [id, item] of old) {
     const now = next.get(id);
     if (now === undefined) changes.push({ change: 'removed', part, id, fields: fieldChanges(item, {}) });
-    // Most are written as they were, which is quicker seen than compared field by field.
+    // Fast path: most items are unchanged, and one string comparison is cheaper than comparing fields.
     else if (JSON.stringify(item) !== JSON.stringify(now)) {
       const fields = fieldChanges(item, now);
       if (fields.length > 0) changes.push({ change: 'changed', part, id, fields });

@@ -1,4 +1,7 @@
-/** The difference of two policies in lines for people: rules first, then what they come to. */
+/**
+ * Formats a policy diff as text: the changed items first, then the effect on access. These lines become part of the
+ * approval document for a policy change, so their wording must stay stable.
+ */
 
 import type { PolicyDiff } from './diff.ts';
 import type { AccessChange } from './diff-access.ts';
@@ -30,7 +33,7 @@ function consequence(changed: PartChange): string {
     : ': from then on whoever can write the policy file changes the policy, and nobody has to agree';
 }
 
-/** Of an entry of `keys`: verifiers are strangers, and learn of it by finding something there, or nothing. */
+/** Describes a change to `publish`. External verifiers get no notification; their URL just starts or stops working. */
 function publicationConsequence({ fields }: PartChange): string {
   const publish = fields.find(({ field }) => field === 'publish');
   const [old, next] = [pathOf(publish?.before), pathOf(publish?.after)];
@@ -45,7 +48,7 @@ function pathOf(publish: string | undefined): string | undefined {
 }
 
 function fieldLines(part: string, { field, before, after }: FieldChange): string[] {
-  // Who is in a group, and with which keys somebody signs: one by one, so that one more is not overlooked.
+  // List group members and approver keys one per line, so that reviewers notice an addition.
   if ((part === 'group' && field === 'entries') || (part === 'approver' && field === 'keys')) {
     const [old, next] = [items(before), items(after)];
     const what = part === 'group' ? '' : 'the key ';
@@ -69,7 +72,7 @@ function items(list: string | undefined): string[] {
   );
 }
 
-/** `2 approvals of treasury, within 15m`: how many and of whom first, then the rest as it is written. */
+/** Formats a quorum with the count and groups first, then the other fields as written. */
 function quorumText(text: string | undefined): string | undefined {
   if (text === undefined) return undefined;
   const { approvals, of, ...rest } = JSON.parse(text) as { readonly [name: string]: unknown };

@@ -1,7 +1,4 @@
-/**
- * What changes from one policy to another, for whom, in words: rule by rule and field by field as people wrote them,
- * and then what it comes to, computed over names that stand for the patterns of both files.
- */
+/** Compares two policies, reporting both the changes to their text and the resulting changes in access. */
 
 import type { PolicyOptions } from '../load/load.ts';
 import { type PolicyText, readPolicyText } from '../load/policy-text.ts';
@@ -12,7 +9,7 @@ import { type PartChange, partChanges } from './diff-parts.ts';
 export interface PolicyDiff {
   readonly parts: readonly PartChange[];
   readonly access: readonly AccessChange[];
-  /** More combinations of names than are computed: `access` is not all. */
+  /** True if there were too many name combinations to evaluate, so `access` is incomplete. */
   readonly isCut: boolean;
 }
 
@@ -20,7 +17,7 @@ type PolicyDiffResult =
   | { readonly ok: true; readonly diff: PolicyDiff }
   | { readonly ok: false; readonly issues: readonly SourceIssue[] };
 
-/** @returns the issues of the first of the two that is not right */
+/** Returns the diff, or the issues of the first invalid policy. */
 export function diffPolicies(
   before: Uint8Array,
   after: Uint8Array,
@@ -31,7 +28,7 @@ export function diffPolicies(
   return diffPolicyTexts(old, readPolicyText(after, options.after));
 }
 
-/** @param maxPairs of names that access is computed for; 20,000 by default */
+/** @param maxPairs the maximum number of workload and key pairs to evaluate; defaults to 20,000 */
 export function diffPolicyTexts(before: PolicyText, after: PolicyText, maxPairs?: number): PolicyDiffResult {
   for (const { loaded } of [before, after]) {
     if (loaded.issues.length > 0) return { ok: false, issues: loaded.issues };

@@ -1,6 +1,6 @@
 /**
- * Proves that a policy gives nobody anything that the one before did not. By the shape of the change, and not by trying
- * names as `diff-access.ts` does: what is not proven here counts as giving, whatever it comes to.
+ * Proves that a policy change is restrictive, meaning that no caller gains access. The proof is structural, unlike the
+ * sampling in `diff-access.ts`. Any change that it cannot prove restrictive counts as permissive.
  */
 
 import { rulesOverlap } from '../load/idle-rules.ts';
@@ -12,7 +12,7 @@ import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts
 import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
 import { canonical, listOf } from './diff-parts.ts';
 
-/** Compared as names, or of no meaning for a decision. */
+/** Fields that `isWithin` or `gainByRules` compares directly, or that do not affect decisions. */
 const NAMES: ReadonlySet<string> = new Set([
   'effect',
   'workloads',
@@ -22,7 +22,7 @@ const NAMES: ReadonlySet<string> = new Set([
   'description',
   'owner',
 ]);
-/** An allow rule that had none of them holds less often with one. */
+/** Adding one of these fields to an allow rule can only restrict it. */
 const CONDITIONS: ReadonlySet<string> = new Set([
   'windows',
   'not-before',
@@ -43,16 +43,16 @@ interface Written {
 }
 
 /**
- * @param before without issues, as `after`
- * @returns the first change by which somebody may gain, in words; undefined: there is none
+ * Describes the first change that may grant new access, or returns undefined if there is none. Both policies must be
+ * valid.
  */
 export function possibleGain(before: PolicyText, after: PolicyText): string | undefined {
-  // As written and in their order: in some of these lists the first that matches holds.
+  // Compare other sections as written, including order, because some of them use the first match.
   const other = changedFields(before.document, after.document).find(
     (part) => part !== 'rules' && part !== 'roles',
   );
   if (other !== undefined) return `\`${other}\` changes`;
-  // Without the administrators of lastmile.yaml, who are no part of the file.
+  // Skip the role for the administrators in lastmile.yaml, which is not part of the file.
   const written = new Set(listOf(after.document['roles']).map(({ id }) => id));
   const role = after.loaded.roles.find(
     (one) =>
@@ -110,7 +110,7 @@ function changedFields(before: PolicyDocument, after: PolicyDocument): string[] 
 function isStricter(field: string, before: unknown, after: unknown): boolean {
   if (before === undefined) return CONDITIONS.has(field);
   if (field !== 'limits') return false;
-  // A counter is named by all of its limit but `max`: with anything else changed, it begins at nothing.
+  // A counter's id covers every field except `max`, so changing any other field resets the count.
   const next = listOf(after);
   return listOf(before).every(({ max, ...counter }, i) => {
     const { max: lower, ...same } = next[i] ?? {};
@@ -142,7 +142,10 @@ function areCovered(narrow: readonly Pattern[], wide: readonly Pattern[]): boole
   return narrow.every((one) => wide.some((other) => patternCovers(other, one)));
 }
 
-/** A guard refuses without a look at the rules after its own, and people are asked under the first rule with a quorum alone. */
+/**
+ * Finds an overlapping rule that `was` may have shadowed. A failed guard denies without trying later rules, and only
+ * the first rule with a quorum requests approval.
+ */
 function standsBehind(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRule | undefined {
   const { guards = [], quorum } = was.dynamic ?? {};
   if (guards.length === 0 && quorum === undefined) return undefined;
@@ -152,7 +155,7 @@ function standsBehind(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRul
   );
 }
 
-/** Only the rule that decides says which regions may be used. */
+/** Finds an overlapping rule that allows more regions than `was`. Only the deciding rule's `other-regions` applies. */
 function reachesFurther(was: LoadedRule, roaming: readonly LoadedRule[]): LoadedRule | undefined {
   return roaming.find(
     (one) =>
@@ -164,7 +167,7 @@ function isTyped({ operations }: LoadedRule): boolean {
   return TYPED_OPERATIONS.some((typed) => operations.includes(typed));
 }
 
-/** A rule that allows `sign` with a key that no rule of typed signing may name any more. */
+/** Finds a `sign` rule for a key that `was` may have been the last typed signing rule to name. */
 function signsBare(
   was: LoadedRule,
   typed: readonly LoadedRule[],

@@ -1,6 +1,6 @@
 /**
- * Names that stand for patterns: the stand-in of a pattern is a name that it matches and that no pattern matches only
- * by accident, because every segment that a wildcard stands for is one that nobody writes.
+ * Generates sample names that match a pattern. Wildcards are filled with a segment that appears in no pattern, so no
+ * other pattern matches the sample by accident.
  */
 
 import type { Pattern } from '../rule/pattern.ts';
@@ -8,8 +8,9 @@ import type { Pattern } from '../rule/pattern.ts';
 const ANY = 'any';
 
 /**
- * A name that both patterns match; undefined: there is none. `taken` holds every literal segment of the patterns in
- * question.
+ * Returns a name that both patterns match, or undefined if there is none.
+ *
+ * @param taken every literal segment of the patterns being compared
  */
 export function sharedStandIn(
   a: Pattern,
@@ -17,8 +18,8 @@ export function sharedStandIn(
   taken: ReadonlySet<string>,
 ): readonly string[] | undefined {
   const fresh = freshSegment(taken);
-  // Depth first over (segment of a, segment of b), at most 31 × 31 of them. A `**` stands for nothing where that
-  // leads on, and for one segment where it must.
+  // Depth-first search over pairs of segment positions, at most 31 × 31. Each `**` first tries to match no segment, and
+  // consumes one only if it must.
   const dead = new Set<number>();
   const walk = (i: number, j: number, name: readonly string[]): readonly string[] | undefined => {
     const left = a.segments[i];
@@ -46,11 +47,11 @@ export function sharedStandIn(
     return walk(left === '**' ? i : i + 1, right === '**' ? j : j + 1, [...name, segment]);
   };
   const name = walk(0, 0, []);
-  // `**` alone may stand for no segment at all, and that is no name.
+  // A lone `**` can match zero segments, but a name needs at least one.
   return name === undefined || name.length > 0 ? name : [fresh];
 }
 
-/** The same of one pattern: where it has a `**`, names in which that stands for two segments, for one and for none. */
+/** Returns sample names for one pattern, with `**` expanded to two, one and zero segments. */
 export function standIns(pattern: Pattern, taken: ReadonlySet<string>): readonly (readonly string[])[] {
   const fresh = freshSegment(taken);
   const lengths = pattern.segments.includes('**') ? [2, 1, 0] : [0];

@@ -1,6 +1,6 @@
 /**
- * Keys that approvals are signed with, as people enrol them. What is read here says whether two of them are one and the
- * same: a person who enrols a key twice, under another name, in another format or as its negative, is still one person.
+ * Parses approvers' public keys and derives a format-independent identity for each. The loader compares identities so
+ * that one person cannot count twice by enrolling a key under another name, in another format or as its negated point.
  */
 
 /// <reference lib="esnext.typedarrays" />
@@ -8,19 +8,19 @@ import { currentName, isSignatureAlgorithm, SCHEMES } from '../../hsm-adapters/a
 import { rsaProblem } from '../names/rsa-floor.ts';
 import type { ApproverKey } from '../quorum.ts';
 
-/** What is wrong with an enrolled key, in words that follow its quoted name; nothing of the key is quoted. */
+/** An invalid approver key. The message completes "the key …" and never quotes key material. */
 export class ApproverKeyError extends Error {
   override readonly name = 'ApproverKeyError';
 }
 
 interface ReadApproverKey {
-  /** As it is used from here on: without comments and without what does not belong to the key. */
+  /** The normalized key, without comments or extra fields. */
   readonly key: ApproverKey;
-  /** Equal for two keys that one private key can sign for. */
+  /** Equal for any two public keys that the same private key can sign for. */
   readonly identity: string;
 }
 
-/** Every encoding of a point of small order, without its sign: signatures for it need no private key. */
+/** All encodings of small-order Ed25519 points, with the sign bit cleared. Signatures for them need no private key. */
 const SMALL_ORDER: ReadonlySet<string> = new Set([
   '0'.repeat(64),
   `01${'0'.repeat(62)}`,
@@ -58,7 +58,7 @@ export function readApproverKey(key: ApproverKey): ReadApproverKey {
   }
 }
 
-// A point and its negative have the same x, and whoever can sign for one can sign for the other.
+// Use only x: a point and its negation share it, and the private key of one yields that of the other.
 function ecIdentity(curve: string, x: Uint8Array, y: Uint8Array): string {
   const length = COORDINATE_BYTES.get(curve);
   if (length === undefined) throw new ApproverKeyError('is on a curve other than P-256, P-384 and P-521');
@@ -94,7 +94,7 @@ function withoutLeadingZeros(bytes: Uint8Array): Uint8Array {
   return bytes.subarray(start);
 }
 
-/** One line of authorized_keys without options (RFC 4253, section 6.6; PROTOCOL.u2f of OpenSSH). */
+/** Parses an authorized_keys line without options (RFC 4253, section 6.6; OpenSSH's PROTOCOL.u2f). */
 function readSshKey(line: string): ReadApproverKey {
   const [type = '', encoded = ''] = line.trim().split(/[ \t]+/);
   if (line.endsWith('\n') && !line.trimEnd().includes('\n'))
@@ -178,7 +178,7 @@ class SshReader {
   }
 }
 
-/** The kind of JWK that signs by this algorithm: its curve, or RSA. Undefined: approvers have none. */
+/** Returns the curve name, or `RSA`, of a JWK for this algorithm. Undefined if approvers cannot use the algorithm. */
 export function jwkKindFor(algorithm: string): string | undefined {
   const name = currentName(algorithm);
   if (!isSignatureAlgorithm(name)) return undefined;
@@ -189,7 +189,10 @@ export function jwkKindFor(algorithm: string): string | undefined {
 
 const PRIVATE_MEMBERS = ['d', 'p', 'q', 'dp', 'dq', 'qi', 'oth', 'k'] as const;
 
-/** A public JWK (RFC 7517). A secret in a policy file is refused: it has to be taken for known by then. */
+/**
+ * Parses a public JWK (RFC 7517). Rejects a private key, which must be considered compromised once it is in a policy
+ * file.
+ */
 function readJwk(text: string): ReadApproverKey {
   const jwk = parseJson(text);
   if (typeof jwk !== 'object' || jwk === null || Array.isArray(jwk))
@@ -243,7 +246,7 @@ function parseJson(text: string): unknown {
   }
 }
 
-/** COSE_Key of a passkey (RFC 9052, section 7; the algorithms that WebAuthn clients make). */
+/** Parses a passkey's COSE_Key (RFC 9052, section 7) for the algorithms that WebAuthn clients use. */
 function readCoseKey(encoded: Uint8Array): string {
   const members = readCborMap(encoded);
   const number = (label: number): number => {
@@ -274,7 +277,8 @@ function readCoseKey(encoded: Uint8Array): string {
 }
 
 /**
- * A map of whole numbers to whole numbers and bytes (RFC 8949), which is all that a COSE key is. Nothing after it.
+ * Parses the CBOR (RFC 8949) subset that a COSE key needs: a map from integers to integers or byte strings, with no
+ * trailing data.
  *
  * @throws ApproverKeyError
  */

@@ -1,4 +1,4 @@
-/** Says what is wrong with a policy file, and what it comes to. */
+/** Validates a policy file and summarizes it for `lastmile policy check`. */
 
 import type { SourceIssue } from '../source/source-issue.ts';
 import { type LoadedPolicy, loadPolicy, type PolicyOptions } from './load.ts';
@@ -10,20 +10,19 @@ interface PolicySummary {
 }
 
 export interface PolicyCheck {
-  /** Any of them, and the policy is refused whole. */
+  /** Errors. Any one of them rejects the whole policy. */
   readonly issues: readonly SourceIssue[];
-  /** What is allowed to be so and probably is not meant. */
+  /** Constructs that are valid but probably unintended. */
   readonly warnings: readonly SourceIssue[];
-  /** Undefined when there are issues. Administrators of lastmile.yaml are not counted among the roles. */
+  /** Undefined if there are issues. `roles` does not count the administrators in lastmile.yaml. */
   readonly summary: PolicySummary | undefined;
 }
 
-/** What `lastmile policy check FILE` says. */
 export function checkPolicy(bytes: Uint8Array, options: PolicyOptions = {}): PolicyCheck {
   return describeCheck(loadPolicy(bytes, options), options);
 }
 
-/** The same of one that was loaded with these options. */
+/** Like `checkPolicy`, for a policy that was already loaded with these options. */
 export function describeCheck(
   { issues, warnings, rules, roles }: LoadedPolicy,
   options: Pick<PolicyOptions, 'administrators'>,

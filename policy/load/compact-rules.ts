@@ -1,12 +1,15 @@
-/** Makes loaded rules small: a broker keeps every one, and its collector copies each twice and marks it ever after. */
+/**
+ * Reduces the memory of loaded rules. The broker retains every rule, and the garbage collector copies each one twice
+ * and then marks it in every full collection.
+ */
 
 import type { Limit } from '../decision.ts';
 import type { Pattern } from '../rule/pattern.ts';
 import type { DynamicParts, LoadedRule } from './load-rule.ts';
 
 /**
- * For the rules of one policy. What it returns equals what it was given, with lists that have no room to grow, and
- * with one copy of what rules commonly say alike. Field by field, so that the type checker tells of one that is added.
+ * Compacts the rules of one policy. The result equals the input, but its arrays have no spare capacity and repeated
+ * values are interned. Fields are listed individually so that the type checker flags a new one.
  */
 export class RuleCompactor {
   readonly #words = new Map<string, string>();
@@ -69,7 +72,7 @@ export class RuleCompactor {
     return firstOf(this.#words, word, word);
   }
 
-  /** Only for what its JSON says all of: texts, finite numbers, and lists and records of them. */
+  /** Interns by JSON text, so `part` may contain only strings, finite numbers, arrays and plain objects. */
   #part<T extends object>(part: T): T {
     return firstOf(this.#parts, JSON.stringify(part), part);
   }

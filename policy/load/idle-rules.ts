@@ -1,4 +1,4 @@
-/** Rules that are right and probably not meant: they never match, or change nothing. Warned about, never refused. */
+/** Warns about rules that are valid but probably unintended, such as rules that never match or have no effect. */
 
 import type { Limit } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
@@ -11,15 +11,15 @@ import { quoteSource } from '../source/source-issue.ts';
 import type { LoadedRule } from './load-rule.ts';
 
 export interface KnownNames {
-  /** The trust domain that is served, to warn of rules about others. */
+  /** The trust domain that the broker serves. Enables a warning for rules that match only other domains. */
   readonly trustDomain?: string | undefined;
-  /** In its place, where several are served. */
+  /** Replaces `trustDomain` if the broker serves several. */
   readonly trustDomains?: readonly string[] | undefined;
-  /** Names of all keys there are, to warn of rules about none of them. */
+  /** All key names. Enables a warning for rules that match none of them. */
   readonly knownKeys?: readonly string[] | undefined;
-  /** SPIFFE IDs of all workloads that are known, to warn of rules about none of them. */
+  /** The SPIFFE IDs of all known workloads. Enables a warning for rules that match none of them. */
   readonly knownWorkloads?: readonly string[] | undefined;
-  /** What lastmile.yaml lets vouch for identities. With it, a rule that asks for other evidence or claims is refused. */
+  /** The evidence sources in lastmile.yaml. If set, a rule that needs other evidence or claims is an error. */
   readonly evidenceSources?: readonly EvidenceSource[] | undefined;
 }
 
@@ -28,12 +28,12 @@ interface Look extends KnownNames {
   readonly report: Report;
 }
 
-// Comparing every rule with every other is for warnings only: beyond this it is left out.
+// Pairwise rule comparisons only produce warnings, so they are skipped above this count.
 const MAX_COVER_CHECKS = 200_000;
-// Four years say enough of weekdays and exceptions; only days of every year come round to all weekdays in 28.
+// Four years cover weekdays and exceptions. An annual date takes 28 years to fall on every weekday.
 const DAYS_LOOKED_AHEAD = 1500;
 const DAYS_OF_28_YEARS = 10_228;
-/** A policy that is checked without a clock is looked at from here on. */
+/** The start date for window checks if the caller supplies no time. */
 const SOME_DAY: number = Date.UTC(2026, 0, 1);
 
 export function warnOfIdleRules(rules: readonly LoadedRule[], look: Look): void {
@@ -51,7 +51,7 @@ export function warnOfIdleRules(rules: readonly LoadedRule[], look: Look): void 
     .flatMap(({ dynamic }) => dynamic?.identity?.subjects ?? [])
     .slice(0, MAX_COVER_CHECKS / rules.length);
   for (const rule of rules) {
-    // Subjects never connect, and so are not among the known workloads.
+    // Subjects never connect, so they are not among the known workloads.
     const isOfSubjects = subjects.some((subject) =>
       rule.workloads.some((one) => patternsOverlap(subject, one)),
     );
@@ -72,7 +72,7 @@ export function warnOfIdleRules(rules: readonly LoadedRule[], look: Look): void 
       continue;
     }
     const wider = comparesAllows ? freely.find((allow) => allow !== rule && covers(allow, rule)) : undefined;
-    // Of two that say the same, one is enough to be told of.
+    // For two equivalent rules, warn only about the later one.
     if (
       wider !== undefined &&
       (wider.index < rule.index || !covers(rule, wider) || rule.dynamic !== undefined)
@@ -89,7 +89,7 @@ function isTyped(operation: Operation): boolean {
   return (TYPED_OPERATIONS as readonly Operation[]).includes(operation);
 }
 
-/** What one rule asks approvals for, another allows without. */
+/** Warns if a rule without a quorum allows requests for which another rule requires approval. */
 function warnOfWaysAround(
   rules: readonly LoadedRule[],
   approved: readonly LoadedRule[],
@@ -194,7 +194,10 @@ function warnOfLimits(rule: LoadedRule, report: Report): void {
   }
 }
 
-/** Whether `other`, over at least as long a time and counting at least as much, has no more room. */
+/**
+ * True if `other` is always exhausted first: it counts at least the same uses over at least as long, with no higher
+ * `max`.
+ */
 function endsFirst(other: Limit, limit: Limit): boolean {
   if (other.unit !== limit.unit || other.max > limit.max) return false;
   const length = (one: Limit): number => one.perMs ?? Number.POSITIVE_INFINITY;
@@ -207,7 +210,7 @@ function words({ max, unit, perMs }: Limit): string {
   return `${max} ${unit} ${perMs === undefined ? 'for life' : `per ${formatDuration(perMs)}`}`;
 }
 
-/** Whether some request is about both. Exact but for algorithms that no operation in question has. */
+/** True if some request matches both rules. Exact, except that it ignores whether an algorithm suits the operation. */
 export function rulesOverlap(a: LoadedRule, b: LoadedRule): boolean {
   const [fewer, more] = [a.algorithms, b.algorithms];
   return (
@@ -218,7 +221,7 @@ export function rulesOverlap(a: LoadedRule, b: LoadedRule): boolean {
   );
 }
 
-/** Whether `wide` surely matches whatever `narrow` does. */
+/** True only if `wide` matches every request that `narrow` matches. */
 function covers(wide: LoadedRule, narrow: LoadedRule): boolean {
   const { algorithms } = wide;
   return (

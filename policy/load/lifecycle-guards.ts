@@ -1,4 +1,4 @@
-/** Which methods a `lifecycle` rule guards besides those that it names, and which it leaves unguarded. */
+/** Defines how methods inherit `lifecycle` rules, and warns about methods that remain unguarded. */
 
 import { patternCovers } from '../rule/pattern.ts';
 import { LIFECYCLE_METHODS } from '../schema/quorum-schema.ts';

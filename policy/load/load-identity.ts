@@ -1,4 +1,4 @@
-/** `evidence`, `proof` and `subjects` of one rule; refuses what no configured verifier can produce. */
+/** Loads a rule's `evidence`, `proof` and `subjects`, and rejects evidence that no configured verifier can produce. */
 
 import { parseDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
@@ -9,10 +9,16 @@ import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 
-/** The variable `claims`, not the field of `subject` or `request.jwt`. A match inside a string only makes a rule stricter. */
+/**
+ * Matches the variable `claims`, but not a field of that name. A false match inside a string only makes the rule
+ * stricter.
+ */
 const READS_CLAIMS = /(?<!\w\.)\bclaims\b/;
 
-/** Undefined: the rule asks for nothing beyond `evidence.has`. Without `sources`, the configuration is not known. */
+/**
+ * Returns undefined if the rule has no identity terms beyond `evidence.has`. Skips the configuration checks without
+ * `sources`.
+ */
 export function loadIdentityTerms(
   { evidence, proof, when = '', guards = [] }: RuleDocument,
   subjects: readonly Pattern[] | undefined,

@@ -1,4 +1,4 @@
-/** Reads `keys` of a policy: for each key at most one entry, so that the order of a file means nothing. */
+/** Loads the policy's `keys` section. At most one entry may match a key, so file order has no effect. */
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import type { KeyTerms, PolicySet, Publication, RotationTerms } from '../decision.ts';
@@ -15,15 +15,15 @@ import { loadWindow } from './load-schedule.ts';
 
 export interface LoadedKeyTerms extends KeyTerms {
   readonly keys: readonly Pattern[];
-  /** As plain data, which crosses threads: `termsByKey` makes `rotation.windows` of them. */
+  /** Plain data that can cross threads. `termsByKey` builds `rotation.windows` from it. */
   readonly windows: readonly Window[];
 }
 
-/** The broker vouches for what is served every few seconds: less could not be kept to. */
+/** The broker renews the published keys' validity only every few seconds, so it could not honour a shorter age. */
 const MIN_AGE_MS = 10_000;
 const DAY_MS = 86_400_000;
 const LONGEST_WAIT_MS = 3650 * DAY_MS;
-/** As long as the broker remembers who has looked at a key. */
+/** The broker remembers for this long which workloads fetched a key. */
 const MAX_LOOKBACK_MS = 90 * DAY_MS;
 
 export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: RuleContext): LoadedKeyTerms[] {
@@ -100,7 +100,7 @@ function loadPublication(
   };
 }
 
-/** @param shortestMs how long verifiers may go on without the next version */
+/** @param shortestMs the minimum overlap: how long verifiers may cache keys without the next version */
 function loadRotation(
   {
     every,
@@ -123,7 +123,7 @@ function loadRotation(
       path('overlap'),
       '`overlap` is shorter than `maxAge`: verifiers may not have the next version by then',
     );
-  // A key rotates once at a time: the next version would be old before the rotation that made it is over.
+  // Rotations of one key cannot overlap, so each must finish before the next is due.
   const wholeMs = (overlapMs ?? DAY_MS) + (keepMs ?? 0);
   if (everyMs !== undefined && everyMs <= Math.max(DAY_MS, wholeMs))
     report.refuse(path('every'), '`every` must be longer than 1d, and than `overlap` and `keep` together');
@@ -150,7 +150,7 @@ function milliseconds(text: string | undefined): number | undefined {
   return text === undefined ? undefined : (parseDuration(text) ?? 0);
 }
 
-/** Finds the one entry about a key. None is about the broker's own, whatever its patterns say. */
+/** Returns a lookup of the entry that matches a key. Reserved `lastmile/` keys never match. */
 export function termsByKey(all: readonly LoadedKeyTerms[]): PolicySet['keyTerms'] {
   const index = new PatternIndex();
   for (const [i, { keys }] of all.entries()) for (const pattern of keys) index.add(pattern, i);

@@ -1,4 +1,4 @@
-/** One certificate profile of a policy file, and everything that can be wrong in it. */
+/** Loads and validates a certificate profile. */
 
 import type { CertificateProfile } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
@@ -12,7 +12,7 @@ const CERTIFICATE = /-----BEGIN CERTIFICATE-----\s[A-Za-z0-9+/=\s]+-----END CERT
 const MAX_BACKDATE_SECONDS = 3600;
 const CRL_SECONDS = { min: 60, max: 30 * 86_400 };
 
-/** Everything that can be said of a profile without reading certificates: those are read where they are used. */
+/** Runs every check that does not need to parse the issuer's certificates. The broker parses those. */
 export function loadProfile(
   profile: CertificateProfileDocument,
   path: YamlPath,
@@ -98,7 +98,7 @@ function seconds(text: string | undefined): number | undefined {
 
 type Present<T> = { readonly [name in keyof T]?: Exclude<T[name], undefined> };
 
-/** Without the names whose value is undefined. */
+/** Drops the properties whose value is undefined. */
 function present<T extends object>(object: T): Present<T> {
   return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined)) as Present<T>;
 }

@@ -1,6 +1,6 @@
 /**
- * People, groups and what needs their approval, as a policy file says it. A quorum that nobody can fulfil, or that one
- * person alone can, is refused here: later it would be found out at the worst moment, or never.
+ * Loads approvers, groups, quorums and `lifecycle` rules. It rejects a quorum that cannot be met, or in which one
+ * person could count twice. Otherwise the mistake would surface only when an approval is needed, or never.
  */
 
 import { parseDuration } from '../names/duration.ts';
@@ -33,16 +33,16 @@ import { nearestName, quoteSource } from '../source/source-issue.ts';
 import { isIdOf } from '../tenant.ts';
 import { ApproverKeyError, readApproverKey } from './approver-key.ts';
 
-/** A rule for making keys: plain data. */
+/** A `lifecycle` rule, as plain data. */
 export interface LoadedLifecycleRule {
   readonly id: string;
   readonly methods: readonly LifecycleMethod[];
-  /** Undefined: every key, those of the broker as well. */
+  /** Undefined matches every key, including the broker's own. */
   readonly keys: readonly Pattern[] | undefined;
   readonly quorum: Quorum;
 }
 
-/** What all quorums have in common; those of rules say more. */
+/** The fields of every quorum, plus the optional ones that only key use rules have. */
 type QuorumFields = GovernanceDocument & {
   readonly uses?: number;
   readonly blind?: boolean;
@@ -54,11 +54,11 @@ type QuorumFields = GovernanceDocument & {
 const MIN_WITHIN_MS = 60_000;
 const MAX_WITHIN_MS = 30 * 86_400_000;
 
-/** Who can approve, while a file is read. */
+/** The approvers and groups of the policy being loaded. Validates quorums against them. */
 export class People {
   readonly approvers: readonly Approver[];
   readonly groups: ReadonlyMap<string, readonly string[]>;
-  /** SPIFFE IDs and patterns under which each of them asks for things. */
+  /** For each approver id, the SPIFFE ID patterns under which that person makes requests. */
   readonly #requestsAs = new Map<string, readonly Pattern[]>();
   readonly #byId: ReadonlyMap<string, Approver>;
 
@@ -91,8 +91,9 @@ export class People {
   }
 
   /**
-   * @param requesters who can ask for it; empty: nobody knows
-   * @returns a quorum that can be fulfilled, unless something was refused
+   * Loads a quorum, and reports an error if it cannot be met.
+   *
+   * @param requesters the identities that can make the request; empty if unknown
    */
   quorum(fields: QuorumFields, path: YamlPath, requesters: readonly Pattern[], report: Report): Quorum {
     const groups = typeof fields.of === 'string' ? [fields.of] : fields.of;
@@ -114,13 +115,13 @@ export class People {
     };
   }
 
-  /** Of those people, who asks for something under all of these names whenever it is asked for. */
+  /** Returns the member of `groups` who owns every one of the requesting identities, if there is one. */
   onlyRequester(groups: readonly string[], requesters: readonly Pattern[]): string | undefined {
     if (requesters.length === 0) return undefined;
     return [...this.#peopleOf(groups)].find((id) => requesters.every((pattern) => this.#isOwn(id, pattern)));
   }
 
-  /** Members who cannot be told from those who ask, because nothing says under which names they do. */
+  /** Returns the members without `spiffeId` or `alsoRequestsAs`, for whom self-approval cannot be detected. */
   unmapped(groups: readonly string[]): readonly string[] {
     return [...this.#peopleOf(groups)].filter((id) => this.#requestsAs.get(id)?.length === 0);
   }
@@ -241,7 +242,7 @@ function checkDistinct(
       if (other !== undefined) report.refuse([...path, 'spiffeId'], onePerson(id, other, 'this SPIFFE ID'));
       else callers.set(spiffeId, id);
     }
-    // As they stand in the file: what could not be read has been refused.
+    // Use the keys as written. `loadKey` has already reported any that do not parse.
     for (const [k, key] of (document.approvers[i]?.keys ?? []).entries()) {
       const at = [...path, 'keys', k];
       // Sign-in finds an approver by credential ID, so that is unique across tenants. It is random, and unlike a key, not public.
@@ -280,7 +281,10 @@ function onePerson(id: string, other: string, what: string): string {
   return `${what} is ${quoteSource(other)} already: ${quoteSource(id)} would be the same person counted twice`;
 }
 
-/** By which a key is found again under another id; with its method in front, within the same id. */
+/**
+ * Returns the identifiers for duplicate detection. Those prefixed with the method also detect duplicates within one
+ * approver.
+ */
 function namesOf({ method, publicKey, credentialId }: ApproverDocument['keys'][number]): readonly string[] {
   const key: ApproverKey =
     method === 'webauthn' ? { method, publicKey, credentialId: credentialId ?? '' } : { method, publicKey };
@@ -321,7 +325,7 @@ function loadGroups(
   return loaded;
 }
 
-/** @param requesters who may call these methods; empty: nobody knows */
+/** @param requesters returns the identities that may call a method; empty if unknown */
 export function loadLifecycle(
   documents: readonly LifecycleDocument[],
   people: People,

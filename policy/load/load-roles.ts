@@ -1,4 +1,4 @@
-/** Who operates and audits: administrators, `roles`, and the owners of tenants. */
+/** Loads the roles for operators and auditors: the administrators, the `roles` section and tenants' owners. */
 
 import type { MethodDecision } from '../decision.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
@@ -17,11 +17,11 @@ export interface LoadedRole {
   readonly members: readonly Pattern[];
   readonly methods: readonly string[];
   readonly scope: MethodDecision['scope'];
-  /** Of the role of a tenant's owners. */
+  /** Set on the implicit role of a tenant's owners. */
   readonly tenant?: Tenant | undefined;
 }
 
-/** The role of the administrators of lastmile.yaml. No role or rule can have this id. */
+/** The id of the implicit role for the administrators in lastmile.yaml. Policies cannot use this id. */
 export const ADMINISTRATORS_ROLE = 'administrators';
 
 export function administratorRole(administrators: readonly string[], report: Report): LoadedRole[] {
@@ -62,7 +62,7 @@ export function loadRole(role: RoleDocument, path: YamlPath, report: Report): Lo
         );
       }
     }
-    // It would not be obeyed there.
+    // Only Audit methods enforce a scope.
     const unscoped = methods.findIndex((method) => !method.startsWith('Audit.'));
     if (unscoped >= 0) {
       report.refuse(
@@ -97,7 +97,9 @@ export function tenantRole(tenant: Tenant): LoadedRole {
   };
 }
 
-/** One identity, one method, two different scopes: which of them holds must not depend on the order of a file. */
+/**
+ * Rejects roles that give one identity different scopes for a method, because file order must not pick between them.
+ */
 export function checkScopes(roles: readonly LoadedRole[], report: Report): void {
   const scoped = roles.filter((role) => role.scope !== undefined);
   const first = roles.findIndex((role) => role.id !== ADMINISTRATORS_ROLE);
@@ -126,8 +128,8 @@ function sameScope(a: LoadedRole, b: LoadedRole): boolean {
 }
 
 /**
- * Nobody both uses keys and operates the broker. Deny rules allow nothing, so that `spiffe://example.org/**` may be
- * denied a key without a word about operators.
+ * Enforces separation of duties: no identity may both use keys and hold a role. Deny rules are exempt, so that one can
+ * match `spiffe://example.org/**` without excluding operators.
  */
 export function checkSeparation(
   roles: readonly LoadedRole[],

@@ -1,4 +1,4 @@
-/** One rule of a policy file, and everything that can be wrong in it. */
+/** Loads and validates one rule of a policy file. */
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
 import { type CompiledExpression, compileExpression, type ExpressionKind } from '../condition/expression.ts';
@@ -22,7 +22,7 @@ import { loadIdentityTerms } from './load-identity.ts';
 import type { People } from './load-quorum.ts';
 import { loadDormancy, loadFreshness, loadInstant, loadSchedule } from './load-schedule.ts';
 
-/** Plain data: it crosses threads. Expressions are texts that compile. */
+/** A validated rule, as plain data that can cross threads. Expressions are source text that is known to compile. */
 export interface LoadedRule {
   readonly index: number;
   readonly id: string;
@@ -30,31 +30,30 @@ export interface LoadedRule {
   readonly workloads: readonly Pattern[];
   readonly keys: readonly Pattern[];
   readonly operations: readonly Operation[];
-  /** Undefined: every one. */
+  /** Undefined matches every algorithm. */
   readonly algorithms: readonly string[] | undefined;
-  /** No decision looks at it: the broker freezes the rule when it was not used for so long. */
+  /** The broker freezes the rule after it has been unused for this long. Decisions do not read it. */
   readonly dormantAfterMs?: number | undefined;
-  /** It allows nothing at a broker whose view of its cluster is older. */
+  /** The rule allows nothing on a broker whose local replica is older than this. */
   readonly freshnessMs?: number | undefined;
-  /** No decision looks at it either: the broker chooses a token by it. */
+  /** The broker uses this to select a token. Decisions do not read it. */
   readonly otherRegions?: readonly string[] | undefined;
-  /** Undefined: nothing but the above. Most rules. */
+  /** Undefined if the rule has no dynamic terms, which is the common case. */
   readonly dynamic: DynamicParts | undefined;
 }
 
-/** What of a rule depends on more than who asks for what. */
+/** The terms of a rule that depend on more than the workload, key, operation and algorithm. */
 export interface DynamicParts {
   readonly schedule: Schedule;
   readonly when: string | undefined;
-  /** Kinds: `evidence.has`. */
+  /** The kinds in `evidence.has`. */
   readonly evidence: readonly string[];
   readonly identity: IdentityTerms | undefined;
   readonly typed: TypedConstraints;
   readonly limits: readonly Limit[];
   readonly guards: readonly LoadedGuard[];
-  /** Undefined: nobody has to agree. */
   readonly quorum: Quorum | undefined;
-  /** Milliseconds of the Unix epoch; undefined: the rule is enforced. */
+  /** The end of the dry run, in Unix milliseconds. Undefined if the rule is always enforced. */
   readonly observeUntil: number | undefined;
 }
 
@@ -64,21 +63,24 @@ interface LoadedGuard {
   readonly expression: string;
 }
 
-/** Named lists of dates, and whether a policy file is read now (`now`) or at no particular time. */
+/** The policy-wide state for loading a rule. If `now` is undefined, checks against the current time are skipped. */
 export interface RuleContext {
   readonly calendars: ReadonlyMap<string, readonly CalendarDates[]>;
   readonly profiles: ReadonlySet<string>;
   readonly people: People;
   readonly sources: readonly EvidenceSource[] | undefined;
   readonly now: number | undefined;
-  /** A tenant's trial that has ended is enforced, and keeps no other part of the policy from changing. */
+  /**
+   * A tenant's expired dry-run rule is enforced instead of rejected, so that it cannot block changes to the rest of the
+   * policy.
+   */
   readonly isTenant: boolean;
   readonly report: Report;
-  /** What was found of the expressions of this policy, by all that it depends on: many rules have the same. */
+  /** Caches compilation results, because many rules share an expression. */
   readonly expressions: RecentMemo<CompiledExpression>;
 }
 
-/** An observing rule refuses nothing: it is for a trial, not for good. */
+/** The longest dry run. A dry-run rule denies nothing, so it must be temporary. */
 export const MAX_OBSERVATION_MS: number = 14 * 86_400_000;
 const MAX_LIMIT_MS = 366 * 86_400_000;
 const NO_TYPED: TypedConstraints = Object.freeze({});
@@ -196,7 +198,7 @@ function checkExpression(
     report.warn(path, `${message}${placeIn(text, offset)}`);
 }
 
-// A text of several lines is placed at its start in the file.
+// Issues in a multi-line expression point at its start, so add the position within it.
 function placeIn(text: string, offset: number): string {
   if (!text.trimEnd().includes('\n')) return '';
   const before = text.slice(0, offset).split('\n');
@@ -243,7 +245,7 @@ function loadTyped(rule: RuleDocument, path: YamlPath, { profiles, report }: Rul
   };
 }
 
-// The schema has seen to the form.
+// The schema has already validated the format.
 function durationMs(text: string | undefined): number | undefined {
   return text === undefined ? undefined : parseDuration(text);
 }
@@ -268,7 +270,7 @@ function loadLimits(rule: RuleDocument, path: YamlPath, report: Report): Limit[]
     if (rule.operations.includes('random') && by.includes('key')) {
       report.refuse([...at, 'by'], '`random` uses no key to count by', 'workload, trust-domain or rule');
     }
-    // Joined, it is kept as one text; of a template, the runtime keeps every piece.
+    // `join` yields one flat string. With a template literal, V8 would retain every piece.
     const id = [rule.id, by, unit, perMs === undefined ? 'life' : formatDuration(perMs), window].join('/');
     if (limits.some((other) => other.id === id)) {
       report.refuse(at, 'an earlier limit counts the same; one of them says nothing');
@@ -304,7 +306,7 @@ function loadGuards(rule: RuleDocument, path: YamlPath, context: RuleContext): L
   return guards;
 }
 
-/** Operations that nobody can be asked about: they sign nothing, open nothing, and some run without the token. */
+/** Operations that cannot have a quorum: they neither sign nor decrypt, and some do not use the token. */
 const NEEDS_NOBODY = operationsReturning('verdict', 'random');
 
 function loadQuorum(
@@ -345,7 +347,7 @@ function isTyped(operation: Operation): boolean {
   return (TYPED_OPERATIONS as readonly Operation[]).includes(operation);
 }
 
-/** Until when a rule is on probation. It refuses nothing, so it must be about one workload, one key, and not for long. */
+/** Returns the end of a rule's dry run. Because a dry run denies nothing, it must be short and use no wildcards. */
 function loadObservation(
   rule: RuleDocument,
   path: YamlPath,

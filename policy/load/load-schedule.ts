@@ -1,4 +1,4 @@
-/** When a rule is open, as people write it. */
+/** Loads and validates the time-related fields of a rule. */
 
 import { parseDuration } from '../names/duration.ts';
 import { parseInstant } from '../names/instant.ts';
@@ -104,10 +104,10 @@ export function loadWindow(
   };
 }
 
-/** The least `freshness`: a view is up to half a second old while all is well. */
+/** The minimum `freshness`. A healthy local replica can be up to half a second old. */
 export const MIN_FRESHNESS_MS = 1000;
 
-/** `freshness` in milliseconds. */
+/** Returns `freshness` in milliseconds. */
 export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule.freshness === undefined) return undefined;
   const milliseconds = parseDuration(rule.freshness) ?? 0;
@@ -116,7 +116,7 @@ export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report
   return milliseconds;
 }
 
-/** `dormant-after` in milliseconds. */
+/** Returns `dormant-after` in milliseconds. */
 export function loadDormancy(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule['dormant-after'] === undefined) return undefined;
   const milliseconds = parseDuration(rule['dormant-after']) ?? 0;

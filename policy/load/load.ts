@@ -1,6 +1,5 @@
 /**
- * From the bytes of a policy file to rules that can be decided with: everything that is refused or warned about at
- * load is found here, all at once and each where it stands.
+ * Loads a policy file into validated rules. It collects errors and warnings in one pass, each with its source position.
  */
 
 import type { CertificateProfile } from '../decision.ts';
@@ -40,16 +39,16 @@ import { type LoadedRule, loadRule, type RuleContext } from './load-rule.ts';
 import { loadDates } from './load-schedule.ts';
 
 export interface PolicyOptions extends KnownNames, PolicyFileNames {
-  /** SPIFFE IDs from lastmile.yaml: each may call all of Admin and Audit. */
+  /** The administrators' SPIFFE IDs from lastmile.yaml. Each may call every Admin and Audit method. */
   readonly administrators?: readonly string[] | undefined;
   /**
-   * Milliseconds of the Unix epoch. With it, a policy is taken up now: rules whose time has passed are warned about,
-   * and what may only be observed for a while is refused when its end is past or far.
+   * The current time in Unix milliseconds. If set, expired rules cause a warning, and a dry run that has ended or ends
+   * too far ahead is an error.
    */
   readonly now?: number | undefined;
   /**
-   * It is in force already: what an older version took, and this one would not take up any more, is tolerated, so that
-   * nobody stands still for an upgrade.
+   * True if the policy is already active. Errors that earlier versions accepted are then tolerated, so that an upgrade
+   * causes no outage.
    */
   readonly isInForce?: boolean | undefined;
 }
@@ -59,39 +58,38 @@ interface LoadedWeight {
   readonly weight: number;
 }
 
-/** Plain data: it crosses threads. */
+/** A validated policy, as plain data that can cross threads. */
 export interface LoadedPolicy {
   readonly issues: readonly SourceIssue[];
   readonly warnings: readonly SourceIssue[];
-  /** What would be refused were it not in force already. */
+  /** Errors that were tolerated because the policy is already active. */
   readonly tolerated: readonly SourceIssue[];
   readonly rules: readonly LoadedRule[];
   readonly roles: readonly LoadedRole[];
   readonly weights: readonly LoadedWeight[];
   readonly certificateProfiles: readonly CertificateProfile[];
   readonly approvers: readonly Approver[];
-  /** Names to ids of approvers. */
+  /** Maps each group name to its approver ids. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
   readonly governance: Governance | undefined;
   readonly lifecycle: readonly LoadedLifecycleRule[];
   readonly keys: readonly LoadedKeyTerms[];
   readonly tenants: readonly Tenant[];
-  /** `owner` of the rules that have one, by their ids. */
+  /** Maps rule ids to `owner`, for the rules that set it. */
   readonly ruleOwners: ReadonlyMap<string, string>;
-  /** Milliseconds. */
   readonly maxClockDoubtMs: number;
 }
 
-/** Ten thousand rules with a window, limits and a condition each. */
+/** Enough for ten thousand rules, each with a window, limits and a condition. */
 export const MAX_POLICY_BYTES = 8 * 1024 * 1024;
 const MEMO_EXPRESSIONS = 64;
 
-/** Never throws for anything the bytes hold. Rules and roles are empty when there are issues. */
+/** Loads a policy. It never throws for bad input: the result then has `issues`, and no rules or roles. */
 export function loadPolicy(bytes: Uint8Array, options: PolicyOptions = {}): LoadedPolicy {
   return loadComposed(composePolicy(bytes, options, MAX_POLICY_BYTES), options);
 }
 
-/** The same of what `composePolicy` made of the file, for who needs its text's own values as well. */
+/** Loads the result of `composePolicy`, for callers that also need the document as written. */
 export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = {}): LoadedPolicy {
   const refused = (issues: readonly SourceIssue[]): LoadedPolicy => ({
     issues,
@@ -128,7 +126,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
   });
   const people = new People(document, report);
   const calendars = loadCalendars(document.calendars, report);
-  // Conditions are checked against the names of profiles, and mistakes list them: each part has its own alone.
+  // Give the platform and each tenant only their own profile ids, because errors in conditions list them.
   const contextOf = (tenant: Tenant | undefined): RuleContext => ({
     people,
     sources: options.evidenceSources,
@@ -145,7 +143,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
   const rules = document.rules.map((rule, i) =>
     compactor.compact(loadRule(rule, i, contexts.get(tenantOf(rule.id)) ?? context)),
   );
-  // Of tenants' owners, those whom a rule of this id can be about.
+  // Returns the identities that may call a method. A tenant's owners count only for that tenant's rules.
   const callers = (method: string, rule = ''): readonly Pattern[] =>
     roles.flatMap(({ members, methods, tenant }) =>
       (tenant === undefined || isIdOf(tenant, rule)) && methods.some((one) => roleMethodMatches(one, method))
@@ -243,7 +241,10 @@ function loadGovernance(
   return { approvals, groups, withinMs, methods };
 }
 
-/** Operators have a SPIFFE ID each; an approver whose own is not known may be one of them and approve a proposal of theirs. */
+/**
+ * Warns about approvers without a known SPIFFE ID. Such an approver could also be an operator and approve their own
+ * proposal.
+ */
 function warnOfUnmapped(people: People, groups: readonly string[], path: YamlPath, report: Report): void {
   const unmapped = people.unmapped(groups);
   if (unmapped.length > 0) {
@@ -275,10 +276,7 @@ function checkIds({ roles, rules, lifecycle, keys }: PolicyDocument, report: Rep
   for (const [i, terms] of keys.entries()) note(terms.id, ['keys', i, 'id'], `keys[${i}]`);
 }
 
-/**
- * A rule on probation refuses nothing: next to a rule with a quorum it would let pass what people have to agree to, next
- * to one with guards what may not be signed twice.
- */
+/** Rejects a dry-run rule that overlaps a rule with a quorum or guards. It denies nothing, so it would bypass them. */
 function checkTrials(rules: readonly LoadedRule[], report: Report): void {
   const strict = new PatternIndex();
   for (const { index, keys, dynamic } of rules) {
@@ -287,7 +285,7 @@ function checkTrials(rules: readonly LoadedRule[], report: Report): void {
   }
   for (const trial of rules) {
     if (trial.dynamic?.observeUntil === undefined) continue;
-    // Without wildcards, so that a key is the name of one.
+    // Dry-run rules have no wildcards, so each pattern is a key name.
     const near = trial.keys.flatMap((key) => [...strict.find(key.segments)]);
     const rule = near.map((index) => rules[index]).find((other) => other && rulesOverlap(trial, other));
     if (rule !== undefined) {

@@ -1,19 +1,18 @@
-/** A policy file as people wrote it, beside what was loaded of it. */
+/** Loads a policy together with its document as written, for comparing policies. */
 
 import { composePolicy } from '../tenants/compose.ts';
 import { type LoadedPolicy, loadComposed, MAX_POLICY_BYTES, type PolicyOptions } from './load.ts';
 
-/** The values of a policy file, as people wrote them. */
+/** The parsed YAML of a policy, without defaults. */
 export type PolicyDocument = Readonly<Record<string, unknown>>;
 
-/** A policy file as it was written, beside what was loaded of it. */
 export interface PolicyText {
   readonly loaded: LoadedPolicy;
-  /** Its values; empty when it could not be read. */
+  /** Empty if the file could not be parsed. */
   readonly document: PolicyDocument;
 }
 
-/** Never throws for anything the bytes hold: `loaded.issues` has what is wrong. */
+/** Never throws for bad input; errors are in `loaded.issues`. */
 export function readPolicyText(bytes: Uint8Array, options: PolicyOptions = {}): PolicyText {
   const composed = composePolicy(bytes, options, MAX_POLICY_BYTES);
   return { loaded: loadComposed(composed, options), document: composed.ok ? composed.written : {} };
