@@ -189,7 +189,7 @@ export interface MethodDecision extends Decision {
 
 /** The reason that operators see when `takesRawSigning` denies a request. */
 export const RAW_REFUSED =
-  'a rule for typed signing names the key, which then signs bare bytes only where its catalog entry says so';
+  'a typed signing rule names this key, so it refuses raw signing unless it was created with --raw-signing';
 
 /** Settings for publishing public keys to verifiers that are not Lastmile clients. */
 export interface Publication {

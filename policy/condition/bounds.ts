@@ -80,7 +80,7 @@ export interface Uses {
 export function bindExpression(root: ASTNode): Uses {
   const uses: Uses = { now: false };
   const { cost } = measure(root, 0, uses);
-  if (cost > MAX_COST) throw new BoundsError(0, 'could take too long: there is too much inside of loops');
+  if (cost > MAX_COST) throw new BoundsError(0, 'could take too long to evaluate; do less work inside loops');
   return uses;
 }
 
@@ -99,7 +99,11 @@ function measure(node: ASTNode, depth: number, uses: Uses): Measure {
     case '.':
       return sum([node.args[0]], 2);
     case '[]':
-      if (isRequest(node.args[0])) throw new BoundsError(node.pos, 'write `request.` and a name');
+      if (isRequest(node.args[0]))
+        throw new BoundsError(
+          node.pos,
+          '`request` cannot be indexed; write `request.` followed by a field name',
+        );
       return sum(node.args, 2);
     case 'list':
       return { ...sum(node.args, 1), length: node.args.length };
@@ -141,7 +145,7 @@ function measure(node: ASTNode, depth: number, uses: Uses): Measure {
       return callCost(node.args[0], node.args[1], node.pos, sum);
     case 'rcall': {
       const [name, receiver, args] = node.args;
-      if (COMPREHENSIONS.has(name)) return loop(inner(receiver), args, depth, uses, node.pos, name);
+      if (COMPREHENSIONS.has(name)) return loopCost(inner(receiver), args, depth, uses, node.pos, name);
       return methodCost(name, receiver, args, node.pos, sum);
     }
     default:
@@ -151,7 +155,7 @@ function measure(node: ASTNode, depth: number, uses: Uses): Measure {
 
 type Sum = (children: readonly ASTNode[], own: number) => Measure;
 
-function loop(
+function loopCost(
   range: Measure,
   args: readonly ASTNode[],
   depth: number,
@@ -160,7 +164,7 @@ function loop(
   name: string,
 ): Measure {
   if (depth + 1 > MAX_COMPREHENSION_DEPTH) {
-    throw new BoundsError(offset, `loops stand more than ${MAX_COMPREHENSION_DEPTH} deep in each other`);
+    throw new BoundsError(offset, `loops are nested more than ${MAX_COMPREHENSION_DEPTH} deep`);
   }
   const body = args.slice(1).reduce((total, child) => total + measure(child, depth + 1, uses).cost, 2);
   const isList = name === 'map' || name === 'filter';
@@ -169,18 +173,21 @@ function loop(
 
 function callCost(name: string, args: readonly ASTNode[], offset: number, sum: Sum): Measure {
   const own = FUNCTIONS.get(name);
-  if (own === undefined) throw new BoundsError(offset, `there is no function \`${name}\``);
+  if (own === undefined) throw new BoundsError(offset, `unknown function \`${name}\``);
   if (name === 'timestamp' || name === 'duration') {
     const text = args[0]?.op === 'value' ? args[0].args : undefined;
     const isNumber = name === 'timestamp' && typeof text === 'bigint';
     if (typeof text !== 'string' && !isNumber) {
-      throw new BoundsError(offset, `${name}() takes a text that stands there, not one that is computed`);
+      throw new BoundsError(offset, `${name}() requires a string literal, not a computed value`);
     }
     if (name === 'timestamp' && typeof text === 'string' && parseInstant(text) === undefined) {
-      throw new BoundsError(offset, 'timestamp() takes a text such as "2026-12-24T12:00:00Z"');
+      throw new BoundsError(offset, 'timestamp() requires a string such as "2026-12-24T12:00:00Z"');
     }
     if (name === 'duration' && typeof text === 'string' && !CEL_DURATION.test(text)) {
-      throw new BoundsError(offset, 'duration() takes a text such as "15m", "720h" or "1h30m", without days');
+      throw new BoundsError(
+        offset,
+        'duration() requires a string such as "15m", "720h" or "1h30m"; days are not supported',
+      );
     }
   }
   return sum(args, own);
@@ -194,9 +201,12 @@ function methodCost(
   sum: Sum,
 ): Measure {
   const own = METHODS.get(name);
-  if (own === undefined) throw new BoundsError(offset, `there is no method \`${name}\``);
+  if (own === undefined) throw new BoundsError(offset, `unknown method \`${name}\``);
   if (args.length > 0 && WITHOUT_ARGUMENTS.test(name)) {
-    throw new BoundsError(offset, `${name}() takes nothing: it is UTC; for other zones there are windows`);
+    throw new BoundsError(
+      offset,
+      `${name}() takes no arguments; times are in UTC, so use \`windows\` for other time zones`,
+    );
   }
   const total = sum([receiver, ...args], own);
   if (name === 'matches') bindPattern(args[0], offset);
@@ -206,7 +216,7 @@ function methodCost(
 function bindPattern(argument: ASTNode | undefined, offset: number): void {
   const pattern = argument?.op === 'value' ? argument.args : undefined;
   if (argument === undefined || typeof pattern !== 'string') {
-    throw new BoundsError(offset, 'matches() takes a pattern that stands there, not one that is computed');
+    throw new BoundsError(offset, 'matches() requires a string literal, not a computed pattern');
   }
   if (pattern.length > MAX_PATTERN_LENGTH) {
     throw new BoundsError(argument.pos, `the pattern is longer than ${MAX_PATTERN_LENGTH} characters`);
@@ -214,13 +224,13 @@ function bindPattern(argument: ASTNode | undefined, offset: number): void {
   try {
     const linear = new LinearPattern(pattern);
     if (linear.programSize > MAX_PATTERN_PROGRAM) {
-      throw new BoundsError(argument.pos, 'the pattern is too large once its repetitions are written out');
+      throw new BoundsError(argument.pos, 'the pattern is too large after its repetitions are expanded');
     }
     // Mutating the node is safe: it was parsed for this expression only and has not been checked yet.
     (argument as { args: unknown }).args = linear;
   } catch (error) {
     if (!(error instanceof RE2JSException)) throw error;
-    throw new BoundsError(argument.pos, `the pattern is none of RE2: ${error.message}`);
+    throw new BoundsError(argument.pos, `the pattern is not valid RE2: ${error.message}`);
   }
 }
 

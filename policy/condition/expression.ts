@@ -61,7 +61,7 @@ const environment: Environment = makeEnvironment();
 const Duration = environment.evaluate('duration("1s")').constructor as new (seconds: bigint) => object;
 
 function makeEnvironment(): Environment {
-  const made = new Environment({
+  const env = new Environment({
     unlistedVariablesAreDyn: false,
     limits: { maxAstNodes: 512, maxDepth: 32, maxListElements: 256, maxMapEntries: 64, maxCallArguments: 3 },
   })
@@ -113,13 +113,13 @@ function makeEnvironment(): Environment {
     [DURATION, 'int'],
     ['int', DURATION],
   ]) {
-    made
+    env
       .registerOperator(`${left} < ${right}: bool`, (a, b) => seconds(a) < seconds(b))
       .registerOperator(`${left} <= ${right}: bool`, (a, b) => seconds(a) <= seconds(b))
       .registerOperator(`${left} > ${right}: bool`, (a, b) => seconds(a) > seconds(b))
       .registerOperator(`${left} >= ${right}: bool`, (a, b) => seconds(a) >= seconds(b));
   }
-  return made;
+  return env;
 }
 
 /**
@@ -143,19 +143,19 @@ export function compileExpression(
     parsed = environment.parse(text);
     uses = bindExpression(parsed.ast as ASTNode);
     const { valid, type, error } = parsed.check();
-    if (!valid || type === undefined) return refusal(error);
+    if (!valid || type === undefined) return compileFailure(error);
     if (!RESULT_TYPES[kind].includes(type)) {
-      return { ok: false, message: `is ${article(type)}, where ${EXPECTED[kind]} is needed`, offset: 0 };
+      return { ok: false, message: `is ${describeType(type)}, but must be ${EXPECTED[kind]}`, offset: 0 };
     }
     if (context !== undefined) {
       // Parse again: binding and the library's type checker have modified the first tree.
       const { shape, warnings } = checkFacts(environment.parse(text).ast as ASTNode, text, context);
       if (!RESULT_KINDS[kind].includes(shape.kind))
-        throw new FactError(0, `is ${nameOf(shape)}, where ${EXPECTED[kind]} is needed`);
+        throw new FactError(0, `is ${nameOf(shape)}, but must be ${EXPECTED[kind]}`);
       found = warnings;
     }
   } catch (error) {
-    return refusal(error);
+    return compileFailure(error);
   }
   return { ok: true, expression: new CelExpression(text, kind, parsed, uses), warnings: found };
 }
@@ -171,24 +171,25 @@ const RESULT_KINDS: { readonly [kind in ExpressionKind]: readonly Shape['kind'][
   unique: ['text', 'whole', 'unknown'],
 };
 const EXPECTED: { readonly [kind in ExpressionKind]: string } = {
-  condition: 'true or false',
-  monotonic: 'a whole number',
-  unique: 'a text or a whole number',
+  condition: 'a boolean',
+  monotonic: 'an integer',
+  unique: 'a string or an integer',
 };
 
-function article(type: string): string {
-  return type === 'int' ? 'a whole number' : `of the type ${type}`;
+function describeType(type: string): string {
+  return type === 'int' ? 'an integer' : `of type ${type}`;
 }
 
 // The library can also throw untyped errors on bad input. Report those as an invalid expression.
-function refusal(error: unknown): CompiledExpression {
+function compileFailure(error: unknown): CompiledExpression {
   if (error instanceof FactError)
-    return { ok: false, message: plain(error.message), offset: error.offset, isAboutFacts: true };
-  if (error instanceof BoundsError) return { ok: false, message: plain(error.message), offset: error.offset };
+    return { ok: false, message: sanitizeMessage(error.message), offset: error.offset, isAboutFacts: true };
+  if (error instanceof BoundsError)
+    return { ok: false, message: sanitizeMessage(error.message), offset: error.offset };
   if (error instanceof ParseError || error instanceof CelTypeError || error instanceof EvaluationError) {
-    return { ok: false, message: plain(error.summary), offset: error.range?.start ?? 0 };
+    return { ok: false, message: sanitizeMessage(error.summary), offset: error.range?.start ?? 0 };
   }
-  return { ok: false, message: 'is not understood', offset: 0 };
+  return { ok: false, message: 'is not valid CEL', offset: 0 };
 }
 
 class CelExpression implements Expression {
@@ -205,7 +206,8 @@ class CelExpression implements Expression {
   }
 
   evaluate(activation: Activation): Evaluation {
-    if (this.usesNow && !activation.isNowKnown) return { ok: false, message: 'the clock is in doubt' };
+    if (this.usesNow && !activation.isNowKnown)
+      return { ok: false, message: 'the clock uncertainty is too high' };
     // A caller can make every iteration of a loop throw. Capturing the unused stack traces takes half of the worst-case
     // time, so disable them. Evaluation is synchronous, so no other code is affected.
     const { stackTraceLimit } = Error;
@@ -215,7 +217,7 @@ class CelExpression implements Expression {
       beginPatternSteps();
       value = this.#run(activation);
     } catch (error) {
-      return { ok: false, message: failure(error) };
+      return { ok: false, message: evaluationErrorMessage(error) };
     } finally {
       Error.stackTraceLimit = stackTraceLimit;
     }
@@ -235,10 +237,10 @@ class CelExpression implements Expression {
         if (typeof value === 'bigint') return { ok: true, value: String(value) };
         if (typeof value === 'string') {
           if (value.length > MAX_UNIQUE_LENGTH) {
-            return { ok: false, message: `the text is longer than ${MAX_UNIQUE_LENGTH} characters` };
+            return { ok: false, message: `the string is longer than ${MAX_UNIQUE_LENGTH} characters` };
           }
           // Otherwise all requests that leave the field empty would share one value.
-          if (value === '') return { ok: false, message: 'the text is empty' };
+          if (value === '') return { ok: false, message: 'the string is empty' };
           return { ok: true, value };
         }
         break;
@@ -249,14 +251,15 @@ class CelExpression implements Expression {
   }
 }
 
-function failure(error: unknown): string {
-  if (error instanceof EvaluationError || error instanceof CelTypeError) return plain(error.summary);
+function evaluationErrorMessage(error: unknown): string {
+  if (error instanceof EvaluationError || error instanceof CelTypeError)
+    return sanitizeMessage(error.summary);
   if (error instanceof FactsError || error instanceof PatternStepsError) return error.message;
-  return 'it cannot be computed';
+  return 'the expression cannot be evaluated';
 }
 
 // Messages quote requests and policy text and are shown in terminals, so strip control characters and truncate.
-function plain(message: string): string {
+function sanitizeMessage(message: string): string {
   const safe = message.replace(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, '?');
   return safe.length > MAX_MESSAGE_LENGTH ? `${safe.slice(0, MAX_MESSAGE_LENGTH)}…` : safe;
 }

@@ -75,10 +75,10 @@ const CONVERSIONS: { readonly [name: string]: Shape } = {
 
 class FactCheck {
   readonly warnings: FactWarning[] = [];
-  readonly #words: FactWording;
+  readonly #messages: FactWording;
 
   constructor(source: string) {
-    this.#words = new FactWording(source);
+    this.#messages = new FactWording(source);
   }
 
   shapeOf(node: ASTNode, scope: Scope): Shape {
@@ -97,17 +97,16 @@ class FactCheck {
         return this.#map(node.args, scope);
       case '?:': {
         const [condition, yes, no] = node.args;
-        this.#mustBe(condition, this.shapeOf(condition, scope), ['bool'], 'true or false');
+        this.#mustBe(condition, this.shapeOf(condition, scope), ['bool'], 'a boolean');
         const [one, other] = [this.shapeOf(yes, scope), this.shapeOf(no, scope)];
         return one.kind === other.kind && one.kind !== 'record' ? one : UNKNOWN;
       }
       case '||':
       case '&&':
-        for (const side of node.args)
-          this.#mustBe(side, this.shapeOf(side, scope), ['bool'], 'true or false');
+        for (const side of node.args) this.#mustBe(side, this.shapeOf(side, scope), ['bool'], 'a boolean');
         return BOOL;
       case '!_':
-        this.#mustBe(node.args, this.shapeOf(node.args, scope), ['bool'], 'true or false');
+        this.#mustBe(node.args, this.shapeOf(node.args, scope), ['bool'], 'a boolean');
         return BOOL;
       case '-_':
         return this.#mustBe(node.args, this.shapeOf(node.args, scope), ['whole', 'number'], 'a number');
@@ -140,7 +139,7 @@ class FactCheck {
     const shape = this.shapeOf(object, scope);
     if (shape.kind === 'unknown') return UNKNOWN;
     if (shape.kind !== 'record')
-      throw this.#wrong(node, `${this.#words.named(object, shape)}, which has nothing called \`${name}\``);
+      throw this.#error(node, `${this.#messages.named(object, shape)}, which has no field \`${name}\``);
     return this.#field(node, object, shape, name);
   }
 
@@ -156,9 +155,9 @@ class FactCheck {
       absent !== undefined
         ? `it ${absent}`
         : nearest === undefined
-          ? `there is ${known.join(', ')}`
+          ? `its fields are ${known.join(', ')}`
           : `did you mean \`${nearest}\`?`;
-    throw this.#wrong(node, `\`${this.#words.text(object)}\` never has \`${name}\`: ${why}`);
+    throw this.#error(node, `\`${this.#messages.text(object)}\` has no field \`${name}\`: ${why}`);
   }
 
   #index(node: ASTNode, object: ASTNode, key: ASTNode, scope: Scope): Shape {
@@ -169,15 +168,15 @@ class FactCheck {
         return UNKNOWN;
       case 'list':
       case 'literal-list':
-        this.#mustBe(key, index, ['whole'], 'a whole number, as the place in a list');
+        this.#mustBe(key, index, ['whole'], 'an integer index');
         return shape.kind === 'list' ? shape.of : UNKNOWN;
       case 'record': {
-        this.#mustBe(key, index, ['text'], 'a text, as a name');
+        this.#mustBe(key, index, ['text'], 'a string key');
         const name = key.op === 'value' ? key.args : undefined;
         return typeof name === 'string' ? this.#field(node, object, shape, name) : UNKNOWN;
       }
       default:
-        throw this.#wrong(node, `${this.#words.named(object, shape)}, which has no parts`);
+        throw this.#error(node, `${this.#messages.named(object, shape)}, which cannot be indexed`);
     }
   }
 
@@ -198,11 +197,11 @@ class FactCheck {
     const [a, b] = [this.shapeOf(left, scope), this.shapeOf(right, scope)];
     const obstacle = mismatch(a, b);
     if (obstacle === undefined) {
-      this.#warnOfOthers([left, a], [right, b]);
+      this.#warnOfImpossibleValue([left, a], [right, b]);
       return BOOL;
     }
     const always = op === '==' ? 'is never equal to' : 'is always unequal to';
-    throw this.#wrong(left, this.#words.comparison(op, always, [left, a], [right, b], obstacle));
+    throw this.#error(left, this.#messages.comparison(op, always, [left, a], [right, b], obstacle));
   }
 
   #membership(value: ASTNode, list: ASTNode, scope: Scope): Shape {
@@ -213,10 +212,10 @@ class FactCheck {
       case 'list': {
         const obstacle = mismatch(a, b.of);
         if (obstacle === undefined) return BOOL;
-        const what = typeof obstacle === 'string' ? obstacle : `${wordsOf(b.of)} are in it`;
-        throw this.#wrong(
+        const what = typeof obstacle === 'string' ? obstacle : `it contains ${wordsOf(b.of)}`;
+        throw this.#error(
           value,
-          `${this.#words.named(value, a)}, and is never in \`${this.#words.text(list)}\`: ${what}`,
+          `${this.#messages.named(value, a)}, and is never in \`${this.#messages.text(list)}\`: ${what}`,
         );
       }
       case 'literal-list': {
@@ -225,32 +224,34 @@ class FactCheck {
           const obstacle = mismatch(a, item);
           const node = nodes[i] ?? list;
           if (obstacle === undefined) {
-            this.#warnOfOthers([value, a], [node, item]);
+            this.#warnOfImpossibleValue([value, a], [node, item]);
             continue;
           }
-          throw this.#wrong(
+          throw this.#error(
             node,
-            this.#words.comparison('==', 'is never equal to', [value, a], [node, item], obstacle),
+            this.#messages.comparison('==', 'is never equal to', [value, a], [node, item], obstacle),
           );
         }
         return BOOL;
       }
       case 'record': {
-        this.#mustBe(value, a, ['text'], 'a text, as a name');
+        this.#mustBe(value, a, ['text'], 'a string key');
         const name = value.op === 'value' ? value.args : undefined;
         if (typeof name === 'string') this.#field(value, list, b, name);
         return BOOL;
       }
       default:
-        throw this.#wrong(
+        throw this.#error(
           list,
-          `${this.#words.named(list, b)}, and nothing is in it${this.#containsHint(value, list, b)}`,
+          `${this.#messages.named(list, b)}, but \`in\` requires a list or a map${this.#containsHint(value, list, b)}`,
         );
     }
   }
 
   /** Warns about a comparison with a valid enumerated value that cannot occur for the rule's operations. */
-  #warnOfOthers(...[one, other]: readonly [readonly [ASTNode, Shape], readonly [ASTNode, Shape]]): void {
+  #warnOfImpossibleValue(
+    ...[one, other]: readonly [readonly [ASTNode, Shape], readonly [ASTNode, Shape]]
+  ): void {
     for (const [[fact, a], [, b]] of [
       [one, other],
       [other, one],
@@ -261,14 +262,14 @@ class FactCheck {
       if (a.possible.includes(word)) continue;
       this.warnings.push({
         offset: fact.start,
-        message: `\`${this.#words.text(fact)}\` is never "${word}" for the operations of the rule`,
+        message: `\`${this.#messages.text(fact)}\` is never "${word}" for the operations of the rule`,
       });
     }
   }
 
   #containsHint(value: ASTNode, list: ASTNode, { kind }: Shape): string {
     return kind === 'text'
-      ? `: write \`${this.#words.text(list)}.contains(${this.#words.text(value)})\``
+      ? `: write \`${this.#messages.text(list)}.contains(${this.#messages.text(value)})\``
       : '';
   }
 
@@ -279,9 +280,9 @@ class FactCheck {
     // A duration may be compared with seconds.
     const isSeconds = (x === 'duration' && b.kind === 'whole') || (y === 'duration' && a.kind === 'whole');
     if (x !== undefined && (x === y || isSeconds)) return BOOL;
-    throw this.#wrong(
+    throw this.#error(
       left,
-      this.#words.comparison(op, 'cannot be compared with', [left, a], [right, b], undefined),
+      this.#messages.comparison(op, 'cannot be compared with', [left, a], [right, b], undefined),
     );
   }
 
@@ -291,10 +292,10 @@ class FactCheck {
     const result = resultOf(op, a, b);
     if (result !== undefined) return result;
     const kinds = [a.kind, b.kind].sort().join();
-    const hint = kinds === 'number,whole' ? `: make both of one kind, with \`double()\`` : '';
-    throw this.#wrong(
+    const hint = kinds === 'number,whole' ? ': convert the integer with `double()`' : '';
+    throw this.#error(
       left,
-      `${this.#words.named(left, a)}, and \`${op}\` cannot join it with ${this.#words.operand(right, b)}: it is an error for every request${hint}`,
+      `${this.#messages.named(left, a)}, and \`${op}\` cannot combine it with ${this.#messages.operand(right, b)}${hint}`,
     );
   }
 
@@ -313,25 +314,25 @@ class FactCheck {
         receiver,
         shape,
         ['text', 'list', 'literal-list', 'record', 'bytes'],
-        'something that has a size',
+        'a string, list, map or bytes',
       );
       return WHOLE;
     }
     if (/^get[A-Z]/.test(name)) {
-      this.#mustBe(receiver, shape, ['timestamp', 'duration'], 'a moment');
+      this.#mustBe(receiver, shape, ['timestamp', 'duration'], 'a timestamp');
       return WHOLE;
     }
     const result = Object.hasOwn(TEXT_METHODS, name) ? TEXT_METHODS[name] : undefined;
     if (result === undefined || shape.kind === 'unknown') return result ?? UNKNOWN;
     if (shape.kind === 'list' || shape.kind === 'literal-list') {
-      const each = `x.${name}(${args.map((arg) => this.#words.text(arg)).join(', ')})`;
-      throw this.#wrong(
+      const each = `x.${name}(${args.map((arg) => this.#messages.text(arg)).join(', ')})`;
+      throw this.#error(
         receiver,
-        `${this.#words.named(receiver, shape)}, which has no ${name}(): write \`${this.#words.text(receiver)}.exists(x, ${each})\`, or \`all\``,
+        `${this.#messages.named(receiver, shape)}, which has no ${name}(): write \`${this.#messages.text(receiver)}.exists(x, ${each})\`, or \`all\``,
       );
     }
-    this.#mustBe(receiver, shape, ['text'], 'a text');
-    if (shape.kind === 'text' && shape.isAddress === true) this.#notMapped(name, receiver, args);
+    this.#mustBe(receiver, shape, ['text'], 'a string');
+    if (shape.kind === 'text' && shape.isAddress === true) this.#rejectMappedAddress(name, receiver, args);
     return result;
   }
 
@@ -339,34 +340,37 @@ class FactCheck {
    * Rejects IPv4-mapped IPv6 literals. Listeners on `[::]` once reported IPv4 peers in that form, and rules relied on
    * it.
    */
-  #notMapped(method: string, receiver: ASTNode, [arg]: readonly ASTNode[]): void {
+  #rejectMappedAddress(method: string, receiver: ASTNode, [arg]: readonly ASTNode[]): void {
     const mapped =
       arg?.op === 'value' && typeof arg.args === 'string' ? /^::ffff:(.*)$/i.exec(arg.args) : null;
     if (mapped === null) return;
     const form = `${method}(${JSON.stringify(mapped[1])})`;
-    throw this.#wrong(receiver, `an IPv4 address is written with dots alone: write \`${form}\``);
+    throw this.#error(receiver, `IPv4 addresses have no \`::ffff:\` prefix: write \`${form}\``);
   }
 
   #loop(name: string, range: ASTNode, shape: Shape, args: readonly ASTNode[], scope: Scope): Shape {
     const [variable, ...bodies] = args;
     const item = itemOf(shape);
     if (item === undefined)
-      throw this.#wrong(range, `${this.#words.named(range, shape)}, and ${name}() is for lists and maps`);
+      throw this.#error(
+        range,
+        `${this.#messages.named(range, shape)}, but ${name}() requires a list or a map`,
+      );
     const inner = new Map(scope).set(variable?.op === 'id' ? variable.args : '', item);
     const shapes = bodies.map((body) => this.shapeOf(body, inner));
     const [predicate] = bodies;
     if (name !== 'map' && predicate !== undefined)
-      this.#mustBe(predicate, shapes[0] ?? UNKNOWN, ['bool'], 'true or false');
+      this.#mustBe(predicate, shapes[0] ?? UNKNOWN, ['bool'], 'a boolean');
     if (name === 'map') return { kind: 'list', of: shapes.at(-1) ?? UNKNOWN };
     return name === 'filter' ? { kind: 'list', of: item } : BOOL;
   }
 
   #mustBe(node: ASTNode, shape: Shape, kinds: readonly Shape['kind'][], needed: string): Shape {
     if (shape.kind === 'unknown' || kinds.includes(shape.kind)) return shape;
-    throw this.#wrong(node, `${this.#words.named(node, shape)}, where ${needed} is needed`);
+    throw this.#error(node, `${this.#messages.named(node, shape)}, but must be ${needed}`);
   }
 
-  #wrong(node: ASTNode, message: string): FactError {
+  #error(node: ASTNode, message: string): FactError {
     return new FactError(node.start, message);
   }
 }

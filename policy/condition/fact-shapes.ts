@@ -86,13 +86,13 @@ export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
           { typ: TEXT },
           {
             absent: {
-              alg: 'follows from the key: look at `request.algorithm`',
-              kid: 'follows from the key that signs',
+              alg: 'is determined by the key; use `request.algorithm`',
+              kid: 'is determined by the signing key',
             },
           },
         ),
       },
-      { rest: UNKNOWN, absent: { jti: 'is drawn when the rules have decided' } },
+      { rest: UNKNOWN, absent: { jti: 'is generated after the policy decision' } },
     ),
     x509: record(
       {
@@ -118,8 +118,8 @@ export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
       },
       {
         absent: {
-          issuer: 'follows from the profile: look at `request.x509.profile`',
-          serial: 'is drawn when the rules have decided',
+          issuer: 'is determined by the profile; use `request.x509.profile`',
+          serial: 'is generated after the policy decision',
         },
       },
     ),
@@ -168,7 +168,7 @@ export function variableShapes({
       type,
       shape,
       isThere,
-      why: `is only there for \`${operation}\`, which is none of the operations`,
+      why: `exists only for \`${operation}\`, which is not in the rule's \`operations\``,
     };
   });
   const named = { id: TEXT, trustDomain: TEXT, path: TEXTS };

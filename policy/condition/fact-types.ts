@@ -23,23 +23,23 @@ export function literal(value: unknown): Shape {
 }
 
 const NAMES: { readonly [kind in Shape['kind']]: string } = {
-  text: 'a text',
+  text: 'a string',
   list: 'a list',
   'literal-list': 'a list',
-  record: 'a map of names',
-  whole: 'a whole number',
+  record: 'a map',
+  whole: 'an integer',
   number: 'a number',
-  bool: 'true or false',
+  bool: 'a boolean',
   duration: 'a duration',
-  timestamp: 'a moment',
+  timestamp: 'a timestamp',
   bytes: 'bytes',
   null: 'null',
-  unknown: 'of no known type',
+  unknown: 'of unknown type',
 };
 
 export function nameOf(shape: Shape): string {
   if (shape.kind !== 'list') return NAMES[shape.kind];
-  return shape.of.kind === 'text' ? 'a list of texts' : 'a list';
+  return shape.of.kind === 'text' ? 'a list of strings' : 'a list';
 }
 
 export function wordsOf(shape: Shape): string {
@@ -52,7 +52,7 @@ export function wordsOf(shape: Shape): string {
 export function mismatch(a: Shape, b: Shape): string | true | undefined {
   if (a.kind === 'unknown' || b.kind === 'unknown') return undefined;
   if (isNumber(a) && isNumber(b)) return undefined;
-  if (a.kind === 'text' && b.kind === 'text') return otherWord(a, b);
+  if (a.kind === 'text' && b.kind === 'text') return stringMismatch(a, b);
   if (isList(a) && isList(b)) return listMismatch(a, b);
   if (a.kind === 'record' && b.kind === 'record') return recordMismatch(a, b);
   return a.kind === b.kind ? undefined : true;
@@ -61,17 +61,18 @@ export function mismatch(a: Shape, b: Shape): string | true | undefined {
 /**
  * Checks a string literal against an enumerated value or an address. Two literals are not checked against each other.
  */
-function otherWord(a: TextShape, b: TextShape): string | undefined {
-  const [{ words: said }, { words: possible, isLiteral, isAddress }] = a.isLiteral === true ? [a, b] : [b, a];
-  const [word] = said ?? [];
+function stringMismatch(a: TextShape, b: TextShape): string | undefined {
+  const [{ words: literals }, { words: possible, isLiteral, isAddress }] =
+    a.isLiteral === true ? [a, b] : [b, a];
+  const [word] = literals ?? [];
   if (isAddress === true && word !== undefined && word !== '') {
     const meant = peerAddress(word);
-    if (meant === undefined) return 'it is one IP address, such as 10.0.0.7 or 2001:db8::1';
+    if (meant === undefined) return 'it is a single IP address, such as 10.0.0.7 or 2001:db8::1';
     return meant === word ? undefined : `write "${meant}"`;
   }
   if (word === undefined || possible === undefined || isLiteral === true || possible.includes(word))
     return undefined;
-  if (possible.length === 0) return 'there is none';
+  if (possible.length === 0) return 'the policy defines none';
   // Callers may use an algorithm's legacy name, but rules always see the current one.
   const meant = currentName(word) === word ? nearestName(word, possible) : currentName(word);
   const all = `it is one of ${possible.filter((one) => one !== '').join(', ')}`;
@@ -99,7 +100,7 @@ function recordMismatch(a: RecordShape, b: RecordShape): string | true | undefin
   return firstOf(
     Object.entries(written.fields).map(([name, shape]) => {
       const field = Object.hasOwn(facts.fields, name) ? facts.fields[name] : facts.rest;
-      return field === undefined ? `there is no \`${name}\`` : mismatch(shape, field);
+      return field === undefined ? `there is no field \`${name}\`` : mismatch(shape, field);
     }),
   );
 }

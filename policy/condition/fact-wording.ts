@@ -22,13 +22,14 @@ export class FactWording {
     if (typeof obstacle === 'string')
       return `\`${this.text(left)}\` ${how} \`${this.text(right)}\`: ${obstacle}`;
     const form =
-      this.#rightForm(op, [left, a], [right, b]) ?? this.#rightForm(turned(op), [right, b], [left, a]);
+      this.#suggestFix(op, [left, a], [right, b]) ??
+      this.#suggestFix(mirroredOperator(op), [right, b], [left, a]);
     const hint = form === undefined ? '' : `: write \`${form}\``;
     return `${this.named(left, a)}, and ${how} ${this.operand(right, b)}${hint}`;
   }
 
   /** Suggests the expression that the author probably meant. */
-  #rightForm(
+  #suggestFix(
     op: string,
     [fact, a]: readonly [ASTNode, Shape],
     [other, b]: readonly [ASTNode, Shape],
@@ -68,7 +69,7 @@ export class FactWording {
   }
 }
 
-function turned(op: string): string {
+function mirroredOperator(op: string): string {
   const opposite: { readonly [op: string]: string } = { '<': '>', '<=': '>=', '>': '<', '>=': '<=' };
   return opposite[op] ?? op;
 }

@@ -107,7 +107,7 @@ export class ConnectionFacts {
 }
 
 function boundedText(text: string): string {
-  if (text.length > MAX_FACT_STRING) throw new FactsError('the request holds a text that is too long');
+  if (text.length > MAX_FACT_STRING) throw new FactsError('the request contains a string that is too long');
   return text;
 }
 
@@ -123,7 +123,7 @@ class FactsCopy {
 
   #value(value: FactValue, depth: number): unknown {
     this.#values += 1;
-    if (this.#values > MAX_FACT_VALUES) throw new FactsError('the request holds too many values');
+    if (this.#values > MAX_FACT_VALUES) throw new FactsError('the request contains too many values');
     switch (typeof value) {
       case 'string':
         return this.#text(value);
@@ -136,7 +136,7 @@ class FactsCopy {
       case 'object':
         return this.#object(value, depth);
       default:
-        throw new FactsError('the request holds a value of an unknown kind');
+        throw new FactsError('the request contains a value of an unsupported type');
     }
   }
 
@@ -150,19 +150,19 @@ class FactsCopy {
     }
     const prototype: unknown = Object.getPrototypeOf(value);
     if (prototype !== Object.prototype && prototype !== null) {
-      throw new FactsError('the request holds a value of an unknown kind');
+      throw new FactsError('the request contains a value of an unsupported type');
     }
     return this.map(value as { readonly [name: string]: FactValue }, depth);
   }
 
   #text(text: string): string {
     this.#characters += text.length;
-    if (this.#characters > MAX_FACT_CHARACTERS) throw new FactsError('the request holds too much text');
+    if (this.#characters > MAX_FACT_CHARACTERS) throw new FactsError('the request contains too much text');
     return boundedText(text);
   }
 
   #bound(entries: number, depth: number): void {
-    if (entries > MAX_FACT_ENTRIES) throw new FactsError('the request holds a list that is too long');
+    if (entries > MAX_FACT_ENTRIES) throw new FactsError('the request contains a list that is too long');
     if (depth > MAX_FACT_DEPTH) throw new FactsError('the request is nested too deeply');
   }
 }

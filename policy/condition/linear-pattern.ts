@@ -35,7 +35,8 @@ export class LinearPattern {
   /** @throws PatternStepsError */
   test(text: string): boolean {
     stepsLeft -= this.programSize * (text.length + 1);
-    if (stepsLeft < 0) throw new PatternStepsError('the patterns have too much text to look through');
+    if (stepsLeft < 0)
+      throw new PatternStepsError('matching the regular expressions would take too many steps');
     return this.#pattern.test(text);
   }
 }

@@ -15,7 +15,7 @@ interface FactProblem {
   readonly message: string;
 }
 
-type RehearsedFacts =
+type ParsedFacts =
   | { readonly ok: true; readonly facts: Facts }
   | { readonly ok: false; readonly problems: readonly FactProblem[] };
 
@@ -26,16 +26,16 @@ const NO_NAMES = { dns: [], uri: [], email: [], ip: [] } as const;
  * @param written the parsed YAML or JSON; the caller must bound its depth
  * @param now the request time, in Unix milliseconds
  */
-export function rehearsedFacts(type: FactsType, written: unknown, now: number): RehearsedFacts {
-  if (!isRecord(written)) return { ok: false, problems: [{ path: [], message: 'must be names and values' }] };
+export function rehearsedFacts(type: FactsType, written: unknown, now: number): ParsedFacts {
+  if (!isRecord(written)) return { ok: false, problems: [{ path: [], message: 'must be a mapping' }] };
   const problems: FactProblem[] = [];
-  const facts = convert(claimed(type, written), SHAPES[type], [], problems) as Facts;
+  const facts = convert(normalizeAudience(type, written), SHAPES[type], [], problems) as Facts;
   if (problems.length > 0) return { ok: false, problems };
-  return { ok: true, facts: Object.freeze({ ...given(type, facts, now), ...facts }) };
+  return { ok: true, facts: Object.freeze({ ...defaultFacts(type, facts, now), ...facts }) };
 }
 
 /** Wraps a single audience in a list, as the broker does for real requests. */
-function claimed(
+function normalizeAudience(
   type: FactsType,
   written: Readonly<Record<string, unknown>>,
 ): Readonly<Record<string, unknown>> {
@@ -44,7 +44,7 @@ function claimed(
 }
 
 /** Returns the defaults that the broker adds to a request. */
-function given(type: FactsType, { lifetime }: Facts, now: number): Facts {
+function defaultFacts(type: FactsType, { lifetime }: Facts, now: number): Facts {
   if (type === 'x509') return NO_NAMES;
   if (type === 'dsse') return {};
   const iat = BigInt(Math.floor(now / 1000));
@@ -64,7 +64,7 @@ function convert(
   };
   switch (shape.kind) {
     case 'text':
-      if (typeof value !== 'string') return wrong('must be a text');
+      if (typeof value !== 'string') return wrong('must be a string');
       if (shape.words?.includes(value) === false) return wrong(`must be one of ${shape.words.join(', ')}`);
       return value;
     case 'whole':
@@ -77,7 +77,7 @@ function convert(
       return typeof value === 'boolean' ? value : wrong('must be true or false');
     case 'timestamp': {
       const at = typeof value === 'string' ? parseInstant(value) : undefined;
-      return at === undefined ? wrong('must be a moment such as 2026-12-24T12:00:00Z') : new Date(at);
+      return at === undefined ? wrong('must be a timestamp such as 2026-12-24T12:00:00Z') : new Date(at);
     }
     case 'list':
       if (!Array.isArray(value)) return wrong('must be a list');
@@ -85,9 +85,7 @@ function convert(
         value.map((one: unknown, i): FactValue => convert(one, shape.of, [...path, i], problems)),
       );
     case 'record':
-      return isRecord(value)
-        ? convertRecord(value, shape, path, problems)
-        : wrong('must be names and values');
+      return isRecord(value) ? convertRecord(value, shape, path, problems) : wrong('must be a mapping');
     default:
       return factOf(value);
   }
@@ -105,12 +103,14 @@ function convertRecord(
     const at = [...path, name];
     const field = Object.hasOwn(fields, name) ? fields[name] : undefined;
     if (field === undefined && Object.hasOwn(absent, name))
-      problems.push({ path: at, message: `is never there: it ${absent[name]}` });
+      problems.push({ path: at, message: `cannot be set: it ${absent[name]}` });
     else if (field === undefined && rest === undefined) {
       const nearest = nearestName(name, Object.keys(fields));
       const hint =
-        nearest === undefined ? `there is ${Object.keys(fields).join(', ')}` : `did you mean \`${nearest}\`?`;
-      problems.push({ path: at, message: `${quoteSource(name)} is never there: ${hint}` });
+        nearest === undefined
+          ? `the fields are ${Object.keys(fields).join(', ')}`
+          : `did you mean \`${nearest}\`?`;
+      problems.push({ path: at, message: `unknown field ${quoteSource(name)}: ${hint}` });
     } else converted.push([name, convert(member, field ?? rest ?? { kind: 'unknown' }, at, problems)]);
   }
   return Object.freeze(Object.fromEntries(converted));

@@ -25,19 +25,19 @@ type Json = string | number | boolean | null | readonly Json[] | { readonly [nam
  * an empty string if the rule does not exist.
  */
 export function authorityOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: string): string {
-  const meaning = meaningOf(policy, rule, spiffeId, key);
-  return meaning === undefined ? '' : canonicalText(meaning);
+  const authority = authorityJson(policy, rule, spiffeId, key);
+  return authority === undefined ? '' : canonicalText(authority);
 }
 
-function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: string): Json | undefined {
+function authorityJson(policy: LoadedPolicy, rule: string, spiffeId: string, key: string): Json | undefined {
   const { rules, governance, certificateProfiles, maxClockDoubtMs, groups: members, ...others } = policy;
   // Approvers' keys and SPIFFE IDs are checked each time a vote is counted. Roles, weights and publication settings do
   // not affect key use.
-  const { lifecycle: makingKeys, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
+  const { lifecycle: lifecycleRules, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
   // Tenants' rules are already in `rules`, and ownership does not affect decisions.
   const { keys: _published, tenants, ruleOwners: _owners, ...about } = more;
-  const { issues: _none, warnings: _words, tolerated: _told, ...forgotten } = about;
-  forgotten satisfies Record<string, never>;
+  const { issues: _issues, warnings: _warnings, tolerated: _tolerated, ...unhandled } = about;
+  unhandled satisfies Record<string, never>;
   const groups = (names: readonly string[]): Json =>
     Object.fromEntries(names.map((name) => [name, (members.get(name) ?? []).toSorted()]));
   if (rule === GOVERNANCE_RULE) {
@@ -48,7 +48,7 @@ function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: st
       groups: groups(governance.groups),
     };
   }
-  const lifecycle = makingKeys.find(({ id }) => id === rule);
+  const lifecycle = lifecycleRules.find(({ id }) => id === rule);
   if (lifecycle !== undefined)
     return { lifecycle: lifecycleJson(lifecycle), groups: groups(lifecycle.quorum.groups) };
   const deciding = rules.find(({ id }) => id === rule);
@@ -57,7 +57,7 @@ function meaningOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: st
   const isForeign = ({ id }: LoadedRule): boolean =>
     !isKeyName(key) && tenants.some((tenant) => isIdOf(tenant, id));
   const denies = rules
-    .filter((one) => one.effect === 'deny' && reaches(one, spiffeId, key) && !isForeign(one))
+    .filter((one) => one.effect === 'deny' && mayApply(one, spiffeId, key) && !isForeign(one))
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   const all = [deciding, ...denies];
   const readsClock = all.some(
@@ -95,7 +95,7 @@ function isTypedKey(rules: readonly LoadedRule[], key: string): boolean {
  * True if the rule may apply to the workload and key. A malformed name counts as a match, so no relevant rule is
  * missed.
  */
-function reaches(rule: LoadedRule, spiffeId: string, key: string): boolean {
+function mayApply(rule: LoadedRule, spiffeId: string, key: string): boolean {
   const id = spiffeIdOrUndefined(spiffeId);
   return (
     (id === undefined || matchesAny(rule.workloads, spiffeIdSegments(id))) &&
@@ -110,7 +110,7 @@ function matchesAny(patterns: readonly Pattern[], segments: readonly string[]): 
 function ruleJson(rule: LoadedRule): Json {
   const { id, effect, workloads, keys, operations, algorithms, dynamic, ...others } = rule;
   // `dormant-after` acts through a freeze, and freezes are checked each time an approval is used.
-  const { index: _place, otherRegions, dormantAfterMs: _frozen, freshnessMs, ...rest } = others;
+  const { index: _index, otherRegions, dormantAfterMs: _frozen, freshnessMs, ...rest } = others;
   rest satisfies Record<string, never>;
   return {
     id,

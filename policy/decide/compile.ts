@@ -81,10 +81,10 @@ export function policySetOf(loaded: LoadedPolicy, table: RuleTable): PolicySet {
   return new CompiledPolicy(loaded, table);
 }
 
-const MEMO_IDENTITIES = 8192;
-const MEMO_PAIRS = 32_768;
-const MEMO_KEYS = 4096;
-const NOBODY: ReadonlySet<string> = new Set();
+const IDENTITY_CACHE_SIZE = 8192;
+const PAIR_CACHE_SIZE = 32_768;
+const KEY_CACHE_SIZE = 4096;
+const EMPTY_SET: ReadonlySet<string> = new Set();
 const NO_OPERATIONS: readonly Operation[] = Object.freeze([]);
 
 /** The rules that apply to one identity and key. There is at least one. */
@@ -127,10 +127,10 @@ class CompiledPolicy implements PolicySet {
   readonly #byWeighted = new PatternIndex();
   readonly #weights: readonly number[];
   readonly #profiles: ReadonlyMap<string, CertificateProfile>;
-  readonly #takesRaw = new RecentMemo<boolean>(MEMO_KEYS);
-  readonly #weightOf = new RecentMemo<number>(MEMO_IDENTITIES);
-  readonly #identities = new RecentMemo<ReadonlySet<number>>(MEMO_IDENTITIES);
-  readonly #pairs = new RecentMemo<PairRules>(MEMO_PAIRS);
+  readonly #takesRaw = new RecentMemo<boolean>(KEY_CACHE_SIZE);
+  readonly #weightOf = new RecentMemo<number>(IDENTITY_CACHE_SIZE);
+  readonly #identities = new RecentMemo<ReadonlySet<number>>(IDENTITY_CACHE_SIZE);
+  readonly #pairs = new RecentMemo<PairRules>(PAIR_CACHE_SIZE);
 
   constructor(loaded: LoadedPolicy, table: RuleTable) {
     const { hash } = table;
@@ -179,30 +179,30 @@ class CompiledPolicy implements PolicySet {
   }
 
   decide(question: KeyUseQuestion): Decision {
-    const own = this.#decideAlone(question);
+    const own = this.#decideForOneIdentity(question);
     const theirs = own.effect === 'allow' ? subjectsQuestion(question) : undefined;
-    return theirs === undefined ? own : intersection(own, this.#decideAlone(theirs), theirs);
+    return theirs === undefined ? own : intersection(own, this.#decideForOneIdentity(theirs), theirs);
   }
 
-  #decideAlone(question: KeyUseQuestion): Decision {
-    const { operation, frozenRules = NOBODY, viewAgeMs = 0 } = question;
+  #decideForOneIdentity(question: KeyUseQuestion): Decision {
+    const { operation, frozenRules = EMPTY_SET, viewAgeMs = 0 } = question;
     if (operation === 'random' && question.key !== '') return this.#defaultDeny;
     const pair = this.#pair(question.spiffeId, question.key);
     if (pair === undefined) return this.#defaultDeny;
     const plan =
       (frozenRules.size > 0 || viewAgeMs > MIN_FRESHNESS_MS) &&
       pair.rules.some((rule) => isSetAside(rule, question))
-        ? makePlan(this.#concerning(question), this.#defaultDeny)
+        ? makePlan(this.#applicableRules(question), this.#defaultDeny)
         : this.#plan(pair, operation, currentName(question.algorithm));
     if (plan.decision !== undefined) return plan.decision;
     return decideNow(plan, new RequestView(question, this.maxClockDoubtMs), this.#defaultDeny);
   }
 
   concerning(question: KeyUseQuestion): string[] {
-    return this.#concerning(question).map(({ id }) => id);
+    return this.#applicableRules(question).map(({ id }) => id);
   }
 
-  #concerning(question: KeyUseQuestion): DecidingRule[] {
+  #applicableRules(question: KeyUseQuestion): DecidingRule[] {
     const algorithm = currentName(question.algorithm);
     const rules = this.#pair(question.spiffeId, question.key)?.rules ?? [];
     return rules.filter(
@@ -303,7 +303,7 @@ class CompiledPolicy implements PolicySet {
   }
 
   groupMembers(group: string): ReadonlySet<string> {
-    return this.#groups.get(group) ?? NOBODY;
+    return this.#groups.get(group) ?? EMPTY_SET;
   }
 
   isOwnRequest(approver: string, spiffeId: string): boolean {

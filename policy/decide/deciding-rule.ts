@@ -23,13 +23,13 @@ export interface DecidingRule extends Omit<LoadedRule, 'dynamic'> {
 }
 
 /** Allow rules are tried in this order, least demanding first. */
-const RANKS = ['nothing', 'nothing-at-times', 'limits', 'probation', 'approvals', 'emergency'] as const;
+const RANKS = ['unconditional', 'conditional', 'limits', 'dry-run', 'approvals', 'emergency'] as const;
 
 function rankOf({ dynamic }: DecidingRule): (typeof RANKS)[number] {
-  if (dynamic === undefined) return 'nothing';
+  if (dynamic === undefined) return 'unconditional';
   if (dynamic.quorum !== undefined) return dynamic.quorum.emergency ? 'emergency' : 'approvals';
-  if (dynamic.observeUntil !== undefined) return 'probation';
-  return dynamic.isFree ? 'nothing-at-times' : 'limits';
+  if (dynamic.observeUntil !== undefined) return 'dry-run';
+  return dynamic.isFree ? 'conditional' : 'limits';
 }
 
 export function byRank(a: DecidingRule, b: DecidingRule): number {
@@ -38,7 +38,7 @@ export function byRank(a: DecidingRule, b: DecidingRule): number {
 
 /** Checks only the operation and algorithm. The indexes have already matched the workload and key. */
 export function concerns(rule: DecidingRule, operation: Operation, algorithm: string): boolean {
-  return rule.operations.includes(operation) && algorithmHolds(rule, algorithm);
+  return rule.operations.includes(operation) && algorithmMatches(rule, algorithm);
 }
 
 /** A freeze only restricts. It never disables a deny rule, even if a later policy reuses the frozen id for one. */
@@ -63,7 +63,7 @@ export function isDenied({ dynamic }: DecidingRule, view: RequestView): boolean 
 /**
  * Fails closed: an unknown algorithm never satisfies an allow rule's `algorithms`, and always matches a deny rule's.
  */
-function algorithmHolds(rule: DecidingRule, algorithm: string): boolean {
+function algorithmMatches(rule: DecidingRule, algorithm: string): boolean {
   if (rule.algorithms === undefined || rule.algorithms.includes(algorithm)) return true;
   return rule.effect === 'deny' && (algorithm === '' || !KNOWN_ALGORITHMS.has(algorithm));
 }
@@ -86,18 +86,16 @@ export function verdictOf(rule: DecidingRule, view: RequestView): RuleVerdict {
   if (!rule.operations.includes(question.operation)) {
     missing.push(`operation ${question.operation} is not among ${rule.operations.join(', ')}`);
   }
-  if (!algorithmHolds(rule, currentName(question.algorithm))) {
+  if (!algorithmMatches(rule, currentName(question.algorithm))) {
     const asked =
       question.algorithm === ''
-        ? 'no algorithm is named, but it must be one of'
+        ? 'no algorithm is specified, but it must be one of'
         : `algorithm ${question.algorithm} is not among`;
     missing.push(`${asked} ${rule.algorithms?.join(', ')}`);
   }
   if (isFrozen(rule, question)) missing.push('the rule is frozen');
   if (isStale(rule, question))
-    missing.push(
-      `the broker's view of its cluster is older than freshness: ${formatDuration(rule.freshnessMs!)}`,
-    );
+    missing.push(`the broker's local replica is older than freshness: ${formatDuration(rule.freshnessMs!)}`);
   const { dynamic } = rule;
   if (missing.length > 0 || dynamic === undefined) {
     return { rule: rule.id, effect: rule.effect, matched: missing.length === 0, missing };
@@ -116,6 +114,6 @@ export function verdictOf(rule: DecidingRule, view: RequestView): RuleVerdict {
     rule: rule.id,
     effect: 'allow',
     matched: gaps.length === 0 || isObserving,
-    missing: isObserving ? gaps.map((gap) => `observed only: ${gap}`) : gaps,
+    missing: isObserving ? gaps.map((gap) => `dry run: ${gap}`) : gaps,
   };
 }

@@ -41,7 +41,7 @@ export function intersection(own: Decision, theirs: Decision, question: Subjects
     return { ...theirs, missing: missing ?? ["the subject's own rules do not allow it"] };
   }
   const pairs = allowances(own).flatMap((one) =>
-    allowances(theirs).map((other) => both(one, other, question)),
+    allowances(theirs).map((other) => combineAllowances(one, other, question)),
   );
   const alternatives = pairs.filter((pair) => typeof pair !== 'string').sort((a, b) => rank(a) - rank(b));
   const [first] = alternatives;
@@ -52,7 +52,7 @@ export function intersection(own: Decision, theirs: Decision, question: Subjects
     ...watched,
     ...(theirs.observed ?? []).map((one) => ({
       ...one,
-      limits: furtherLimits(counted, one.limits, question),
+      limits: additionalLimits(counted, one.limits, question),
     })),
   ];
   return {
@@ -73,15 +73,19 @@ function rank({ quorum }: Allowance): number {
 }
 
 /** Combines two allow rules, or returns the reason why they cannot be combined. */
-function both(own: Allowance, theirs: Allowance, question: SubjectsQuestion): Allowance | string {
+function combineAllowances(
+  own: Allowance,
+  theirs: Allowance,
+  question: SubjectsQuestion,
+): Allowance | string {
   const names = `rule ${own.rule} and the subject's rule ${theirs.rule}`;
   if (
     own.quorum !== undefined &&
     theirs.quorum !== undefined &&
-    termsOf(own.quorum) !== termsOf(theirs.quorum)
+    quorumKey(own.quorum) !== quorumKey(theirs.quorum)
   )
     return `${names} have different quorums, and one approval cannot meet both`;
-  const limits = [...own.limits, ...furtherLimits(own.limits, theirs.limits, question)];
+  const limits = [...own.limits, ...additionalLimits(own.limits, theirs.limits, question)];
   if (limits.length > Math.max(MAX_LIMITS, own.limits.length, theirs.limits.length))
     return `${names} have more than ${MAX_LIMITS} limits together`;
   const isOneRule = own.rule === theirs.rule;
@@ -100,12 +104,12 @@ function both(own: Allowance, theirs: Allowance, question: SubjectsQuestion): Al
   };
 }
 
-function termsOf(quorum: Quorum): string {
+function quorumKey(quorum: Quorum): string {
   return JSON.stringify({ ...quorum, groups: quorum.groups.toSorted(), methods: quorum.methods.toSorted() });
 }
 
 /** Returns the subject's limits, except those whose counter the actor's rule already charges. One use counts once. */
-function furtherLimits(
+function additionalLimits(
   own: readonly Limit[],
   theirs: readonly Limit[],
   { actor, spiffeId, key }: SubjectsQuestion,

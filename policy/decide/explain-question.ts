@@ -59,7 +59,7 @@ export function questionOf(
   const now = asked.at === '' ? clock.nowMs : instant(asked.at);
   const type = FACTS_TYPE[operation];
   if (asked.facts !== '' && type === undefined)
-    throw new AskedRequestError('facts are for typed signing: of other requests nothing is understood');
+    throw new AskedRequestError('facts apply only to typed signing operations');
   const circumstances: Circumstances = {
     now,
     clockDoubtMs: asked.clockDoubtMs + (asked.at === '' ? clock.doubtMs : 0),
@@ -82,7 +82,8 @@ export function questionOf(
 
 function identityOf({ identity = '', evidence, workload }: AskedRequest, now: number): IdentityFacts {
   if (identity === '') return { evidence: evidence.length === 0 ? ['x509-svid'] : [...evidence] };
-  if (evidence.length > 0) throw new AskedRequestError('identity has its own evidence: give one of the two');
+  if (evidence.length > 0)
+    throw new AskedRequestError('identity includes its own evidence: specify identity or evidence, not both');
   const parsed = parseYamlSource(identity, { file: 'identity', maxBytes: MAX_FACTS_BYTES });
   const read = parsed.ok ? readSource(parsed.source, describedIdentity) : parsed;
   if (!read.ok) throw new AskedRequestError(read.issues.map(formatSourceIssue).join('\n'));
@@ -92,7 +93,9 @@ function identityOf({ identity = '', evidence, workload }: AskedRequest, now: nu
 function instant(text: string): number {
   const time = parseInstant(text);
   if (time === undefined)
-    throw new AskedRequestError('at must be RFC 3339 with its offset, such as 2026-11-21T08:00:00Z');
+    throw new AskedRequestError(
+      'at must be an RFC 3339 timestamp with an offset, such as 2026-11-21T08:00:00Z',
+    );
   return time;
 }
 

@@ -10,10 +10,10 @@ import { governanceQuorum } from './rule-quorum.ts';
  * decisions are audited under the file's hash.
  */
 export function governedChange(
-  inForce: Pick<PolicySet, 'hash' | 'governance'>,
+  active: Pick<PolicySet, 'hash' | 'governance'>,
   next: Pick<PolicySet, 'hash'>,
 ): Required<Pick<Allowance, 'rule' | 'quorum'>> | undefined {
-  const { governance } = inForce;
-  if (governance === undefined || next.hash === inForce.hash) return undefined;
+  const { governance } = active;
+  if (governance === undefined || next.hash === active.hash) return undefined;
   return { rule: GOVERNANCE_RULE, quorum: governanceQuorum(governance) };
 }

@@ -23,8 +23,9 @@ export function makePlan(rules: readonly DecidingRule[], defaultDeny: Decision):
   const denies = rules.filter(({ effect }) => effect === 'deny');
   const allows = rules.filter(({ effect }) => effect === 'allow');
   const [first] = allows;
-  const surely = denies.find(({ dynamic }) => dynamic === undefined);
-  if (surely !== undefined && denies.every(({ dynamic }) => dynamic === undefined)) return surely;
+  const unconditionalDeny = denies.find(({ dynamic }) => dynamic === undefined);
+  if (unconditionalDeny !== undefined && denies.every(({ dynamic }) => dynamic === undefined))
+    return unconditionalDeny;
   if (first === undefined && denies.length === 0) return { decision: defaultDeny };
   const isObserved = allows.some(({ dynamic }) => dynamic?.observeUntil !== undefined);
   if (first !== undefined && first.dynamic === undefined && denies.length === 0 && !isObserved) return first;

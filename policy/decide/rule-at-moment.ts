@@ -68,7 +68,7 @@ export class RequestView {
       return new Activation(this.question, now, isUsableClock(now, clockDoubtMs, this.maxDoubtMs));
     } catch (error) {
       if (error instanceof FactsError || error instanceof RangeError)
-        return 'the request cannot be looked at';
+        return 'the request cannot be evaluated';
       throw error;
     }
   }
@@ -173,10 +173,10 @@ export class RuleAtMoment {
 
   /** Returns the `evidence`, `proof` and `subjects` terms of an allow rule that the identity does not meet. */
   identityGaps(
-    asker: Pick<KeyUseQuestion, 'spiffeId' | 'actor'>,
+    caller: Pick<KeyUseQuestion, 'spiffeId' | 'actor'>,
     facts: IdentityAtMoment | undefined,
   ): string[] {
-    return identityGaps(this.#parts.evidence, this.#parts.identity, asker, facts);
+    return identityGaps(this.#parts.evidence, this.#parts.identity, caller, facts);
   }
 
   /** True if a deny rule matches. Fails closed: missing input or an evaluation error counts as a match. */
@@ -241,9 +241,9 @@ export class RuleAtMoment {
   #quorumGaps({ circumstances }: RequestView): readonly string[] {
     if (this.quorum === undefined) return [];
     if (circumstances === undefined)
-      return [`what is asked for is not known, and it needs ${quorumWords(this.quorum)}`];
+      return [`the request's content is not known, and it needs ${quorumWords(this.quorum)}`];
     if (circumstances.content !== 'digest' || this.quorum.blind) return [];
-    return ['a bare digest shows approvers nothing: send the message, or let the quorum say `blind: true`'];
+    return ['approvers cannot inspect a digest: send the message, or set `blind: true` in the quorum'];
   }
 
   #conditionGaps(view: RequestView): readonly string[] {

@@ -47,15 +47,15 @@ const STATIC_FIELDS: ReadonlySet<string> = new Set([
 const MAX_PAIRS = 20_000;
 const MAX_PATTERNS = 2_000;
 
-interface Side {
-  readonly rules: readonly RuleOfSide[];
+interface IndexedPolicy {
+  readonly rules: readonly IndexedRule[];
   /** The key patterns of allow rules for typed signing. */
   readonly byTypedKey: PatternIndex;
   readonly byWorkload: PatternIndex;
   readonly byKey: PatternIndex;
 }
 
-interface RuleOfSide {
+interface IndexedRule {
   readonly rule: LoadedRule;
   /** Returns the rule's conditions as canonical JSON, or an empty string. Lazy, because most rules never need it. */
   readonly terms: () => string;
@@ -63,7 +63,7 @@ interface RuleOfSide {
   readonly isRedefined: boolean;
 }
 
-interface StandIn {
+interface SampleName {
   /** The pattern that the name represents, as shown in the report. */
   readonly text: string;
   readonly segments: readonly string[];
@@ -93,8 +93,8 @@ export function accessChanges(
   parts: readonly PartChange[],
   maxPairs: number = MAX_PAIRS,
 ): { readonly access: readonly AccessChange[]; readonly isCut: boolean } {
-  const before = sideOf(beforeText, []);
-  const after = sideOf(afterText, redefinedNames(beforeText, afterText, parts));
+  const before = indexPolicy(beforeText, []);
+  const after = indexPolicy(afterText, redefinedNames(beforeText, afterText, parts));
   const changedIds = new Set(parts.filter(({ part }) => part === 'rule').map(({ id }) => id));
   const all = [...before.rules, ...after.rules];
   const changed = all.filter(({ rule, isRedefined }) => isRedefined || changedIds.has(rule.id));
@@ -103,11 +103,11 @@ export function accessChanges(
   const keyPatterns = distinct(all.flatMap(({ rule }) => rule.keys));
   const taken = new Set([...workloadPatterns, ...keyPatterns].flatMap(({ segments }) => segments));
   const isCut = workloadPatterns.length > MAX_PATTERNS || keyPatterns.length > MAX_PATTERNS;
-  const workloadStandIns = standInsOf(workloadPatterns.slice(0, MAX_PATTERNS), taken);
-  const keyStandIns = standInsOf(keyPatterns.slice(0, MAX_PATTERNS), taken);
+  const workloadSamples = samplerFor(workloadPatterns.slice(0, MAX_PATTERNS), taken);
+  const keySamples = samplerFor(keyPatterns.slice(0, MAX_PATTERNS), taken);
   const seen = new Set<string>();
   const found: AccessChange[] = [];
-  const compare = (workload: StandIn, key: StandIn | undefined): readonly OperationChange[] => {
+  const compare = (workload: SampleName, key: SampleName | undefined): readonly OperationChange[] => {
     const old = accessOf(before, workload.segments, key?.segments);
     const next = accessOf(after, workload.segments, key?.segments);
     return OPERATIONS.filter((operation) => (operation === 'random') === (key === undefined)).flatMap(
@@ -117,8 +117,8 @@ export function accessChanges(
   for (const [workload, key] of patternPairs(changed, all, maxPairs)) {
     // Report the change for the whole pattern once, then only the intersections that differ from it.
     let general: string | undefined;
-    for (const one of workloadStandIns(workload)) {
-      for (const other of key === undefined ? [undefined] : keyStandIns(key)) {
+    for (const one of workloadSamples(workload)) {
+      for (const other of key === undefined ? [undefined] : keySamples(key)) {
         const name = `${one.segments.join('/')} ${other?.segments.join('/') ?? ''}`;
         const isSeen = seen.has(name);
         if (isSeen && general !== undefined) continue;
@@ -151,7 +151,7 @@ function groupsOf(people: ReadonlySet<string>, { groups }: LoadedPolicy): string
   return [...groups].filter(([, members]) => members.some((id) => people.has(id))).map(([name]) => name);
 }
 
-function sideOf({ loaded, document }: PolicyText, redefined: readonly string[]): Side {
+function indexPolicy({ loaded, document }: PolicyText, redefined: readonly string[]): IndexedPolicy {
   const sources = listOf(document.rules);
   const rules = loaded.rules.map((rule) => {
     let known: string | undefined;
@@ -184,8 +184,8 @@ function isTyped({ effect, operations }: LoadedRule): boolean {
 
 /** Returns the distinct workload and key pattern pairs that the changed rules affect. */
 function patternPairs(
-  changed: readonly RuleOfSide[],
-  all: readonly RuleOfSide[],
+  changed: readonly IndexedRule[],
+  all: readonly IndexedRule[],
   maxPairs: number,
 ): readonly (readonly [Pattern, Pattern | undefined])[] {
   const pairs = new Map<string, readonly [Pattern, Pattern | undefined]>();
@@ -218,15 +218,15 @@ function distinct(patterns: readonly Pattern[]): Pattern[] {
 }
 
 /** Returns a function that lists distinct sample names for a pattern and for its intersections with other patterns. */
-function standInsOf(
+function samplerFor(
   patterns: readonly Pattern[],
   taken: ReadonlySet<string>,
-): (pattern: Pattern) => readonly StandIn[] {
-  const memo = new Map<string, readonly StandIn[]>();
+): (pattern: Pattern) => readonly SampleName[] {
+  const memo = new Map<string, readonly SampleName[]>();
   return (pattern) => {
     const known = memo.get(pattern.text);
     if (known !== undefined) return known;
-    const found = new Map<string, StandIn>();
+    const found = new Map<string, SampleName>();
     for (const segments of standIns(pattern, taken)) {
       found.set(segments.join('/'), { text: pattern.text, segments });
     }
@@ -247,7 +247,11 @@ function standInsOf(
   };
 }
 
-function accessOf(side: Side, workload: readonly string[], key: readonly string[] | undefined): Access {
+function accessOf(
+  side: IndexedPolicy,
+  workload: readonly string[],
+  key: readonly string[] | undefined,
+): Access {
   const ofKey = key === undefined ? undefined : side.byKey.find(key);
   const typed = key === undefined ? [] : [...side.byTypedKey.find(key)].sort((a, b) => a - b);
   const access: Access = {

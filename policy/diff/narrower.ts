@@ -37,7 +37,7 @@ const CONDITIONS: ReadonlySet<string> = new Set([
 
 type LoadedRole = LoadedPolicy['roles'][number];
 
-interface Written {
+interface RuleWithSource {
   readonly rule: LoadedRule;
   readonly source: PolicyDocument;
 }
@@ -58,7 +58,7 @@ export function possibleGain(before: PolicyText, after: PolicyText): string | un
     (one) =>
       written.has(one.id) && !before.loaded.roles.some((old) => old.id === one.id && isRoleWithin(one, old)),
   );
-  return role === undefined ? gainByRules(before, after) : `the role \`${role.id}\` is new or may do more`;
+  return role === undefined ? gainByRules(before, after) : `the role \`${role.id}\` is new or may allow more`;
 }
 
 function gainByRules(before: PolicyText, after: PolicyText): string | undefined {
@@ -70,7 +70,7 @@ function gainByRules(before: PolicyText, after: PolicyText): string | undefined 
     allows.filter(isTyped),
     allows.filter(({ operations }) => operations.includes('sign')),
   ];
-  const roaming = allows.filter(({ otherRegions }) => otherRegions !== undefined);
+  const crossRegion = allows.filter(({ otherRegions }) => otherRegions !== undefined);
   for (const [id, was] of old) {
     const now = next.get(id);
     const changed = now && changedFields(was.source, now.source).filter((field) => field !== 'description');
@@ -82,21 +82,23 @@ function gainByRules(before: PolicyText, after: PolicyText): string | undefined 
       continue;
     }
     if (now?.rule.effect === 'allow') {
-      if (!isWithin(now.rule, was.rule)) return `the rule \`${id}\` names more`;
+      if (!isWithin(now.rule, was.rule)) return `the rule \`${id}\` matches more requests`;
       const loose = terms.find((field) => !isStricter(field, was.source[field], now.source[field]));
       if (loose !== undefined) return `\`${loose}\` of the rule \`${id}\` changes`;
     }
-    const behind = standsBehind(was.rule, allows);
-    if (behind) return `the rule \`${behind.id}\` may allow what \`${id}\` refused or asked others about`;
-    const far = reachesFurther(was.rule, roaming);
-    if (far) return `the rule \`${far.id}\` may allow other regions where \`${id}\` decided`;
-    const bare = isTyped(was.rule) && signsBare(was.rule, typed, raw);
-    if (bare) return `the rule \`${bare.id}\` may sign bare bytes with a key that \`${id}\` kept from it`;
+    const shadowed = findShadowedRule(was.rule, allows);
+    if (shadowed)
+      return `the rule \`${shadowed.id}\` may allow requests that \`${id}\` denied or required approval for`;
+    const wider = findRuleWithMoreRegions(was.rule, crossRegion);
+    if (wider) return `the rule \`${wider.id}\` may allow other regions for requests that \`${id}\` decided`;
+    const unblocked = isTyped(was.rule) && findUnblockedRawRule(was.rule, typed, raw);
+    if (unblocked)
+      return `the rule \`${unblocked.id}\` may allow raw signing with a key that \`${id}\` restricted to typed signing`;
   }
   return undefined;
 }
 
-function rulesOf({ loaded, document }: PolicyText): ReadonlyMap<string, Written> {
+function rulesOf({ loaded, document }: PolicyText): ReadonlyMap<string, RuleWithSource> {
   const sources = listOf(document['rules']);
   return new Map(loaded.rules.map((rule) => [rule.id, { rule, source: sources[rule.index]! }]));
 }
@@ -146,7 +148,7 @@ function areCovered(narrow: readonly Pattern[], wide: readonly Pattern[]): boole
  * Finds an overlapping rule that `was` may have shadowed. A failed guard denies without trying later rules, and only
  * the first rule with a quorum requests approval.
  */
-function standsBehind(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRule | undefined {
+function findShadowedRule(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRule | undefined {
   const { guards = [], quorum } = was.dynamic ?? {};
   if (guards.length === 0 && quorum === undefined) return undefined;
   return allows.find(
@@ -156,8 +158,11 @@ function standsBehind(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRul
 }
 
 /** Finds an overlapping rule that allows more regions than `was`. Only the deciding rule's `other-regions` applies. */
-function reachesFurther(was: LoadedRule, roaming: readonly LoadedRule[]): LoadedRule | undefined {
-  return roaming.find(
+function findRuleWithMoreRegions(
+  was: LoadedRule,
+  crossRegion: readonly LoadedRule[],
+): LoadedRule | undefined {
+  return crossRegion.find(
     (one) =>
       one.otherRegions?.some((region) => !was.otherRegions?.includes(region)) && rulesOverlap(one, was),
   );
@@ -168,7 +173,7 @@ function isTyped({ operations }: LoadedRule): boolean {
 }
 
 /** Finds a `sign` rule for a key that `was` may have been the last typed signing rule to name. */
-function signsBare(
+function findUnblockedRawRule(
   was: LoadedRule,
   typed: readonly LoadedRule[],
   raw: readonly LoadedRule[],

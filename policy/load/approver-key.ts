@@ -63,17 +63,18 @@ function ecIdentity(curve: string, x: Uint8Array, y: Uint8Array): string {
   const length = COORDINATE_BYTES.get(curve);
   if (length === undefined) throw new ApproverKeyError('is on a curve other than P-256, P-384 and P-521');
   if (x.length !== length || y.length !== length)
-    throw new ApproverKeyError(`is no point of ${curve}: its coordinates have ${length} bytes each`);
+    throw new ApproverKeyError(`is not a ${curve} point: each coordinate must be ${length} bytes`);
   return `${curve}:${x.toHex()}`;
 }
 
 function ed25519Identity(key: Uint8Array): string {
-  if (key.length !== 32) throw new ApproverKeyError('is no Ed25519 key: it has 32 bytes');
+  if (key.length !== 32) throw new ApproverKeyError('is not an Ed25519 key: it must be 32 bytes');
   // The top bit of the last byte is the sign of the point.
   const unsigned = key.slice();
   unsigned[31] = (unsigned[31] ?? 0) & 0x7f;
   const hex = unsigned.toHex();
-  if (SMALL_ORDER.has(hex)) throw new ApproverKeyError('is an Ed25519 key that anybody can sign for');
+  if (SMALL_ORDER.has(hex))
+    throw new ApproverKeyError('is a small-order Ed25519 key, whose signatures can be forged');
   return `Ed25519:${hex}`;
 }
 
@@ -82,7 +83,7 @@ function rsaIdentity(modulus: Uint8Array, exponent: Uint8Array): string {
   const e = withoutLeadingZeros(exponent);
   const bits = n.length * 8 - Math.clz32((n[0] ?? 0) << 24);
   if ((n.at(-1) ?? 0) % 2 === 0 || e.length === 0 || e.length > 8)
-    throw new ApproverKeyError('is no RSA key that can be used');
+    throw new ApproverKeyError('is not a valid RSA key');
   const problem = rsaProblem(bits, BigInt(`0x${e.toHex()}`));
   if (problem !== undefined) throw new ApproverKeyError(`is an RSA key that ${problem}`);
   return `RSA:${n.toHex()}`;
@@ -103,11 +104,11 @@ function readSshKey(line: string): ReadApproverKey {
     );
   if (/[\r\n]/.test(line)) throw new ApproverKeyError('must be one line');
   const blob = base64(encoded);
-  if (blob === undefined) throw new ApproverKeyError('is no line of a public key file');
+  if (blob === undefined) throw new ApproverKeyError('is not an OpenSSH public key line');
   const reader = new SshReader(blob);
-  if (reader.text() !== type) throw new ApproverKeyError('names another type than it holds');
+  if (reader.text() !== type) throw new ApproverKeyError('has a type prefix that does not match its data');
   const identity = sshIdentity(type, reader);
-  if (!reader.isDone) throw new ApproverKeyError('has more in it than a key');
+  if (!reader.isDone) throw new ApproverKeyError('has trailing data');
   return { key: { method: 'sshsig', publicKey: `${type} ${encoded}` }, identity };
 }
 
@@ -135,16 +136,16 @@ function sshIdentity(type: string, reader: SshReader): string {
     }
     default:
       throw new ApproverKeyError(
-        'is of a type that cannot approve; take ssh-ed25519, ecdsa-sha2-nistp256, -384 or -521, ssh-rsa, or their sk- kinds',
+        'has an unsupported type; use ssh-ed25519, ecdsa-sha2-nistp256, -384 or -521, ssh-rsa, or their sk- variants',
       );
   }
 }
 
 function sshPoint(curve: string, reader: SshReader): string {
-  if (reader.text() !== curve) throw new ApproverKeyError('names another curve than it holds');
+  if (reader.text() !== curve) throw new ApproverKeyError('has a curve that does not match its type');
   const point = reader.bytes();
   const half = (point.length - 1) / 2;
-  if (point[0] !== 4 || !Number.isInteger(half)) throw new ApproverKeyError('is no uncompressed point');
+  if (point[0] !== 4 || !Number.isInteger(half)) throw new ApproverKeyError('is not an uncompressed point');
   return ecIdentity(curve.replace('nistp', 'P-'), point.subarray(1, 1 + half), point.subarray(1 + half));
 }
 
@@ -166,9 +167,9 @@ class SshReader {
 
   bytes(): Uint8Array {
     const start = this.#at + 4;
-    if (start > this.#blob.length) throw new ApproverKeyError('is cut short');
+    if (start > this.#blob.length) throw new ApproverKeyError('is truncated');
     const length = new DataView(this.#blob.buffer, this.#blob.byteOffset + this.#at, 4).getUint32(0);
-    if (length > this.#blob.length - start) throw new ApproverKeyError('is cut short');
+    if (length > this.#blob.length - start) throw new ApproverKeyError('is truncated');
     this.#at = start + length;
     return this.#blob.subarray(start, this.#at);
   }
@@ -196,16 +197,16 @@ const PRIVATE_MEMBERS = ['d', 'p', 'q', 'dp', 'dq', 'qi', 'oth', 'k'] as const;
 function readJwk(text: string): ReadApproverKey {
   const jwk = parseJson(text);
   if (typeof jwk !== 'object' || jwk === null || Array.isArray(jwk))
-    throw new ApproverKeyError('is no JWK: a JSON object in quotes');
+    throw new ApproverKeyError('is not a JWK: write a JSON object in quotes');
   const members = jwk as Readonly<Record<string, unknown>>;
   const isPrivate = PRIVATE_MEMBERS.some((name) => Object.hasOwn(members, name));
   if (isPrivate)
     throw new ApproverKeyError(
-      'holds a secret: enrol the public half of a key, and take this one out of use',
+      'contains private key material: retire this key and enrol only the public key of a new one',
     );
   const member = (name: string): string => {
     const value = Object.hasOwn(members, name) ? members[name] : undefined;
-    if (typeof value !== 'string') throw new ApproverKeyError(`has no text \`${name}\``);
+    if (typeof value !== 'string') throw new ApproverKeyError(`has no string member \`${name}\``);
     return value;
   };
   const bytes = (name: string): Uint8Array => base64url(member(name), `\`${name}\``);
@@ -215,7 +216,7 @@ function readJwk(text: string): ReadApproverKey {
   let kind: string;
   if (kty === 'OKP') {
     kind = member('crv');
-    if (kind !== 'Ed25519') throw new ApproverKeyError('is on a curve that does not sign; take Ed25519');
+    if (kind !== 'Ed25519') throw new ApproverKeyError('is on an unsupported curve; use Ed25519');
     kept = { kty, crv: kind, x: member('x') };
     identity = ed25519Identity(bytes('x'));
   } else if (kty === 'EC') {
@@ -226,14 +227,14 @@ function readJwk(text: string): ReadApproverKey {
     kind = 'RSA';
     kept = { kty, n: member('n'), e: member('e') };
     identity = rsaIdentity(bytes('n'), bytes('e'));
-  } else throw new ApproverKeyError('is of a type that cannot approve; `kty` is OKP, EC or RSA');
+  } else throw new ApproverKeyError('has an unsupported type; `kty` must be OKP, EC or RSA');
   if (Object.hasOwn(members, 'alg')) {
     const alg = member('alg');
-    if (jwkKindFor(alg) !== kind) throw new ApproverKeyError('has an `alg` that does not fit it');
+    if (jwkKindFor(alg) !== kind) throw new ApproverKeyError('has an `alg` that does not match its key type');
     kept = { ...kept, alg };
   }
   if (Object.hasOwn(members, 'use') && members['use'] !== 'sig')
-    throw new ApproverKeyError('is not for signatures: its `use` is another one');
+    throw new ApproverKeyError('is not a signing key: its `use` must be `sig`');
   return { key: { method: 'jws', publicKey: JSON.stringify(kept) }, identity };
 }
 
@@ -251,12 +252,12 @@ function readCoseKey(encoded: Uint8Array): string {
   const members = readCborMap(encoded);
   const number = (label: number): number => {
     const value = members.get(label);
-    if (typeof value !== 'number') throw new ApproverKeyError('is no COSE key');
+    if (typeof value !== 'number') throw new ApproverKeyError('is not a COSE key');
     return value;
   };
   const bytes = (label: number): Uint8Array => {
     const value = members.get(label);
-    if (!(value instanceof Uint8Array)) throw new ApproverKeyError('is no COSE key');
+    if (!(value instanceof Uint8Array)) throw new ApproverKeyError('is not a COSE key');
     return value;
   };
   const algorithm = number(COSE.alg);
@@ -273,7 +274,7 @@ function readCoseKey(encoded: Uint8Array): string {
     default:
       break;
   }
-  throw new ApproverKeyError('is a passkey of another algorithm than ES256, EdDSA and RS256');
+  throw new ApproverKeyError('is a passkey with an algorithm other than ES256, EdDSA and RS256');
 }
 
 /**
@@ -286,33 +287,33 @@ export function readCborMap(encoded: Uint8Array): ReadonlyMap<number, number | U
   let at = 0;
   const head = (): { readonly type: number; readonly value: number } => {
     const first = encoded[at++];
-    if (first === undefined) throw new ApproverKeyError('is cut short');
+    if (first === undefined) throw new ApproverKeyError('is truncated');
     const short = first & 0x1f;
     if (short < 24) return { type: first >> 5, value: short };
-    if (short > 25) throw new ApproverKeyError('is no COSE key');
+    if (short > 25) throw new ApproverKeyError('is not a COSE key');
     let value = 0;
     for (let i = 0; i < short - 23; i++) value = value * 256 + (encoded[at++] ?? Number.NaN);
-    if (Number.isNaN(value)) throw new ApproverKeyError('is cut short');
+    if (Number.isNaN(value)) throw new ApproverKeyError('is truncated');
     return { type: first >> 5, value };
   };
   const whole = ({ type, value }: ReturnType<typeof head>): number => {
-    if (type !== 0 && type !== 1) throw new ApproverKeyError('is no COSE key');
+    if (type !== 0 && type !== 1) throw new ApproverKeyError('is not a COSE key');
     return type === 0 ? value : -1 - value;
   };
   const map = head();
-  if (map.type !== 5 || map.value > 16) throw new ApproverKeyError('is no COSE key');
+  if (map.type !== 5 || map.value > 16) throw new ApproverKeyError('is not a COSE key');
   const members = new Map<number, number | Uint8Array>();
   for (let i = 0; i < map.value; i++) {
     const label = whole(head());
-    if (members.has(label)) throw new ApproverKeyError('gives something twice');
+    if (members.has(label)) throw new ApproverKeyError('has a duplicate label');
     const value = head();
     if (value.type === 2) {
-      if (at + value.value > encoded.length) throw new ApproverKeyError('is cut short');
+      if (at + value.value > encoded.length) throw new ApproverKeyError('is truncated');
       members.set(label, encoded.subarray(at, at + value.value));
       at += value.value;
     } else members.set(label, whole(value));
   }
-  if (at !== encoded.length) throw new ApproverKeyError('has more in it than a key');
+  if (at !== encoded.length) throw new ApproverKeyError('has trailing data');
   return members;
 }
 
@@ -327,12 +328,12 @@ function base64(text: string): Uint8Array | undefined {
 
 function base64url(text: string, what: string): Uint8Array {
   if (!/^[A-Za-z0-9_-]*$/.test(text))
-    throw new ApproverKeyError(`has ${what} not in base64url without padding`);
+    throw new ApproverKeyError(`is invalid: ${what} must be base64url without padding`);
   try {
     return Uint8Array.fromBase64(text, { alphabet: 'base64url' });
   } catch (error) {
     if (error instanceof SyntaxError)
-      throw new ApproverKeyError(`has ${what} not in base64url without padding`);
+      throw new ApproverKeyError(`is invalid: ${what} must be base64url without padding`);
     throw error;
   }
 }

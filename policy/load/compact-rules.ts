@@ -12,8 +12,8 @@ import type { DynamicParts, LoadedRule } from './load-rule.ts';
  * values are interned. Fields are listed individually so that the type checker flags a new one.
  */
 export class RuleCompactor {
-  readonly #words = new Map<string, string>();
-  readonly #parts = new Map<string, unknown>();
+  readonly #strings = new Map<string, string>();
+  readonly #objects = new Map<string, unknown>();
 
   compact(rule: LoadedRule): LoadedRule {
     const { index, id, effect, workloads, keys, operations, algorithms, ...more } = rule;
@@ -22,12 +22,12 @@ export class RuleCompactor {
     return {
       index,
       id,
-      effect: this.#word(effect),
+      effect: this.#internString(effect),
       workloads: workloads.map((pattern) => this.#pattern(pattern)),
       keys: keys.map((pattern) => this.#pattern(pattern)),
-      operations: this.#part(operations),
-      algorithms: algorithms && this.#part(algorithms),
-      otherRegions: otherRegions && this.#part(otherRegions),
+      operations: this.#internObject(operations),
+      algorithms: algorithms && this.#internObject(algorithms),
+      otherRegions: otherRegions && this.#internObject(otherRegions),
       dormantAfterMs,
       freshnessMs,
       dynamic: dynamic && this.#dynamic(dynamic),
@@ -36,7 +36,7 @@ export class RuleCompactor {
 
   #pattern({ text, segments, exact, ...rest }: Pattern): Pattern {
     rest satisfies Record<string, never>;
-    return { text, segments: segments.map((segment) => this.#word(segment)), exact };
+    return { text, segments: segments.map((segment) => this.#internString(segment)), exact };
   }
 
   #dynamic(dynamic: DynamicParts): DynamicParts {
@@ -44,13 +44,13 @@ export class RuleCompactor {
       dynamic;
     rest satisfies Record<string, never>;
     return {
-      schedule: this.#part(schedule),
-      when: when && this.#word(when),
-      evidence: this.#part(evidence),
+      schedule: this.#internObject(schedule),
+      when: when && this.#internString(when),
+      evidence: this.#internObject(evidence),
       identity,
-      typed: this.#part(typed),
+      typed: this.#internObject(typed),
       limits: limits.map((limit) => this.#limit(limit)),
-      guards: this.#part(guards),
+      guards: this.#internObject(guards),
       quorum,
       observeUntil,
     };
@@ -61,24 +61,24 @@ export class RuleCompactor {
       id,
       max,
       perMs,
-      by: this.#word(by),
-      unit: this.#word(unit),
-      window: this.#word(window),
+      by: this.#internString(by),
+      unit: this.#internString(unit),
+      window: this.#internString(window),
       ...rest,
     };
   }
 
-  #word<T extends string>(word: T): T {
-    return firstOf(this.#words, word, word);
+  #internString<T extends string>(word: T): T {
+    return intern(this.#strings, word, word);
   }
 
   /** Interns by JSON text, so `part` may contain only strings, finite numbers, arrays and plain objects. */
-  #part<T extends object>(part: T): T {
-    return firstOf(this.#parts, JSON.stringify(part), part);
+  #internObject<T extends object>(part: T): T {
+    return intern(this.#objects, JSON.stringify(part), part);
   }
 }
 
-function firstOf<T>(known: Map<string, unknown>, name: string, value: T): T {
+function intern<T>(known: Map<string, unknown>, name: string, value: T): T {
   const first = known.get(name) as T | undefined;
   if (first === undefined) known.set(name, value);
   return first ?? value;

@@ -23,7 +23,7 @@ export interface KnownNames {
   readonly evidenceSources?: readonly EvidenceSource[] | undefined;
 }
 
-interface Look extends KnownNames {
+interface LintContext extends KnownNames {
   readonly now?: number | undefined;
   readonly report: Report;
 }
@@ -34,19 +34,19 @@ const MAX_COVER_CHECKS = 200_000;
 const DAYS_LOOKED_AHEAD = 1500;
 const DAYS_OF_28_YEARS = 10_228;
 /** The start date for window checks if the caller supplies no time. */
-const SOME_DAY: number = Date.UTC(2026, 0, 1);
+const DEFAULT_START: number = Date.UTC(2026, 0, 1);
 
-export function warnOfIdleRules(rules: readonly LoadedRule[], look: Look): void {
+export function warnOfIdleRules(rules: readonly LoadedRule[], context: LintContext): void {
   const denies = rules.filter((rule) => rule.effect === 'deny' && rule.dynamic === undefined);
-  const freely = rules.filter((rule) => rule.effect === 'allow' && rule.dynamic === undefined);
+  const unconditional = rules.filter((rule) => rule.effect === 'allow' && rule.dynamic === undefined);
   const comparesDenies = denies.length * rules.length <= MAX_COVER_CHECKS;
-  const comparesAllows = freely.length * rules.length <= MAX_COVER_CHECKS;
+  const comparesAllows = unconditional.length * rules.length <= MAX_COVER_CHECKS;
   const typed = rules.filter((rule) => rule.effect === 'allow' && rule.operations.some(isTyped));
-  if (typed.length * rules.length <= MAX_COVER_CHECKS) warnOfRawSigning(rules, typed, look.report);
+  if (typed.length * rules.length <= MAX_COVER_CHECKS) warnOfRawSigning(rules, typed, context.report);
   const approved = rules.filter((rule) => rule.dynamic?.quorum !== undefined);
-  if (approved.length * rules.length <= MAX_COVER_CHECKS) warnOfWaysAround(rules, approved, look.report);
-  const keys = look.knownKeys?.map((name) => name.split('/'));
-  const workloads = look.knownWorkloads?.map((id) => id.slice('spiffe://'.length).split('/'));
+  if (approved.length * rules.length <= MAX_COVER_CHECKS) warnOfQuorumBypass(rules, approved, context.report);
+  const keys = context.knownKeys?.map((name) => name.split('/'));
+  const workloads = context.knownWorkloads?.map((id) => id.slice('spiffe://'.length).split('/'));
   const subjects = rules
     .flatMap(({ dynamic }) => dynamic?.identity?.subjects ?? [])
     .slice(0, MAX_COVER_CHECKS / rules.length);
@@ -55,31 +55,33 @@ export function warnOfIdleRules(rules: readonly LoadedRule[], look: Look): void 
     const isOfSubjects = subjects.some((subject) =>
       rule.workloads.some((one) => patternsOverlap(subject, one)),
     );
-    warnOfNames(rule, look, keys, isOfSubjects ? undefined : workloads);
-    warnOfAlgorithms(rule, look.report);
+    warnOfNames(rule, context, keys, isOfSubjects ? undefined : workloads);
+    warnOfAlgorithms(rule, context.report);
     if (rule.dynamic !== undefined) {
-      warnOfTimes(rule, look);
-      warnOfLimits(rule, look.report);
+      warnOfTimes(rule, context);
+      warnOfLimits(rule, context.report);
     }
     if (rule.effect === 'deny') continue;
     const path = ['rules', rule.index, 'id'];
     const overruler = comparesDenies ? denies.find((deny) => covers(deny, rule)) : undefined;
     if (overruler !== undefined) {
-      look.report.warn(
+      context.report.warn(
         path,
         `the rule \`${rule.id}\` allows nothing: the rule \`${overruler.id}\` denies all of it`,
       );
       continue;
     }
-    const wider = comparesAllows ? freely.find((allow) => allow !== rule && covers(allow, rule)) : undefined;
+    const wider = comparesAllows
+      ? unconditional.find((allow) => allow !== rule && covers(allow, rule))
+      : undefined;
     // For two equivalent rules, warn only about the later one.
     if (
       wider !== undefined &&
       (wider.index < rule.index || !covers(rule, wider) || rule.dynamic !== undefined)
     ) {
-      look.report.warn(
+      context.report.warn(
         path,
-        `the rule \`${rule.id}\` changes nothing: the rule \`${wider.id}\` allows all of it, always`,
+        `the rule \`${rule.id}\` has no effect: the rule \`${wider.id}\` allows the same requests unconditionally`,
       );
     }
   }
@@ -90,19 +92,19 @@ function isTyped(operation: Operation): boolean {
 }
 
 /** Warns if a rule without a quorum allows requests for which another rule requires approval. */
-function warnOfWaysAround(
+function warnOfQuorumBypass(
   rules: readonly LoadedRule[],
   approved: readonly LoadedRule[],
   report: Report,
 ): void {
   for (const rule of approved) {
-    const around = rules.find(
+    const bypass = rules.find(
       (other) => other.effect === 'allow' && other.dynamic?.quorum === undefined && rulesOverlap(rule, other),
     );
-    if (around === undefined) continue;
+    if (bypass === undefined) continue;
     report.warn(
       ['rules', rule.index, 'quorum'],
-      `the rule \`${around.id}\` allows without approvals some of what the rule \`${rule.id}\` asks approvals for`,
+      `the rule \`${bypass.id}\` bypasses the quorum of the rule \`${rule.id}\`: it allows some of the same requests without approval`,
     );
   }
 }
@@ -117,14 +119,14 @@ function warnOfRawSigning(rules: readonly LoadedRule[], typed: readonly LoadedRu
     const who = by === rule ? 'it also allows' : `the rule \`${by.id}\` allows`;
     report.warn(
       ['rules', rule.index, 'operations'],
-      `the rule \`${rule.id}\` allows \`sign\` to nobody: ${who} typed signing with these keys, which then take nothing else`,
+      `the rule \`${rule.id}\` cannot allow \`sign\`: ${who} typed signing with these keys, so they refuse raw signing`,
     );
   }
 }
 
 function warnOfNames(
   rule: LoadedRule,
-  { trustDomain, trustDomains = trustDomain === undefined ? [] : [trustDomain], report }: Look,
+  { trustDomain, trustDomains = trustDomain === undefined ? [] : [trustDomain], report }: LintContext,
   keys: readonly (readonly string[])[] | undefined,
   workloads: readonly (readonly string[])[] | undefined,
 ): void {
@@ -138,10 +140,10 @@ function warnOfNames(
       `the rule \`${rule.id}\` never matches: only workloads of ${trustDomains.map((name) => quoteSource(name)).join(', ')} are served`,
     );
   } else if (workloads !== undefined && !matchAny(rule.workloads, workloads)) {
-    report.warn([...path, 'workloads'], `the rule \`${rule.id}\` matches no workload that is known`);
+    report.warn([...path, 'workloads'], `the rule \`${rule.id}\` matches no known workload`);
   }
   if (keys !== undefined && rule.keys.length > 0 && !matchAny(rule.keys, keys)) {
-    report.warn([...path, 'keys'], `the rule \`${rule.id}\` matches no key that there is`);
+    report.warn([...path, 'keys'], `the rule \`${rule.id}\` matches no existing key`);
   }
 }
 
@@ -156,21 +158,21 @@ function warnOfAlgorithms(rule: LoadedRule, report: Report): void {
     if (!OPERATION_ALGORITHMS[operation].some((algorithm) => algorithms.includes(algorithm))) {
       report.warn(
         ['rules', rule.index, 'algorithms'],
-        `the rule \`${rule.id}\` never matches ${operation}: none of its algorithms can do that`,
+        `the rule \`${rule.id}\` never matches ${operation}: none of its algorithms supports that operation`,
       );
     }
   }
 }
 
-function warnOfTimes(rule: LoadedRule, { now, report }: Look): void {
+function warnOfTimes(rule: LoadedRule, { now, report }: LintContext): void {
   const schedule = rule.dynamic?.schedule;
   if (schedule === undefined) return;
   const path = ['rules', rule.index];
   if (now !== undefined && schedule.notAfter !== undefined && schedule.notAfter <= now) {
-    report.warn([...path, 'not-after'], `the rule \`${rule.id}\` has ended`);
+    report.warn([...path, 'not-after'], `the rule \`${rule.id}\` has expired`);
     return;
   }
-  const from = dayOfInstant(Math.max(now ?? SOME_DAY, schedule.notBefore ?? 0)) - 1;
+  const from = dayOfInstant(Math.max(now ?? DEFAULT_START, schedule.notBefore ?? 0)) - 1;
   const until =
     schedule.notAfter === undefined ? Number.POSITIVE_INFINITY : dayOfInstant(schedule.notAfter) + 1;
   for (const [i, window] of schedule.windows.entries()) {
@@ -184,11 +186,11 @@ function warnOfTimes(rule: LoadedRule, { now, report }: Look): void {
 function warnOfLimits(rule: LoadedRule, report: Report): void {
   const limits = rule.dynamic?.limits ?? [];
   for (const [i, limit] of limits.entries()) {
-    const tighter = limits.find((other) => other !== limit && endsFirst(other, limit));
+    const tighter = limits.find((other) => other !== limit && isExhaustedFirst(other, limit));
     if (tighter !== undefined) {
       report.warn(
         ['rules', rule.index, 'limits', i, 'max'],
-        `the limit of ${words(limit)} is never reached: ${words(tighter)} ends first`,
+        `the limit of ${describeLimit(limit)} is never reached: ${describeLimit(tighter)} is exhausted first`,
       );
     }
   }
@@ -198,7 +200,7 @@ function warnOfLimits(rule: LoadedRule, report: Report): void {
  * True if `other` is always exhausted first: it counts at least the same uses over at least as long, with no higher
  * `max`.
  */
-function endsFirst(other: Limit, limit: Limit): boolean {
+function isExhaustedFirst(other: Limit, limit: Limit): boolean {
   if (other.unit !== limit.unit || other.max > limit.max) return false;
   const length = (one: Limit): number => one.perMs ?? Number.POSITIVE_INFINITY;
   if (length(other) < length(limit)) return false;
@@ -206,7 +208,7 @@ function endsFirst(other: Limit, limit: Limit): boolean {
   return other.by === limit.by || other.by === 'rule';
 }
 
-function words({ max, unit, perMs }: Limit): string {
+function describeLimit({ max, unit, perMs }: Limit): string {
   return `${max} ${unit} ${perMs === undefined ? 'for life' : `per ${formatDuration(perMs)}`}`;
 }
 

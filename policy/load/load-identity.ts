@@ -30,8 +30,8 @@ export function loadIdentityTerms(
   const asksMore = Object.keys(asked).length > 0;
   const maxAgeMs = asked.max_age === undefined ? undefined : (parseDuration(asked.max_age) ?? 0);
   if (evidence !== undefined && has === undefined && !asksMore)
-    report.refuse(at, 'an empty `evidence` says nothing; leave it out');
-  if (maxAgeMs === 0) report.refuse([...at, 'max_age'], 'no evidence is that young');
+    report.refuse(at, '`evidence` is empty; add a requirement or remove it');
+  if (maxAgeMs === 0) report.refuse([...at, 'max_age'], '`max_age` must be greater than zero');
   if (evidence !== undefined && sources !== undefined) checkSources(evidence, sources, at, report);
   if (subjects !== undefined && sources?.some(({ isForSubjects }) => isForSubjects) === false)
     report.refuseName([...path, 'subjects'], 'no issuer in lastmile.yaml has `vouches_for: subjects`');

@@ -33,7 +33,7 @@ export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: Ru
       if ((publish ?? rotation ?? residency ?? destroyAfter ?? owner) === undefined)
         report.refuse(
           ['keys', i],
-          `\`${id}\` says nothing of its keys: it needs \`publish\`, \`rotation\`, \`residency\`, \`destroyAfter\` or \`owner\``,
+          `\`${id}\` has no settings: add \`publish\`, \`rotation\`, \`residency\`, \`destroyAfter\` or \`owner\``,
         );
       const destroyAfterMs = milliseconds(destroyAfter);
       if (destroyAfterMs !== undefined && destroyAfterMs > LONGEST_WAIT_MS)
@@ -61,14 +61,14 @@ export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: Ru
     if (sameKey !== undefined)
       report.refuse(
         ['keys', i, 'keys'],
-        `\`${terms.id}\` and \`${sameKey.id}\` are about one key: which of them holds must not depend on the order of a file`,
+        `\`${terms.id}\` and \`${sameKey.id}\` can match the same key: change \`keys\` so that only one entry applies`,
       );
     const as = terms.publication?.as;
     const samePath = before.find(({ publication }) => as !== undefined && publication?.as === as);
     if (samePath !== undefined)
       report.refuse(
         ['keys', i, 'publish', 'as'],
-        `\`${samePath.id}\` publishes as \`${as}\` already: name all keys of one path there`,
+        `\`${samePath.id}\` already publishes as \`${as}\`: list all keys for this path in that entry`,
       );
   }
   return all;
@@ -87,7 +87,7 @@ function loadPublication(
     if (audiences.indexOf(audience) < j)
       report.refuse(
         ['keys', i, 'publish', 'verifiers', j, 'audience'],
-        `what \`${audience}\` accepts is said twice`,
+        `the audience \`${audience}\` is listed twice`,
       );
   }
   return {
@@ -121,19 +121,22 @@ function loadRotation(
   if (overlapMs !== undefined && overlapMs < shortestMs)
     report.refuse(
       path('overlap'),
-      '`overlap` is shorter than `maxAge`: verifiers may not have the next version by then',
+      '`overlap` must be at least `maxAge`, or verifiers may not have the next version in time',
     );
   // Rotations of one key cannot overlap, so each must finish before the next is due.
   const wholeMs = (overlapMs ?? DAY_MS) + (keepMs ?? 0);
   if (everyMs !== undefined && everyMs <= Math.max(DAY_MS, wholeMs))
-    report.refuse(path('every'), '`every` must be longer than 1d, and than `overlap` and `keep` together');
+    report.refuse(path('every'), '`every` must be longer than 1d, and longer than `overlap` plus `keep`');
   const lookbackMs = milliseconds(lookback);
   if (lookbackMs !== undefined && lookbackMs > MAX_LOOKBACK_MS)
-    report.refuse(path('lookback'), '`lookback` is longer than workloads are remembered: at most 90d');
+    report.refuse(
+      path('lookback'),
+      '`lookback` must be at most 90d, the time for which the broker remembers workloads',
+    );
   if (windows !== undefined && every === undefined && afterUses === undefined)
     report.refuse(
       path('windows'),
-      '`windows` are for rotations by `every` or `afterUses`, and there is neither',
+      '`windows` applies only to automatic rotation: set `every` or `afterUses`',
     );
   return {
     everyMs,

@@ -23,35 +23,45 @@ export function loadProfile(
     checkUri(uri, [...path, 'names', 'uri', i], report);
   const { keyUsage, ca } = profile;
   if (keyUsage.includes('keyCertSign') !== (ca !== undefined)) {
-    report.refuse([...path, 'keyUsage'], '`keyCertSign` and `ca` go together (RFC 5280, section 4.2.1.9)');
+    report.refuse(
+      [...path, 'keyUsage'],
+      '`keyCertSign` and `ca` must be set together (RFC 5280, section 4.2.1.9)',
+    );
   }
   if (new Set(keyUsage).size !== keyUsage.length)
-    report.refuse([...path, 'keyUsage'], 'a usage stands there twice');
+    report.refuse([...path, 'keyUsage'], '`keyUsage` has a duplicate');
   const at = [...path, 'validity'];
   const max = seconds(profile.validity.max) ?? 0;
   const preset = seconds(profile.validity.default);
   const backdate = seconds(profile.validity.backdate);
-  if (max < 1 || max % 1 !== 0) report.refuse([...at, 'max'], 'is less than whole seconds');
+  if (max < 1 || max % 1 !== 0)
+    report.refuse([...at, 'max'], '`max` must be a whole number of seconds, at least 1s');
   if (preset !== undefined && (preset > max || preset < 1))
-    report.refuse([...at, 'default'], '`default` is not within `max`');
+    report.refuse([...at, 'default'], '`default` must be between 1s and `max`');
   if (backdate !== undefined && backdate > MAX_BACKDATE_SECONDS)
-    report.refuse([...at, 'backdate'], '`backdate` is more than 1h');
-  const crl = profile.crl && { ...present(profile.crl), validity: seconds(profile.crl.validity) ?? 0 };
+    report.refuse([...at, 'backdate'], '`backdate` must be at most 1h');
+  const crl = profile.crl && {
+    ...withoutUndefined(profile.crl),
+    validity: seconds(profile.crl.validity) ?? 0,
+  };
   if (crl !== undefined && profile.issuer === 'self')
     report.refuse(
       [...path, 'crl'],
-      'nobody revokes a self-signed certificate: `crl` belongs to the profiles below it',
+      'a self-signed certificate cannot be revoked: set `crl` on the profiles that it issues for',
     );
   if (
     crl !== undefined &&
     (crl.validity < CRL_SECONDS.min || crl.validity > CRL_SECONDS.max || crl.validity % 1 !== 0)
   )
-    report.refuse([...path, 'crl', 'validity'], 'is not whole seconds from 1m to 30d');
+    report.refuse(
+      [...path, 'crl', 'validity'],
+      '`validity` must be a whole number of seconds from 1m to 30d',
+    );
   return {
     id: profile.id,
     issuer: profile.issuer,
-    subject: present(profile.subject),
-    names: present(profile.names),
+    subject: withoutUndefined(profile.subject),
+    names: withoutUndefined(profile.names),
     ...(profile.wildcards === undefined ? {} : { wildcards: profile.wildcards }),
     validity: {
       max,
@@ -60,7 +70,7 @@ export function loadProfile(
     },
     keyUsage,
     ...(profile.extKeyUsage === undefined ? {} : { extKeyUsage: profile.extKeyUsage }),
-    ...(ca === undefined ? {} : { ca: present(ca) }),
+    ...(ca === undefined ? {} : { ca: withoutUndefined(ca) }),
     ...(profile.possession === undefined ? {} : { possession: profile.possession }),
     ...(crl === undefined ? {} : { crl }),
   };
@@ -69,9 +79,12 @@ export function loadProfile(
 function checkIssuer(issuer: string, path: YamlPath, report: Report): void {
   if (issuer === 'self') return;
   if (issuer.includes('PRIVATE KEY')) {
-    report.refuse(path, 'a private key stands there: take it out of the file, and hold it for disclosed');
+    report.refuse(
+      path,
+      '`issuer` contains a private key: remove it from the file and treat it as compromised',
+    );
   } else if (issuer.replace(CERTIFICATE, '').trim() !== '' || issuer.trim() === '') {
-    report.refuse(path, 'is neither `self` nor certificates in PEM and nothing else');
+    report.refuse(path, '`issuer` must be `self` or contain only PEM certificates');
   }
 }
 
@@ -99,6 +112,6 @@ function seconds(text: string | undefined): number | undefined {
 type Present<T> = { readonly [name in keyof T]?: Exclude<T[name], undefined> };
 
 /** Drops the properties whose value is undefined. */
-function present<T extends object>(object: T): Present<T> {
+function withoutUndefined<T extends object>(object: T): Present<T> {
   return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined)) as Present<T>;
 }

@@ -100,8 +100,8 @@ export class People {
     const methods = APPROVAL_METHODS.filter((method) => fields.methods?.includes(method) ?? true);
     const withinMs = parseDuration(fields.within) ?? 0;
     if (withinMs < MIN_WITHIN_MS || withinMs > MAX_WITHIN_MS)
-      report.refuse([...path, 'within'], `${quoteSource(fields.within)} is not 1m to 30d`);
-    this.#checkPeople(fields, groups, methods, path, requesters, report);
+      report.refuse([...path, 'within'], `${quoteSource(fields.within)} is not between 1m and 30d`);
+    this.#checkAttainable(fields, groups, methods, path, requesters, report);
     return {
       approvals: fields.approvals,
       groups,
@@ -118,15 +118,15 @@ export class People {
   /** Returns the member of `groups` who owns every one of the requesting identities, if there is one. */
   onlyRequester(groups: readonly string[], requesters: readonly Pattern[]): string | undefined {
     if (requesters.length === 0) return undefined;
-    return [...this.#peopleOf(groups)].find((id) => requesters.every((pattern) => this.#isOwn(id, pattern)));
+    return [...this.#membersOf(groups)].find((id) => requesters.every((pattern) => this.#isOwn(id, pattern)));
   }
 
   /** Returns the members without `spiffeId` or `alsoRequestsAs`, for whom self-approval cannot be detected. */
   unmapped(groups: readonly string[]): readonly string[] {
-    return [...this.#peopleOf(groups)].filter((id) => this.#requestsAs.get(id)?.length === 0);
+    return [...this.#membersOf(groups)].filter((id) => this.#requestsAs.get(id)?.length === 0);
   }
 
-  #peopleOf(groups: readonly string[]): ReadonlySet<string> {
+  #membersOf(groups: readonly string[]): ReadonlySet<string> {
     return new Set(groups.flatMap((group) => this.groups.get(group) ?? []));
   }
 
@@ -134,7 +134,7 @@ export class People {
     return this.#requestsAs.get(id)?.some((pattern) => patternCovers(pattern, requester)) === true;
   }
 
-  #checkPeople(
+  #checkAttainable(
     { approvals, of, methods: named }: QuorumFields,
     groups: readonly string[],
     methods: readonly ApprovalMethod[],
@@ -150,44 +150,47 @@ export class People {
         const hint = nearest === undefined ? undefined : `one of \`groups\`; did you mean \`${nearest}\`?`;
         report.refuse(at, `there is no group ${quoteSource(group)}`, hint);
         known = false;
-      } else if (groups.indexOf(group) !== i) report.refuse(at, `${quoteSource(group)} is named twice`);
+      } else if (groups.indexOf(group) !== i) report.refuse(at, `${quoteSource(group)} is listed twice`);
     }
     if (!known) return;
-    const people = [...this.#peopleOf(groups)];
-    const whom = groups.join(' and ');
+    const people = [...this.#membersOf(groups)];
+    const groupNames = groups.join(' and ');
     const at = [...path, 'approvals'];
     if (approvals > people.length) {
-      report.refuse(at, `\`approvals\` is ${approvals}, but ${whom} ${peopleWords(people.length)}`);
+      report.refuse(
+        at,
+        `\`approvals\` is ${approvals}, but there ${describeApproverCount(people.length)} in ${groupNames}`,
+      );
       return;
     }
     const canSign = (id: string, by: readonly ApprovalMethod[]): boolean =>
       this.#byId.get(id)?.keys.some((key) => by.includes(key.method)) === true;
     const able = people.filter((id) => canSign(id, methods));
     if (able.length < approvals) {
-      const who = able.length === 0 ? 'nobody' : `only ${able.length}`;
+      const who = able.length === 0 ? 'no approver' : `only ${able.length}`;
       report.refuse(
         at,
-        `\`approvals\` is ${approvals}, but ${who} of ${whom} has a key for ${methods.join(', ')}`,
+        `\`approvals\` is ${approvals}, but ${who} in ${groupNames} can sign with ${methods.join(', ')}`,
       );
       return;
     }
     for (const [i, method] of (named ?? []).entries()) {
       if (!people.some((id) => canSign(id, [method])))
-        report.warn([...path, 'methods', i], `nobody of ${whom} has a key for \`${method}\``);
+        report.warn([...path, 'methods', i], `no approver in ${groupNames} has a key for \`${method}\``);
     }
     const stuck = requesters.filter(
       (requester) => able.filter((id) => !this.#isOwn(id, requester)).length < approvals,
     );
     const [first] = stuck;
     if (first === undefined) return;
-    const why = `what ${quoteSource(first.text)} asks for cannot get ${approvals} approvals of ${whom}: nobody approves what they asked for themselves`;
+    const why = `requests from ${quoteSource(first.text)} cannot get ${approvals} approvals from ${groupNames}: approvers cannot approve their own requests`;
     if (stuck.length === requesters.length) report.refuse(at, why);
     else report.warn(at, why);
   }
 }
 
-function peopleWords(count: number): string {
-  return count === 1 ? 'is one person' : `are ${count} different people`;
+function describeApproverCount(count: number): string {
+  return count === 1 ? 'is only 1 approver' : `are only ${count} distinct approvers`;
 }
 
 function loadKey(
@@ -198,7 +201,7 @@ function loadKey(
   let key: ApproverKey;
   if (method === 'webauthn') {
     if (credentialId === undefined)
-      report.refuse([...path, 'credentialId'], '`credentialId` is missing: a passkey is named by it');
+      report.refuse([...path, 'credentialId'], '`credentialId` is required for `method: webauthn`');
     key = { method, publicKey, credentialId: credentialId ?? '' };
   } else {
     if (credentialId !== undefined)
@@ -232,14 +235,15 @@ function checkDistinct(
   const tenantOf = (id: string): string => document.tenants.find((tenant) => isIdOf(tenant, id))?.id ?? '';
   for (const [i, { id, spiffeId }] of approvers.entries()) {
     const path = ['approvers', i];
-    const twin = ids.get(id.toLowerCase());
-    if (twin === id) report.refuse([...path, 'id'], `the id ${quoteSource(id)} is used already`);
-    else if (twin !== undefined)
-      report.refuse([...path, 'id'], `${quoteSource(id)} and ${quoteSource(twin)} differ in case alone`);
+    const duplicate = ids.get(id.toLowerCase());
+    if (duplicate === id) report.refuse([...path, 'id'], `the id ${quoteSource(id)} is already used`);
+    else if (duplicate !== undefined)
+      report.refuse([...path, 'id'], `${quoteSource(id)} and ${quoteSource(duplicate)} differ only in case`);
     else ids.set(id.toLowerCase(), id);
     if (spiffeId !== undefined) {
       const other = callers.get(spiffeId);
-      if (other !== undefined) report.refuse([...path, 'spiffeId'], onePerson(id, other, 'this SPIFFE ID'));
+      if (other !== undefined)
+        report.refuse([...path, 'spiffeId'], samePersonMessage(id, other, 'this SPIFFE ID'));
       else callers.set(spiffeId, id);
     }
     // Use the keys as written. `loadKey` has already reported any that do not parse.
@@ -252,12 +256,15 @@ function checkDistinct(
         if (tenantOf(holder) !== tenantOf(id))
           report.refuse(at, 'this `credentialId` cannot be used: create a new passkey for this approver');
       }
-      for (const name of namesOf(key)) {
+      for (const name of keyIdentifiers(key)) {
         const scoped = `${tenantOf(id)} ${name}`;
         const other = keys.get(scoped);
         if (other === undefined) keys.set(scoped, id);
         else if (other !== id || name.startsWith(`${key.method} `)) {
-          report.refuse(at, other === id ? 'this key is given twice' : onePerson(id, other, 'this key'));
+          report.refuse(
+            at,
+            other === id ? 'this key is listed twice' : samePersonMessage(id, other, 'this key'),
+          );
           break;
         }
       }
@@ -273,19 +280,23 @@ function checkDistinct(
         requestsAs.get(one.id)?.some((pattern) => patternCovers(pattern, caller)) === true,
     );
     if (other !== undefined)
-      report.refuse(['approvers', i, 'spiffeId'], onePerson(id, other.id, 'this SPIFFE ID'));
+      report.refuse(['approvers', i, 'spiffeId'], samePersonMessage(id, other.id, 'this SPIFFE ID'));
   }
 }
 
-function onePerson(id: string, other: string, what: string): string {
-  return `${what} is ${quoteSource(other)} already: ${quoteSource(id)} would be the same person counted twice`;
+function samePersonMessage(id: string, other: string, what: string): string {
+  return `${what} already belongs to ${quoteSource(other)}: ${quoteSource(id)} would count the same person twice`;
 }
 
 /**
  * Returns the identifiers for duplicate detection. Those prefixed with the method also detect duplicates within one
  * approver.
  */
-function namesOf({ method, publicKey, credentialId }: ApproverDocument['keys'][number]): readonly string[] {
+function keyIdentifiers({
+  method,
+  publicKey,
+  credentialId,
+}: ApproverDocument['keys'][number]): readonly string[] {
   const key: ApproverKey =
     method === 'webauthn' ? { method, publicKey, credentialId: credentialId ?? '' } : { method, publicKey };
   try {
@@ -317,7 +328,7 @@ function loadGroups(
             : `an id of \`approvers\`; did you mean \`${nearest}\`?`,
         );
       } else if (members.indexOf(member) !== i) {
-        report.refuse(path, `${quoteSource(member)} is in ${quoteSource(name)} already, and counts once`);
+        report.refuse(path, `${quoteSource(member)} is listed twice in ${quoteSource(name)}`);
       }
     }
     loaded.set(name, members);
@@ -351,7 +362,7 @@ export function loadLifecycle(
     if (earlier !== undefined) {
       report.refuse(
         ['lifecycle', i],
-        `\`${rule.id}\` and \`${earlier.id}\` are about one method and one key: which of them holds must not depend on the order of a file`,
+        `\`${rule.id}\` and \`${earlier.id}\` can match the same method and key: change \`methods\` or \`keys\` so that only one rule applies`,
       );
     }
   }

@@ -50,16 +50,13 @@ export function loadRole(role: RoleDocument, path: YamlPath, report: Report): Lo
   if (scope !== undefined) {
     const at = [...path, 'allow', 'scope'];
     if (Object.keys(scope).length === 0)
-      report.refuse(at, 'an empty scope says nothing; leave it out to show everything');
+      report.refuse(at, '`scope` is empty; remove it to show all audit entries');
     if (scope.workloads !== undefined)
       loadPatterns(scope.workloads, parseSpiffeIdPattern, [...at, 'workloads'], report);
     if (scope.keys !== undefined) loadPatterns(scope.keys, parseKeyPattern, [...at, 'keys'], report);
     for (const [i, trustDomain] of (scope.trustDomains ?? []).entries()) {
       if (spiffeIdOrUndefined(`spiffe://${trustDomain}`)?.segments.length !== 0) {
-        report.refuse(
-          [...at, 'trustDomains', i],
-          `${quoteSource(trustDomain)} is not the name of a trust domain`,
-        );
+        report.refuse([...at, 'trustDomains', i], `${quoteSource(trustDomain)} is not a trust domain name`);
       }
     }
     // Only Audit methods enforce a scope.
@@ -67,7 +64,7 @@ export function loadRole(role: RoleDocument, path: YamlPath, report: Report): Lo
     if (unscoped >= 0) {
       report.refuse(
         [...path, 'allow', 'methods', unscoped],
-        `a scope limits what of the log is seen and means nothing for ${quoteSource(methods[unscoped] ?? '')}; give that in a role of its own`,
+        `\`scope\` applies only to Audit methods; move ${quoteSource(methods[unscoped] ?? '')} to a separate role`,
       );
     }
   }

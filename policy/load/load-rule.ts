@@ -102,14 +102,13 @@ export function loadRule(rule: RuleDocument, index: number, context: RuleContext
     freshnessMs: loadFreshness(rule, [...path, 'freshness'], report),
   };
   if (rule.effect === 'deny' && loaded.otherRegions !== undefined)
-    report.refuseName([...path, 'other-regions'], 'a deny rule has no `other-regions`');
+    report.refuseName([...path, 'other-regions'], 'a deny rule cannot have `other-regions`');
   return { ...loaded, dynamic: loadDynamicParts(rule, path, loaded, context) };
 }
 
 function checkRandom(rule: RuleDocument, path: YamlPath, report: Report): void {
   if (rule.operations.includes('random')) {
-    const alone =
-      'gives random bytes, which need no key and no algorithm: write it as a rule of its own with `operations: [random]`';
+    const alone = 'uses no key or algorithm: write it as a separate rule with `operations: [random]`';
     if (rule.operations.length > 1) report.refuse([...path, 'operations'], `\`random\` ${alone}`);
     else if (rule.keys !== undefined)
       report.refuse([...path, 'keys'], `a rule for \`random\` ${alone}, without \`keys\``);
@@ -151,11 +150,12 @@ function loadDynamicParts(
   if (rule.effect === 'deny') {
     for (const name of ALLOW_ONLY) {
       if (rule[name] !== undefined) {
-        const instead = NOT_CONDITIONS.has(name) ? '' : '; say it with `when`';
-        report.refuseName([...path, name], `a deny rule has no \`${name}\`${instead}`);
+        const instead = NOT_CONDITIONS.has(name) ? '' : '; use `when` instead';
+        report.refuseName([...path, name], `a deny rule cannot have \`${name}\`${instead}`);
       }
     }
-    if (rule.mode !== 'enforce') report.refuse([...path, 'mode'], 'a deny rule is always enforced');
+    if (rule.mode !== 'enforce')
+      report.refuse([...path, 'mode'], 'a deny rule is always enforced; remove `mode`');
   }
   if (rule.when !== undefined)
     checkExpression(rule.when, 'condition', [...path, 'when'], rule.operations, context);
@@ -170,7 +170,7 @@ function loadDynamicParts(
     limits: loadLimits(rule, path, report),
     guards: loadGuards(rule, path, context),
     quorum: loadQuorum(rule, path, loaded, context),
-    observeUntil: loadObservation(rule, path, loaded, context),
+    observeUntil: loadDryRunEnd(rule, path, loaded, context),
   };
 }
 
@@ -189,17 +189,17 @@ function checkExpression(
   }
   if (!compiled.ok) {
     const { offset, message } = compiled;
-    const words = `the expression: ${message}${placeIn(text, offset)}`;
+    const words = `invalid expression: ${message}${positionSuffix(text, offset)}`;
     if (compiled.isAboutFacts === true) report.refuseNew(path, offset, words);
     else report.refuseWithin(path, offset, words);
     return;
   }
   for (const { message, offset } of compiled.warnings)
-    report.warn(path, `${message}${placeIn(text, offset)}`);
+    report.warn(path, `${message}${positionSuffix(text, offset)}`);
 }
 
 // Issues in a multi-line expression point at its start, so add the position within it.
-function placeIn(text: string, offset: number): string {
+function positionSuffix(text: string, offset: number): string {
   if (!text.trimEnd().includes('\n')) return '';
   const before = text.slice(0, offset).split('\n');
   return ` (line ${before.length}, column ${(before.at(-1)?.length ?? 0) + 1} of the expression)`;
@@ -218,11 +218,11 @@ function loadTyped(rule: RuleDocument, path: YamlPath, { profiles, report }: Rul
     if (!rule.operations.includes(operation)) {
       report.refuseName(
         [...path, name],
-        `\`${name}\` is about \`${operation}\`, which is none of the operations`,
+        `\`${name}\` applies only to \`${operation}\`, which is not in \`operations\``,
       );
     }
     if (Object.keys(constraint).length === 0) {
-      report.refuse([...path, name], `an empty \`${name}\` says nothing; leave it out to allow everything`);
+      report.refuse([...path, name], `\`${name}\` is empty; remove it to allow any content`);
     }
   }
   for (const [i, profile] of (certificate?.profiles ?? []).entries()) {
@@ -258,14 +258,14 @@ function loadLimits(rule: RuleDocument, path: YamlPath, report: Report): Limit[]
     if (per !== 'life' && (perMs === undefined || perMs < 1000 || perMs > MAX_LIMIT_MS)) {
       report.refuse(
         [...at, 'per'],
-        `${quoteSource(per)} is not a length of time for a limit`,
+        `${quoteSource(per)} is not a valid period for a limit`,
         '1s to 366d, or life',
       );
     }
     if (burst !== undefined && (window === 'fixed' || perMs === undefined)) {
       report.refuseName([...at, 'burst'], '`burst` is for smooth windows only');
     } else if (burst !== undefined && burst > max) {
-      report.refuse([...at, 'burst'], '`burst` is more than `max`');
+      report.refuse([...at, 'burst'], '`burst` must be at most `max`');
     }
     if (rule.operations.includes('random') && by.includes('key')) {
       report.refuse([...at, 'by'], '`random` uses no key to count by', 'workload, trust-domain or rule');
@@ -273,7 +273,7 @@ function loadLimits(rule: RuleDocument, path: YamlPath, report: Report): Limit[]
     // `join` yields one flat string. With a template literal, V8 would retain every piece.
     const id = [rule.id, by, unit, perMs === undefined ? 'life' : formatDuration(perMs), window].join('/');
     if (limits.some((other) => other.id === id)) {
-      report.refuse(at, 'an earlier limit counts the same; one of them says nothing');
+      report.refuse(at, 'an earlier limit has the same `per`, `by`, `unit` and `window`; remove one of them');
     }
     limits.push({ id, max, perMs, by, unit, window, ...(burst === undefined ? {} : { burst }) });
   }
@@ -286,28 +286,28 @@ function loadGuards(rule: RuleDocument, path: YamlPath, context: RuleContext): L
   if (rule.guards !== undefined && !rule.operations.every((operation) => isTyped(operation))) {
     report.refuseName(
       [...path, 'guards'],
-      '`guards` are for typed signing only: of other requests nothing is understood',
+      '`guards` require typed signing: the broker cannot inspect the content of other operations',
     );
     return [];
   }
   for (const [i, { monotonic, unique }] of (rule.guards ?? []).entries()) {
     const at = [...path, 'guards', i];
     if ((monotonic === undefined) === (unique === undefined)) {
-      report.refuse(at, 'a guard is either `monotonic` or `unique`');
+      report.refuse(at, 'a guard must have exactly one of `monotonic` and `unique`');
       continue;
     }
     const kind = monotonic === undefined ? 'unique' : 'monotonic';
     const expression = monotonic ?? unique ?? '';
     checkExpression(expression, kind, [...at, kind], rule.operations, context);
     const id = `${rule.id}/${kind}/${expression}`;
-    if (guards.some((other) => other.id === id)) report.refuse(at, 'an earlier guard says the same');
+    if (guards.some((other) => other.id === id)) report.refuse(at, 'this guard duplicates an earlier one');
     guards.push({ id, kind, expression });
   }
   return guards;
 }
 
 /** Operations that cannot have a quorum: they neither sign nor decrypt, and some do not use the token. */
-const NEEDS_NOBODY = operationsReturning('verdict', 'random');
+const WITHOUT_APPROVAL = operationsReturning('verdict', 'random');
 
 function loadQuorum(
   rule: RuleDocument,
@@ -316,11 +316,11 @@ function loadQuorum(
   { people, report }: RuleContext,
 ): Quorum | undefined {
   if (rule.quorum === undefined || rule.effect === 'deny') return undefined;
-  const free = rule.operations.findIndex((operation) => NEEDS_NOBODY.has(operation));
+  const free = rule.operations.findIndex((operation) => WITHOUT_APPROVAL.has(operation));
   if (free >= 0) {
     report.refuse(
       [...path, 'operations', free],
-      `\`${rule.operations[free]}\` needs nobody's approval: give it a rule of its own without \`quorum\``,
+      `\`${rule.operations[free]}\` cannot require approval: move it to a separate rule without \`quorum\``,
     );
   }
   const at = [...path, 'quorum'];
@@ -328,7 +328,7 @@ function loadQuorum(
   if (unseen !== undefined && (rule.quorum.covers ?? 'act') === 'act') {
     report.refuse(
       [...at, 'covers'],
-      `nobody can be shown what \`${unseen}\` is asked for: let people agree to the use of the key, with \`covers: rule\``,
+      `approvers cannot inspect the content of \`${unseen}\` requests: set \`covers: rule\` to approve use of the key instead`,
     );
   }
   const before = report.issues.length;
@@ -337,7 +337,7 @@ function loadQuorum(
   if (alone !== undefined && report.issues.length === before) {
     report.refuse(
       [...at, 'of'],
-      `${quoteSource(alone)} is the only one who asks for this, and nobody approves what they asked for themselves`,
+      `${quoteSource(alone)} is the only requester under this rule, and approvers cannot approve their own requests`,
     );
   }
   return quorum;
@@ -348,7 +348,7 @@ function isTyped(operation: Operation): boolean {
 }
 
 /** Returns the end of a rule's dry run. Because a dry run denies nothing, it must be short and use no wildcards. */
-function loadObservation(
+function loadDryRunEnd(
   rule: RuleDocument,
   path: YamlPath,
   loaded: Pick<LoadedRule, 'workloads' | 'keys'>,
@@ -359,13 +359,13 @@ function loadObservation(
     if (rule.until !== undefined && rule.effect === 'allow') {
       report.refuseName(
         [...path, 'until'],
-        '`until` is for `mode: observe`; the end of a rule is `not-after`',
+        '`until` requires `mode: observe`; use `not-after` to make a rule expire',
       );
     }
     return undefined;
   }
   if (until === undefined) {
-    report.refuse([...path, 'until'], '`mode: observe` needs its end', '`until`, at most 14 days away');
+    report.refuse([...path, 'until'], '`mode: observe` needs an end time', '`until`, at most 14 days away');
   }
   for (const [name, patterns] of [
     ['workloads', loaded.workloads],
@@ -375,12 +375,13 @@ function loadObservation(
     if (wild >= 0) {
       report.refuse(
         [...path, name, wild],
-        `\`mode: observe\` names ${name} without wildcards: it refuses nothing`,
+        `\`mode: observe\` does not allow wildcards in \`${name}\`, because a dry-run rule denies nothing`,
       );
     }
   }
   for (const name of ['guards', 'quorum'] as const) {
-    if (rule[name] !== undefined) report.refuseName([...path, name], `\`${name}\` is never only observed`);
+    if (rule[name] !== undefined)
+      report.refuseName([...path, name], `\`${name}\` cannot be used with \`mode: observe\``);
   }
   if (until !== undefined && now !== undefined) {
     if (until <= now && !isTenant) report.refuse([...path, 'until'], 'the end of `mode: observe` has passed');

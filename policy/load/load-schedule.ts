@@ -34,7 +34,7 @@ export function loadSchedule(rule: RuleDocument, path: YamlPath, context: RuleCo
   const notBefore = loadInstant(rule['not-before'], [...path, 'not-before'], report);
   const notAfter = loadInstant(rule['not-after'], [...path, 'not-after'], report);
   if (notBefore !== undefined && notAfter !== undefined && notAfter <= notBefore) {
-    report.refuse([...path, 'not-after'], '`not-after` is not later than `not-before`');
+    report.refuse([...path, 'not-after'], '`not-after` must be later than `not-before`');
   }
   const windows = (rule.windows ?? []).map((window, i) =>
     loadWindow(window, [...path, 'windows', i], context),
@@ -47,7 +47,7 @@ export function loadInstant(text: string | undefined, path: YamlPath, report: Re
   if (text === undefined) return undefined;
   const instant = parseInstant(text);
   if (instant === undefined) {
-    report.refuse(path, `${quoteSource(text)} is not a moment`, 'RFC 3339, such as 2026-12-24T12:00:00Z');
+    report.refuse(path, `${quoteSource(text)} is not a timestamp`, 'RFC 3339, such as 2026-12-24T12:00:00Z');
   }
   return instant;
 }
@@ -59,7 +59,11 @@ export function loadWindow(
 ): Window {
   const days = parseDays(window.days);
   if (days === undefined) {
-    report.refuse([...path, 'days'], `${quoteSource(window.days)} are no days`, 'mon-fri, or sat,sun');
+    report.refuse(
+      [...path, 'days'],
+      `${quoteSource(window.days)} is not a list or range of weekdays`,
+      'mon-fri, or sat,sun',
+    );
   }
   const from = parseTimeOfDay(window.from);
   const to = parseTimeOfDay(window.to);
@@ -70,7 +74,7 @@ export function loadWindow(
     report.refuse([...path, 'to'], `${quoteSource(window.to)} is not a time of day`, '00:01 to 24:00');
   }
   if (from !== undefined && from === to) {
-    report.refuse([...path, 'to'], 'a window does not end when it begins; a whole day is 00:00 to 24:00');
+    report.refuse([...path, 'to'], '`from` and `to` must differ; for a whole day, use 00:00 to 24:00');
   }
   if (!isTimeZone(window.zone)) {
     report.refuse(
@@ -111,7 +115,7 @@ export const MIN_FRESHNESS_MS = 1000;
 export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule.freshness === undefined) return undefined;
   const milliseconds = parseDuration(rule.freshness) ?? 0;
-  if (rule.effect === 'deny') report.refuseName(path, 'a deny rule has no `freshness`');
+  if (rule.effect === 'deny') report.refuseName(path, 'a deny rule cannot have `freshness`');
   else if (milliseconds < MIN_FRESHNESS_MS) report.refuse(path, '`freshness` is too short', 'at least 1s');
   return milliseconds;
 }
@@ -120,11 +124,11 @@ export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report
 export function loadDormancy(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule['dormant-after'] === undefined) return undefined;
   const milliseconds = parseDuration(rule['dormant-after']) ?? 0;
-  if (rule.effect === 'deny') report.refuseName(path, 'a deny rule has no `dormant-after`');
+  if (rule.effect === 'deny') report.refuseName(path, 'a deny rule cannot have `dormant-after`');
   else if (rule.operations.includes('verify'))
     report.refuseName(
       path,
-      '`verify` leaves no entries, so it would look dormant while it is used: give it a rule of its own',
+      '`verify` is not audited, so the rule would appear dormant while in use: move `verify` to a separate rule',
     );
   else if (milliseconds < 3_600_000) report.refuse(path, '`dormant-after` is too short', 'at least 1h');
   return milliseconds;

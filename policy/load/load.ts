@@ -82,7 +82,7 @@ export interface LoadedPolicy {
 
 /** Enough for ten thousand rules, each with a window, limits and a condition. */
 export const MAX_POLICY_BYTES = 8 * 1024 * 1024;
-const MEMO_EXPRESSIONS = 64;
+const EXPRESSION_CACHE_SIZE = 64;
 
 /** Loads a policy. It never throws for bad input: the result then has `issues`, and no rules or roles. */
 export function loadPolicy(bytes: Uint8Array, options: PolicyOptions = {}): LoadedPolicy {
@@ -135,7 +135,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     now: options.now,
     isTenant: tenant !== undefined,
     report,
-    expressions: new RecentMemo(MEMO_EXPRESSIONS),
+    expressions: new RecentMemo(EXPRESSION_CACHE_SIZE),
   });
   const context = contextOf(undefined);
   const contexts = new Map<Tenant | undefined, RuleContext>(tenants.map((one) => [one, contextOf(one)]));
@@ -168,7 +168,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
   if (report.issues.length === 0) {
     checkScopes(operators, report);
     checkSeparation(roles, rules, report);
-    checkTrials(rules, report);
+    checkDryRunOverlap(rules, report);
   }
   if (report.issues.length > 0) return refused(report.issues);
   warnOfUnguardedMethods(lifecycle, report);
@@ -207,7 +207,7 @@ function checkProfileIds(document: PolicyDocument, report: Report): void {
   const ids = new Set<string>();
   for (const [i, { id }] of document.certificateProfiles.entries()) {
     if (ids.has(id))
-      report.refuse(['certificateProfiles', i, 'id'], `the id ${quoteSource(id)} is used already`);
+      report.refuse(['certificateProfiles', i, 'id'], `the id ${quoteSource(id)} is already used`);
     ids.add(id);
   }
 }
@@ -217,7 +217,7 @@ function loadClock(document: PolicyDocument, report: Report): number {
   if (maxDoubtMs > MAX_CLOCK_DOUBT_MS) {
     report.refuse(
       ['clock', 'maxDoubt'],
-      '`clock.maxDoubt` is more than 5m: that is no clock to keep windows by',
+      '`clock.maxDoubt` must be at most 5m: time windows cannot be enforced with a less accurate clock',
     );
   }
   return maxDoubtMs;
@@ -250,7 +250,7 @@ function warnOfUnmapped(people: People, groups: readonly string[], path: YamlPat
   if (unmapped.length > 0) {
     report.warn(
       path,
-      `who proposes must not approve, but nothing says under which SPIFFE ID ${unmapped.map((id) => quoteSource(id)).join(', ')} would propose: give \`spiffeId\` or \`alsoRequestsAs\``,
+      `cannot prevent ${unmapped.map((id) => quoteSource(id)).join(', ')} from approving their own proposals: set \`spiffeId\` or \`alsoRequestsAs\``,
     );
   }
 }
@@ -262,12 +262,15 @@ function checkIds({ roles, rules, lifecycle, keys }: PolicyDocument, report: Rep
     if (id === ADMINISTRATORS_ROLE) {
       report.refuse(
         path,
-        `the id \`${ADMINISTRATORS_ROLE}\` stands for the administrators of lastmile.yaml; choose another`,
+        `the id \`${ADMINISTRATORS_ROLE}\` is reserved for the administrators of lastmile.yaml; choose another`,
       );
     } else if (id === GOVERNANCE_RULE) {
-      report.refuse(path, `the id \`${GOVERNANCE_RULE}\` stands for \`governance\`; choose another`);
+      report.refuse(
+        path,
+        `the id \`${GOVERNANCE_RULE}\` is reserved for the \`governance\` section; choose another`,
+      );
     } else if (earlier !== undefined)
-      report.refuse(path, `the id ${quoteSource(id)} is used by ${earlier} already`);
+      report.refuse(path, `the id ${quoteSource(id)} is already used by ${earlier}`);
     else places.set(id, place);
   };
   for (const [i, role] of roles.entries()) note(role.id, ['roles', i, 'id'], `roles[${i}]`);
@@ -277,22 +280,22 @@ function checkIds({ roles, rules, lifecycle, keys }: PolicyDocument, report: Rep
 }
 
 /** Rejects a dry-run rule that overlaps a rule with a quorum or guards. It denies nothing, so it would bypass them. */
-function checkTrials(rules: readonly LoadedRule[], report: Report): void {
+function checkDryRunOverlap(rules: readonly LoadedRule[], report: Report): void {
   const strict = new PatternIndex();
   for (const { index, keys, dynamic } of rules) {
     if (dynamic === undefined || (dynamic.quorum === undefined && dynamic.guards.length === 0)) continue;
     for (const key of keys) strict.add(key, index);
   }
-  for (const trial of rules) {
-    if (trial.dynamic?.observeUntil === undefined) continue;
+  for (const dryRun of rules) {
+    if (dryRun.dynamic?.observeUntil === undefined) continue;
     // Dry-run rules have no wildcards, so each pattern is a key name.
-    const near = trial.keys.flatMap((key) => [...strict.find(key.segments)]);
-    const rule = near.map((index) => rules[index]).find((other) => other && rulesOverlap(trial, other));
+    const near = dryRun.keys.flatMap((key) => [...strict.find(key.segments)]);
+    const rule = near.map((index) => rules[index]).find((other) => other && rulesOverlap(dryRun, other));
     if (rule !== undefined) {
-      const does = rule.dynamic?.quorum === undefined ? 'guards' : 'asks for approvals of';
+      const bypassed = rule.dynamic?.quorum === undefined ? 'guards' : 'quorum';
       report.refuse(
-        ['rules', trial.index, 'mode'],
-        `\`mode: observe\` refuses nothing, and the rule \`${rule.id}\` ${does} the same`,
+        ['rules', dryRun.index, 'mode'],
+        `\`mode: observe\` would bypass the ${bypassed} of the rule \`${rule.id}\`, which matches the same requests`,
       );
     }
   }
