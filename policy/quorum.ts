@@ -1,74 +1,83 @@
-/** The rule of a policy file that is called `governance`. */
+/**
+ * Defines the types for approvers and quorums. `GOVERNANCE_RULE` is the rule id under which policy changes are
+ * approved.
+ */
 export const GOVERNANCE_RULE = 'governance';
 
-/** How an approver can sign. */
+/** The signature formats that approvers can use. */
 export const APPROVAL_METHODS = ['sshsig', 'jws', 'webauthn'] as const;
 export type ApprovalMethod = (typeof APPROVAL_METHODS)[number];
 
-/** A key that approvals are signed with. Public halves alone. */
+/** An approver's public key. */
 export type ApproverKey =
-  /** One line as in authorized_keys: `ssh-ed25519 AAAA…`; `sk-` keys as well. */
+  /** An authorized_keys line, such as `ssh-ed25519 AAAA…`. FIDO (`sk-`) keys are supported. */
   | { readonly method: 'sshsig'; readonly publicKey: string }
   /** A public JWK as JSON (RFC 7517). */
   | { readonly method: 'jws'; readonly publicKey: string }
-  /** A passkey: credential id and COSE public key (RFC 9053), base64url each. */
+  /** A passkey: its credential id and COSE public key (RFC 9053), both in base64url. */
   | {
       readonly method: 'webauthn';
       readonly credentialId: string;
       readonly publicKey: string;
     };
 
-/** A person who approves. */
 export interface Approver {
-  /** An opaque name: what entries and acts call this person. */
+  /** An opaque name that identifies the approver in audit entries and approval requests. */
   readonly id: string;
   readonly keys: readonly ApproverKey[];
-  /** SPIFFE ID that calls Approvals, and patterns of requesters that are this very person. */
+  /**
+   * The SPIFFE ID with which the approver calls Approvals. `alsoRequestsAs` matches the same person's other identities.
+   */
   readonly spiffeId: string | undefined;
   readonly alsoRequestsAs: readonly string[];
 }
 
-/** What a rule asks for before it counts. */
+/** The approvals that a rule requires. */
 export interface Quorum {
-  /** At least 1; never more than the distinct people in `groups`. */
+  /** At least 1, and at most the number of distinct approvers in `groups`. */
   readonly approvals: number;
   /** Group names; a member of any of them counts. */
   readonly groups: readonly string[];
-  /** From the request until it has all approvals and is used, milliseconds. */
+  /** The time allowed from the request until it is approved and used. */
   readonly withinMs: number;
-  /** How often an approved act may be used. */
+  /** How many times an approval can be used. */
   readonly uses: number;
   readonly methods: readonly ApprovalMethod[];
-  /** Bare digests can be approved: the act then says `content not shown`. */
+  /** Allows approval of digests. The approval request then says `content not shown`. */
   readonly blind: boolean;
-  /** User presence (FIDO UP and UV) is not asked for. */
+  /** Waives the FIDO user presence (UP) and user verification (UV) checks. */
   readonly withoutPresence: boolean;
-  /** `act`: exactly this content. `rule`: a standing grant for whatever the rule allows, `uses` times within `withinMs`. */
+  /** `act` approves exactly this request. `rule` is a standing grant for any request that the rule allows. */
   readonly covers: 'act' | 'rule';
-  /** Break-glass: loud in the log, in metrics and by webhook. */
+  /** Marks a break-glass rule, whose use is flagged in the audit log, metrics and webhooks. */
   readonly emergency: boolean;
 }
 
-/** Who must agree to changes of policy, roles, groups, enrolment, observe and log settings. */
+/** The quorum that must approve policy changes. */
 export type Governance = Pick<Quorum, 'approvals' | 'groups' | 'withinMs' | 'methods'>;
 
-/** What approvals need of a compiled policy. */
+/** The part of a compiled policy that approval handling uses. */
 export interface ApprovalPolicy {
   /** `sha256:<hex>` of the file. */
   readonly hash: string;
   readonly approvers: ReadonlyMap<string, Approver>;
-  /** Ids of the people in a group, now; empty when there is no such group. */
+  /** Returns the ids of a group's current members. Empty if the group does not exist. */
   groupMembers(group: string): ReadonlySet<string>;
   /**
-   * Everything that gives a rule its meaning for this workload and key, as canonical JSON: the rule itself, its groups
-   * with their members, the certificate profiles that may be asked for under it, the deny rules that reach the same
-   * workload and key. An approval is bound to it: what changes it voids the approval, what does not leaves it alone. Of a rule of `lifecycle`, and of `governance` (a rule
-   * of that name), likewise. Empty for a rule that is not there: nothing may be approved under it.
+   * Returns the parts of the policy that an approval under this rule is bound to, as canonical JSON: the rule, its
+   * groups and their members, the certificate profiles that it allows, and the deny rules for the same workload and
+   * key. A policy change voids an approval only if it changes this text.
+   *
+   * `rule` can also be a `lifecycle` rule or `governance`. The result is empty for an unknown rule, under which nothing
+   * can be approved.
    */
   authorityOf(rule: string, spiffeId: string, key: string): string;
-  /** Whether a request of this SPIFFE ID is this person's own, so that the person cannot approve it. True for an approver who is not in the policy. */
+  /**
+   * True if the SPIFFE ID belongs to the approver, who therefore cannot approve its requests. Also true for an unknown
+   * approver.
+   */
   isOwnRequest(approver: string, spiffeId: string): boolean;
-  /** Undefined: whoever can write the file can change the policy. */
+  /** If undefined, write access to the file is enough to change the policy. */
   readonly governance: Governance | undefined;
   readonly ownership: { readonly tenants: readonly { readonly id: string }[] };
 }

@@ -1,43 +1,49 @@
-/** A tenant, and which names are its own: the one definition that loading, deciding and administration go by. */
+/** Defines a tenant and the names that it owns. Loading, decisions and administration all use these definitions. */
 
-/** Plain data: it crosses threads. */
+/** A tenant's declaration, as plain data that can cross threads. */
 export interface Tenant {
   readonly id: string;
-  /** A key name, without a slash at its end. */
+  /** A key name, without a trailing slash. */
   readonly prefix: string;
-  /** Well-formed patterns of SPIFFE IDs, all three. */
+  /** `owners`, `workloads` and `approvers` are well-formed SPIFFE ID patterns. */
   readonly owners: readonly string[];
   readonly workloads: readonly string[];
   readonly approvers: readonly string[];
-  /** At each broker. `rate`: in a second. */
+  /** Quotas on each broker. `rate` is per second. */
   readonly limits: { readonly sessions: number; readonly rate: number; readonly keys: number };
 }
 
-/** Who answers for what. An owner is the id of a tenant, or what `owner` says; empty: nobody does. */
+/**
+ * Resolves the owners of keys and rules. An owner is the `owner` field or else the tenant id, and is empty if there is
+ * neither.
+ */
 export interface Ownership {
   readonly tenants: readonly Tenant[];
   tenantOfKey(key: string): Tenant | undefined;
   ownerOfKey(key: string): string;
-  /** Allow and deny rules, in the order of the file. */
+  /** Returns all allow and deny rules, in file order. */
   rules(): readonly { readonly id: string; readonly owner: string }[];
 }
 
-/** Of a key's name, or of the text of a pattern: a prefix has no wildcards, so then of every name that it matches. */
+/** True if the key name is at or under the prefix. For a pattern's text, true means that every matching name is. */
 export function isWithin(prefix: string, key: string): boolean {
   return key.startsWith(prefix) && (key.length === prefix.length || key[prefix.length] === '/');
 }
 
-/** Of the id of a rule, an approver, a group or anything else of a policy. */
+/** True if the id of a rule, approver, group or other policy item belongs to the tenant. */
 export function isIdOf(tenant: Pick<Tenant, 'id'>, id: string): boolean {
   return id.startsWith(`${tenant.id}.`);
 }
 
-/** The role of its owners, as decisions and entries name it. */
+/** Returns the id of the owners' implicit role, as it appears in decisions and audit entries. */
 export function ownersRole(tenant: Pick<Tenant, 'id'>): string {
   return `${tenant.id}.owners`;
 }
 
-/** A profile names its issuer by a certificate, which anybody can copy: that of a tenant means nothing for others' keys. */
+/**
+ * True if the profile may be used with the key. A tenant's profile is limited to its own keys, because any tenant could
+ * copy another issuer's certificate.
+ */
 export function isProfileFor({ keyPrefix }: { readonly keyPrefix?: string }, key: string): boolean {
   return keyPrefix === undefined || isWithin(keyPrefix, key);
 }

@@ -1,38 +1,43 @@
-/** What a Verifier found out about a caller (RFC 9334: an attestation result), as rules and entries see it. Plain data. */
+/** Defines a caller's attestation result (RFC 9334) as plain data for rules and audit entries. */
 
-/** One piece of evidence that passed its appraisal. It never holds a bearer token. */
+/** One piece of evidence that passed appraisal. It never contains a bearer token. */
 export interface AppraisedEvidence {
   readonly kind: 'x509-svid' | 'jwt-svid' | 'oidc';
   /**
-   * `said`: its issuer repeats what it was told. `observed`: its issuer started or inspected the workload itself.
-   * `hardware-signed`: signed with a key that cannot leave a device. Each is stronger than the one before.
+   * From weakest to strongest:
+   * - `said`: the issuer repeats information that it did not verify.
+   * - `observed`: the issuer started or inspected the workload.
+   * - `hardware-signed`: the signing key cannot leave a device.
    */
   readonly strength: 'said' | 'observed' | 'hardware-signed';
-  /** The issuer's name in lastmile.yaml; of an SVID, its trust domain. */
+  /** The issuer's name in lastmile.yaml, or the trust domain of an SVID. */
   readonly issuer: string;
-  /** As its issuer names the holder: `sub`. */
+  /** The issuer's identifier for the holder. */
   readonly sub: string;
-  /** The claims that the issuer's configuration lists under `record`, as text. Rules see these and no others. */
+  /** The claims listed under `record` in the issuer's configuration, as strings. Rules see no other claims. */
   readonly claims: Readonly<Record<string, string>>;
-  /** `iat` or `notBefore`, milliseconds since the epoch; 0 where the evidence does not say. */
+  /** `iat` or `notBefore` in Unix milliseconds, or 0 if the evidence has neither. */
   readonly issuedAt: number;
-  /** It was a bearer token: whoever showed it first bound it to a key. False: its issuer named the workload's key in it. */
+  /**
+   * True for a bearer token, which its first presenter bound to a key. False if the issuer named the workload's key in
+   * it.
+   */
   readonly isBearer: boolean;
-  /** SHA-256, hex, of the bytes that are kept for auditors: a certificate's DER; a JWT without its signature. */
+  /** The hex SHA-256 of the bytes retained for auditors: a certificate's DER, or a JWT without its signature. */
   readonly digest: string;
 }
 
-/** The workload acts for somebody else (RFC 8693, section 4.1); the actor is the caller itself. */
+/** The subject on whose behalf the caller acts (RFC 8693, section 4.1). */
 interface Delegation {
-  /** The SPIFFE ID that the subject's token maps to. */
+  /** The SPIFFE ID that the subject's JWT maps to. */
   readonly subject: string;
-  /** Nested `act` claims, latest first. For the record and for approvers: no rule sees them. */
+  /** Nested `act` claims, latest first. They are audited and shown to approvers, but rules cannot read them. */
   readonly priorActors: readonly string[];
   readonly evidence: AppraisedEvidence;
 }
 
 export interface Attested {
-  /** Of the workload itself; all of it is bound to one key. */
+  /** The workload's own evidence, all bound to the same key. */
   readonly evidence: readonly AppraisedEvidence[];
   readonly onBehalfOf?: Delegation | undefined;
 }

@@ -1,4 +1,4 @@
-/** Durations as people write them in a policy, and back. */
+/** Parses and formats the durations of a policy file. */
 
 const UNITS_MS: Readonly<Record<string, number>> = {
   ms: 1,
@@ -8,17 +8,17 @@ const UNITS_MS: Readonly<Record<string, number>> = {
   d: 86_400_000,
 };
 
-/** As durations are written in a policy: `500ms`, `10s`, `15m`, `8h`, `30d`. One number, one unit. */
+/** One number and one unit, such as `500ms`, `10s`, `15m`, `8h` or `30d`. */
 export const DURATION: RegExp = /^([1-9][0-9]{0,8})(ms|s|m|h|d)$/;
 
-/** Milliseconds; undefined when the text is no duration. */
+/** Returns milliseconds, or undefined if the text is not a duration. */
 export function parseDuration(text: string): number | undefined {
   const [, amount, unit] = DURATION.exec(text) ?? [];
   const unitMs = unit === undefined ? undefined : UNITS_MS[unit];
   return unitMs === undefined ? undefined : Number(amount) * unitMs;
 }
 
-/** `90000` is `90s`: the largest unit that needs no fraction. */
+/** Formats with the largest unit that needs no fraction: 90000 becomes `90s`. */
 export function formatDuration(ms: number): string {
   for (const unit of ['d', 'h', 'm', 's']) {
     const unitMs = UNITS_MS[unit] ?? 1;

@@ -1,33 +1,33 @@
-/** What a decision knows about how the caller proved who it is, with or without a credential. */
+/** Describes how a caller authenticated, with or without a credential. */
 
 import type { AppraisedEvidence, Attested } from './attested.ts';
 
 export interface IdentityFacts {
-  /** The kinds of evidence that the identity rests on: `x509-svid`, `jwt-svid`, `oidc`. */
+  /** The kinds of evidence presented: `x509-svid`, `jwt-svid` or `oidc`. */
   readonly evidence: readonly string[];
-  /** Of a caller with a credential. */
+  /** Set if the caller has a credential. */
   readonly attested?: Attested | undefined;
-  /** Of a caller without one: `notBefore` of its X.509-SVID, milliseconds since the epoch. */
+  /** For a caller without a credential, the `notBefore` of its X.509-SVID in Unix milliseconds. */
   readonly svidIssuedAt?: number | undefined;
-  /** The request was signed with the workload's own key, and the broker has verified that. */
+  /** True if the broker verified the workload's signature over the request. */
   readonly isProven?: boolean | undefined;
 }
 
-/** What rules look at of one piece of evidence. */
+/** The fields of a piece of evidence that rules can read. */
 export type EvidenceFacts = Omit<AppraisedEvidence, 'sub' | 'digest'>;
 
-/** Something that lastmile.yaml lets vouch for an identity: a trust domain's SVIDs of one kind, or an OIDC issuer. */
+/** A source of evidence configured in lastmile.yaml: an OIDC issuer, or one kind of SVID from a trust domain. */
 export interface EvidenceSource extends Pick<AppraisedEvidence, 'kind' | 'issuer' | 'strength'> {
-  /** Names of the claims that it records. */
+  /** The names of the claims that are recorded from this source. */
   readonly claims: readonly string[];
-  /** Its tokens name somebody to act for. */
+  /** True if its JWTs identify delegating subjects. */
   readonly isForSubjects: boolean;
 }
 
 /** A SPIFFE implementation inspects a workload before it issues an SVID to it. */
 export const SVID_STRENGTH = 'observed';
 
-/** The caller's own evidence. Without a credential that is the X.509-SVID of its connection. */
+/** Returns the caller's own evidence. Without a credential, that is the X.509-SVID of its connection. */
 export function evidenceOf(spiffeId: string, facts: IdentityFacts): readonly EvidenceFacts[] {
   if (facts.attested !== undefined) return facts.attested.evidence;
   if (!facts.evidence.includes('x509-svid')) return [];
@@ -36,7 +36,7 @@ export function evidenceOf(spiffeId: string, facts: IdentityFacts): readonly Evi
   return [{ kind: 'x509-svid', strength: SVID_STRENGTH, issuer, claims: {}, issuedAt, isBearer: false }];
 }
 
-/** SPIFFE ID of whom the caller acts for; undefined: for itself. */
+/** Returns the SPIFFE ID of the delegating subject, or undefined without delegation. */
 export function subjectIn(facts: Pick<IdentityFacts, 'attested'> | undefined): string | undefined {
   return facts?.attested?.onBehalfOf?.subject;
 }

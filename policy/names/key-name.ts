@@ -1,12 +1,11 @@
 /**
- * Names of keys: `payments/jwt`. Segments of letters, digits, dot, dash and underscore, parted by slashes; at most
- * 128 characters. A segment is never `.` or `..`.
+ * Validates key names such as `payments/jwt`. A name has at most 128 characters. Its segments are separated by slashes,
+ * contain letters, digits, dots, dashes and underscores, and are never `.` or `..`.
  */
 export const MAX_KEY_NAME_LENGTH = 128;
 
 /**
- * Keys that make authority (the log's, later trust anchors and credentials) live here. No rule can name them and no
- * decision allows their use: they are not addressable by workloads.
+ * The prefix of the broker's own keys, such as the audit log key. Rules cannot name them and workloads cannot use them.
  */
 export const RESERVED_KEY_PREFIX = 'lastmile/';
 

@@ -1,9 +1,9 @@
 /**
- * IP addresses in the one form in which rules, limits and the log know them: IPv4 with dots, also where IPv6 carries it
- * (`::ffff:10.0.0.7`, which is how a listener on `[::]` sees it); IPv6 as RFC 5952 writes it, without a zone.
+ * Normalizes IP addresses for rules, limits and the audit log. IPv4 uses dotted form, even if a listener on `[::]`
+ * reports it as `::ffff:10.0.0.7`. IPv6 follows RFC 5952, without a zone.
  */
 
-/** Undefined: that is no address. */
+/** Returns the canonical form, or undefined if the text is not an IP address. */
 export function peerAddress(text: string): string | undefined {
   if (isIpv4(text)) return text;
   const groups = groupsOf(text);
@@ -14,19 +14,19 @@ export function peerAddress(text: string): string | undefined {
   return compressed(groups);
 }
 
-/** `host:port`, with an IPv6 address in brackets. */
+/** Returns `host:port`, with an IPv6 address in brackets. */
 export function joinHostPort(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** The address of a peer's `address:port`. Audit entries of 0.1.0 have IPv6 addresses without brackets. */
+/** Returns the address part of `address:port`. Also accepts IPv6 without brackets, as in audit entries from 0.1.0. */
 export function hostOfPeer(peer: string): string {
   const colon = peer.lastIndexOf(':');
   if (colon < 0) return peer;
   return peer.startsWith('[') ? peer.slice(1, colon - 1) : peer.slice(0, colon);
 }
 
-/** What one party has at least: an IPv4 address, or the first 64 bits of IPv6. */
+/** Returns the smallest network that one party is assumed to control: an IPv4 address or an IPv6 /64. */
 export function peerNetwork(address: string): string {
   const one = peerAddress(address) ?? address;
   const groups = one.includes(':') ? groupsOf(one) : undefined;
@@ -53,7 +53,7 @@ function groupsOfHalf(half: string, _at: number, all: readonly string[]): number
   if (half === '') return all.length === 2 ? [] : undefined;
   const parts = half.split(':');
   const last = parts.at(-1) ?? '';
-  // Only the very end of an address may have dots.
+  // Dotted IPv4 notation is valid only at the end of an address.
   if (isIpv4(last) && half === all.at(-1)) {
     const [a = 0, b = 0, c = 0, d = 0] = last.split('.').map(Number);
     parts.splice(-1, 1, (a * 256 + b).toString(16), (c * 256 + d).toString(16));
@@ -63,7 +63,7 @@ function groupsOfHalf(half: string, _at: number, all: readonly string[]): number
     : undefined;
 }
 
-/** The first of the longest runs of zeros, of two groups or more, is left out. */
+/** Replaces the first longest run of two or more zero groups with `::`. */
 function compressed(groups: readonly number[]): string {
   let [start, length] = [0, 1];
   for (let at = 0; at < 8; at++) {

@@ -1,6 +1,6 @@
 /**
- * A bounded memo in two halves: when the newer is full the older is forgotten, and what is still asked for moves over.
- * Near enough to least-recently-used, without touching the map on every hit.
+ * Implements a bounded cache with two generations. When the newer one fills up, the older is dropped; a hit in the
+ * older one is copied to the newer. This approximates LRU without a map write on every hit.
  */
 export class RecentMemo<V> {
   readonly #half: number;

@@ -1,17 +1,17 @@
 /**
- * What RSA keys must be at least, wherever one is met: keys that are bound, public keys that verify, that are certified,
- * that approve, and those of certificates and their issuers. One floor: a key that is good enough in one place is so in all.
+ * Defines the limits on RSA keys. The same limits apply everywhere: to bound keys, verification keys, approvers' keys,
+ * and the keys of certificates and their issuers.
  *
- * At most 8192 bits, because a verification costs the square of the length and strangers choose it. An exponent that is
- * odd, 65537 or more and below 2^256 (FIPS 186-5, section A.1.1): with small ones, mistakes in padding become forgeries,
- * and with 1 anybody signs.
+ * The modulus is capped at 8192 bits because verification cost is quadratic in its length, which untrusted peers
+ * choose. The exponent must be odd, at least 65537 and below 2^256 (FIPS 186-5, section A.1.1). Small exponents turn
+ * padding bugs into forgeries, and an exponent of 1 makes forgery trivial.
  */
 const MIN_RSA_BITS = 2048;
 const MAX_RSA_BITS = 8192;
 const MIN_RSA_EXPONENT = 65_537n;
 const MAX_RSA_EXPONENT = 1n << 256n;
 
-/** What is wrong with such a key, to follow "the RSA key"; undefined: nothing. */
+/** Returns the reason why the key is unacceptable, worded to follow "the RSA key", or undefined if it is valid. */
 export function rsaProblem(modulusBits: number, exponent: bigint): string | undefined {
   if (modulusBits < MIN_RSA_BITS || modulusBits > MAX_RSA_BITS)
     return `has ${modulusBits} bits; it must have ${MIN_RSA_BITS} to ${MAX_RSA_BITS}`;

@@ -1,11 +1,9 @@
-/**
- * SPIFFE IDs (SPIFFE-ID.md, sections 2 and 2.1 to 2.4): parsed once, by a strict grammar, never by `new URL`.
- */
+/** Parses SPIFFE IDs by a strict grammar (SPIFFE-ID.md, sections 2 to 2.4). Do not parse them with `new URL`. */
 export interface SpiffeId {
-  /** The whole, as written: `spiffe://example.org/ns/payments/sa/api`. */
+  /** The full ID as written, such as `spiffe://example.org/ns/payments/sa/api`. */
   readonly id: string;
   readonly trustDomain: string;
-  /** Without the leading slash; empty for a trust domain's own ID. */
+  /** The path segments. Empty for the ID of a trust domain. */
   readonly segments: readonly string[];
 }
 
@@ -17,7 +15,7 @@ export const MAX_SPIFFE_ID_BYTES = 2048;
 const TRUST_DOMAIN = /^[a-z0-9._-]{1,255}$/;
 const SEGMENT = /^[a-zA-Z0-9._-]+$/;
 
-/** @throws SpiffeIdError that says what is wrong, quoting nothing of the input */
+/** @throws SpiffeIdError with a message that never quotes the input */
 export function parseSpiffeId(id: string): SpiffeId {
   if (id.length > MAX_SPIFFE_ID_BYTES) throw new SpiffeIdError('longer than 2048 bytes');
   if (!id.startsWith('spiffe://')) throw new SpiffeIdError('scheme is not `spiffe`');

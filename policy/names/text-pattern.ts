@@ -1,4 +1,7 @@
-/** Text with `*` for any characters, also none. Takes time linear in the text, but for the search of each part. */
+/**
+ * Matches text against a glob in which `*` matches zero or more characters. It does one substring search per literal
+ * part.
+ */
 export function matchesText(pattern: string, text: string): boolean {
   const parts = pattern.split('*');
   const [first = ''] = parts;
@@ -6,7 +9,7 @@ export function matchesText(pattern: string, text: string): boolean {
   const last = parts.at(-1) ?? '';
   if (text.length < first.length + last.length || !text.startsWith(first) || !text.endsWith(last))
     return false;
-  // The leftmost place of every part leaves the most for the others.
+  // Taking the leftmost match of each part leaves the most text for the rest, so no backtracking is needed.
   const end = text.length - last.length;
   let from = first.length;
   for (const part of parts.slice(1, -1)) {

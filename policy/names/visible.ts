@@ -1,29 +1,30 @@
 /**
- * Text of others as people are shown it: nothing of it is hidden, nothing is obeyed by a terminal or a page, and no line of
- * it can pass for one of what stands around it.
+ * Escapes untrusted text for display. The result hides no characters, contains no control sequences, and has no line
+ * that could be mistaken for the surrounding output.
  */
 
 /**
- * Controls, formats, private and unassigned characters; what is drawn as nothing (Default_Ignorable_Code_Point, and two
- * symbols that are blank); every blank but the plain space.
+ * Matches control, format, private-use and unassigned characters, invisible characters (Default_Ignorable_Code_Point
+ * and two blank symbols), and all white space except U+0020.
  */
 export const HIDDEN: RegExp =
   /(?! )[\p{C}\p{Default_Ignorable_Code_Point}\p{Z}\p{White_Space}\u{2800}\u{1d159}]/gu;
 
-/** What a person could not see, or not tell from a space, is written out as `\u{…}`, but for what is in `except`. */
+/** Replaces each `HIDDEN` character with `\u{…}`, unless it is in `except`. */
 export function visible(text: string, except = ''): string {
   return text.replace(HIDDEN, (character) =>
     except.includes(character) ? character : `\\u{${character.codePointAt(0)!.toString(16)}}`,
   );
 }
 
-/** Columns of the narrowest terminal that is thought of. */
+/** The narrowest supported terminal width. */
 const COLUMNS = 80;
 
 /**
- * One line as several that no terminal wraps: what a terminal continues at its left edge could pass for a line of its own.
+ * Escapes a line and wraps it to the terminal width. If the terminal wrapped it, the continuation would start at the
+ * left edge and could pose as a separate line.
  *
- * @param taken columns that stand before each
+ * @param taken the width of the prefix that the caller puts before each line
  */
 export function folded(text: string, taken: number): readonly [string, ...string[]] {
   const room = COLUMNS - taken;
@@ -31,7 +32,7 @@ export function folded(text: string, taken: number): readonly [string, ...string
   let line = '';
   let width = 0;
   for (const character of visible(text)) {
-    // Characters of other scripts may take two columns. Marks that take none are folded early, which harms nobody.
+    // Assume two columns for non-ASCII characters. Overestimating only wraps the line early.
     const columns = character < '\u{7f}' ? 1 : 2;
     if (width + columns > room) {
       lines.push(line);
@@ -48,7 +49,7 @@ export function folded(text: string, taken: number): readonly [string, ...string
 const LINE = '  | ';
 const CONTINUED = '  |>';
 
-/** Every line is marked as a quotation, and so is every piece of a long one: `|>` goes on where the line before ended. */
+/** Formats text as a quotation. Each line starts with `|`, and each continuation of a wrapped line with `|>`. */
 export function quoted(text: string): readonly string[] {
   return text.split('\n').flatMap((line) => {
     const [first, ...more] = folded(line, LINE.length);

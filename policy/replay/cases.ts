@@ -1,6 +1,6 @@
 /**
- * A team's own tests of a policy: requests and what is expected of them, in a YAML file. Each case starts with empty
- * counters; the requests of one case are decided one after the other.
+ * Loads and runs the YAML test cases of `lastmile policy test`. Each case starts with empty counters and evaluates its
+ * requests in order.
  */
 
 import { z } from 'zod';
@@ -117,7 +117,7 @@ type CaseDocument = CasesDocument['cases'][number];
 type StepDocument = NonNullable<CaseDocument['requests']>[number];
 
 interface PolicyCases {
-  /** The policy file that the cases name, relative to theirs. */
+  /** The path of the policy file, relative to the cases file. */
   readonly policy: string | undefined;
   readonly cases: readonly PolicyCase[];
 }
@@ -134,7 +134,7 @@ interface CaseStep {
   readonly known: PlayedRequest;
   readonly expect: 'allow' | 'deny' | 'pending';
   readonly rule: string | undefined;
-  /** Where the expectation stands. */
+  /** The location of the expectation in the file. */
   readonly path: YamlPath;
 }
 
@@ -142,7 +142,7 @@ type LoadedCases =
   | { readonly ok: true; readonly cases: PolicyCases }
   | { readonly ok: false; readonly issues: readonly SourceIssue[] };
 
-/** Never throws for anything the bytes hold. */
+/** Loads a cases file. Never throws for bad input. */
 export function loadCases(bytes: Uint8Array, file?: string): LoadedCases {
   const parsed = parseYamlSource(bytes, { file, maxBytes: MAX_CASES_BYTES });
   if (!parsed.ok) return parsed;
@@ -228,7 +228,7 @@ function stepOf(
   ];
 }
 
-/** Where a case says nothing: a time of no meaning, so that a test that depends on it says which it means. */
+/** The default request time. It is arbitrary on purpose, so a test that depends on the time must set `at`. */
 const SOME_TIME = Date.UTC(2000, 0, 1);
 
 function circumstancesOf(
@@ -280,7 +280,7 @@ function milliseconds(text: string): number {
 
 interface CaseFailure {
   readonly name: string;
-  /** Where the expectation stands, and what came instead. */
+  /** The location of the expectation, and the actual result. */
   readonly issue: SourceIssue;
 }
 
@@ -290,7 +290,7 @@ interface CaseReport {
   readonly failures: readonly CaseFailure[];
 }
 
-/** Decides every request; of a case, the first that comes out otherwise is its failure. */
+/** Runs every case. A case stops at its first unexpected result. */
 export function runCases({ cases }: PolicyCases, policy: ReplayedPolicy): CaseReport {
   const failures = cases.flatMap((one) => {
     const issue = firstFailure(one, policy);

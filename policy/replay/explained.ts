@@ -1,26 +1,26 @@
-/** What would become of one request and why, for people: by the broker, or by a policy file alone. */
+/** Builds and formats the result of `policy explain`, from a running broker or from a policy file alone. */
 
 import type { KeyUseQuestion, RuleVerdict } from '../decision.ts';
 import { PolicyPlayer, type ReplayedPolicy } from './replay-player.ts';
 
 export interface ExplainedRequest {
-  /** `pending`: allowed once people have agreed. */
+  /** `pending` means that the request needs approval. */
   readonly effect: 'allow' | 'deny' | 'pending';
-  /** The deciding rule; empty: none. */
+  /** The deciding rule's id, or empty if no rule matched. */
   readonly rule: string;
   readonly policyHash: string;
   readonly considered: readonly RuleVerdict[];
-  /** Everything that keeps it back; the first is what its caller would be told. Empty: it would be done. */
+  /** Every reason why the request would fail. The caller would receive the first. Empty if it would succeed. */
   readonly refusals: readonly ExplainedRefusal[];
 }
 
 interface ExplainedRefusal {
-  /** `POLICY_DENIED`, as callers see it. */
+  /** The error reason that callers see, such as `POLICY_DENIED`. */
   readonly reason: string;
   readonly text: string;
 }
 
-/** Of a policy alone: as a broker decides that has just started, with a key that exists and is as the request needs it. */
+/** Explains a request offline. It assumes empty counters and an existing key that supports the request. */
 export function explainRequest(policy: ReplayedPolicy, question: KeyUseQuestion): ExplainedRequest {
   const { effect, rule, why } = new PolicyPlayer(policy).play(question);
   const reason = effect === 'pending' ? 'APPROVAL_REQUIRED' : 'POLICY_DENIED';
@@ -29,16 +29,16 @@ export function explainRequest(policy: ReplayedPolicy, question: KeyUseQuestion)
   return { effect, rule, policyHash, considered, refusals: effect === 'allow' ? [] : [{ reason, text }] };
 }
 
-/** By the rules: nothing else was looked at. */
+/** Describes a denial by the rules, before any limit or guard was checked. */
 export function deniedWords(rule: string, missing?: readonly string[]): string {
   if (missing !== undefined) return missing.join('; ');
   return rule === '' ? 'no rule allows it' : `the rule ${rule} denies it`;
 }
 
-/** Verdicts shown one by one; the others are counted. */
+/** The number of verdicts to print. The rest are only counted. */
 const SHOWN_VERDICTS = 20;
 
-/** For a terminal: what was decided, what keeps it back, and how near the rules came. */
+/** Formats the decision, the reasons for a denial and the closest rules for a terminal. */
 export function explainText(explained: ExplainedRequest): string {
   const [, ...more] = explained.refusals;
   const lines = [
@@ -72,7 +72,7 @@ function withReason({ reason, text }: ExplainedRefusal): string {
   return reason === 'POLICY_DENIED' ? text : `${text} (${reason})`;
 }
 
-// The deciding kind first, then by how much was missing; sorting is stable, so the file's order holds otherwise.
+// Sorts by the number of failed terms, then deny before allow. The sort is stable, so ties keep file order.
 function nearness(verdict: RuleVerdict): number {
   return verdict.missing.length * 2 + Number(verdict.effect === 'allow');
 }

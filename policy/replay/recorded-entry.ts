@@ -1,4 +1,4 @@
-/** Entries of the log as a replay reads them: which request each tells of, and what was recorded of it. */
+/** Reconstructs requests and their decisions from audit entries, for replay. */
 
 import type { Circumstances, KeyUseQuestion } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
@@ -7,46 +7,45 @@ import { OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { recordedAttested } from '../schema/identity-schema.ts';
 import { decodeInputs } from './replay-inputs.ts';
 
-/** The request that an entry tells of. */
 export interface RecordedRequest {
   readonly leaf: number;
-  /** RFC 3339, UTC, milliseconds. */
+  /** RFC 3339 in UTC, with milliseconds. */
   readonly time: string;
   readonly question: KeyUseQuestion;
-  /** Also where the question has no circumstances. Undefined: it is recorded in a form that this version cannot read. */
+  /** Set even if `question` has no `circumstances`. Undefined if this version cannot read the recorded form. */
   readonly identity: Pick<IdentityFacts, 'attested' | 'isProven'> | undefined;
-  /** What the policy in force said. */
+  /** The decision of the policy that was active at the time. */
   readonly effect: 'allow' | 'deny';
-  /** People were asked: they had agreed where it was allowed, and had not where it was denied. */
+  /** True if the request needed approval. It was approved if `effect` is `allow`. */
   readonly isAsked: boolean;
   readonly rule: string;
-  /** The token was not asked, so that limits and guards got back what they had given. */
+  /** True if the operation never reached the token, so its limit and guard reservations were released. */
   readonly isUnused: boolean;
-  /** What conditions look at was not recorded, or is too large to be. */
+  /** True if the inputs to conditions were not recorded, or not in full. */
   readonly isIncomplete: boolean;
-  /** Refused by a limit on what leaves no entries: `verify` runs without the token, and only its refusals are recorded. */
+  /** True for a rate-limited `verify`. Successful verifications are not audited, so their counter cannot be rebuilt. */
   readonly isUncounted: boolean;
-  /** The key does not exist: refused whatever a policy says. */
+  /** True if the key did not exist, so the request fails under any policy. */
   readonly isKeyAbsent: boolean;
-  /** The key's catalog entry lets it sign bare bytes, whatever rules of typed signing say. */
+  /** True if the key was created with `--raw-signing`. */
   readonly isRawKey: boolean;
 }
 
 type RecordedEntry =
   | { readonly kind: 'request'; readonly request: RecordedRequest }
-  /** Refusals like an earlier one, counted instead of recorded one by one. */
+  /** A count of denials that repeat an earlier one and were not audited individually. */
   | { readonly kind: 'repeats'; readonly count: number; readonly first: number | undefined }
-  /** A version of a key was made: whether its catalog entry lets it sign bare bytes. */
+  /** The creation of a key version, with its raw signing setting. */
   | { readonly kind: 'key'; readonly key: string; readonly isRawKey: boolean }
-  /** No decision of a policy on a key use. */
+  /** An entry that is not a policy decision about key use. */
   | { readonly kind: 'other' };
 
 const OTHER: RecordedEntry = { kind: 'other' };
-/** Refusals that are the policy's; all others come before it or after it. */
+/** The denial reasons that come from the policy. Other denials occur before or after policy evaluation. */
 const POLICY_REASONS: ReadonlySet<unknown> = new Set(['POLICY_DENIED', 'RATE_LIMITED', 'APPROVAL_REQUIRED']);
 const TYPED: ReadonlySet<string> = new Set(TYPED_OPERATIONS);
 
-/** Reads one entry of the log, parsed as JSON. Never throws: what is not understood is `other`. */
+/** Classifies a parsed audit entry. Never throws: an unrecognized entry is `other`. */
 export function readRecordedEntry(entry: unknown): RecordedEntry {
   if (!isRecord(entry)) return OTHER;
   const { kind, decision, reason } = entry;
@@ -58,7 +57,7 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
   if (kind === 'method') return readSettings(entry);
   const operation = OPERATIONS.find((known) => known === entry.operation);
   const { leaf, time, subject, key = '', algorithm = '', rule = '' } = entry;
-  // Of a request that was decided and counted before: another look at it is no other request.
+  // An idempotent retry of a request that was already decided and counted.
   if (isCount(entry.repeats)) return OTHER;
   if (
     kind !== 'key-use' ||
@@ -114,11 +113,11 @@ function readSettings({ key, detail }: { readonly [name: string]: unknown }): Re
   return { kind: 'key', key, isRawKey: settings.rawSigning };
 }
 
-/** Keys whose catalog entry lets them sign bare bytes, as far as the log has told. */
+/** Tracks the keys that allow raw signing, as far as the audit log shows. */
 export class RawKeys {
   readonly #keys = new Set<string>();
 
-  /** Every entry, in the order of the log. */
+  /** Call with every entry, in log order. */
   learn(recorded: RecordedEntry): void {
     if (recorded.kind === 'request' && recorded.request.isRawKey)
       this.#keys.add(recorded.request.question.key);
@@ -132,7 +131,7 @@ export class RawKeys {
   }
 }
 
-/** Entries from before inputs were recorded hold most of them in their other fields; refusals do not. */
+/** Rebuilds the inputs of an entry that predates `inputs` from its other fields. Denials lack those fields. */
 function rebuild(
   entry: { readonly [name: string]: unknown },
   operation: Operation,

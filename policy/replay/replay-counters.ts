@@ -1,6 +1,6 @@
 /**
- * Limits and guards for replays: no store, no clock, one request after the other. One subject of one limit is counted by
- * what the broker counts it by, so that the same requests get the same answers.
+ * Implements in-memory limits and guards for sequential replay. It uses the broker's counting algorithms, so the same
+ * requests get the same results.
  */
 
 import { FixedWindowCounter } from '../counting/fixed-window.ts';
@@ -8,14 +8,14 @@ import { burstOf, SmoothWindow } from '../counting/smooth-window.ts';
 import type { Guard, Limit } from '../decision.ts';
 import { counterSubject } from '../rule/counter-subject.ts';
 
-/** What of a request limits look at. */
+/** The request fields that limits use. */
 interface CountedRequest {
   readonly spiffeId: string;
-  /** SPIFFE ID of whom it acts for. */
+  /** The SPIFFE ID of the delegating subject. */
   readonly onBehalfOf?: string | undefined;
   readonly key: string;
   readonly bytes: number;
-  /** Milliseconds of the Unix epoch. A time before that of an earlier request is taken for that one's. */
+  /** Unix milliseconds. Time never goes backwards: an earlier value is raised to the latest one seen. */
   readonly now: number;
 }
 
@@ -23,11 +23,11 @@ type Taken =
   | { readonly ok: true; giveBack(): void }
   | { readonly ok: false; readonly limit: Limit; readonly retryAfterMs: number | undefined };
 
-/** One subject of one limit. */
+/** The counter for one limit and one counted party, such as a workload or a key. */
 interface Counter {
-  /** Undefined: there is room. Otherwise milliseconds until there is; Infinity: never. */
+  /** Returns undefined if `amount` fits now, otherwise the milliseconds until it fits, or Infinity if it never will. */
   waitFor(amount: number, limit: Limit, now: number): number | undefined;
-  /** Returns what gives it back. */
+  /** Charges the counter and returns a function that undoes the charge. */
   add(amount: number, limit: Limit, now: number): () => void;
 }
 
@@ -41,7 +41,7 @@ export class ReplayLimits {
   readonly #counters = new Map<string, Counter>();
   #now = Number.NEGATIVE_INFINITY;
 
-  /** Takes from all of the limits, or from none. */
+  /** Charges all of the limits, or none. */
   take(limits: readonly Limit[], request: CountedRequest): Taken {
     this.#now = Math.max(this.#now, request.now);
     const now = this.#now;
@@ -50,10 +50,10 @@ export class ReplayLimits {
     for (const limit of limits) {
       const counter = this.#counter(limit, request);
       const amount = limit.unit === 'bytes' ? request.bytes : 1;
-      // Limits that differ in `max` alone share a counter: what this request takes from it counts as well.
+      // Limits that differ only in `max` share a counter, so include this request's earlier charges to it.
       const before = charges.reduce((sum, one) => (one.counter === counter ? sum + one.amount : sum), 0);
       const waitMs = counter.waitFor(before + amount, limit, now);
-      // The longest of all: who waits for it is admitted by every limit.
+      // Report the longest wait, after which every limit has capacity.
       if (waitMs !== undefined && (refusal === undefined || waitMs > refusal.waitMs))
         refusal = { limit, waitMs };
       charges.push({ limit, counter, amount });
@@ -74,7 +74,7 @@ export class ReplayLimits {
   #counter(limit: Limit, request: CountedRequest): Counter {
     const { id, window, perMs } = limit;
     const subject = counterSubject(limit, request.spiffeId, request.key, request.onBehalfOf);
-    // What is for life has no window, and the broker keeps one count of it.
+    // A lifetime budget has no window, so the broker keeps a single count for it.
     const name = JSON.stringify([id, subject, ...(perMs === undefined ? [] : [window, perMs])]);
     let counter = this.#counters.get(name);
     if (counter === undefined) {
@@ -127,24 +127,24 @@ type Reserved =
   | { readonly ok: true; release(): void }
   | { readonly ok: false; readonly guard: Guard; readonly message: string };
 
-/** Values that guards have seen, by guard and key. */
+/** The history of guard values, by guard and key. */
 export class ReplayGuards {
   readonly #maxValues: number;
   readonly #highest = new Map<string, bigint>();
   readonly #seen = new Map<string, Set<string>>();
   #values = 0;
 
-  /** @param maxValues of all `unique` guards together; beyond, `isFull` and nothing more is remembered */
+  /** @param maxValues the total number of `unique` values to remember; further values are dropped */
   constructor(maxValues: number = Number.POSITIVE_INFINITY) {
     this.#maxValues = maxValues;
   }
 
-  /** Values were forgotten: a `unique` guard may have let a repeat pass. */
+  /** True if the history is full, so a `unique` guard may have missed a duplicate. */
   get isFull(): boolean {
     return this.#values >= this.#maxValues;
   }
 
-  /** Reserves for all of the guards, or for none. */
+  /** Reserves the values of all guards, or of none. */
   reserve(guards: readonly Guard[], key: string): Reserved {
     for (const guard of guards) {
       const name = historyOf(guard, key);

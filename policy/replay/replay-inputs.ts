@@ -1,24 +1,26 @@
 /**
- * What a decision saw, in the form in which an audit entry keeps it (its `inputs`), and back: a past request can then
- * be put to another policy.
+ * Encodes and decodes a decision's inputs for the `inputs` field of an audit entry, so that the request can be replayed
+ * under another policy.
  *
- * The form is JSON without nulls and fractions, at most 3 KiB as UTF-8. `inputs` of an entry may hold more than this
- * (what limits were charged, what guards reserved): the names used here are `at`, `doubt`, `bytes`, `content`, `pinned`,
- * `evidence`, `issued`, `peer` and `typed`. Key use adds `raw`: the key's catalog entry lets it sign bare bytes; and
- * `expires`: when a JWT or a certificate does, in milliseconds of the Unix epoch.
+ * The encoding is JSON without nulls or fractions, at most 3 KiB in UTF-8. It uses the names `at`, `doubt`, `bytes`,
+ * `content`, `pinned`, `evidence`, `issued`, `peer` and `typed`. The broker adds others: limit charges, guard
+ * reservations, `raw` (the key allows raw signing) and `expires` (the expiry of a JWT or certificate, in Unix
+ * milliseconds).
  */
 
 import type { Circumstances, Facts, FactValue } from '../decision.ts';
 import { CONTENTS } from '../operations.ts';
 import { PERSONAL_CLAIMS } from './personal-claims.ts';
 
-/** What may stand in an entry. */
+/** A value that an audit entry can contain. */
 type InputValue = string | number | boolean | readonly InputValue[] | { readonly [name: string]: InputValue };
 interface Inputs {
   readonly [name: string]: InputValue;
 }
 
-/** Of everything that `encodeInputs` makes, as JSON in UTF-8. The rest of an entry's 4 KiB is for charges and guards. */
+/**
+ * The maximum output of `encodeInputs`, as UTF-8 JSON. The rest of an entry's 4 KiB is for limit charges and guards.
+ */
 export const MAX_INPUTS_BYTES = 3072;
 
 interface RecordedCircumstances {
@@ -33,11 +35,11 @@ interface RecordedCircumstances {
 const TYPES = ['jwt', 'x509', 'dsse'] as const;
 const MAX_EVIDENCE = 16;
 const MAX_WORD = 64;
-/** Bytes of JSON that everything but the typed facts takes at most; see `replay-inputs.test.ts`. */
+/** The maximum JSON size of all inputs except the typed facts. `replay-inputs.test.ts` checks this. */
 const FRAME_BYTES = 1536;
 const MAX_DEPTH = 32;
 
-/** @throws TypeError for circumstances that no clock or gateway makes; the request then fails closed */
+/** @throws TypeError if the time or its uncertainty is invalid; the request then fails closed */
 export function encodeInputs(circumstances: Circumstances): Inputs {
   const {
     now,
@@ -50,12 +52,12 @@ export function encodeInputs(circumstances: Circumstances): Inputs {
     svidIssuedAt = 0,
     peerAddress,
   } = circumstances;
-  // Whole milliseconds. The doubt is rounded up: a replay is never surer of the time than the decision was.
+  // Entries hold whole milliseconds. Round the uncertainty up, so that a replay never assumes a more accurate clock.
   const at = Math.floor(now);
   const doubt = Math.ceil(clockDoubtMs);
   if (!Number.isSafeInteger(at)) throw new TypeError('the time of a request is not a time');
   if (Number.isNaN(doubt) || doubt < 0) throw new TypeError('the doubt of a clock is not a duration');
-  // In the order of their names, in which an entry has them.
+  // Insert the fields in sorted order, as the entry stores them.
   const inputs: Record<string, InputValue> = { at, bytes, content };
   if (doubt !== 0) inputs['doubt'] = Number.isSafeInteger(doubt) ? doubt : 'unknown';
   inputs['evidence'] = evidence.slice(0, MAX_EVIDENCE).map((kind) => kind.slice(0, MAX_WORD));
@@ -74,7 +76,7 @@ function encodeTyped({ type, facts }: NonNullable<Circumstances['typed']>): Inpu
       : Object.fromEntries(Object.entries(facts).filter(([name]) => !withheld.includes(name)));
   const encoded = encodeFact(recorded, 0);
   const size = encoded === undefined ? 0 : jsonBytes(withheld.length === 0 ? encoded : { encoded, withheld });
-  // Whole or not at all: a condition over half of the claims would decide something else.
+  // Record all facts or none, because a condition could decide differently on a subset.
   return encoded === undefined || size > MAX_INPUTS_BYTES - FRAME_BYTES
     ? { type, omitted: size }
     : { type, facts: encoded, ...(withheld.length === 0 ? {} : { withheld }) };
@@ -84,10 +86,10 @@ function jsonBytes(value: InputValue): number {
   return new TextEncoder().encode(JSON.stringify(value)).length;
 }
 
-// Values that JSON or an entry has no form for are text with a mark; text that begins like a mark has one of its own.
+// Prefixes the string encoding of values that an entry cannot represent. Strings that start with it are escaped.
 const MARK = '~';
 
-/** Undefined: it cannot be written. */
+/** Returns undefined if the value cannot be encoded. */
 function encodeFact(value: FactValue, depth: number): InputValue | undefined {
   if (depth > MAX_DEPTH) return undefined;
   switch (typeof value) {
@@ -124,7 +126,7 @@ function isList(value: object): value is readonly FactValue[] {
   return Array.isArray(value);
 }
 
-/** Undefined for anything that `encodeInputs` does not make: such an entry is replayed from its other fields. */
+/** Returns undefined unless `inputs` came from `encodeInputs`. The entry is then replayed from its other fields. */
 export function decodeInputs(inputs: unknown): RecordedCircumstances | undefined {
   if (!isRecord(inputs)) return undefined;
   const { at, doubt = 0, bytes, content, pinned = 0, evidence, issued, peer, typed } = inputs;
@@ -174,7 +176,7 @@ function decodeTyped(
   return { isTruncated: false, typed: Object.freeze({ type, facts: facts as Facts }) };
 }
 
-/** Undefined: not what `encodeFact` makes. */
+/** Returns undefined unless the value came from `encodeFact`. */
 function decodeFact(value: unknown, depth: number): FactValue | undefined {
   if (depth > MAX_DEPTH) return undefined;
   if (typeof value === 'boolean') return value;

@@ -1,49 +1,47 @@
-/**
- * Requests decided with their limits and guards counted, for replays and for cases.
- */
+/** Evaluates a sequence of requests with limits and guards enforced in memory, for simulations and test cases. */
 
 import { type ExplainedDecision, type KeyUseQuestion, type PolicySet, RAW_REFUSED } from '../decision.ts';
 import { subjectIn } from '../names/identity-facts.ts';
 import { quorumWords } from '../rule/quorum-words.ts';
 import { ReplayGuards, ReplayLimits } from './replay-counters.ts';
 
-/** What of a policy a replay asks. */
+/** The part of a compiled policy that replay uses. */
 export type ReplayedPolicy = Pick<
   PolicySet,
   'hash' | 'decide' | 'explain' | 'usableOperations' | 'takesRawSigning'
 >;
 
-/** What a policy does not know of a request. */
+/** Information about a request that the policy does not have. */
 export interface PlayedRequest {
-  /** People have agreed to it, whoever a rule may ask. */
+  /** Treat the request as approved under any quorum. */
   readonly isApproved?: boolean | undefined;
-  /** The key's catalog entry lets it sign bare bytes, whatever rules of typed signing say. */
+  /** True if the key was created with `--raw-signing`. */
   readonly isRawKey?: boolean | undefined;
 }
 
-/** A decision with its limits and guards counted. */
+/** A decision after limits and guards were enforced. */
 export interface PlayedDecision {
-  /** `pending`: people have to agree, and nobody says that they have. */
+  /** `pending` means that the request needs approval and `isApproved` was not set. */
   readonly effect: 'allow' | 'deny' | 'pending';
-  /** The deciding rule; empty: none. */
+  /** The deciding rule's id, or empty if no rule matched. */
   readonly rule: string;
-  /** Why it is denied, or what it waits for, in words; empty where the rules alone say it. */
+  /** Why the request is denied or pending. Empty if it was allowed, or denied by the rules alone. */
   readonly why: string;
-  /** Who had to agree, in words; empty: nobody. */
+  /** A description of the required quorum, or empty if there is none. */
   readonly quorum: string;
-  /** Limits and guards have not been used after all. */
+  /** Releases the request's limit and guard reservations. */
   giveBack(): void;
 }
 
 const NOTHING = (): void => undefined;
 
-/** Requests decided one after the other, as a broker would that started with empty counters. */
+/** Decides requests in order, like a broker that started with empty counters. */
 export class PolicyPlayer {
   readonly policy: ReplayedPolicy;
   readonly limits: ReplayLimits = new ReplayLimits();
   readonly guards: ReplayGuards;
 
-  /** @param maxGuardValues that are remembered; without it, all */
+  /** @param maxGuardValues the number of `unique` guard values to remember; unlimited by default */
   constructor(policy: ReplayedPolicy, maxGuardValues?: number) {
     this.policy = policy;
     this.guards = new ReplayGuards(maxGuardValues);
@@ -54,7 +52,7 @@ export class PolicyPlayer {
     { isApproved = false, isRawKey = false }: PlayedRequest = {},
   ): PlayedDecision {
     const { effect, rule, alternatives } = this.policy.decide(question);
-    // As key use does after the rules: bare bytes could be anything.
+    // Like the broker, refuse raw signing with a typed key, since raw bytes could encode any content.
     const { operation, key } = question;
     if (effect === 'allow' && operation === 'sign' && !isRawKey && !this.policy.takesRawSigning(key)) {
       return { effect: 'deny', rule, why: RAW_REFUSED, quorum: '', giveBack: NOTHING };
@@ -79,7 +77,7 @@ export class PolicyPlayer {
       }
       const quorum = allowance.quorum === undefined ? '' : quorumWords(allowance.quorum);
       if (quorum !== '' && !isApproved) {
-        // What is not approved does not run, and uses nothing up.
+        // A pending request does not run, so it is not charged.
         taken.giveBack();
         return { effect: 'pending', rule: allowance.rule, why: `needs ${quorum}`, quorum, giveBack: NOTHING };
       }
@@ -112,7 +110,7 @@ function limitWords(
   return `the limit \`${limit.id}\` of ${limit.max} ${limit.unit} is used up ${again}`;
 }
 
-/** Why a decision is a denial: what counted against it, or what the allow rule that came nearest lacked. */
+/** Explains a denial by naming the deny rule that matched, or the failed terms of the closest allow rule. */
 export function whyDenied(explained: ExplainedDecision): string {
   const denying = explained.considered.find(({ effect, matched }) => effect === 'deny' && matched);
   if (denying !== undefined) return `denied by the rule ${denying.rule}`;

@@ -1,6 +1,6 @@
 /**
- * Past decisions put to another policy: what would have become of real requests. Entries come one after the other, in
- * the order of the log; what is kept of them is bounded, however many they are.
+ * Replays audited requests under another policy, for `policy simulate`. It streams entries in log order and bounds the
+ * details that it keeps.
  */
 
 import type { KeyUseQuestion } from '../decision.ts';
@@ -10,21 +10,21 @@ import { RawKeys, type RecordedRequest, readRecordedEntry } from './recorded-ent
 import { type PlayedDecision, PolicyPlayer, type ReplayedPolicy, whyDenied } from './replay-player.ts';
 
 /**
- * Requests of one kind that another policy decides otherwise. What now needs approvals counts as denied where it was
- * allowed without, and as allowed where it was refused.
+ * A group of similar requests whose decision changes. A request that now needs approval counts as `now denied` if it
+ * was allowed without approval, and as `now allowed` if it was denied.
  */
 interface Flip {
   readonly change: 'now denied' | 'now allowed';
   readonly workload: string;
   readonly key: string;
   readonly operation: Operation;
-  /** The rule that decided; empty: none. */
+  /** The deciding rule's id, or empty if no rule matched. */
   readonly ruleBefore: string;
   readonly ruleAfter: string;
-  /** In words, for the first of them. */
+  /** The explanation for the group's first request. */
   readonly why: string;
   readonly requests: number;
-  /** Leaf indexes, the first of them. */
+  /** The leaf indexes of the first few requests. */
   readonly entries: readonly number[];
   readonly firstTime: string;
   readonly lastTime: string;
@@ -40,26 +40,26 @@ interface Unreplayed {
 
 export interface SimulationReport {
   readonly policyHash: string;
-  /** Entries read, decisions or not. */
+  /** The number of entries read, including those that are not decisions. */
   readonly entries: number;
-  /** Requests decided again. */
+  /** The number of requests replayed. */
   readonly requests: number;
   readonly stillAllowed: number;
   readonly stillDenied: number;
-  /** Of those still allowed: by another rule. */
+  /** How many of `stillAllowed` are now allowed by a different rule. */
   readonly byAnotherRule: number;
   readonly nowDenied: number;
   readonly nowAllowed: number;
-  /** What they depend on was not recorded. */
+  /** The number of requests whose inputs were not fully recorded. */
   readonly cannotReplay: number;
-  /** Times of the first and the last request; empty: none. */
+  /** The times of the first and last request. Empty if there were none. */
   readonly firstTime: string;
   readonly lastTime: string;
   readonly flips: readonly Flip[];
   readonly unreplayed: readonly Unreplayed[];
-  /** Flips beyond those that are told apart. */
+  /** The number of changed decisions that did not fit in `flips`. */
   readonly otherFlips: number;
-  /** A `unique` guard met more values than a simulation remembers: it may have let repeats pass. */
+  /** True if the `unique` guard history overflowed, so the simulation may have missed duplicates. */
   readonly isGuardHistoryCut: boolean;
 }
 
@@ -73,20 +73,20 @@ interface FlipGroup {
 }
 
 interface SimulationOptions {
-  /** Kinds of flips told apart. Default 10,000. */
+  /** The maximum number of groups in `flips`. Defaults to 10,000. */
   readonly maxFlips?: number | undefined;
-  /** Leaf indexes kept of each. Default 20. */
+  /** The number of leaf indexes to keep per group. Defaults to 20. */
   readonly entriesPerFlip?: number | undefined;
 }
 
 const MAX_FLIPS = 10_000;
 const ENTRIES_PER_FLIP = 20;
-// An explanation looks at every rule.
+// Explanations are expensive because each evaluates every rule.
 const MAX_EXPLAINED = 200;
 const MAX_GUARD_VALUES = 1_000_000;
 const REMEMBERED_REFUSALS = 10_000;
 
-/** What another policy would have said to what the log tells of. */
+/** Compares audited decisions with those of another policy. */
 export class Simulation {
   readonly #player: PolicyPlayer;
   readonly #maxFlips: number;
@@ -100,7 +100,7 @@ export class Simulation {
   };
   readonly #flips = new Map<string, FlipGroup>();
   readonly #unreplayed = new Map<string, { entries: number[]; requests: number; of: KeyUseQuestion }>();
-  /** Of the newest refusals: what became of them, for the counts of their repeats. */
+  /** The counting functions of recent denials by leaf index, for entries that summarize their repeats. */
   readonly #refusals = new Map<number, (count: number) => void>();
   readonly #rawKeys = new RawKeys();
   #entries = 0;
@@ -115,7 +115,7 @@ export class Simulation {
     this.#entriesPerFlip = options.entriesPerFlip ?? ENTRIES_PER_FLIP;
   }
 
-  /** @param entry parsed as JSON; in the order of the log */
+  /** @param entry a parsed audit entry; call in log order */
   add(entry: unknown): void {
     this.#entries++;
     const recorded = readRecordedEntry(entry);
@@ -148,16 +148,16 @@ export class Simulation {
     if (this.#refusals.size > REMEMBERED_REFUSALS) this.#refusals.delete(this.#refusals.keys().next().value!);
   }
 
-  /** Decides, and returns what counts requests of this outcome. */
+  /** Replays the request and returns a function that adds to its outcome's count. */
   #decideAgain(request: RecordedRequest): (requests: number) => void {
     const { question, effect } = request;
     const { policy } = this.#player;
     if (request.isKeyAbsent) return this.#counting('still denied');
-    // Without circumstances the question has no subject, and would be decided for the actor alone.
+    // Without `circumstances` the query has no subject, so it would be decided for the actor only.
     if (request.identity === undefined || (request.isIncomplete && subjectIn(request.identity) !== undefined))
       return this.#withoutReplay(request);
     if (request.isIncomplete && policy.decide(question).effect === 'deny') {
-      // Nothing of conditions, windows and typed rules held here. If they could make a difference, nobody knows.
+      // Conditions, windows and content constraints failed for lack of input. If they matter, the outcome is unknown.
       if (policy.usableOperations(question.spiffeId, question.key).includes(question.operation)) {
         return this.#withoutReplay(request);
       }
@@ -286,7 +286,7 @@ export class Simulation {
 
 const [NOT_AT_ALL, WITH_APPROVALS, FREELY] = [0, 1, 2] as const;
 
-/** How much of a leave it is, so that more and less can be told apart: whether people agree is theirs, not the policy's. */
+/** Ranks an outcome for comparison. Whether approvers approved is ignored, because the policy does not decide that. */
 function leave(effect: PlayedDecision['effect'], isAsked: boolean): 0 | 1 | 2 {
   if (isAsked) return WITH_APPROVALS;
   return effect === 'allow' ? FREELY : NOT_AT_ALL;

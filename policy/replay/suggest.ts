@@ -1,6 +1,6 @@
 /**
- * The rules that would have allowed exactly what was seen: exact names, the operations and algorithms that were used
- * with each, nothing else. A start for a policy that people then read and widen where they mean to.
+ * Generates least-privilege rules from the audit log, for `policy suggest`. The rules use exact names and only the
+ * observed operations and algorithms. They are a starting point for an operator to review and widen.
  */
 
 import { currentName } from '../../hsm-adapters/algorithms.ts';
@@ -14,20 +14,20 @@ import { RawKeys, readRecordedEntry } from './recorded-entry.ts';
 import { PolicyPlayer } from './replay-player.ts';
 
 interface SuggestionOptions {
-  /** SPIFFE IDs; left out: every workload. */
+  /** The SPIFFE IDs to include. Defaults to all workloads. */
   readonly workloads?: readonly string[] | undefined;
 }
 
-/** What one workload did with one key. */
+/** The observed use of one key by one workload. */
 interface Use {
   readonly workload: string;
   readonly key: string;
   readonly allowed: Map<Operation, AllowedUse>;
-  /** Requests that people had agreed to: no rule without a quorum follows from them. */
+  /** The number of approved requests. They must not produce a rule without a quorum. */
   approved: number;
-  /** Of everything that was allowed, how often: to be put to what is suggested. */
+  /** Every allowed request with its count, for checking the suggested policy. */
   readonly done: Map<string, Done>;
-  /** `operation algorithm` of what was refused, and how often. */
+  /** Denial counts by `operation algorithm`. */
   readonly refused: Map<string, number>;
 }
 
@@ -38,27 +38,27 @@ interface Done {
 }
 
 interface AllowedUse {
-  /** '' where none was named. */
+  /** Contains an empty string if a request specified no algorithm. */
   readonly algorithms: Set<string>;
   requests: number;
 }
 
-/** What may be done, as a rule writes it. */
+/** The operations and algorithms of a rule. */
 interface Body {
   readonly operations: readonly Operation[];
-  /** Undefined: every one. */
+  /** Undefined matches every algorithm. */
   readonly algorithms: readonly string[] | undefined;
 }
 
 interface Suggestion {
-  /** A policy file. */
+  /** A complete policy file. */
   readonly yaml: string;
   readonly rules: number;
-  /** Allowed requests that it was made from. */
+  /** The number of allowed requests that the rules were derived from. */
   readonly requests: number;
-  /** Requests that were allowed and would not be under this policy, put to it one by one; `notes` say which. */
+  /** The number of allowed requests that the suggested policy would deny. `notes` describes them. */
   readonly uncovered: number;
-  /** What it could not tell apart, in words: to be read before the file is used. */
+  /** Caveats to read before using the file. */
   readonly notes: readonly string[];
 }
 
@@ -66,18 +66,20 @@ const MAX_USES = 20_000;
 const MAX_NAMES = 256;
 const MAX_NOTES = 50;
 
-/** Entries one after the other; what is kept is one record for each workload and key. */
+/** Consumes audit entries one at a time, and keeps one record per workload and key. */
 export class SuggestionBuilder {
   readonly #workloads: ReadonlySet<string> | undefined;
   readonly #uses = new Map<string, Use>();
   #requests = 0;
   #firstTime = '';
   #lastTime = '';
-  /** Allowed, and of workloads and keys beyond those that are told apart. */
+  /** The number of allowed requests that were skipped because `MAX_USES` was reached. */
   #left = 0;
-  /** Allowed on behalf of a subject: a rule made of them would let the actor, or the subject, act alone. */
+  /**
+   * The number of allowed delegated requests. A rule derived from them would let the actor or the subject act alone.
+   */
   #delegated = 0;
-  /** Allowed with a credential or a proof, which the rule of then may have asked for. */
+  /** The number of allowed requests with a credential or a proof, which the original rule may have required. */
   #proven = 0;
   readonly #rawKeys = new RawKeys();
 
@@ -85,7 +87,7 @@ export class SuggestionBuilder {
     this.#workloads = options.workloads === undefined ? undefined : new Set(options.workloads);
   }
 
-  /** @param entry parsed as JSON */
+  /** @param entry a parsed audit entry */
   add(entry: unknown): void {
     const recorded = readRecordedEntry(entry);
     this.#rawKeys.learn(recorded);
@@ -201,7 +203,7 @@ function isTyped({ allowed }: Use): boolean {
   return TYPED_OPERATIONS.some((operation) => allowed.has(operation));
 }
 
-/** What was done and would not be under this policy. */
+/** Returns the allowed requests that `policy` would deny. */
 function deniedBy(policy: string, uses: readonly Use[]): readonly Done[] {
   const player = new PolicyPlayer(compilePolicy(new TextEncoder().encode(policy), { hash: '' }));
   return uses.flatMap(({ done }) =>
@@ -210,7 +212,7 @@ function deniedBy(policy: string, uses: readonly Use[]): readonly Done[] {
     ),
   );
 }
-/** Only what a rule can name: others were never allowed by one. */
+/** True if a rule could match the request's names. No rule can have allowed any other request. */
 function canBeNamed({ spiffeId, operation, key }: KeyUseQuestion): boolean {
   const id = spiffeIdOrUndefined(spiffeId);
   if (id === undefined || id.segments.length === 0) return false;
@@ -224,7 +226,7 @@ interface SuggestedRule extends Body {
   readonly requests: number;
 }
 
-/** One rule for all keys of a workload with the same uses, then one for all workloads with the same rule. */
+/** Merges a workload's keys that have the same uses into one rule, then merges workloads that have the same rule. */
 function mergedRules(uses: readonly Use[], notes: Notes): SuggestedRule[] {
   const byWorkload = new Map<string, { workload: string; body: Body; keys: string[]; requests: number }>();
   const sorted = uses.toSorted((a, b) => compare(a.workload, b.workload) || compare(a.key, b.key));
@@ -269,7 +271,9 @@ function mergedRules(uses: readonly Use[], notes: Notes): SuggestedRule[] {
   );
 }
 
-/** Operations with the same algorithms share a rule: `sign` with ES256 and ES384 with `decrypt` would allow both of both. */
+/**
+ * Groups operations only if they used the same algorithms, because a rule allows every combination of its two lists.
+ */
 function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number })[] {
   const byAlgorithms = new Map<
     string,
@@ -279,7 +283,7 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
     const seen = use.allowed.get(operation);
     if (seen === undefined) continue;
     const { requests } = seen;
-    // A request without an algorithm is allowed only by a rule that takes every one.
+    // A request without an algorithm matches only a rule that allows all algorithms.
     const algorithms = seen.algorithms.has('') ? undefined : [...seen.algorithms].sort(compare);
     const name = JSON.stringify(algorithms ?? null);
     const body = byAlgorithms.get(name);
@@ -304,7 +308,7 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
   return [...byAlgorithms.values()];
 }
 
-/** For people, so bounded: how many there are beyond that is said. */
+/** Keeps the first `MAX_NOTES` notes and counts the rest. */
 class Notes {
   readonly #texts: string[] = [];
   #more = 0;
@@ -325,7 +329,7 @@ function chunks(names: readonly string[]): string[][] {
   return found;
 }
 
-/** `payments-api-sign-jwt`, with a number where that is taken. */
+/** Returns an id such as `payments-api-sign-jwt`, with a numeric suffix if it is taken. */
 function ruleId(
   workloads: readonly string[],
   keys: readonly string[],
@@ -352,7 +356,7 @@ function ruleId(
 }
 
 function ruleYaml({ id, workloads, keys, operations, algorithms, requests }: SuggestedRule): string {
-  // Names of workloads and keys hold no character that a quoted text would have to escape.
+  // SPIFFE IDs and key names contain no characters that need escaping in YAML.
   const list = (names: readonly string[]): string => names.map((name) => `\n      - "${name}"`).join('');
   return `  - id: ${id}
     description: Seen ${requests} times.
@@ -361,7 +365,7 @@ ${keys.length === 0 ? '' : `    keys:${list(keys)}\n`}    operations: [${operati
 ${algorithms === undefined ? '' : `    algorithms: [${algorithms.join(', ')}]\n`}`;
 }
 
-// By code unit: the same on every machine.
+// Compares by code unit, so the order does not depend on the locale.
 function compare(a: string, b: string): number {
   return a < b ? -1 : Number(a > b);
 }

@@ -1,10 +1,13 @@
-/** Who could, by a policy, against who did, by a log. */
+/** Compares the access that a policy grants with the use that the audit log shows. */
 
 import type { LoadedRule } from '../load/load-rule.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import type { Permissions } from './permissions.ts';
 
-/** Allowed uses of one kind. `uses` is of the period; `lastUsed` (RFC 3339) is of the whole log, and empty for never. */
+/**
+ * Allowed uses of one kind. `uses` covers the review period. `lastUsed` (RFC 3339) covers the whole log, and is empty
+ * if never used.
+ */
 export interface Usage {
   readonly workload: string;
   readonly key: string;
@@ -17,33 +20,36 @@ type Activity = Pick<Usage, 'uses' | 'lastUsed'>;
 type Granted = Usage & { readonly rules: string[] };
 
 export interface SeenAccess {
-  /** Everybody that the log names, refused ones too. */
+  /** Every workload in the audit log, including those that were denied. */
   readonly workloads: readonly string[];
   readonly usage: readonly Usage[];
   readonly rules: ReadonlyMap<string, Activity>;
 }
 
 interface AccessReview {
-  /** Allow rules that decided no use in the period. Not those with `verify`, of which the log knows nothing. */
+  /** Allow rules that were not used in the period. Excludes rules with `verify`, which is not audited. */
   readonly unusedRules: readonly {
     readonly rule: string;
     readonly lastUsed: string;
     readonly isEmergency: boolean;
   }[];
-  /** The longest unused first. */
+  /** Least recently used first. */
   readonly unused: readonly Granted[];
-  /** Wildcards also admit identities that no list here has: `known` is how many that the log or the policy names. */
+  /**
+   * Wildcard patterns, which also admit unknown identities. `known` counts the matches among those in the log or the
+   * policy.
+   */
   readonly wildcards: readonly { readonly rule: string; readonly pattern: string; readonly known: number }[];
-  /** Done in the period, and not possible today. */
+  /** Uses in the period that the current policy no longer allows. */
   readonly withdrawn: readonly Usage[];
   readonly used: readonly Granted[];
-  /** `verify` needs no token and leaves no entries. */
+  /** Permissions for `verify`, which does not use the token and is not audited. */
   readonly unrecorded: readonly Granted[];
 }
 
 const NEVER: Activity = { uses: 0, lastUsed: '' };
 
-/** @param now milliseconds of the Unix epoch: rules that have ended by then grant nothing */
+/** @param now Unix milliseconds; rules that have expired by then grant nothing */
 export function reviewAccess(permissions: Permissions, seen: SeenAccess, now: number): AccessReview {
   const grants = ({ effect, dynamic }: LoadedRule): boolean =>
     effect === 'allow' &&

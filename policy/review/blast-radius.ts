@@ -1,4 +1,4 @@
-/** What the thief of a workload's identity could do in a stretch of time: an upper bound, never an estimate. */
+/** Computes an upper bound on the key use that a stolen workload identity permits during a period. */
 
 import { burstOf, EXACT_UP_TO } from '../counting/smooth-window.ts';
 import type { Limit } from '../decision.ts';
@@ -9,7 +9,7 @@ import { quorumWords } from '../rule/quorum-words.ts';
 import { isOpenAtInstant } from '../rule/windows.ts';
 import type { Permission } from './permissions.ts';
 
-/** Milliseconds of the Unix epoch; `to` is outside. */
+/** An interval in Unix milliseconds. `to` is exclusive. */
 export interface Period {
   readonly from: number;
   readonly to: number;
@@ -19,14 +19,14 @@ interface Reach {
   readonly key: string;
   readonly operation: Operation;
   readonly rule: string;
-  /** How much of the period the rule is open, and no deny rule closes it by time alone. */
+  /** The time in the period during which the rule is open and no purely time-based deny rule matches. */
   readonly openMs: number;
-  /** Absent: no limit. Counters are taken to be untouched at the start. */
+  /** Absent if unlimited. Assumes that the counters are empty at the start. */
   readonly maxCalls?: number | undefined;
   readonly maxBytes?: number | undefined;
-  /** Who has to agree, in words; empty: nobody. */
+  /** A description of the required quorum, or empty if there is none. */
   readonly quorum: string;
-  /** What else a request has to meet, in words. The bounds take it that the thief meets all of it. */
+  /** Descriptions of the rule's other requirements. The bounds assume that the attacker meets all of them. */
   readonly terms: readonly string[];
 }
 
@@ -38,7 +38,7 @@ export function reachOf({ key, operation, rule, denies }: Permission, period: Pe
   const isObserved = (rule.dynamic?.observeUntil ?? 0) > period.from;
   const enforced = isObserved ? undefined : rule.dynamic;
   const most = (unit: Limit['unit']): number | undefined => {
-    // A limit by subject has a counter for each subject whose token the thief finds.
+    // Ignore limits by subject: the attacker gets a separate counter for each stolen subject JWT.
     const limits = (enforced?.limits ?? []).filter((limit) => limit.unit === unit && limit.by !== 'subject');
     if (open.length === 0) return 0;
     return limits.length === 0 ? undefined : Math.min(...limits.map((limit) => mostWithin(limit, spanMs)));
@@ -82,12 +82,12 @@ function openPieces({ dynamic }: LoadedRule, denies: Permission['denies'], perio
     .filter(({ from }) => allows(from) && denies.some((rules) => !rules.some((deny) => closes(deny, from))));
 }
 
-/** By what `SmoothWindow` and `FixedWindow` promise. */
+/** Returns the most that a limit admits in `spanMs`, from the guarantees of `SmoothWindow` and `FixedWindowCounter`. */
 function mostWithin(limit: Limit, spanMs: number): number {
   const { max, perMs, window } = limit;
   if (perMs === undefined) return max;
   const windows = Math.ceil(spanMs / perMs);
-  // A fixed window that began earlier may end at any moment.
+  // A window that started before the period can end at any time, which adds one more.
   if (window === 'fixed') return max * (windows + 1);
   const smooth = windows * (max <= EXACT_UP_TO ? max : Math.ceil(max * 1.05));
   const burst = burstOf(limit);

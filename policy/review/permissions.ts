@@ -1,4 +1,4 @@
-/** Spells a policy out for the keys that exist: which workload may do what with which of them, and by which rules. */
+/** Expands a policy over the existing keys into individual permissions, each with the rule that grants it. */
 
 import { compileLoadedPolicy } from '../decide/compile.ts';
 import type { PolicySet } from '../decision.ts';
@@ -7,28 +7,28 @@ import type { LoadedRule } from '../load/load-rule.ts';
 import type { Operation } from '../operations.ts';
 import { matchesPattern } from '../rule/pattern.ts';
 
-/** An operation that some version of a key can do now. */
+/** An operation that some version of a key currently supports. */
 export interface KeyAbility {
   readonly key: string;
   readonly operation: string;
   readonly algorithms: readonly string[];
-  /** Its catalog entry lets it sign bare bytes, whatever rules of typed signing say. */
+  /** True if the key was created with `--raw-signing`. */
   readonly rawSigning: boolean;
 }
 
-/** One allow rule's grant of one operation on one key; the key is empty for `random`. */
+/** One operation on one key that an allow rule grants. `key` is empty for `random`. */
 export interface Permission {
   readonly key: string;
   readonly operation: Operation;
   readonly rule: LoadedRule;
-  /** For each algorithm that the rule allows, the deny rules that may match at some time or for some request. */
+  /** For each allowed algorithm, the conditional deny rules that may match. */
   readonly denies: readonly (readonly LoadedRule[])[];
 }
 
 const RANDOM: KeyAbility = { key: '', operation: 'random', algorithms: [''], rawSigning: false };
 const ANY_IDENTITY = { now: 0, clockDoubtMs: 0, evidence: [] };
 
-/** Which rules concern a request is asked of the compiled policy, so that a review cannot differ from a decision. */
+/** Lists permissions by querying the compiled policy, so that a review always agrees with real decisions. */
 export class Permissions {
   readonly loaded: LoadedPolicy;
   readonly #policy: PolicySet;
@@ -47,7 +47,7 @@ export class Permissions {
     );
   }
 
-  /** Without those that a deny rule takes away for good. */
+  /** Yields a workload's permissions, except those that an unconditional deny rule overrides. */
   *of(spiffeId: string): Generator<Permission> {
     for (const { id } of this.#policy.ownRules(spiffeId, ANY_IDENTITY)) {
       const rule = this.#rules.get(id)!;

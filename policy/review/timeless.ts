@@ -1,4 +1,4 @@
-/** Today's rules without their calendar, for judging what was signed on another day. */
+/** Removes the time constraints from the current rules, to evaluate content that was signed at another time. */
 
 import type { LoadedPolicy } from '../load/load.ts';
 import { isOpenAtInstant, type Schedule } from '../rule/windows.ts';
@@ -6,10 +6,10 @@ import { isOpenAtInstant, type Schedule } from '../rule/windows.ts';
 const ALWAYS: Schedule = { windows: [], notBefore: undefined, notAfter: undefined };
 
 /**
- * Keeps the rules whose `not-before` and `not-after` enclose `now`, always open and never only observing. Deny rules with
- * windows go: they forbid a time, and the same would be signed an hour later.
+ * Keeps the rules that are valid at `now` by `not-before` and `not-after`, and makes them always open and enforced.
+ * Drops deny rules with windows, because they forbid a time and not the content.
  *
- * @param now milliseconds of the Unix epoch
+ * @param now Unix milliseconds
  */
 export function timeless(policy: LoadedPolicy, now: number): LoadedPolicy {
   const rules = policy.rules

@@ -1,17 +1,17 @@
 /**
- * Dates as windows and calendars name them: `2026-12-24`, `2026-12-24..2027-01-06` (both ends included), and
- * `12-25`, every year. A day is a number: whole days since 1970-01-01 in the proleptic Gregorian calendar, without a
- * time zone; a window says in which zone its days are.
+ * Parses the dates of windows and calendars: `2026-12-24`, the inclusive range `2026-12-24..2027-01-06`, or `12-25` for
+ * every year. Days are counted from 1970-01-01 in the proleptic Gregorian calendar. They have no time zone; the window
+ * supplies one.
  */
 const DAY_MS = 86_400_000;
 const DATE = /^(\d{4})-(\d{2})-(\d{2})$/;
 const EVERY_YEAR = /^(\d{2})-(\d{2})$/;
 
-/** Plain data: it crosses threads. */
+/** An inclusive range of days, or an annual date. Plain data that can cross threads. */
 export interface CalendarDates {
   readonly from: number;
   readonly to: number;
-  /** 101 to 1231: month and day of every year; then `from` and `to` mean nothing. */
+  /** For an annual date, month × 100 + day (101 to 1231). `from` and `to` are then unused. */
   readonly monthDay: number | undefined;
 }
 
@@ -19,11 +19,11 @@ export class CalendarDatesError extends Error {
   override readonly name = 'CalendarDatesError';
 }
 
-/** @throws CalendarDatesError that says what is wrong, quoting nothing */
+/** @throws CalendarDatesError with a message that never quotes the input */
 export function parseCalendarDates(text: string): CalendarDates {
   const yearly = EVERY_YEAR.exec(text);
   if (yearly !== null) {
-    // 29 February exists in some years.
+    // Check against a leap year, so that 29 February is valid.
     if (dayOf(`2028-${text}`) === undefined) throw new CalendarDatesError('is not a day of any year');
     return { from: 0, to: 0, monthDay: Number(yearly[1]) * 100 + Number(yearly[2]) };
   }
@@ -43,7 +43,7 @@ function dayOf(text: string): number | undefined {
   const [, year, month, day] = (DATE.exec(text) ?? []).map(Number);
   if (year === undefined || month === undefined || day === undefined) return undefined;
   const ms = Date.UTC(year, month - 1, day);
-  // 31 April would become 1 May.
+  // `Date.UTC` would roll 31 April over to 1 May.
   if (year < 1970 || !new Date(ms).toISOString().startsWith(text)) return undefined;
   return ms / DAY_MS;
 }

@@ -1,13 +1,13 @@
-/** Names the counter that a use of a limit goes to. */
+/** Selects the counter that a request is charged to. */
 
 import type { Limit } from '../decision.ts';
 
 /**
- * Whom a limit counts: uses with the same subject share its counter. The broker and a replay name it alike.
+ * Returns the party that a limit counts. Requests with the same result share a counter, in the broker and in replays.
  *
- * @param caller well-formed, as a request has it that was allowed: it is not parsed again for each limit
- * @param key empty for an operation that uses none
- * @param onBehalfOf SPIFFE ID of whom the caller acts for
+ * @param caller a well-formed SPIFFE ID; it is not validated again for each limit
+ * @param key empty if the operation uses no key
+ * @param onBehalfOf the SPIFFE ID of the delegating subject
  */
 export function counterSubject(
   { by, isOfSubject }: Pick<Limit, 'by' | 'isOfSubject'>,

@@ -1,4 +1,4 @@
-/** What a rule asks of an identity (`evidence`, `proof`, `subjects`), and what an identity lacks of it, in words. */
+/** Checks a caller's identity against a rule's `evidence`, `proof` and `subjects`. */
 
 import type { IdentityAtMoment } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
@@ -8,13 +8,16 @@ import { matchesPattern, type Pattern } from './pattern.ts';
 
 export const NO_PROOF = "proof is missing: the request is not signed with the workload's key";
 
-/** What one piece of evidence must be. Undefined: anything. */
+/** The requirements on one piece of evidence. An undefined field imposes none. */
 interface EvidenceTerms {
   readonly issuers: readonly string[] | undefined;
   readonly strength: EvidenceFacts['strength'] | undefined;
   readonly maxAgeMs: number | undefined;
   readonly refusesBearer: boolean;
-  /** The rule reads claims: every OIDC issuer that is shown must meet these terms, or a stolen JWT could supply the claims. */
+  /**
+   * Set if the rule reads claims. Each presented OIDC issuer must then meet the terms, or a stolen JWT could supply the
+   * claims.
+   */
   readonly isOfEveryIssuer: boolean;
 }
 
@@ -29,8 +32,10 @@ export function isAsStrong(strength: EvidenceFacts['strength'], asked: EvidenceT
 }
 
 /**
- * @param kinds `evidence.has` of the rule
- * @param asker with `actor` it is a subject whose own rules are asked, and acts for nobody itself
+ * Returns the identity terms that the caller does not meet.
+ *
+ * @param kinds the rule's `evidence.has`
+ * @param caller has `actor` while a subject's own rules are evaluated; the subject never satisfies `subjects`
  */
 export function identityGaps(
   kinds: readonly string[],
@@ -85,7 +90,7 @@ function shortcomings(
   if (!isAsStrong(one.strength, strength)) found.push(`has strength ${one.strength}, below ${strength}`);
   if (refusesBearer && one.isBearer) found.push("was a bearer token: it does not name the workload's key");
   if (maxAgeMs !== undefined) {
-    // The most that it can be: a clock in doubt makes evidence older, never younger.
+    // Use the greatest possible age, so that clock uncertainty fails closed.
     const ageMs = now + clockDoubtMs - one.issuedAt;
     const limit = `max_age is ${formatDuration(maxAgeMs)}`;
     if (one.issuedAt === 0) found.push(`does not say when it was issued, and ${limit}`);

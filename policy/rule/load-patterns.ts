@@ -1,4 +1,4 @@
-/** Reads a list of patterns of a policy file, and refuses each that is none where it stands. */
+/** Parses a list of patterns, and reports each invalid one at its source position. */
 
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';

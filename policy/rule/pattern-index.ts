@@ -1,31 +1,28 @@
-/** Finds all patterns that match a name without looking at the others. */
+/** Indexes patterns in a trie, to find all that match a name without scanning the others. */
 
 import type { Pattern } from './pattern.ts';
 
 interface IndexNode {
-  /** By the next segment of a pattern, wildcards included: no segment of a name is one. */
+  /** Children by the next pattern segment. Wildcards are ordinary keys, because names cannot contain them. */
   readonly next: Map<string, IndexNode | Bud>;
-  /** A `**` node stays active whatever segment comes. */
+  /** True for a `**` node, which matches any further segment. */
   readonly staysActive: boolean;
-  /** How many segments lead here. */
+  /** The number of segments from the root. */
   readonly depth: number;
-  /** Of the patterns that end here. */
+  /** The values of the patterns that end here. */
   readonly values: number[];
 }
 
 /**
- * The only pattern with its beginning, until another pattern or a name comes this way. Nodes for all of its segments
- * take more memory than the rest of its rule.
+ * The only pattern with a given prefix. It is expanded into nodes only when another pattern or a lookup reaches it,
+ * because those nodes would take more memory than the rest of the rule.
  */
 interface Bud {
   readonly segments: readonly string[];
   readonly value: number;
 }
 
-/**
- * Patterns sharing their beginnings, so that finding all that match a name costs what matches and not what exists:
- * ten thousand rules about other workloads are never looked at.
- */
+/** A trie of patterns. The cost of a lookup depends on the matching patterns, not on the total number. */
 export class PatternIndex {
   readonly #root = emptyNode(false, 0);
 
@@ -33,7 +30,7 @@ export class PatternIndex {
     put(this.#root, { segments, value });
   }
 
-  /** Values of every pattern that matches, each once. `segments` must be of a well-formed name. */
+  /** Returns the values of all matching patterns. `segments` must come from a well-formed name. */
   find(segments: readonly string[]): Set<number> {
     let active = new Set<IndexNode>();
     activate(active, this.#root);
@@ -67,7 +64,7 @@ function put(node: IndexNode, bud: Bud): void {
   else put(child, bud);
 }
 
-/** A bud that stands there becomes a node. */
+/** Returns the child node, expanding a lazy leaf if necessary. */
 function childOf(node: IndexNode, segment: string): IndexNode | undefined {
   const known = node.next.get(segment);
   if (known === undefined || 'next' in known) return known;
@@ -77,7 +74,7 @@ function childOf(node: IndexNode, segment: string): IndexNode | undefined {
   return child;
 }
 
-// `**` may stand for nothing.
+// Also activates a `**` child, which can match zero segments.
 function activate(active: Set<IndexNode>, node: IndexNode | undefined): void {
   if (node === undefined) return;
   active.add(node);

@@ -1,9 +1,8 @@
 /**
- * Patterns over SPIFFE IDs and key names. A segment of a pattern is a literal, `*` (exactly one segment, whatever it
- * is) or `**` (any number of segments, none included). Inside a segment there are no wildcards, and the trust domain
- * of a SPIFFE ID pattern is always literal.
+ * Parses and matches patterns for SPIFFE IDs and key names. Each segment is a literal, `*` (exactly one segment) or
+ * `**` (zero or more). Wildcards are not allowed inside a segment or in the trust domain.
  *
- * At most 30 segments, so that the states of a match fit one integer: matching takes time linear in the input.
+ * A pattern has at most 30 segments, so the matcher's state set fits in one integer and matching takes linear time.
  */
 
 import { MAX_KEY_NAME_LENGTH, RESERVED_KEY_PREFIX } from '../names/key-name.ts';
@@ -13,7 +12,7 @@ export interface Pattern {
   /** As written. */
   readonly text: string;
   readonly segments: readonly string[];
-  /** No wildcard: it matches one name only. */
+  /** True if the pattern has no wildcards. */
   readonly exact: boolean;
 }
 
@@ -32,7 +31,7 @@ const SEGMENT = /^[A-Za-z0-9._-]+$/;
 const SCHEME = 'spiffe://';
 
 /**
- * `spiffe://example.org/ns/payments/sa/*`. The first segment of the result is the trust domain.
+ * Parses a pattern such as `spiffe://example.org/ns/payments/sa/*`. The result's first segment is the trust domain.
  *
  * @throws PatternError
  */
@@ -60,7 +59,7 @@ export function parseSpiffeIdPattern(text: string): Pattern {
 }
 
 /**
- * `payments/*`.
+ * Parses a pattern such as `payments/*`.
  *
  * @throws PatternError
  */
@@ -95,14 +94,14 @@ function checkedPattern(text: string, segments: readonly string[], firstOfPath: 
   return { text, segments, exact: !segments.includes('*') && !segments.includes('**') };
 }
 
-/** What `matchesPattern` takes for a SPIFFE ID. */
+/** Converts a SPIFFE ID to the segments that `matchesPattern` expects. */
 export function spiffeIdSegments(id: SpiffeId): readonly string[] {
   return [id.trustDomain, ...id.segments];
 }
 
-/** `segments` must be of a well-formed name: an empty segment would match `*`. */
+/** `segments` must come from a well-formed name, because an empty segment would match `*`. */
 export function matchesPattern(pattern: Pattern, segments: readonly string[]): boolean {
-  // Bit i: everything before the pattern's segment i has matched what was read so far.
+  // Bit i is set if the pattern's first i segments match the input so far.
   let states = withEmptyRuns(pattern, 1);
   for (const segment of segments) {
     states = step(pattern, states, segment);
@@ -111,7 +110,7 @@ export function matchesPattern(pattern: Pattern, segments: readonly string[]): b
   return (states & (1 << pattern.segments.length)) !== 0;
 }
 
-// `**` may stand for nothing, so what is ready for it is ready for what follows. Two never stand in a row.
+// Adds the states reached by letting `**` match zero segments. Patterns never have two `**` in a row.
 function withEmptyRuns(pattern: Pattern, states: number): number {
   let reached = states;
   for (let i = 0; i < pattern.segments.length; i++) {
@@ -120,7 +119,7 @@ function withEmptyRuns(pattern: Pattern, states: number): number {
   return reached;
 }
 
-/** `segment` undefined: one segment of which nothing is known, so that only wildcards take it. */
+/** Advances the states by one segment. An undefined `segment` is an arbitrary one, which only wildcards match. */
 function step(pattern: Pattern, states: number, segment: string | undefined): number {
   let next = 0;
   for (let i = 0; i < pattern.segments.length; i++) {
@@ -132,12 +131,12 @@ function step(pattern: Pattern, states: number, segment: string | undefined): nu
   return withEmptyRuns(pattern, next);
 }
 
-/** Whether some name matches both. Exact, but for the bound on a name's length, which it ignores. */
+/** True if some name matches both patterns. Exact, except that it ignores the length limit on names. */
 export function patternsOverlap(a: Pattern, b: Pattern): boolean {
   if (a.exact && b.exact) return a.text === b.text;
   if (a.exact) return matchesPattern(b, a.segments);
   if (b.exact) return matchesPattern(a, b.segments);
-  // Row i, bit j: one beginning of a name can bring a to its segment i and b to its segment j.
+  // Bit j of row i is set if some name prefix takes `a` to segment i and `b` to segment j.
   const rows = new Array<number>(a.segments.length + 1).fill(0);
   rows[0] = 1;
   for (let i = 0; i <= a.segments.length; i++) {
@@ -149,7 +148,7 @@ export function patternsOverlap(a: Pattern, b: Pattern): boolean {
       if (left === '**') rows[i + 1] = (rows[i + 1] ?? 0) | (1 << j);
       if (right === '**') rows[i] = (rows[i] ?? 0) | (1 << (j + 1));
       if (left === undefined || right === undefined) continue;
-      // A `**` that takes a segment stays where it is.
+      // A `**` that consumes a segment does not advance.
       if (left === '**' && right !== '**') rows[i] = (rows[i] ?? 0) | (1 << (j + 1));
       else if (right === '**' && left !== '**') rows[i + 1] = (rows[i + 1] ?? 0) | (1 << j);
       else if (left === right || left === '*' || right === '*')
@@ -160,8 +159,8 @@ export function patternsOverlap(a: Pattern, b: Pattern): boolean {
 }
 
 /**
- * Whether `wide` surely matches everything that `narrow` does. Sound, not complete: `false` may be wrong where only
- * several wildcards together cover the other pattern. For warnings, never for decisions.
+ * True only if `wide` matches every name that `narrow` matches. It can return a false negative if the cover needs
+ * several wildcards together, so do not use it to decide requests.
  */
 export function patternCovers(wide: Pattern, narrow: Pattern): boolean {
   let states = withEmptyRuns(wide, 1);

@@ -1,4 +1,4 @@
-/** `2 approvals of treasury, within 15m`: what a rule waits for, for people. */
+/** Describes a quorum for display, such as `2 approvals of treasury, within 15m`. */
 
 import { formatDuration } from '../names/duration.ts';
 import type { Quorum } from '../quorum.ts';

@@ -1,20 +1,20 @@
-/** Decides which entries of the log an auditor may see. */
+/** Decides which audit entries an auditor may see. */
 
 import type { MethodDecision } from '../decision.ts';
 import { isKeyName } from '../names/key-name.ts';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../names/spiffe-id.ts';
 import { matchesPattern, parseKeyPattern, parseSpiffeIdPattern, spiffeIdSegments } from './pattern.ts';
 
-/** What an entry is about, as far as a scope looks at it. */
+/** The fields of an audit entry that a scope checks. */
 interface ScopedSubject {
-  /** SPIFFE ID of who acted; anything else (`lastmile`) is outside of every scope that looks at workloads. */
+  /** The caller's SPIFFE ID. Other values, such as `lastmile`, never match a scope on workloads or trust domains. */
   readonly subject: string;
   readonly key?: string | undefined;
 }
 
 /**
- * A test for what an auditor may see. Everything that the scope names must hold, and what an entry does not have
- * (a key, a workload) does not hold. Without a scope everything is seen.
+ * Compiles a scope to a predicate. Every term must match, and a term fails if the entry lacks its field. Without a
+ * scope, all entries match.
  */
 export function compileScope(scope: MethodDecision['scope']): (entry: ScopedSubject) => boolean {
   if (scope === undefined) return () => true;

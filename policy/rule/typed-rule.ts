@@ -1,11 +1,11 @@
-/** What a rule demands of what is signed: declared, so that it can be shown and compared. All of it must hold. */
+/** Checks the content of typed signing requests against a rule's `jwt`, `certificate` and `dsse` constraints. */
 
 import type { Circumstances, Facts, JwtNotBefore } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
 import { matchesText } from '../names/text-pattern.ts';
 import type { Operation } from '../operations.ts';
 
-/** Plain data: it crosses threads. */
+/** All constraints must match. They are plain data, so they can be displayed, compared and sent between threads. */
 export interface TypedConstraints {
   readonly jwt?: {
     readonly issuers?: readonly string[] | undefined;
@@ -27,7 +27,7 @@ export interface TypedConstraints {
   };
 }
 
-/** Facts of a JWT that are no claims of the caller's. */
+/** JWT facts that `jwt.claims` does not restrict. */
 const NOT_CLAIMS: ReadonlySet<string> = new Set([
   'iss',
   'sub',
@@ -40,7 +40,7 @@ const NOT_CLAIMS: ReadonlySet<string> = new Set([
   'header',
 ]);
 
-/** What does not hold, in words; nothing for operations of another type. */
+/** Returns the constraints that the content violates. Constraints for other operations are ignored. */
 export function typedGaps(
   constraints: TypedConstraints,
   operation: Operation,
@@ -138,7 +138,7 @@ function matchesAny(patterns: readonly string[], value: unknown): boolean {
 
 function lifetime(what: string, seconds: unknown, maxMs: number | undefined): readonly string[] {
   if (maxMs === undefined) return [];
-  // Facts say seconds; what is no number is no short lifetime.
+  // Facts give the lifetime in seconds. A missing or non-integer value fails closed.
   const isShort = typeof seconds === 'bigint' && Number(seconds) * 1000 <= maxMs;
   return isShort ? [] : [`${what} lifetime is over ${formatDuration(maxMs)}`];
 }

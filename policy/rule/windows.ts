@@ -1,24 +1,26 @@
 /**
- * When a rule is open. A window is open at an instant when the wall clock of its zone then shows a time inside it.
- * That says what happens at a change of daylight saving time, in both directions:
+ * Evaluates time windows. A window is open when the wall clock in its zone shows a time inside it. For daylight saving
+ * time this means:
  *
- *   - an hour that is skipped is never shown, so nothing is open in it: `02:00` to `03:00` is not open at all on that
- *     day, and `01:00` to `04:00` is open for two hours
- *   - an hour that is shown twice is open both times: `02:00` to `03:00` is open for two hours on that day
+ * - A skipped hour is never open. On that day `02:00` to `03:00` does not open, and `01:00` to `04:00` lasts two hours.
+ * - A repeated hour is open both times. On that day `02:00` to `03:00` lasts two hours.
  *
- * `from` belongs to a window, `to` does not. A window whose `to` is not after its `from` ends on the day after, and
- * `days` and `dates` speak of the day on which it begins. Exceptions close it on the day on which it began and on the
- * day that the clock shows: a change freeze is not entered from the evening before.
+ * `from` is inclusive and `to` is exclusive. If `to` is not after `from`, the window ends on the next day. `days` and
+ * `dates` refer to the day on which it starts. `except` applies to both the start day and the current day, so an
+ * overnight window cannot run into a change freeze.
  */
 
 /// <reference lib="esnext.temporal" />
 import { type CalendarDates, includesDay } from './calendar-dates.ts';
 
-/** Plain data: it crosses threads. */
+/** A recurring time window, as plain data that can cross threads. */
 export interface Window {
-  /** As people say it: `mon-fri 08:00-18:00 Europe/Berlin`. */
+  /**
+   * A description such as `mon-fri 08:00-18:00 Europe/Berlin`. It is part of an approval's authority, so its format
+   * must not change.
+   */
   readonly text: string;
-  /** Bit 0 is Monday. */
+  /** A bit mask of weekdays. Bit 0 is Monday. */
   readonly days: number;
   /** Minutes since midnight, 0 to 1439. */
   readonly from: number;
@@ -26,15 +28,17 @@ export interface Window {
   readonly to: number;
   /** IANA name. */
   readonly zone: string;
-  /** Undefined: every date. */
+  /** Undefined matches every date. */
   readonly dates: readonly CalendarDates[] | undefined;
   readonly except: readonly CalendarDates[];
 }
 
-/** When a rule is open: any of its windows (none: always), from `notBefore` on and until before `notAfter`. */
+/**
+ * Open from `notBefore` (inclusive) to `notAfter` (exclusive) during any of `windows`, or throughout if there are none.
+ */
 export interface Schedule {
   readonly windows: readonly Window[];
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly notBefore: number | undefined;
   readonly notAfter: number | undefined;
 }
@@ -44,23 +48,21 @@ const DAY_MS = 86_400_000;
 const DAY_MINUTES = 1440;
 const DAY_NAMES = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const;
 
-/** A clock that may be wrong by more than this is no clock to keep windows by, whatever a policy says. */
+/** The hard limit on clock uncertainty for time windows, regardless of the policy. */
 export const MAX_CLOCK_DOUBT_MS = 5 * MINUTE_MS;
 
 export function isAlwaysOpen(schedule: Schedule): boolean {
   return schedule.windows.length === 0 && schedule.notBefore === undefined && schedule.notAfter === undefined;
 }
 
-/**
- * Whether the schedule is open at every instant that `now` may be. Beyond `maxDoubtMs` nobody knows, and it is closed.
- */
+/** For allow rules: true if the schedule is open throughout `now` ± `doubtMs`. Fails closed above `maxDoubtMs`. */
 export function isSurelyOpen(schedule: Schedule, now: number, doubtMs: number, maxDoubtMs: number): boolean {
   if (!isUsableClock(now, doubtMs, maxDoubtMs)) return isAlwaysOpen(schedule);
   for (const instant of instantsOf(now, doubtMs)) if (!isOpenAtInstant(schedule, instant)) return false;
   return true;
 }
 
-/** Whether it is open at any instant that `now` may be: for deny rules. Beyond `maxDoubtMs` it is. */
+/** For deny rules: true if the schedule is open at any time in `now` ± `doubtMs`, and always above `maxDoubtMs`. */
 export function isPossiblyOpen(
   schedule: Schedule,
   now: number,
@@ -73,16 +75,16 @@ export function isPossiblyOpen(
 }
 
 export function isUsableClock(now: number, doubtMs: number, maxDoubtMs: number): boolean {
-  // Written so that NaN is refused.
+  // These comparisons are false for NaN, which therefore fails closed.
   return (
     Math.abs(now) < 8.64e15 - DAY_MS && doubtMs >= 0 && doubtMs <= Math.min(maxDoubtMs, MAX_CLOCK_DOUBT_MS)
   );
 }
 
 /**
- * One instant of every piece of `[now - doubt, now + doubt]` in which nothing can change. Windows begin and end, and
- * zones change their offset, on whole minutes; not-before and not-after may stand at any millisecond, but are
- * thresholds, so that the two ends say all of them.
+ * Yields enough instants to cover `[now - doubt, now + doubt]`: both ends and every whole minute between them. Windows
+ * and zone offsets change only on whole minutes. `not-before` and `not-after` are thresholds, so the two ends suffice
+ * for them.
  */
 function* instantsOf(now: number, doubtMs: number): Generator<number> {
   const first = Math.floor(now - doubtMs);
@@ -128,8 +130,8 @@ function weekday(day: number): number {
 }
 
 /**
- * Whether it opens on any day from `fromDay` on and before `toDay`; at most `days` of them are looked at, but whatever
- * its dates are. Days that a change of daylight saving skips are not told apart.
+ * True if the window opens on some day in `[fromDay, toDay)`. Searches at most `days` days from `fromDay` and from the
+ * start of each explicit date range. Ignores daylight saving time.
  */
 export function opensWithin(window: Window, fromDay: number, toDay: number, days: number): boolean {
   const dated = window.dates?.filter(({ monthDay }) => monthDay === undefined) ?? [];
@@ -148,22 +150,23 @@ export function dayOfInstant(instant: number): number {
 }
 
 interface Offset {
-  /** Milliseconds of the Unix epoch; the offset holds from here on, and until before `to`. */
+  /** The offset applies from `from` (inclusive) to `to` (exclusive), in Unix milliseconds. */
   readonly from: number;
   readonly to: number;
   readonly ms: number;
 }
 
-// Only what was asked for last: decisions are about now. It only remembers; a policy names at most a few zones.
+// Caches the last offset for each zone. One is enough because decisions concern the present, and a policy names few
+// zones.
 const offsets = new Map<string, Offset>();
 
-/** Milliseconds that the wall clock of `zone` is ahead of UTC. */
+/** Returns the zone's offset from UTC at `instant`. */
 function offsetMs(zone: string, instant: number): number {
   const known = offsets.get(zone);
   if (known !== undefined && known.from <= instant && instant < known.to) return known.ms;
   const at = Temporal.Instant.fromEpochMilliseconds(instant).toZonedDateTimeISO(zone);
   const next = at.getTimeZoneTransition('next')?.epochMilliseconds ?? Number.POSITIVE_INFINITY;
-  // What has no transition behind it has had its offset always.
+  // If the zone has no earlier transition, this offset has always applied.
   const ms = at.offsetNanoseconds / 1e6;
   const isAtTransition =
     at.subtract({ nanoseconds: 1 }).getTimeZoneTransition('next')?.epochMilliseconds === instant;
@@ -174,7 +177,7 @@ function offsetMs(zone: string, instant: number): number {
   return ms;
 }
 
-/** Whether the runtime knows this IANA zone. Offsets such as `+01:00` are refused: they know no daylight saving. */
+/** True if the runtime knows this IANA zone. Rejects offsets such as `+01:00`, which ignore daylight saving time. */
 export function isTimeZone(name: string): boolean {
   if (!/^[A-Za-z][A-Za-z0-9+_-]*(?:\/[A-Za-z0-9+_-]+){0,2}$/.test(name)) return false;
   try {
@@ -186,7 +189,7 @@ export function isTimeZone(name: string): boolean {
   }
 }
 
-/** `mon-fri`, `sat,sun`, `fri-mon`. Undefined: not such a text. */
+/** Parses `mon-fri`, `sat,sun` or `fri-mon` to a bit mask. Returns undefined for invalid text. */
 export function parseDays(text: string): number | undefined {
   let days = 0;
   for (const part of text.split(',')) {
@@ -202,7 +205,7 @@ export function parseDays(text: string): number | undefined {
   return days;
 }
 
-/** Minutes since midnight; `24:00` is 1440. Undefined: not a time of day. */
+/** Parses `HH:MM` to minutes since midnight; `24:00` is 1440. Returns undefined for invalid text. */
 export function parseTimeOfDay(text: string): number | undefined {
   const [, hours, minutes] = (/^(\d{2}):(\d{2})$/.exec(text) ?? []).map(Number);
   if (hours === undefined || minutes === undefined || minutes > 59) return undefined;
@@ -210,7 +213,7 @@ export function parseTimeOfDay(text: string): number | undefined {
   return total <= DAY_MINUTES ? total : undefined;
 }
 
-/** What an explanation says of a schedule that is closed. */
+/** Returns the reasons why a schedule is closed. */
 export function describeClosed(
   schedule: Schedule,
   now: number,

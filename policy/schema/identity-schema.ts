@@ -1,4 +1,4 @@
-/** An identity in writing: as an entry records it, and as a person describes one for `policy explain` and `policy test`. */
+/** Defines the schemas of an identity in audit entries, and in the input of `policy explain` and `policy test`. */
 
 import { z } from 'zod';
 import type { AppraisedEvidence, Attested } from '../names/attested.ts';
@@ -31,7 +31,7 @@ const recorded = z.object({
   digest: z.string(),
 });
 
-/** `attested` of an entry. */
+/** The `attested` field of an audit entry. */
 export const recordedAttested: z.ZodType<Attested> = z.object({
   evidence: z.array(recorded),
   onBehalfOf: z
@@ -62,7 +62,11 @@ export const describedIdentity = z.strictObject({
   subject: described.extend({ id: spiffeId }).optional(),
 });
 
-/** @param now of the request, milliseconds since the epoch */
+/**
+ * Converts a described identity to the facts that rules evaluate.
+ *
+ * @param now the request time, in Unix milliseconds
+ */
 export function describedFacts(
   { evidence, proof, subject }: z.output<typeof describedIdentity>,
   workload: string,

@@ -1,4 +1,4 @@
-/** `keys` of a policy file: what is to become of a key, beside who may use it. */
+/** Defines the schema of the `keys` section: publication, rotation, residency and destruction. */
 
 import { z } from 'zod';
 import { SIGNATURE_ALGORITHMS } from '../../hsm-adapters/algorithms.ts';

@@ -1,4 +1,7 @@
-/** What a certificate may be; everything that it does not allow is refused. */
+/**
+ * Defines the schema of a certificate profile. The broker rejects any certificate request that the profile does not
+ * allow.
+ */
 
 import { z } from 'zod';
 import { duration, id } from './schema-parts.ts';

@@ -1,4 +1,4 @@
-/** `approvers`, `groups`, `lifecycle` and `governance` of a policy file: who has to agree to what. */
+/** Defines the schemas of `approvers`, `groups`, `quorum`, `lifecycle` and `governance`. */
 
 import { z } from 'zod';
 import { methodsWith } from '../../broker/proto/methods.ts';
@@ -7,10 +7,13 @@ import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
 
 export const MAX_APPROVERS = 1024;
 export const MAX_GROUPS = 256;
-/** As many votes as the entry of a use has room to cite: one that could not be told of would keep the broker from starting. */
+/**
+ * The most votes that a key use's audit entry can cite. An approval that cannot be audited would prevent the broker
+ * from starting.
+ */
 const MAX_APPROVALS = 64;
 
-/** Methods of Admin that `lifecycle` can put behind approvals. */
+/** The Admin methods for which `lifecycle` can require approval. */
 export const LIFECYCLE_METHODS = methodsWith('approval');
 export type LifecycleMethod = (typeof LIFECYCLE_METHODS)[number];
 

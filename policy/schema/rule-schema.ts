@@ -1,4 +1,4 @@
-/** `rules` of a policy file: who may use which keys for what, and when. */
+/** Defines the schema of a key use rule. */
 
 import { z } from 'zod';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';

@@ -1,4 +1,4 @@
-/** What several parts of a policy file are made of. */
+/** Defines the field schemas that several sections of a policy share. */
 
 import { z } from 'zod';
 import { DURATION } from '../names/duration.ts';

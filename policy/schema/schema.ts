@@ -1,4 +1,4 @@
-/** The schema of a policy file as a whole. */
+/** Defines the top-level schema of a policy file. */
 
 import { z } from 'zod';
 import { keyTerms, MAX_KEY_TERMS } from './key-schema.ts';
@@ -9,7 +9,7 @@ import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
 import { MAX_TENANTS, tenant } from './tenant-schema.ts';
 import { ROLE_METHOD_PATTERNS } from './vocabulary.ts';
 
-/** What the format will have and this version does not enforce: a policy that says it is refused, never half obeyed. */
+/** Names reserved for later versions. A policy that uses one is rejected instead of being partly enforced. */
 export const NOT_YET_IN_POLICY: ReadonlySet<string> = new Set([
   'raw',
   'is',
@@ -124,7 +124,10 @@ export const policySchema = z.strictObject({
     .describe('Which workload may use which key for what. Default deny.'),
 });
 
-/** What is not named here is about more than some keys, and is the platform's to say. */
+/**
+ * The sections that a tenant's file may have. The others affect more than one tenant's keys, so only the platform sets
+ * them.
+ */
 export const tenantFileSchema = policySchema.pick({
   version: true,
   approvers: true,

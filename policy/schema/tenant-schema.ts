@@ -1,10 +1,13 @@
-/** `tenants` of a policy file: which team administers which names. */
+/** Defines the schema of the `tenants` section. */
 
 import { z } from 'zod';
 import { workloadPatterns } from './schema-parts.ts';
 
 export const MAX_TENANTS = 100;
-/** No dot and no two dashes in a row: what follows either in a name cannot be taken for another tenant. */
+/**
+ * Forbids dots and double dashes, which separate a tenant id from the rest of a name, so names cannot collide across
+ * tenants.
+ */
 export const TENANT_ID: RegExp = /^(?=.{1,24}$)[a-z][a-z0-9]*(?:-[a-z0-9]+)*$/;
 
 const count = (max: number, preset: number, what: string) =>

@@ -6,7 +6,7 @@ const DOTTED_THOUSANDS = /[1-9]\d{0,2}\.\d{3}(?![\d.])/;
 const SUSPECT = new RegExp(`${CURLY_QUOTE.source}|${SPECIAL_SPACE.source}|[ [,:]${DOTTED_THOUSANDS.source}`);
 const LEADING_DOTTED_THOUSANDS = new RegExp(`^${DOTTED_THOUSANDS.source}`);
 const SPECIAL_INDENT = new RegExp(`^[ -]*${SPECIAL_SPACE.source}`, 'm');
-/** How far from an error its cause is searched. */
+/** The number of characters on each side of an error to search for its cause. */
 const NEARBY = 120;
 
 export const NO_SEPARATORS = 'write the number without thousands separators';
@@ -20,13 +20,13 @@ function characterCause(character: string): string | undefined {
     : undefined;
 }
 
-/** A quick test that spares most files the search by `valueNearMiss`. */
+/** A cheap test that lets most files skip `valueNearMiss`. */
 export function mayHaveNearMiss(text: string): boolean {
   return SUSPECT.test(text);
 }
 
 /**
- * Why a value that parses is probably not what its author meant.
+ * Returns the reason why a parsed value is probably not the intended one, or undefined.
  *
  * @param written the file's text from the start of the value
  */
@@ -42,7 +42,7 @@ export function valueNearMiss(value: unknown, written: string): string | undefin
   return cause && `has ${cause}`;
 }
 
-/** The first line that is indented with a special space. The parser reports such a line at other lines. */
+/** Finds the first line that is indented with a special space. The parser would report the error at another line. */
 export function specialIndent(
   text: string,
 ): { readonly offset: number; readonly message: string } | undefined {
@@ -52,7 +52,7 @@ export function specialIndent(
   return { offset, message: `the line is indented with ${characterCause(text.charAt(offset))}` };
 }
 
-/** `message`, followed by the likely cause if the line at `offset` shows one. */
+/** Appends the likely cause to `message`, if the line at `offset` shows one. */
 export function withCause(message: string, text: string, offset: number): string {
   if (/^\d,\d{3}$/.test(text.slice(Math.max(0, offset - 2), offset + 3)))
     return `a comma ends the value here: ${NO_SEPARATORS}`;

@@ -1,17 +1,17 @@
-/** What is found wrong, and what is probably not meant, while a policy is read; each where it stands. */
+/** Collects errors and warnings, with their source positions, while a policy loads. */
 
 import type { YamlPath, YamlSource } from './source.ts';
 import type { SourceIssue } from './source-issue.ts';
 
 const MAX_ISSUES = 50;
 
-/** Where the values of a document stand: in one file, or in several. */
+/** Maps document paths to positions in one or more files. */
 export type Places = Pick<YamlSource, 'issue' | 'issueWithin'>;
 
 export class Report {
   readonly issues: SourceIssue[] = [];
   readonly warnings: SourceIssue[] = [];
-  /** What would be refused in a policy that is not in force yet. */
+  /** Errors that were tolerated because the policy is already active. */
   readonly tolerated: SourceIssue[] = [];
   readonly #source: Places;
   readonly #isInForce: boolean;
@@ -25,17 +25,17 @@ export class Report {
     if (this.issues.length < MAX_ISSUES) this.issues.push(this.#source.issue(path, message, { expected }));
   }
 
-  /** At a name and not at its value. */
+  /** Reports an error at a mapping key instead of its value. */
   refuseName(path: YamlPath, message: string): void {
     if (this.issues.length < MAX_ISSUES) this.issues.push(this.#source.issue(path, message, { at: 'key' }));
   }
 
-  /** Inside a text, `offset` code units from its start. */
+  /** Reports an error inside a string, `offset` code units from its start. */
   refuseWithin(path: YamlPath, offset: number, message: string): void {
     if (this.issues.length < MAX_ISSUES) this.issues.push(this.#source.issueWithin(path, offset, message));
   }
 
-  /** Like `refuseWithin`, for what older versions took. */
+  /** Like `refuseWithin`, for errors that earlier versions accepted. They are tolerated in an active policy. */
   refuseNew(path: YamlPath, offset: number, message: string): void {
     const found = this.#isInForce ? this.tolerated : this.issues;
     if (found.length < MAX_ISSUES) found.push(this.#source.issueWithin(path, offset, message));

@@ -1,15 +1,15 @@
-/** Mistakes in files that people wrote, as they are told. */
+/** Defines and formats the errors and warnings for policy and configuration files. */
 
 import { HIDDEN } from '../names/visible.ts';
 
-/** Something wrong in a file that a person wrote: where, what, and what would be right. */
+/** An error or warning in a file, with its position and optional hints. */
 export interface SourceIssue {
   readonly file?: string | undefined;
-  /** From 1. */
+  /** One-based. */
   readonly line: number;
-  /** From 1, in UTF-16 code units, as editors count. */
+  /** One-based, in UTF-16 code units as in editors. */
   readonly column: number;
-  /** `rules[2].keys[0]`; empty for the file as a whole. */
+  /** A path such as `rules[2].keys[0]`. Empty for the whole file. */
   readonly path: string;
   readonly message: string;
   readonly expected?: string | undefined;
@@ -17,7 +17,7 @@ export interface SourceIssue {
   readonly nearest?: string | undefined;
 }
 
-/** `policy.yaml:12:5: message (expected …; did you mean …?)` */
+/** Returns `policy.yaml:12:5: message (expected …; did you mean …?)`. */
 export function formatSourceIssue(issue: SourceIssue): string {
   const hints = [
     ...(issue.expected === undefined ? [] : [`expected ${issue.expected}`]),
@@ -29,7 +29,7 @@ export function formatSourceIssue(issue: SourceIssue): string {
 
 const QUOTED_LENGTH = 64;
 
-/** What the author wrote, safe for a terminal and bounded: messages quote it. */
+/** Quotes user input for a message, truncated and safe for a terminal. */
 export function quoteSource(text: string): string {
   const shown = text.length > QUOTED_LENGTH ? `${text.slice(0, QUOTED_LENGTH)}…` : text;
   return `\`${shown.replace(HIDDEN, '?').replaceAll('`', '?')}\``;
@@ -37,7 +37,7 @@ export function quoteSource(text: string): string {
 
 const COMPARED_LENGTH = 64;
 
-/** The known name closest to what was written, when it is close enough to be a slip of the keyboard. */
+/** Returns the known name closest to `written`, if the difference is small enough to be a typo. */
 export function nearestName(written: string, known: readonly string[]): string | undefined {
   if (written.length > COMPARED_LENGTH) return undefined;
   const plain = plainName(written);
@@ -53,12 +53,12 @@ export function nearestName(written: string, known: readonly string[]): string |
   return best;
 }
 
-// `trustDomain`, `trust-domain` and `trust_domain` are the same slip.
+// Treats `trustDomain`, `trust-domain` and `trust_domain` as equal.
 function plainName(name: string): string {
   return name.toLowerCase().replace(/[-_]/g, '');
 }
 
-// Insertions, deletions, substitutions and swaps of neighbours.
+// Counts insertions, deletions, substitutions and adjacent transpositions.
 function editDistance(a: string, b: string): number {
   let beforePrevious: readonly number[] = [];
   let previous: readonly number[] = Array.from({ length: b.length + 1 }, (_, j) => j);
@@ -78,7 +78,7 @@ function editDistance(a: string, b: string): number {
   return previous[b.length] ?? 0;
 }
 
-/** A policy that is refused whole: everything found wrong in it. */
+/** Thrown for an invalid policy, with every issue found. */
 export class PolicyError extends Error {
   override readonly name = 'PolicyError';
   readonly issues: readonly SourceIssue[];

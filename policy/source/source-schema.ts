@@ -1,24 +1,23 @@
-/** Holds a file against a schema, and places what is wrong where it stands. */
+/** Validates a YAML file against a Zod schema, and reports errors with their source positions. */
 
 import { z } from 'zod';
 import { NO_SEPARATORS } from './near-misses.ts';
 import { formatPath, type YamlPath, type YamlSource } from './source.ts';
 import { nearestName, quoteSource, type SourceIssue } from './source-issue.ts';
 
-/** A value that a schema accepted, or everything it found wrong, each where it stands in the file. */
 type ReadSource<T> =
   | { readonly ok: true; readonly value: T }
   | { readonly ok: false; readonly issues: readonly SourceIssue[] };
 
 interface ReadSourceOptions {
-  /** Names that this version does not know yet and later ones do: refused by that reason, never ignored. */
+  /** Names reserved for later versions. They are rejected as unsupported, never ignored. */
   readonly notYet?: ReadonlySet<string> | undefined;
-  /** Receives the near misses of a file that fits the schema. Without it, they refuse the file. */
+  /** Receives the near misses of an otherwise valid file. If unset, near misses are errors. */
   readonly nearMisses?: SourceIssue[] | undefined;
 }
 
 const MAX_ISSUES = 50;
-/** Free text, which may begin with any character. */
+/** Free-text fields, which may start with any character. */
 const PROSE: readonly unknown[] = ['description', 'owner', 'name'];
 
 export function readSource<S extends z.ZodType>(
@@ -42,7 +41,7 @@ export function readSource<S extends z.ZodType>(
   return { ok: false, issues: [...nearMisses, ...others] };
 }
 
-/** In the order of the file, at most 50. */
+/** Returns at most `MAX_ISSUES` issues, in file order. */
 function zodIssuesToPositions(
   source: YamlSource,
   schema: z.ZodType,
@@ -131,7 +130,7 @@ const UNITS: Readonly<Record<string, string>> = { string: ' characters', array: 
 
 const REMOVE_QUOTES = '; remove the quotes';
 
-/** For a text where the schema wants a number or a boolean. */
+/** Suggests a fix for a string where the schema expects a number or a boolean. */
 function quotingAdvice(value: unknown, expected: string): string {
   if (typeof value !== 'string') return '';
   if (expected === 'boolean') return /^(true|false)$/.test(value) ? REMOVE_QUOTES : '';
@@ -148,7 +147,7 @@ function describe(value: unknown): string {
   return `${typeof value === 'boolean' ? '' : 'the number '}${String(value)}`;
 }
 
-/** The names that a schema knows at `path`; empty where it takes any. */
+/** Returns the schema's field names at `path`. Empty if it accepts any name. */
 function namesAt(schema: z.ZodType, path: YamlPath): string[] {
   const at = schemaAt(schema, path);
   return at instanceof z.ZodObject ? Object.keys(at.shape) : [];

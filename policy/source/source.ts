@@ -11,9 +11,9 @@ import { mayHaveNearMiss, specialIndent, valueNearMiss, withCause } from './near
 import { quoteSource, type SourceIssue } from './source-issue.ts';
 
 interface YamlSourceOptions {
-  /** As the person named it; stands in every issue. */
+  /** The file name as the user gave it, for use in issues. */
   readonly file?: string | undefined;
-  /** Default 1 MiB. */
+  /** Defaults to 1 MiB. */
   readonly maxBytes?: number | undefined;
 }
 
@@ -42,10 +42,10 @@ const MAX_ISSUES = 20;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: refusing them is the point
 const FORBIDDEN = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069\ufeff]/;
 
-/** An accepted file: its value, and where each part of it stands. */
+/** A parsed file, with the source position of each value. */
 export class YamlSource {
   readonly file: string | undefined;
-  /** Plain objects without prototype, arrays, strings, finite numbers, booleans, null. */
+  /** Contains only objects without a prototype, arrays, strings, finite numbers, booleans and null. */
   readonly value: unknown;
   readonly #root: Place;
   readonly #text: string;
@@ -60,8 +60,8 @@ export class YamlSource {
   }
 
   /**
-   * An issue at `path`: at the value there or, with `at: 'key'`, at its name. A path that does not exist (something
-   * is missing) is placed at the nearest part around it that does.
+   * Creates an issue at the value at `path`, or at its key with `at: 'key'`. If the path does not exist, the issue
+   * points at its nearest existing ancestor.
    */
   issue(
     path: YamlPath,
@@ -82,8 +82,8 @@ export class YamlSource {
   }
 
   /**
-   * An issue inside the text at `path`, `offset` code units from its start. Exact where the file has the text as it
-   * is read, so on one line and without escapes; otherwise at the start of the text.
+   * Creates an issue `offset` code units into the string at `path`. If the string spans lines or has escapes, the issue
+   * points at its start instead.
    */
   issueWithin(path: YamlPath, offset: number, message: string): SourceIssue {
     const value = this.valueAt(path);
@@ -104,7 +104,11 @@ export class YamlSource {
     };
   }
 
-  /** Values that parse but are probably not what their author meant. @param applies false where any value is plausible */
+  /**
+   * Finds values that parse but are probably unintended.
+   *
+   * @param applies returns false where any value is plausible
+   */
   nearMisses(applies: (path: YamlPath, value: unknown) => boolean): SourceIssue[] {
     const found: SourceIssue[] = [];
     const visit = ({ at = 0, parts }: Place, value: unknown, path: YamlPath): void => {
@@ -120,7 +124,7 @@ export class YamlSource {
     return found;
   }
 
-  /** The value at `path`; undefined where there is none. */
+  /** Returns the value at `path`, or undefined if there is none. */
   valueAt(path: YamlPath): unknown {
     let value: unknown = this.value;
     for (const step of path) {
@@ -137,7 +141,7 @@ export class YamlSource {
       const { parts = [] } = place;
       const next = typeof step === 'number' ? parts[step] : parts.find(({ name }) => name === step);
       if (next === undefined || (typeof step === 'number' && next.name !== undefined)) return offset;
-      // Something missing inside a named part is reported at the name.
+      // Report a missing field at its parent's key.
       const isAtName = at === 'key' || depth < path.length - 1;
       offset = (isAtName ? next.nameAt : undefined) ?? next.at ?? next.nameAt ?? offset;
       place = next;
@@ -159,7 +163,7 @@ export function formatPath(path: YamlPath): string {
     .join('');
 }
 
-/** Never throws for anything the bytes hold. */
+/** Parses a YAML file. Never throws for bad input. */
 export function parseYamlSource(input: Uint8Array | string, options: YamlSourceOptions = {}): ParsedYaml {
   const { file } = options;
   const maxBytes = options.maxBytes ?? DEFAULT_MAX_BYTES;
@@ -202,7 +206,7 @@ function refusing(file: string | undefined): (line: number, column: number, mess
   return (line, column, message) => ({ ok: false, issues: [{ file, line, column, path: '', message }] });
 }
 
-/** Any YAML, and every mistake in it. The text is of bounded size and has no forbidden character. */
+/** Parses text with the `yaml` package. The caller must have checked its size and rejected forbidden characters. */
 function parseDocument(text: string, file: string | undefined): ParsedYaml {
   const refuse = refusing(file);
   const lines = new LineCounter();
@@ -211,8 +215,8 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
     return refuse(Math.max(line, 1), Math.max(col, 1), withCause(message, text, offset));
   };
 
-  // The parser is fed by hand so that depth is bounded before anything recurses, and so that what is never
-  // allowed is refused where it stands.
+  // Feed the parser one lexeme at a time, to bound the depth before any recursion and to report forbidden syntax at its
+  // position.
   const parser = new Parser(lines.addNewLine);
   lines.addNewLine(0);
   const tokens: CST.Token[] = [];
@@ -236,7 +240,7 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
         break;
     }
     for (const token of parser.next(lexeme)) {
-      // The first is enough: text that is no YAML at all has one per character.
+      // Stop at the first error, because text that is not YAML can have one per character.
       if (token.type === 'error') return at(token.offset, `not YAML: ${token.message}`);
       tokens.push(token);
     }
@@ -249,7 +253,7 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
     version: '1.2',
     schema: 'core',
     prettyErrors: false,
-    // Its check compares every pair of names; `toPlain` below does it with a set.
+    // The library's check is quadratic. `toPlain` finds duplicate keys in linear time.
     uniqueKeys: false,
     stringKeys: false,
     logLevel: 'silent',
@@ -293,7 +297,7 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
     : { ok: true, source: new YamlSource(file, value, placeOf(root), text, lines) };
 }
 
-// Of an accepted document: its depth is bounded, and its names are texts.
+// The document must be validated, so that its depth is bounded and its keys are strings.
 function placeOf(node: unknown, key?: unknown): Place {
   let parts: Place[] | undefined;
   if (isMap(node)) parts = node.items.map((pair) => placeOf(pair.value, pair.key));

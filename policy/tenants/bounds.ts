@@ -1,7 +1,7 @@
 /**
- * What keeps each part of a policy to itself. A tenant's file names keys below its prefix, identities that it was given and ids
- * that it defines, and nothing else; the platform's text names nothing that a tenant defines. Each is judged alone, so that no
- * message tells of another part.
+ * Isolates the parts of a multi-tenant policy. A tenant's file may name only keys under its prefix, identities assigned
+ * to it and ids that it defines. The platform's part may not name a tenant's ids. Each part is checked separately, so
+ * an error never reveals another part's contents.
  */
 
 import { loadPatterns } from '../rule/load-patterns.ts';
@@ -21,7 +21,7 @@ import { quoteSource } from '../source/source-issue.ts';
 import { isIdOf, isWithin, ownersRole, type Tenant } from '../tenant.ts';
 import { identitiesOf } from './declared.ts';
 
-/** An id where it is given to something, or where it is referred to. */
+/** A definition of an id, or a reference to one. */
 interface Mention {
   readonly id: string;
   readonly list: Exclude<keyof TenantFileDocument, 'version'>;
@@ -59,7 +59,7 @@ function named(list: Mention['list'], ids: string | readonly string[] = [], ...p
     : ids.map((id, i) => ({ id, list, path: [...path, i] }));
 }
 
-/** Paths of publication have no dots. */
+/** Publication paths cannot contain dots, so a tenant's paths use `--` as the separator. */
 function isPathOf({ id }: Tenant, as: string): boolean {
   return as === id || as.startsWith(`${id}--`);
 }
@@ -79,7 +79,7 @@ export function checkPlatformBounds(
     ...platform.roles.map(({ id }, i) => ({ id, path: ['roles', i, 'id'] })),
   ];
   for (const { id, path } of mentions) {
-    // In any case: approvers whose ids differ in case alone are refused.
+    // Compare case-insensitively, because approver ids must differ by more than case.
     const tenant = tenants.find((one) => isIdOf(one, id.toLowerCase()));
     if (tenant !== undefined)
       report.refuse(path, `${quoteSource(id)} is a name of the tenant \`${tenant.id}\`, for its file alone`);
@@ -129,7 +129,8 @@ function checkKeys(file: TenantFileDocument, { prefix }: Tenant, report: Report)
   const expected = `names below the prefix, such as ${prefix}/**`;
   for (const list of ['rules', 'lifecycle', 'keys'] as const) {
     for (const [i, { keys }] of file[list].entries()) {
-      // Without them, `lifecycle` is about every key, and a rule about random bytes, which are nobody's.
+      // Without `keys`, a `lifecycle` rule covers every key, and a key use rule is for `random`, which belongs to no
+      // tenant.
       if (keys === undefined) report.refuse([list, i], "what a tenant's file says is about `keys`", expected);
       for (const [j, key] of (keys ?? []).entries()) {
         if (!isWithin(prefix, key))
@@ -152,7 +153,7 @@ function checkIdentities(file: TenantFileDocument, tenant: Tenant, report: Repor
   };
   const { workloads, approvers, owners } = identitiesOf(tenant);
   for (const [i, rule] of file.rules.entries()) {
-    // Its own keys it may deny to anybody.
+    // A tenant may deny its own keys to any workload.
     if (rule.effect === 'allow') among(workloads, '`workloads`', rule.workloads, ['rules', i, 'workloads']);
   }
   for (const [i, { spiffeId, alsoRequestsAs = [] }] of file.approvers.entries()) {
@@ -163,8 +164,9 @@ function checkIdentities(file: TenantFileDocument, tenant: Tenant, report: Repor
 }
 
 /**
- * A rule on `Admin.RotateKey` takes the place of those on its steps: with one, a tenant's people would agree in the place of
- * the platform's. Rules on one method are refused for every policy.
+ * Rejects a tenant's rule for `Admin.RotateKey` if the platform guards a rotation step for the same keys. Such a rule
+ * overrides those for the steps, so the tenant's approvers would replace the platform's. `loadLifecycle` rejects
+ * overlapping rules for the same method.
  */
 export function checkPlatformQuorums(
   own: readonly LifecycleDocument[],

@@ -1,4 +1,6 @@
-/** Reads the parts of a policy, each within its bounds, into one document, which is then loaded like any other. */
+/**
+ * Parses the platform's part and the tenants' files, checks their isolation, and merges them into one document to load.
+ */
 
 import {
   NOT_YET_IN_POLICY,
@@ -17,18 +19,21 @@ import { loadTenants } from './declared.ts';
 import { MAX_TENANT_BYTES, markOf, splitPolicy, type TenantFile } from './parts.ts';
 
 export interface PolicyFileNames {
-  /** As the person named it; stands in every issue. */
+  /** The file name as the user gave it, for use in issues. */
   readonly file?: string | undefined;
-  /** The same of tenants' files, by their ids. Default: `file`, `#` and the id, with lines counted from the mark. */
+  /**
+   * The names of tenants' files by tenant id. Defaults to `file#id`, with lines counted from the tenant's separator
+   * line.
+   */
   readonly tenantFiles?: ReadonlyMap<string, string> | undefined;
 }
 
 interface Composed {
   readonly ok: true;
   readonly document: PolicyDocument;
-  /** The same as people wrote it, without defaults. */
+  /** The merged document as written, without defaults. */
   readonly written: Values;
-  /** Paths of the document to the files that have them. */
+  /** Maps paths in the merged document to their source files. */
   readonly places: Places;
   readonly tenants: readonly Tenant[];
   /** Earlier versions accepted these, so they do not refuse a policy that is already active. */
@@ -44,9 +49,9 @@ interface Part {
   readonly document: TenantFileDocument;
 }
 
-/** Never throws for anything the bytes hold. */
+/** Never throws for bad input. */
 export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxBytes: number): ComposedPolicy {
-  // What is too large is refused as such below.
+  // Do not split an oversized policy; `parseYamlSource` rejects it.
   const { platform, files } = bytes.length > maxBytes ? { platform: bytes, files: [] } : splitPolicy(bytes);
   const parsed = parseYamlSource(platform, { file: names.file, maxBytes });
   if (!parsed.ok) return parsed;
@@ -106,7 +111,10 @@ function readTenantFile(
   return read.ok ? { source: parsed.source, document: read.value } : read;
 }
 
-/** The platform's text, deployed alone by mistake, must not pass for the wish to take every tenant's rules away. */
+/**
+ * Requires exactly one file per tenant. Otherwise deploying only the platform's part by mistake would delete all
+ * tenants' rules.
+ */
 function checkFilesAreThere(tenants: readonly Tenant[], files: readonly TenantFile[], report: Report): void {
   for (const [i, { id }] of tenants.entries()) {
     const count = files.filter(({ tenant }) => tenant === id).length;
@@ -123,7 +131,7 @@ function checkFilesAreThere(tenants: readonly Tenant[], files: readonly TenantFi
   }
 }
 
-/** Lists one after the other, and names side by side: the bounds have seen to it that no two parts have the same. */
+/** Concatenates lists and merges maps. The isolation checks guarantee that names do not collide. */
 function merged(parts: readonly Values[]): Values {
   const whole: Record<string, unknown> = {};
   for (const [name, value] of parts.flatMap((part) => Object.entries(part))) {

@@ -1,4 +1,4 @@
-/** Reads `tenants`. What the platform gives to one is given to no other, so that no tenant's file can be in another's way. */
+/** Loads the `tenants` section, and checks that tenants' prefixes and identities cannot conflict. */
 
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
@@ -43,11 +43,11 @@ export function identitiesOf(
   };
 }
 
-/** Whom the platform's own text names. */
+/** The identities that the platform's part names. */
 interface PlatformIdentities {
-  /** Members of roles, and administrators. */
+  /** Role members and administrators. */
   readonly operators: readonly Pattern[];
-  /** Of its allow rules. */
+  /** The workloads of the platform's allow rules. */
   readonly workloads: readonly Pattern[];
 }
 
@@ -80,7 +80,8 @@ export function checkIdentities(
       'an owner has no role, and no other tenant',
     );
     apart('workloads', operators, 'no identity may both use keys and operate or audit');
-    // An approver gets no credential by attestation, and is one person wherever it stands.
+    // Approvers cannot obtain credentials by attestation, and an approver's SPIFFE ID identifies one person across all
+    // tenants.
     apart(
       'approvers',
       [...platform.workloads, ...others.flatMap(({ workloads, approvers }) => [...workloads, ...approvers])],

@@ -1,16 +1,17 @@
 /**
- * A policy with tenants is still one file with one hash: the platform's text, then each tenant's file as it was written, after
- * a line `--- # tenant ID`. The parts are cut apart before any is parsed, so that no quote or bracket reaches into the next.
+ * Splits and joins multi-tenant policies. Such a policy is one file with one hash: the platform's part, then each
+ * tenant's file verbatim after a line `--- # tenant ID`. It is split before parsing, so an unclosed quote or bracket
+ * cannot affect the next part.
  */
 
 import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
 import { PolicyError } from '../source/source-issue.ts';
 
-/** A hundred of them leave room in a policy for the platform's own. */
+/** Small enough that 100 tenants leave space for the platform's part. */
 export const MAX_TENANT_BYTES: number = 64 * 1024;
 
 export interface TenantFile {
-  /** As it stands in the line: nothing says yet that there is such a tenant. */
+  /** The id from the separator line. It may not be a declared tenant. */
   readonly tenant: string;
   readonly bytes: Uint8Array;
 }
@@ -25,12 +26,12 @@ const MARK_BYTES = new TextEncoder().encode(MARK);
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
 
-/** The line before a tenant's file. */
+/** Returns the separator line that precedes a tenant's file. */
 export function markOf(tenant: string): string {
   return `${MARK}${tenant}`;
 }
 
-/** Views of `policy`, or of its UTF-8 form if it is UTF-16. */
+/** Splits a policy into its parts. They are views of `policy`, or of its UTF-8 form if it is UTF-16. */
 export function splitPolicy(policy: Uint8Array): PolicyParts {
   // The parser reports malformed UTF-16.
   const bytes = asUtf8(policy) ?? policy;
@@ -44,10 +45,10 @@ export function splitPolicy(policy: Uint8Array): PolicyParts {
 }
 
 /**
- * The policy with this file in the place of its tenant's, or at the end; every other part stays as it is.
+ * Returns the policy with this tenant's file replaced, or appended if it is new. Other parts are unchanged.
  *
- * @param name of the file, for the issue
- * @throws PolicyError when the file has a line that would begin another tenant's
+ * @param name the file name to use in an issue
+ * @throws PolicyError if the file contains a separator line or is malformed UTF-16
  */
 export function withTenantFile(policy: Uint8Array, given: TenantFile, name?: string): Uint8Array {
   const bytes = asUtf8(given.bytes);
@@ -68,7 +69,7 @@ export function withTenantFile(policy: Uint8Array, given: TenantFile, name?: str
   return joinPolicy({ platform, files: next });
 }
 
-/** The reverse of `splitPolicy`, for parts that came from it. A part that does not end its last line is given the end. */
+/** Reverses `splitPolicy`. Adds a final newline to any part that lacks one. */
 export function joinPolicy({ platform, files }: PolicyParts): Uint8Array {
   const pieces = [
     platform,
@@ -85,7 +86,7 @@ export function joinPolicy({ platform, files }: PolicyParts): Uint8Array {
   return whole;
 }
 
-/** The parts of one policy share one encoding. UTF-8 is returned unchanged; undefined for malformed UTF-16. */
+/** Converts UTF-16 to UTF-8, so that all parts share one encoding. Returns undefined for malformed UTF-16. */
 function asUtf8(bytes: Uint8Array): Uint8Array | undefined {
   if (bytes[0] !== 0xff && bytes[0] !== 0xfe) return bytes;
   try {
