@@ -24,10 +24,10 @@ const COLUMNS = 80;
  * Escapes a line and wraps it to the terminal width. If the terminal wrapped it, the continuation would start at the
  * left edge and could pose as a separate line.
  *
- * @param taken the width of the prefix that the caller puts before each line
+ * @param prefixWidth the width of the prefix that the caller puts before each line
  */
-export function folded(text: string, taken: number): readonly [string, ...string[]] {
-  const room = COLUMNS - taken;
+export function folded(text: string, prefixWidth: number): readonly [string, ...string[]] {
+  const room = COLUMNS - prefixWidth;
   const lines: string[] = [];
   let line = '';
   let width = 0;

@@ -26,43 +26,51 @@ const instant = z
   .string()
   .refine(
     (text) => parseInstant(text) !== undefined,
-    'must be a time with its offset, such as 2026-11-21T08:00:00Z',
+    'must be a timestamp with an offset, such as 2026-11-21T08:00:00Z',
   )
-  .describe('When: RFC 3339.');
+  .describe('The request time (RFC 3339).');
 
 const duration = z.string().regex(DURATION, 'must be a duration such as 250ms, 30s, 15m, 2h or 1d');
 
 const requestFields = {
-  workload: z.string().max(2048).optional().describe('SPIFFE ID of who asks.'),
-  key: z.string().max(128).optional().describe('Key name; not for `random`.'),
-  operation: z.enum(OPERATIONS).optional().describe('For what.'),
+  workload: z.string().max(2048).optional().describe("The caller's SPIFFE ID."),
+  key: z.string().max(128).optional().describe('The key name. Omit it for `random`.'),
+  operation: z.enum(OPERATIONS).optional().describe('The requested operation.'),
   algorithm: z
     .enum([...ALGORITHMS, 'EdDSA'])
     .optional()
-    .describe('JOSE name; left out: none is named.'),
+    .describe('The JOSE algorithm name. By default the request specifies none.'),
   at: instant.optional(),
-  doubt: duration.optional().describe('How far the clock may be wrong; left out: not at all.'),
+  doubt: duration.optional().describe('The clock uncertainty. Defaults to zero.'),
   bytes: z
     .number()
     .int()
     .nonnegative()
     .optional()
-    .describe('Of what is handed in: message, digest, plaintext, ciphertext, claims, CSR, payload.'),
-  content: z.enum(CONTENTS).optional().describe('What is handed in.'),
+    .describe('The size of the input: message, digest, plaintext, ciphertext, claims, CSR or payload.'),
+  content: z.enum(CONTENTS).optional().describe('The kind of input.'),
   version: z
     .number()
     .int()
     .nonnegative()
     .optional()
-    .describe('The key version that is pinned; 0: the active one.'),
-  approved: z.boolean().optional().describe('People have agreed to the request, where a rule asks them.'),
+    .describe('The pinned key version, or 0 for the active version.'),
+  approved: z.boolean().optional().describe('Treat the request as approved if its rule has a quorum.'),
   rawSigning: z
     .boolean()
     .optional()
-    .describe('The key was made with `--raw-signing`: it signs bare bytes though a typed rule names it.'),
-  evidence: z.array(z.string().min(1).max(64)).max(16).optional().describe('Left out: `[x509-svid]`.'),
-  identity: describedIdentity.optional().describe('In place of `evidence`: its details, a proof, a subject.'),
-  peer: z.string().max(64).optional().describe('Address of the peer, without the port.'),
+    .describe(
+      'The key was created with `--raw-signing`, so it allows raw signing even if a typed signing rule names it.',
+    ),
+  evidence: z
+    .array(z.string().min(1).max(64))
+    .max(16)
+    .optional()
+    .describe('The kinds of evidence presented. Defaults to `[x509-svid]`.'),
+  identity: describedIdentity
+    .optional()
+    .describe('Detailed evidence, a proof and a subject. Use it instead of `evidence`.'),
+  peer: z.string().max(64).optional().describe("The peer's IP address, without the port."),
   request: z
     .strictObject({
       jwt: z.unknown().optional(),
@@ -70,21 +78,25 @@ const requestFields = {
       dsse: z.unknown().optional(),
     })
     .optional()
-    .describe('Typed signing: what is to be built, as conditions see it. Whole numbers are integers.'),
+    .describe('For typed signing, the content as conditions see it. Whole numbers become CEL integers.'),
 } as const;
 
 const expectation = {
   expect: z
     .enum(['allow', 'deny', 'pending'])
-    .describe('`pending`: people have to agree first. With `approved: true` they have.'),
-  rule: z.string().max(64).optional().describe('Id of the deciding rule; empty: that no rule matched.'),
+    .describe('The expected decision. `pending` means that the request needs approval; see `approved`.'),
+  rule: z
+    .string()
+    .max(64)
+    .optional()
+    .describe('The expected id of the deciding rule. An empty string means that no rule matches.'),
   times: z
     .number()
     .int()
     .min(1)
     .max(100_000)
     .optional()
-    .describe('So often, at the same time. Default once.'),
+    .describe('How many times to send the request, all at the same instant. Defaults to 1.'),
 } as const;
 
 const caseSchema = z.strictObject({
@@ -96,18 +108,18 @@ const caseSchema = z.strictObject({
     .array(
       z.strictObject({
         ...requestFields,
-        after: duration.optional().describe('So long after the request before.'),
+        after: duration.optional().describe('The delay after the previous request.'),
         ...expectation,
       }),
     )
     .min(1)
     .max(1000)
     .optional()
-    .describe('Instead of one: several, each with what the case says where it does not say otherwise.'),
+    .describe("A sequence of requests. Each inherits the case's fields and can override them."),
 });
 
 const casesSchema = z.strictObject({
-  version: z.literal(1).describe('Of the format.'),
+  version: z.literal(1).describe('The file format version.'),
   policy: z.string().min(1).max(4096).optional().describe('The policy file, relative to this one.'),
   cases: z.array(caseSchema).min(1).max(10_000),
 });
@@ -156,7 +168,7 @@ export function loadCases(bytes: Uint8Array, file?: string): LoadedCases {
   const names = new Set<string>();
   const cases = read.value.cases.map((one, i): PolicyCase => {
     if (names.has(one.name))
-      report(['cases', i, 'name'], `${quoteSource(one.name)} is the name of a case already`);
+      report(['cases', i, 'name'], `another case is already named ${quoteSource(one.name)}`);
     names.add(one.name);
     return { name: one.name, source, steps: stepsOf(one, ['cases', i], report) };
   });
@@ -171,14 +183,14 @@ function stepsOf(one: CaseDocument, path: YamlPath, report: Report): CaseStep[] 
   const { name: _name, requests, ...fields } = one;
   if (requests === undefined) {
     if (fields.expect === undefined) {
-      report(path, 'the case says neither `expect` nor `requests`');
+      report(path, 'the case needs `expect` or `requests`');
       return [];
     }
     return stepOf({ ...fields, expect: fields.expect }, undefined, path, path, report);
   }
   for (const field of ['expect', 'rule', 'times'] as const) {
     if (fields[field] !== undefined)
-      report([...path, field], `\`${field}\` belongs to each of the \`requests\``);
+      report([...path, field], `\`${field}\` must be set on each item of \`requests\`, not on the case`);
   }
   const steps: CaseStep[] = [];
   const { expect: _expect, rule: _rule, times: _times, ...common } = fields;
@@ -186,7 +198,7 @@ function stepsOf(one: CaseDocument, path: YamlPath, report: Report): CaseStep[] 
     const before = steps.at(-1)?.question.circumstances?.now;
     const at = [...path, 'requests', i];
     if (request.after !== undefined && request.at !== undefined)
-      report([...at, 'after'], '`after` and `at` say the same; leave one out');
+      report([...at, 'after'], '`after` and `at` both set the time; remove one');
     steps.push(...stepOf({ ...common, ...request }, before, at, path, report));
   }
   return steps;
@@ -229,7 +241,7 @@ function stepOf(
 }
 
 /** The default request time. It is arbitrary on purpose, so a test that depends on the time must set `at`. */
-const SOME_TIME = Date.UTC(2000, 0, 1);
+const DEFAULT_TIME = Date.UTC(2000, 0, 1);
 
 function circumstancesOf(
   step: StepDocument,
@@ -240,11 +252,12 @@ function circumstancesOf(
 ): Circumstances {
   const own = step.after === undefined ? undefined : (before ?? startOf(step)) + milliseconds(step.after);
   const types = (['jwt', 'x509', 'dsse'] as const).filter((type) => step.request?.[type] !== undefined);
-  if (types.length > 1) report([...path, 'request'], 'a request is of one type');
+  if (types.length > 1)
+    report([...path, 'request'], '`request` can have only one of `jwt`, `x509` and `dsse`');
   const now = own ?? (step.at === undefined && before !== undefined ? before : startOf(step));
   const [type] = types;
   if (type !== undefined && type !== FACTS_TYPE[operation])
-    report([...path, 'request', type], `is what \`${operation}\` never builds`);
+    report([...path, 'request', type], `\`${type}\` does not apply to \`${operation}\``);
   const contents = OPERATION_CONTENTS[operation];
   const content = step.content ?? contents[0];
   if (!contents.includes(content))
@@ -255,7 +268,10 @@ function circumstancesOf(
       report([...path, 'request', type, ...within], message);
   }
   if (step.identity !== undefined && step.evidence !== undefined)
-    report([...path, 'identity'], '`identity` has its own `evidence`: give one of the two');
+    report(
+      [...path, 'identity'],
+      '`identity` includes its own `evidence`: set `identity` or `evidence`, not both',
+    );
   return Object.freeze({
     now,
     clockDoubtMs: step.doubt === undefined ? 0 : milliseconds(step.doubt),
@@ -270,7 +286,7 @@ function circumstancesOf(
 }
 
 function startOf(step: StepDocument): number {
-  return step.at === undefined ? SOME_TIME : parseInstant(step.at)!;
+  return step.at === undefined ? DEFAULT_TIME : parseInstant(step.at)!;
 }
 
 function milliseconds(text: string): number {
@@ -305,14 +321,14 @@ function firstFailure({ name, steps, source }: PolicyCase, policy: ReplayedPolic
     for (let i = 1; i <= times; i++) {
       const played = player.play(question, known);
       if (played.effect === expect && (rule === undefined || played.rule === rule)) continue;
-      const which = times === 1 ? '' : ` (time ${i} of ${times})`;
+      const which = times === 1 ? '' : ` (repetition ${i} of ${times})`;
       const wanted = `${expect}${rule === undefined ? '' : rule === '' ? ' by no rule' : ` by ${rule}`}`;
       const got = `${played.effect}${played.rule === '' ? '' : ` by ${played.rule}`}`;
       const why =
         played.effect === 'allow'
           ? ''
           : `: ${played.why === '' ? whyDenied(policy.explain(question)) : played.why}`;
-      return source.issue(path, `${name}${which}: expected ${wanted}, but it is ${got}${why}`);
+      return source.issue(path, `${name}${which}: expected ${wanted}, but got ${got}${why}`);
     }
   }
   return undefined;

@@ -46,7 +46,7 @@ export function explainText(explained: ExplainedRequest): string {
     ...more.map((refusal) => `also: ${withReason(refusal)}`),
     `policy ${explained.policyHash}`,
   ];
-  const considered = explained.considered.toSorted((a, b) => nearness(a) - nearness(b));
+  const considered = explained.considered.toSorted((a, b) => distanceFromMatch(a) - distanceFromMatch(b));
   for (const verdict of considered.slice(0, SHOWN_VERDICTS)) {
     const missing = verdict.missing.join('; ');
     const left = missing === '' ? '' : `: ${missing}`;
@@ -73,6 +73,6 @@ function withReason({ reason, text }: ExplainedRefusal): string {
 }
 
 // Sorts by the number of failed terms, then deny before allow. The sort is stable, so ties keep file order.
-function nearness(verdict: RuleVerdict): number {
+function distanceFromMatch(verdict: RuleVerdict): number {
   return verdict.missing.length * 2 + Number(verdict.effect === 'allow');
 }

@@ -19,7 +19,7 @@ interface CountedRequest {
   readonly now: number;
 }
 
-type Taken =
+type LimitReservation =
   | { readonly ok: true; giveBack(): void }
   | { readonly ok: false; readonly limit: Limit; readonly retryAfterMs: number | undefined };
 
@@ -42,7 +42,7 @@ export class ReplayLimits {
   #now = Number.NEGATIVE_INFINITY;
 
   /** Charges all of the limits, or none. */
-  take(limits: readonly Limit[], request: CountedRequest): Taken {
+  take(limits: readonly Limit[], request: CountedRequest): LimitReservation {
     this.#now = Math.max(this.#now, request.now);
     const now = this.#now;
     const charges: Charge[] = [];
@@ -78,14 +78,19 @@ export class ReplayLimits {
     const name = JSON.stringify([id, subject, ...(perMs === undefined ? [] : [window, perMs])]);
     let counter = this.#counters.get(name);
     if (counter === undefined) {
-      counter = perMs === undefined ? forLife() : window === 'fixed' ? fixed(perMs) : smooth(perMs);
+      counter =
+        perMs === undefined
+          ? lifetimeCounter()
+          : window === 'fixed'
+            ? fixedCounter(perMs)
+            : smoothCounter(perMs);
       this.#counters.set(name, counter);
     }
     return counter;
   }
 }
 
-function forLife(): Counter {
+function lifetimeCounter(): Counter {
   let used = 0;
   return {
     waitFor: (amount, { max }) => (used + amount <= max ? undefined : Number.POSITIVE_INFINITY),
@@ -98,7 +103,7 @@ function forLife(): Counter {
   };
 }
 
-function fixed(perMs: number): Counter {
+function fixedCounter(perMs: number): Counter {
   const counter = new FixedWindowCounter(perMs);
   return {
     waitFor: (amount, { max }, now) => counter.waitFor(amount, max, now),
@@ -112,7 +117,7 @@ function fixed(perMs: number): Counter {
   };
 }
 
-function smooth(perMs: number): Counter {
+function smoothCounter(perMs: number): Counter {
   const counter = new SmoothWindow(perMs);
   return {
     waitFor: (amount, limit, now) => counter.waitFor(amount, limit.max, burstOf(limit), now),
@@ -123,7 +128,7 @@ function smooth(perMs: number): Counter {
   };
 }
 
-type Reserved =
+type GuardReservation =
   | { readonly ok: true; release(): void }
   | { readonly ok: false; readonly guard: Guard; readonly message: string };
 
@@ -145,7 +150,7 @@ export class ReplayGuards {
   }
 
   /** Reserves the values of all guards, or of none. */
-  reserve(guards: readonly Guard[], key: string): Reserved {
+  reserve(guards: readonly Guard[], key: string): GuardReservation {
     for (const guard of guards) {
       const name = historyOf(guard, key);
       if (guard.kind === 'monotonic') {
@@ -154,14 +159,14 @@ export class ReplayGuards {
           return {
             ok: false,
             guard,
-            message: `${guard.value} is not above ${highest ?? 'what an integer is'}`,
+            message: `${guard.value} is not above ${highest ?? 'the minimum integer'}`,
           };
         }
       } else if (this.#seen.get(name)?.has(String(guard.value)) === true) {
         return { ok: false, guard, message: 'the value was used before' };
       }
     }
-    const undo = guards.map((guard) => this.#note(guard, historyOf(guard, key)));
+    const undo = guards.map((guard) => this.#record(guard, historyOf(guard, key)));
     return {
       ok: true,
       release: () => {
@@ -170,7 +175,7 @@ export class ReplayGuards {
     };
   }
 
-  #note(guard: Guard, name: string): () => void {
+  #record(guard: Guard, name: string): () => void {
     if (guard.kind === 'monotonic') {
       const before = this.#highest.get(name);
       this.#highest.set(name, BigInt(guard.value));

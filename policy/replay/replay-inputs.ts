@@ -55,8 +55,8 @@ export function encodeInputs(circumstances: Circumstances): Inputs {
   // Entries hold whole milliseconds. Round the uncertainty up, so that a replay never assumes a more accurate clock.
   const at = Math.floor(now);
   const doubt = Math.ceil(clockDoubtMs);
-  if (!Number.isSafeInteger(at)) throw new TypeError('the time of a request is not a time');
-  if (Number.isNaN(doubt) || doubt < 0) throw new TypeError('the doubt of a clock is not a duration');
+  if (!Number.isSafeInteger(at)) throw new TypeError('the request time is invalid');
+  if (Number.isNaN(doubt) || doubt < 0) throw new TypeError('the clock uncertainty is invalid');
   // Insert the fields in sorted order, as the entry stores them.
   const inputs: Record<string, InputValue> = { at, bytes, content };
   if (doubt !== 0) inputs['doubt'] = Number.isSafeInteger(doubt) ? doubt : 'unknown';

@@ -33,7 +33,7 @@ export interface PlayedDecision {
   giveBack(): void;
 }
 
-const NOTHING = (): void => undefined;
+const NO_OP = (): void => undefined;
 
 /** Decides requests in order, like a broker that started with empty counters. */
 export class PolicyPlayer {
@@ -55,10 +55,10 @@ export class PolicyPlayer {
     // Like the broker, refuse raw signing with a typed key, since raw bytes could encode any content.
     const { operation, key } = question;
     if (effect === 'allow' && operation === 'sign' && !isRawKey && !this.policy.takesRawSigning(key)) {
-      return { effect: 'deny', rule, why: RAW_REFUSED, quorum: '', giveBack: NOTHING };
+      return { effect: 'deny', rule, why: RAW_REFUSED, quorum: '', giveBack: NO_OP };
     }
     if (effect === 'deny' || alternatives === undefined || alternatives.length === 0) {
-      return { effect, rule, why: '', quorum: '', giveBack: NOTHING };
+      return { effect, rule, why: '', quorum: '', giveBack: NO_OP };
     }
     const { circumstances } = question;
     const request = {
@@ -72,20 +72,20 @@ export class PolicyPlayer {
     for (const allowance of alternatives) {
       const taken = this.limits.take(allowance.limits, request);
       if (!taken.ok) {
-        refusal ??= { rule: allowance.rule, why: limitWords(taken.limit, taken.retryAfterMs) };
+        refusal ??= { rule: allowance.rule, why: describeExhaustedLimit(taken.limit, taken.retryAfterMs) };
         continue;
       }
       const quorum = allowance.quorum === undefined ? '' : quorumWords(allowance.quorum);
       if (quorum !== '' && !isApproved) {
         // A pending request does not run, so it is not charged.
         taken.giveBack();
-        return { effect: 'pending', rule: allowance.rule, why: `needs ${quorum}`, quorum, giveBack: NOTHING };
+        return { effect: 'pending', rule: allowance.rule, why: `needs ${quorum}`, quorum, giveBack: NO_OP };
       }
       const reserved = this.guards.reserve(allowance.guards, question.key);
       if (!reserved.ok) {
         taken.giveBack();
-        const why = `the guard \`${reserved.guard.id}\` does not hold: ${reserved.message}`;
-        return { effect: 'deny', rule: allowance.rule, why, quorum: '', giveBack: NOTHING };
+        const why = `the guard \`${reserved.guard.id}\` failed: ${reserved.message}`;
+        return { effect: 'deny', rule: allowance.rule, why, quorum: '', giveBack: NO_OP };
       }
       return {
         effect: 'allow',
@@ -98,16 +98,16 @@ export class PolicyPlayer {
         },
       };
     }
-    return { effect: 'deny', ...(refusal ?? { rule, why: '' }), quorum: '', giveBack: NOTHING };
+    return { effect: 'deny', ...(refusal ?? { rule, why: '' }), quorum: '', giveBack: NO_OP };
   }
 }
 
-function limitWords(
+function describeExhaustedLimit(
   limit: { readonly id: string; readonly max: number; readonly unit: string },
   retryAfterMs: number | undefined,
 ): string {
-  const again = retryAfterMs === undefined ? 'for good' : `for another ${Math.ceil(retryAfterMs)} ms`;
-  return `the limit \`${limit.id}\` of ${limit.max} ${limit.unit} is used up ${again}`;
+  const again = retryAfterMs === undefined ? 'permanently' : `for another ${Math.ceil(retryAfterMs)} ms`;
+  return `the limit \`${limit.id}\` of ${limit.max} ${limit.unit} is exhausted ${again}`;
 }
 
 /** Explains a denial by naming the deny rule that matched, or the failed terms of the closest allow rule. */

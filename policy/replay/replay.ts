@@ -13,7 +13,7 @@ import { type PlayedDecision, PolicyPlayer, type ReplayedPolicy, whyDenied } fro
  * A group of similar requests whose decision changes. A request that now needs approval counts as `now denied` if it
  * was allowed without approval, and as `now allowed` if it was denied.
  */
-interface Flip {
+interface ChangedDecision {
   readonly change: 'now denied' | 'now allowed';
   readonly workload: string;
   readonly key: string;
@@ -55,7 +55,7 @@ export interface SimulationReport {
   /** The times of the first and last request. Empty if there were none. */
   readonly firstTime: string;
   readonly lastTime: string;
-  readonly flips: readonly Flip[];
+  readonly flips: readonly ChangedDecision[];
   readonly unreplayed: readonly Unreplayed[];
   /** The number of changed decisions that did not fit in `flips`. */
   readonly otherFlips: number;
@@ -65,8 +65,8 @@ export interface SimulationReport {
 
 type Outcome = 'still allowed' | 'still denied' | 'now denied' | 'now allowed' | 'cannot replay';
 
-interface FlipGroup {
-  readonly flip: Omit<Flip, 'requests' | 'lastTime' | 'entries'>;
+interface ChangeGroup {
+  readonly flip: Omit<ChangedDecision, 'requests' | 'lastTime' | 'entries'>;
   readonly entries: number[];
   requests: number;
   lastTime: string;
@@ -98,7 +98,7 @@ export class Simulation {
     'now allowed': 0,
     'cannot replay': 0,
   };
-  readonly #flips = new Map<string, FlipGroup>();
+  readonly #flips = new Map<string, ChangeGroup>();
   readonly #unreplayed = new Map<string, { entries: number[]; requests: number; of: KeyUseQuestion }>();
   /** The counting functions of recent denials by leaf index, for entries that summarize their repeats. */
   readonly #refusals = new Map<number, (count: number) => void>();
@@ -155,22 +155,22 @@ export class Simulation {
     if (request.isKeyAbsent) return this.#counting('still denied');
     // Without `circumstances` the query has no subject, so it would be decided for the actor only.
     if (request.identity === undefined || (request.isIncomplete && subjectIn(request.identity) !== undefined))
-      return this.#withoutReplay(request);
+      return this.#recordUnreplayable(request);
     if (request.isIncomplete && policy.decide(question).effect === 'deny') {
       // Conditions, windows and content constraints failed for lack of input. If they matter, the outcome is unknown.
       if (policy.usableOperations(question.spiffeId, question.key).includes(question.operation)) {
-        return this.#withoutReplay(request);
+        return this.#recordUnreplayable(request);
       }
     }
     if (request.isUncounted && policy.decide(question).effect === 'allow')
-      return this.#withoutReplay(request);
+      return this.#recordUnreplayable(request);
     const played = this.#player.play(question, {
       isApproved: effect === 'allow' && request.isAsked,
       isRawKey: this.#rawKeys.has(question.key),
     });
     if (played.effect === 'allow' && request.isUnused) played.giveBack();
-    if (leave(played.effect, played.quorum !== '') !== leave(effect, request.isAsked))
-      return this.#flip(request, played);
+    if (accessLevel(played.effect, played.quorum !== '') !== accessLevel(effect, request.isAsked))
+      return this.#recordChange(request, played);
     if (effect === 'deny') return this.#counting('still denied');
     if (played.rule !== request.rule) this.#byAnotherRule++;
     return this.#counting('still allowed');
@@ -182,7 +182,7 @@ export class Simulation {
     };
   }
 
-  #withoutReplay({ question, leaf }: RecordedRequest): (requests: number) => void {
+  #recordUnreplayable({ question, leaf }: RecordedRequest): (requests: number) => void {
     const name = JSON.stringify([question.spiffeId, question.key, question.operation]);
     let group = this.#unreplayed.get(name);
     if (group === undefined && this.#unreplayed.size < this.#maxFlips) {
@@ -196,10 +196,10 @@ export class Simulation {
     };
   }
 
-  #flip(request: RecordedRequest, played: PlayedDecision): (requests: number) => void {
+  #recordChange(request: RecordedRequest, played: PlayedDecision): (requests: number) => void {
     const { question, leaf, time, rule } = request;
-    const before = leave(request.effect, request.isAsked);
-    const after = leave(played.effect, played.quorum !== '');
+    const before = accessLevel(request.effect, request.isAsked);
+    const after = accessLevel(played.effect, played.quorum !== '');
     const change = after < before ? 'now denied' : 'now allowed';
     const { spiffeId: workload, key, operation } = question;
     const name = JSON.stringify([change, workload, key, operation, rule, played.rule, after]);
@@ -208,7 +208,7 @@ export class Simulation {
       const why =
         after === WITH_APPROVALS
           ? `needs ${played.quorum}`
-          : after === FREELY
+          : after === ALLOWED
             ? before === WITH_APPROVALS
               ? 'without approvals'
               : ''
@@ -284,10 +284,10 @@ export class Simulation {
   }
 }
 
-const [NOT_AT_ALL, WITH_APPROVALS, FREELY] = [0, 1, 2] as const;
+const [DENIED, WITH_APPROVALS, ALLOWED] = [0, 1, 2] as const;
 
 /** Ranks an outcome for comparison. Whether approvers approved is ignored, because the policy does not decide that. */
-function leave(effect: PlayedDecision['effect'], isAsked: boolean): 0 | 1 | 2 {
+function accessLevel(effect: PlayedDecision['effect'], isAsked: boolean): 0 | 1 | 2 {
   if (isAsked) return WITH_APPROVALS;
-  return effect === 'allow' ? FREELY : NOT_AT_ALL;
+  return effect === 'allow' ? ALLOWED : DENIED;
 }

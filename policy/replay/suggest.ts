@@ -26,12 +26,12 @@ interface Use {
   /** The number of approved requests. They must not produce a rule without a quorum. */
   approved: number;
   /** Every allowed request with its count, for checking the suggested policy. */
-  readonly done: Map<string, Done>;
+  readonly done: Map<string, AllowedRequest>;
   /** Denial counts by `operation algorithm`. */
   readonly refused: Map<string, number>;
 }
 
-interface Done {
+interface AllowedRequest {
   readonly question: KeyUseQuestion;
   readonly isRawKey: boolean;
   requests: number;
@@ -74,7 +74,7 @@ export class SuggestionBuilder {
   #firstTime = '';
   #lastTime = '';
   /** The number of allowed requests that were skipped because `MAX_USES` was reached. */
-  #left = 0;
+  #skipped = 0;
   /**
    * The number of allowed delegated requests. A rule derived from them would let the actor or the subject act alone.
    */
@@ -103,10 +103,10 @@ export class SuggestionBuilder {
     if (effect === 'allow' && (identity.attested !== undefined || identity.isProven === true)) this.#proven++;
     const use = this.#use(question);
     if (use === undefined) {
-      this.#left += Number(effect === 'allow');
+      this.#skipped += Number(effect === 'allow');
       return;
     }
-    if (effect === 'allow') this.#note(use, question);
+    if (effect === 'allow') this.#recordAllowed(use, question);
     if (isAsked) {
       use.approved += Number(effect === 'allow');
       return;
@@ -129,7 +129,7 @@ export class SuggestionBuilder {
     this.#requests++;
   }
 
-  #note({ done }: Use, { spiffeId, key, operation, algorithm }: KeyUseQuestion): void {
+  #recordAllowed({ done }: Use, { spiffeId, key, operation, algorithm }: KeyUseQuestion): void {
     const isRawKey = this.#rawKeys.has(key);
     const name = `${operation} ${algorithm} ${isRawKey}`;
     const known = done.get(name);
@@ -151,11 +151,11 @@ export class SuggestionBuilder {
     const notes = new Notes();
     if (this.#delegated > 0)
       notes.add(
-        `${this.#delegated} requests were on behalf of a subject: not in it, write a rule with \`subjects\` and one for the subjects themselves`,
+        `${this.#delegated} delegated requests are not covered: add a rule with \`subjects\` for the actor and a rule for the subjects`,
       );
     if (this.#proven > 0)
       notes.add(
-        `${this.#proven} requests came with a credential or a proof, and these rules ask for neither: add \`evidence\`, claims in \`when\`, and \`proof\``,
+        `${this.#proven} requests had a credential or a proof, but these rules require neither: add \`evidence\`, claims in \`when\`, and \`proof\``,
       );
     const uses = [...this.#uses.values()];
     const rules = mergedRules(uses, notes);
@@ -164,28 +164,28 @@ export class SuggestionBuilder {
         ? 'version: 1\nrules: []\n'
         : `version: 1\nrules:\n${rules.map(ruleYaml).join('\n')}`;
     const denied = deniedBy(body, uses);
-    const uncovered = this.#left + this.#delegated + denied.reduce((sum, { requests }) => sum + requests, 0);
-    const bare = new Map<string, number>();
+    const uncovered =
+      this.#skipped + this.#delegated + denied.reduce((sum, { requests }) => sum + requests, 0);
+    const rawSignings = new Map<string, number>();
     for (const { question, requests } of denied) {
       const { operation, key } = question;
       if (operation === 'sign' && uses.some((use) => use.key === key && isTyped(use)))
-        bare.set(key, (bare.get(key) ?? 0) + requests);
+        rawSignings.set(key, (rawSignings.get(key) ?? 0) + requests);
     }
-    for (const [key, requests] of bare) {
+    for (const [key, requests] of rawSignings) {
       notes.add(
-        `${key} was used for typed signing and ${requests} times for signing bare bytes: with these rules it takes the first alone, unless it was made with --raw-signing`,
+        `${key} was used for typed signing and ${requests} times for raw signing: these rules allow only typed signing, unless the key was created with --raw-signing`,
       );
     }
-    if (this.#left > 0) notes.add(`${this.#left} requests of further workloads and keys are not in it`);
+    if (this.#skipped > 0)
+      notes.add(`${this.#skipped} requests are not covered: there are too many workloads and keys`);
     const header = [
       `Suggested from ${this.#requests} allowed requests, ${this.#firstTime || 'none'} to ${this.#lastTime || 'none'}.`,
-      'Exactly what was seen, and nothing else: widen it where you mean to, and add the roles.',
-      'Not in the log, and so not in here: `verify`, which runs without the token.',
+      'These rules allow only the observed requests. Widen them as needed, and add roles.',
+      '`verify` is not covered, because it does not use the token and is not audited.',
       ...(uncovered === 0
         ? []
-        : [
-            `Of what was allowed, ${uncovered} requests would be denied by this file, for the reasons below.`,
-          ]),
+        : [`This policy would deny ${uncovered} requests that were allowed, for the reasons below.`]),
       ...notes.all,
     ];
     const head = header.map((line) => `# ${line}\n`).join('');
@@ -204,7 +204,7 @@ function isTyped({ allowed }: Use): boolean {
 }
 
 /** Returns the allowed requests that `policy` would deny. */
-function deniedBy(policy: string, uses: readonly Use[]): readonly Done[] {
+function deniedBy(policy: string, uses: readonly Use[]): readonly AllowedRequest[] {
   const player = new PolicyPlayer(compilePolicy(new TextEncoder().encode(policy), { hash: '' }));
   return uses.flatMap(({ done }) =>
     [...done.values()].filter(
@@ -233,7 +233,7 @@ function mergedRules(uses: readonly Use[], notes: Notes): SuggestedRule[] {
   for (const use of sorted) {
     if (use.approved > 0) {
       notes.add(
-        `${use.workload} used ${use.key} ${use.approved} times after people had agreed: not in it, write a rule with \`quorum\``,
+        `${use.workload} used ${use.key} ${use.approved} times with approval, which is not covered: add a rule with \`quorum\``,
       );
     }
     for (const { requests, ...body } of bodiesOf(use, notes)) {
@@ -296,12 +296,12 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
       const [refused = '', algorithm = ''] = what.split(' ');
       if (refused !== operation || (algorithms !== undefined && !algorithms.includes(algorithm))) continue;
       notes.add(
-        `${use.workload} was also refused ${what.trim()}${use.key === '' ? '' : ` with ${use.key}`}, ${count} times: by a window, a limit or a condition that this file does not have`,
+        `${use.workload} was also denied ${what.trim()}${use.key === '' ? '' : ` with ${use.key}`} ${count} times, by a window, limit or condition that this policy lacks`,
       );
     }
     if (algorithms === undefined && OPERATION_ALGORITHMS[operation].length > 0) {
       notes.add(
-        `${use.workload} named no algorithm for ${operation} with ${use.key}: every algorithm of the key is allowed`,
+        `${use.workload} specified no algorithm for ${operation} with ${use.key}, so all of the key's algorithms are allowed`,
       );
     }
   }

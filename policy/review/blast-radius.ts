@@ -33,7 +33,7 @@ interface Reach {
 const MINUTE_MS = 60_000;
 
 export function reachOf({ key, operation, rule, denies }: Permission, period: Period): Reach {
-  const open = openPieces(rule, denies, period);
+  const open = openIntervals(rule, denies, period);
   const spanMs = (open.at(-1)?.to ?? 0) - (open[0]?.from ?? 0);
   const isObserved = (rule.dynamic?.observeUntil ?? 0) > period.from;
   const enforced = isObserved ? undefined : rule.dynamic;
@@ -41,7 +41,9 @@ export function reachOf({ key, operation, rule, denies }: Permission, period: Pe
     // Ignore limits by subject: the attacker gets a separate counter for each stolen subject JWT.
     const limits = (enforced?.limits ?? []).filter((limit) => limit.unit === unit && limit.by !== 'subject');
     if (open.length === 0) return 0;
-    return limits.length === 0 ? undefined : Math.min(...limits.map((limit) => mostWithin(limit, spanMs)));
+    return limits.length === 0
+      ? undefined
+      : Math.min(...limits.map((limit) => maxUsageWithin(limit, spanMs)));
   };
   const conditional = new Set(denies.flat().filter(({ dynamic }) => dynamic?.when !== undefined));
   return {
@@ -53,14 +55,14 @@ export function reachOf({ key, operation, rule, denies }: Permission, period: Pe
     maxBytes: most('bytes'),
     quorum: enforced?.quorum === undefined ? '' : quorumWords(enforced.quorum),
     terms: [
-      ...(isObserved ? ['the rule only observes, and refuses nothing'] : []),
+      ...(isObserved ? ['the rule is a dry run and denies nothing'] : []),
       ...(enforced === undefined ? [] : termsOf(enforced, operation, spanMs)),
       ...[...conditional].map(({ id }) => `unless ${id} denies it`),
     ],
   };
 }
 
-function openPieces({ dynamic }: LoadedRule, denies: Permission['denies'], period: Period): Period[] {
+function openIntervals({ dynamic }: LoadedRule, denies: Permission['denies'], period: Period): Period[] {
   const parts = [dynamic, ...denies.flat().map((deny) => deny.dynamic)].filter((part) => part !== undefined);
   const edges = parts.flatMap(({ schedule, observeUntil }) => [
     schedule.notBefore ?? 0,
@@ -83,7 +85,7 @@ function openPieces({ dynamic }: LoadedRule, denies: Permission['denies'], perio
 }
 
 /** Returns the most that a limit admits in `spanMs`, from the guarantees of `SmoothWindow` and `FixedWindowCounter`. */
-function mostWithin(limit: Limit, spanMs: number): number {
+function maxUsageWithin(limit: Limit, spanMs: number): number {
   const { max, perMs, window } = limit;
   if (perMs === undefined) return max;
   const windows = Math.ceil(spanMs / perMs);
@@ -121,7 +123,7 @@ function termsOf(
     when && `when ${when}`,
     ...guards.map(({ kind, expression }) => `${kind} ${expression}`),
     ...limits.map(
-      (limit) => limit.by === 'subject' && `${mostWithin(limit, spanMs)} ${limit.unit} for each subject`,
+      (limit) => limit.by === 'subject' && `${maxUsageWithin(limit, spanMs)} ${limit.unit} for each subject`,
     ),
   ];
   return terms.filter((term) => typeof term === 'string');

@@ -40,16 +40,16 @@ export function isAsStrong(strength: EvidenceFacts['strength'], asked: EvidenceT
 export function identityGaps(
   kinds: readonly string[],
   terms: IdentityTerms | undefined,
-  asker: { readonly spiffeId: string; readonly actor?: string | undefined },
+  caller: { readonly spiffeId: string; readonly actor?: string | undefined },
   facts: IdentityAtMoment | undefined,
 ): string[] {
   const absent = kinds.filter((kind) => facts?.evidence.includes(kind) !== true);
   const gaps = absent.map((kind) => `evidence ${kind} is missing`);
   if (terms === undefined) return gaps;
-  if (facts === undefined) return [...gaps, 'what the identity rests on is not known'];
+  if (facts === undefined) return [...gaps, "the caller's evidence is not known"];
   const { evidence, needsProof, subjects } = terms;
   if (evidence !== undefined) {
-    const all = evidenceOf(asker.spiffeId, facts);
+    const all = evidenceOf(caller.spiffeId, facts);
     const groups =
       kinds.length === 0
         ? [all]
@@ -62,23 +62,23 @@ export function identityGaps(
     }
     for (const group of groups) {
       const [nearest] = group
-        .map((one) => shortcomings(one, evidence, facts))
+        .map((one) => evidenceGaps(one, evidence, facts))
         .sort((a, b) => a.length - b.length);
       gaps.push(...(nearest ?? ['issuer, strength and age of the evidence are not known']));
     }
   }
   if (needsProof && facts.isProven !== true) gaps.push(NO_PROOF);
   if (subjects !== undefined) {
-    const subject = asker.actor === undefined ? subjectIn(facts) : undefined;
+    const subject = caller.actor === undefined ? subjectIn(facts) : undefined;
     const segments = subject?.split('/').slice(2);
-    if (segments === undefined) gaps.push('a subject is missing: the rule holds only on behalf of somebody');
+    if (segments === undefined) gaps.push('a subject is missing: the rule allows only delegated requests');
     else if (!subjects.some((pattern) => matchesPattern(pattern, segments)))
       gaps.push('subject does not match');
   }
   return [...new Set(gaps)];
 }
 
-function shortcomings(
+function evidenceGaps(
   one: EvidenceFacts,
   terms: EvidenceTerms,
   { now, clockDoubtMs }: IdentityAtMoment,
@@ -93,9 +93,9 @@ function shortcomings(
     // Use the greatest possible age, so that clock uncertainty fails closed.
     const ageMs = now + clockDoubtMs - one.issuedAt;
     const limit = `max_age is ${formatDuration(maxAgeMs)}`;
-    if (one.issuedAt === 0) found.push(`does not say when it was issued, and ${limit}`);
+    if (one.issuedAt === 0) found.push(`has no issue time, and ${limit}`);
     else if (!Number.isFinite(ageMs))
-      found.push(`has no known age while the clock is in doubt, and ${limit}`);
+      found.push(`has no known age because the clock is uncertain, and ${limit}`);
     else if (ageMs > maxAgeMs)
       found.push(`is too old: issued ${formatDuration(Math.ceil(ageMs / 1000) * 1000)} ago, and ${limit}`);
   }

@@ -4,7 +4,7 @@ import type { Pattern } from './pattern.ts';
 
 interface IndexNode {
   /** Children by the next pattern segment. Wildcards are ordinary keys, because names cannot contain them. */
-  readonly next: Map<string, IndexNode | Bud>;
+  readonly next: Map<string, IndexNode | LazyLeaf>;
   /** True for a `**` node, which matches any further segment. */
   readonly staysActive: boolean;
   /** The number of segments from the root. */
@@ -17,7 +17,7 @@ interface IndexNode {
  * The only pattern with a given prefix. It is expanded into nodes only when another pattern or a lookup reaches it,
  * because those nodes would take more memory than the rest of the rule.
  */
-interface Bud {
+interface LazyLeaf {
   readonly segments: readonly string[];
   readonly value: number;
 }
@@ -53,15 +53,15 @@ function emptyNode(staysActive: boolean, depth: number): IndexNode {
   return { next: new Map(), staysActive, depth, values: [] };
 }
 
-function put(node: IndexNode, bud: Bud): void {
-  const segment = bud.segments[node.depth];
+function put(node: IndexNode, leaf: LazyLeaf): void {
+  const segment = leaf.segments[node.depth];
   if (segment === undefined) {
-    if (node.values.at(-1) !== bud.value) node.values.push(bud.value);
+    if (node.values.at(-1) !== leaf.value) node.values.push(leaf.value);
     return;
   }
   const child = childOf(node, segment);
-  if (child === undefined) node.next.set(segment, bud);
-  else put(child, bud);
+  if (child === undefined) node.next.set(segment, leaf);
+  else put(child, leaf);
 }
 
 /** Returns the child node, expanding a lazy leaf if necessary. */

@@ -45,15 +45,12 @@ export function parseSpiffeIdPattern(text: string): Pattern {
     throw new PatternError('has a wildcard in the trust domain, which must be literal', example);
   if (!TRUST_DOMAIN.test(trustDomain)) {
     throw new PatternError(
-      'has a trust domain with other characters than a-z, 0-9, dot, dash and underscore',
+      'has a trust domain with characters other than a-z, 0-9, dot, dash and underscore',
       example,
     );
   }
   if (path.length === 0) {
-    throw new PatternError(
-      'names a trust domain, which no workload is',
-      `${text}/** for all of its workloads`,
-    );
+    throw new PatternError('is a trust domain, not a workload', `${text}/** for all of its workloads`);
   }
   return checkedPattern(text, segments, 1);
 }
@@ -69,7 +66,7 @@ export function parseKeyPattern(text: string): Pattern {
   const segments = text.split('/');
   if (segments[0] === 'lastmile') {
     throw new PatternError(
-      `names keys under \`${RESERVED_KEY_PREFIX}\`, which are the broker's own and cannot be used by workloads`,
+      `matches keys under \`${RESERVED_KEY_PREFIX}\`, which are reserved for the broker and cannot be used by workloads`,
     );
   }
   return checkedPattern(text, segments, 0);
@@ -83,10 +80,10 @@ function checkedPattern(text: string, segments: readonly string[], firstOfPath: 
     if (segment === '') throw new PatternError('has an empty segment, or a slash at its start or end');
     if (segment === '.' || segment === '..') throw new PatternError('has a dot segment');
     if (segment === '**' && segments[i - 1] === '**')
-      throw new PatternError('has `**` twice in a row; once means the same');
+      throw new PatternError('has `**` twice in a row; remove one');
     if (segment === '*' || segment === '**') continue;
     if (segment.includes('*'))
-      throw new PatternError('has a wildcard inside a segment; `*` stands for a whole one');
+      throw new PatternError('has a wildcard inside a segment; `*` must be a whole segment');
     if (!SEGMENT.test(segment)) {
       throw new PatternError('has a character other than letters, digits, dot, dash, underscore and slash');
     }

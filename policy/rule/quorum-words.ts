@@ -7,7 +7,11 @@ export function quorumWords({ approvals, groups, withinMs, uses, covers, emergen
   const parts = [
     `${approvals} ${approvals === 1 ? 'approval' : 'approvals'} of ${groups.join(', ')}`,
     `within ${formatDuration(withinMs)}`,
-    ...(covers === 'rule' ? [`for up to ${uses} uses`] : uses === 1 ? [] : [`for ${uses} uses of one act`]),
+    ...(covers === 'rule'
+      ? [`for up to ${uses} uses`]
+      : uses === 1
+        ? []
+        : [`for ${uses} uses of one request`]),
     ...(emergency ? ['in an emergency'] : []),
   ];
   return parts.join(', ');

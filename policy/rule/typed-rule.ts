@@ -67,7 +67,7 @@ function gaps<C>(
   constraint: C,
 ): readonly string[] {
   const typed = circumstances?.typed;
-  if (typed?.type !== type) return ['what is to be signed is not known'];
+  if (typed?.type !== type) return ['the content to sign is not known'];
   return find(constraint, typed.facts);
 }
 
@@ -80,12 +80,12 @@ function jwtGaps(constraint: NonNullable<TypedConstraints['jwt']>, facts: Facts)
   const header = facts['header'];
   const typ = typeof header === 'object' && header !== null && 'typ' in header ? header.typ : undefined;
   return [
-    ...one('jwt `iss`', facts['iss'], constraint.issuers),
-    ...one('jwt `sub`', facts['sub'], constraint.subjects),
-    ...every('jwt `aud`', facts['aud'], constraint.audiences),
-    ...one('jwt `typ`', typ, constraint.types),
+    ...checkValue('jwt `iss`', facts['iss'], constraint.issuers),
+    ...checkValue('jwt `sub`', facts['sub'], constraint.subjects),
+    ...checkAllValues('jwt `aud`', facts['aud'], constraint.audiences),
+    ...checkValue('jwt `typ`', typ, constraint.types),
     ...(extra.length === 0 ? [] : ['jwt has a claim that is not among `claims`']),
-    ...lifetime('jwt', facts['lifetime'], constraint.maxLifetimeMs),
+    ...checkLifetime('jwt', facts['lifetime'], constraint.maxLifetimeMs),
     ...(notBefore === undefined || (notBefore === 'now') === (facts['nbf'] !== undefined)
       ? []
       : [notBefore === 'now' ? 'jwt `nbf` is missing' : 'jwt has `nbf`']),
@@ -101,7 +101,7 @@ function certificateGaps(
     ...(typeof profile === 'string' && constraint.profiles.includes(profile)
       ? []
       : ['certificate profile is not among `profiles`']),
-    ...lifetime('certificate', facts['lifetime'], constraint.maxLifetimeMs),
+    ...checkLifetime('certificate', facts['lifetime'], constraint.maxLifetimeMs),
   ];
 }
 
@@ -113,30 +113,38 @@ function dsseGaps(constraint: NonNullable<TypedConstraints['dsse']>, facts: Fact
       )
     : undefined;
   return [
-    ...one('dsse `payloadType`', facts['payloadType'], constraint.payloadTypes),
-    ...one('dsse `predicateType`', facts['predicateType'], constraint.predicateTypes),
-    ...every('dsse subjects', names, constraint.subjects),
+    ...checkValue('dsse `payloadType`', facts['payloadType'], constraint.payloadTypes),
+    ...checkValue('dsse `predicateType`', facts['predicateType'], constraint.predicateTypes),
+    ...checkAllValues('dsse subjects', names, constraint.subjects),
   ];
 }
 
-function one(what: string, value: unknown, patterns: readonly string[] | undefined): readonly string[] {
+function checkValue(
+  what: string,
+  value: unknown,
+  patterns: readonly string[] | undefined,
+): readonly string[] {
   if (patterns === undefined || matchesAny(patterns, value)) return [];
-  return [value === undefined ? `${what} is missing` : `${what} is not among those of the rule`];
+  return [value === undefined ? `${what} is missing` : `${what} is not allowed by the rule`];
 }
 
-function every(what: string, values: unknown, patterns: readonly string[] | undefined): readonly string[] {
+function checkAllValues(
+  what: string,
+  values: unknown,
+  patterns: readonly string[] | undefined,
+): readonly string[] {
   if (patterns === undefined) return [];
   if (!Array.isArray(values) || values.length === 0) return [`${what} is missing`];
   return values.every((value: unknown) => matchesAny(patterns, value))
     ? []
-    : [`${what} has one that is not among those of the rule`];
+    : [`${what} includes a value that is not allowed by the rule`];
 }
 
 function matchesAny(patterns: readonly string[], value: unknown): boolean {
   return typeof value === 'string' && patterns.some((pattern) => matchesText(pattern, value));
 }
 
-function lifetime(what: string, seconds: unknown, maxMs: number | undefined): readonly string[] {
+function checkLifetime(what: string, seconds: unknown, maxMs: number | undefined): readonly string[] {
   if (maxMs === undefined) return [];
   // Facts give the lifetime in seconds. A missing or non-integer value fails closed.
   const isShort = typeof seconds === 'bigint' && Number(seconds) * 1000 <= maxMs;

@@ -221,7 +221,7 @@ export function describeClosed(
   maxDoubtMs: number,
 ): readonly string[] {
   if (!isUsableClock(now, doubtMs, maxDoubtMs)) {
-    return [`the clock is in doubt by ${doubtMs} ms, more than ${maxDoubtMs} ms`];
+    return [`the clock uncertainty is ${doubtMs} ms, more than ${maxDoubtMs} ms`];
   }
   const words: string[] = [];
   const { notBefore, notAfter, windows } = schedule;

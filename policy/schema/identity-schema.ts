@@ -45,10 +45,17 @@ const described = z.strictObject({
     .string()
     .max(255)
     .optional()
-    .describe("Left out: the workload's trust domain for an SVID, otherwise none."),
-  strength: strength.optional().describe('Left out: `said` for `oidc`, otherwise `observed`.'),
+    .describe(
+      "The issuer's name. Defaults to the workload's trust domain for an SVID, and to none otherwise.",
+    ),
+  strength: strength
+    .optional()
+    .describe('The strength of the evidence. Defaults to `said` for `oidc`, and to `observed` otherwise.'),
   age: duration.default('0s'),
-  bearer: z.boolean().optional().describe('Left out: every JWT was a bearer token.'),
+  bearer: z
+    .boolean()
+    .optional()
+    .describe('Whether the evidence is a bearer token. Defaults to `true` for JWTs.'),
   claims: claims.default({}),
 });
 

@@ -9,12 +9,12 @@ import { duration, id, keyPatterns, owner } from './schema-parts.ts';
 export const MAX_KEY_TERMS = 1024;
 
 const verifier = z.strictObject({
-  audience: z.string().min(1).max(2048).describe('As in `aud` of the tokens that are made for them.'),
+  audience: z.string().min(1).max(2048).describe('The `aud` value of JWTs for this verifier.'),
   algorithms: z
     .array(z.enum([...SIGNATURE_ALGORITHMS, 'EdDSA']))
     .min(1)
     .max(SIGNATURE_ALGORITHMS.length + 1)
-    .describe('JOSE names. `EdDSA` is read as `Ed25519`.'),
+    .describe('The JOSE algorithms that the verifier accepts. `EdDSA` is an alias of `Ed25519`.'),
 });
 
 const publish = z
@@ -23,23 +23,23 @@ const publish = z
       .string()
       .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
       .describe(
-        'The path below which verifiers find them: `https://…/<as>/jwks.json`, and `https://…/<as>` is the issuer of OpenID Connect discovery. One of `keys` for each path.',
+        'The URL path. Keys are served at `https://…/<as>/jwks.json`, and `https://…/<as>` is the issuer for OpenID Connect discovery. Only one entry may use each path.',
       ),
     maxAge: duration
       .default('5m')
       .describe(
-        'How long verifiers and caches may go on with what they have: so long a withdrawn key may still be believed. `10s` to `1d`.',
+        'How long verifiers may cache the keys, from `10s` to `1d`. They may trust a withdrawn key for this long.',
       ),
     verifiers: z
       .array(verifier)
       .max(256)
       .default([])
       .describe(
-        'What is known of those who verify: which algorithms each audience accepts. `status` warns of a published key that one of them cannot verify with.',
+        'The known verifiers and their algorithms. `lastmile status` warns about a published key that one of them cannot use.',
       ),
   })
   .describe(
-    'For verifiers who ask over HTTPS and are no clients. Only keys that sign; needs `listen.publication` in lastmile.yaml.',
+    'Publishes public keys over HTTPS for external verifiers. Applies only to signing keys, and requires `listen.publication` in lastmile.yaml.',
   );
 
 const rotation = z
@@ -47,7 +47,7 @@ const rotation = z
     every: duration
       .optional()
       .describe(
-        'The version in use is replaced by itself when it is so old: more than `1d`, and than `overlap` and `keep` together. Left out: when an operator says so.',
+        'Rotates the key automatically when the active version reaches this age. Must be longer than `1d`, and longer than `overlap` plus `keep`. By default, keys are not rotated by age.',
       ),
     afterUses: z
       .number()
@@ -56,7 +56,7 @@ const rotation = z
       .max(2 ** 31)
       .optional()
       .describe(
-        'It is also replaced by itself once it has made so many signatures, ciphertexts, data keys or MACs; looked at every minute. At most 2^31, half of what AES-GCM allows.',
+        'Rotates the key automatically after this many signatures, ciphertexts, data keys or MACs. Checked every minute. At most 2^31, half of the AES-GCM limit.',
       ),
     windows: z
       .array(window)
@@ -64,34 +64,36 @@ const rotation = z
       .max(32)
       .optional()
       .describe(
-        'Rotations by `every` and `afterUses` begin, and put the next version into use, only within one of these. Those of operators do not wait for them.',
+        'Automatic rotations start, and activate the next version, only inside one of these windows. Manual rotations ignore them.',
       ),
     overlap: duration
       .optional()
       .describe(
-        'How long the next version is handed out before it is used, at least `maxAge` of `publish`. Left out: `1d` for keys that sign, no time for others.',
+        'How long the next version is published before it becomes active. At least `publish.maxAge`. Defaults to `1d` for signing keys, and to zero for others.',
       ),
     keep: duration
       .optional()
       .describe(
-        'How long the one before stays active then, for who names it. Left out: until its last JWT or certificate has expired; where it made anything else, until an operator deactivates it.',
+        'How long the previous version stays active for callers that pin it. By default it stays until its last JWT or certificate expires or, if it produced anything else, until an operator deactivates it.',
       ),
     waitLimit: duration
       .optional()
       .describe(
-        'How long it waits after `overlap` for workloads that take public keys from the broker, or name versions, and do not know the next one. Left out: `1d`.',
+        'How long to wait after `overlap` for workloads that fetch public keys from the broker or pin versions, and have not yet seen the next version. Defaults to `1d`.',
       ),
     lookback: duration
       .optional()
-      .describe('Whoever did so within this time is waited for, `90d` at most. Left out: `7d`.'),
+      .describe(
+        'Rotation waits for workloads that fetched the public key or pinned a version within this period. At most `90d`. Defaults to `7d`.',
+      ),
     afterLimit: z
       .enum(['stop', 'activate'])
       .optional()
       .describe(
-        'After `waitLimit`: `stop` until an operator resumes it, or `activate` the next version all the same. Left out: `stop`.',
+        'The action when `waitLimit` expires: `stop` (the default) pauses until an operator resumes the rotation, and `activate` activates the next version anyway.',
       ),
   })
-  .describe('How its versions are replaced, where an operator says nothing else.');
+  .describe('Rotation settings. An operator can override them for a manual rotation.');
 
 export const keyTerms = z
   .strictObject({
@@ -104,16 +106,16 @@ export const keyTerms = z
       .regex(REGION, REGION_RULE)
       .optional()
       .describe(
-        'The keys are made and used only on tokens whose `region` in lastmile.yaml is this one, whatever a rule allows.',
+        'Creates and uses the keys only on tokens with this `region` in lastmile.yaml, regardless of any rule.',
       ),
     destroyAfter: duration
       .optional()
       .describe(
-        'How long a version that is to be destroyed can be taken back: it is used for nothing meanwhile. Left out: `7d`.',
+        'The delay before a version is destroyed. During it the version is unusable and the destruction can be cancelled. Defaults to `7d`.',
       ),
     owner,
-    description: z.string().max(1024).optional().describe('For people.'),
+    description: z.string().max(1024).optional().describe('A free-text description.'),
   })
-  .describe('No two of them may be about one key.');
+  .describe('Settings for the matching keys. Only one entry may match a given key.');
 
 export type KeyTermsDocument = z.output<typeof keyTerms>;

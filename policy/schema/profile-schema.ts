@@ -7,16 +7,18 @@ import { z } from 'zod';
 import { duration, id } from './schema-parts.ts';
 import { KEY_USAGES } from './vocabulary.ts';
 
-const attribute = z.string().min(1).max(128).optional().describe('Of the subject (RFC 4519).');
+const attribute = z.string().min(1).max(128).optional().describe('A subject attribute (RFC 4519).');
 const names = (what: string) => z.array(z.string().min(1).max(2048)).min(1).max(64).optional().describe(what);
 
 export const certificateProfile = z.strictObject({
-  id: id.describe('What requests and rules call it.'),
+  id: id.describe('The name by which requests and rules refer to the profile.'),
   issuer: z
     .string()
     .min(1)
     .max(65_536)
-    .describe('`self`, or certificates of the issuer, PEM: the one with the public key that signs is taken.'),
+    .describe(
+      "`self`, or the issuer's certificates in PEM. The broker uses the one that matches the signing key.",
+    ),
   subject: z
     .strictObject({
       C: attribute,
@@ -28,27 +30,35 @@ export const certificateProfile = z.strictObject({
       serialNumber: attribute,
     })
     .default({})
-    .describe('Attributes of the subject. Without `*` a value is fixed; `*` stands for any characters.'),
+    .describe('The subject attributes. `*` matches any characters; a value without `*` is fixed.'),
   names: z
     .strictObject({
-      dns: names('`*` is one label, `**` one or more.'),
-      uri: names('`spiffe://…` as in rules; others exact, or a prefix that ends in `/*`.'),
-      email: names('An address, or `*@` and a domain.'),
-      ip: names('An address, or a block in CIDR notation.'),
+      dns: names('DNS name patterns. `*` matches one label, and `**` one or more.'),
+      uri: names(
+        'URI patterns: a `spiffe://…` pattern as in rules, an exact URI, or a prefix that ends in `/*`.',
+      ),
+      email: names('Email addresses, or `*@` followed by a domain.'),
+      ip: names('IP addresses or CIDR blocks.'),
     })
     .default({})
-    .describe('Subject alternative names that may be asked for; a kind that is not here is refused.'),
-  wildcards: z.boolean().optional().describe('Whether a DNS name may itself be a wildcard. Default: no.'),
+    .describe('The allowed subject alternative names. A type that is not listed is denied.'),
+  wildcards: z
+    .boolean()
+    .optional()
+    .describe('Allows wildcard DNS names in certificates. Defaults to `false`.'),
   validity: z
     .strictObject({
-      max: duration.describe('The longest that may be asked for.'),
-      default: duration.optional().describe('For requests that do not say. Default: `max`.'),
+      max: duration.describe('The maximum validity that a request can specify.'),
+      default: duration.optional().describe('The validity if the request specifies none. Defaults to `max`.'),
       backdate: duration
         .optional()
-        .describe('How far `notBefore` lies back. At most `1h`; default: not at all.'),
+        .describe('How far `notBefore` is backdated, at most `1h`. Defaults to zero.'),
     })
-    .describe('For how long.'),
-  keyUsage: z.array(z.enum(KEY_USAGES)).max(KEY_USAGES.length).describe('RFC 5280, section 4.2.1.3.'),
+    .describe('The validity period of certificates.'),
+  keyUsage: z
+    .array(z.enum(KEY_USAGES))
+    .max(KEY_USAGES.length)
+    .describe('The key usages of certificates (RFC 5280, section 4.2.1.3).'),
   extKeyUsage: z
     .array(
       z
@@ -61,40 +71,46 @@ export const certificateProfile = z.strictObject({
     .min(1)
     .max(16)
     .optional()
-    .describe('`serverAuth`, `clientAuth`, … or object identifiers.'),
+    .describe('Extended key usages: names such as `serverAuth` and `clientAuth`, or object identifiers.'),
   ca: z
     .strictObject({
-      pathLength: z.number().int().min(0).max(16).optional().describe('Default: no limit of its own.'),
+      pathLength: z
+        .number()
+        .int()
+        .min(0)
+        .max(16)
+        .optional()
+        .describe('The path length constraint. By default the profile sets none.'),
     })
     .optional()
-    .describe('Makes CA certificates.'),
+    .describe('Issues CA certificates.'),
   crl: z
     .strictObject({
       validity: duration
         .default('1d')
         .describe(
-          'Until `nextUpdate`: so long a verifier may miss a revocation. The next CRL is signed after half of it. `1m` to `30d`.',
+          'The time until `nextUpdate`, from `1m` to `30d`. A verifier may miss a revocation for this long. The next CRL is signed after half of it.',
         ),
       baseUrl: z
         .string()
         .max(512)
         .regex(
           /^https?:\/\/[a-z0-9.-]+(?::\d{1,5})?(?:\/[\w.~-]+)*$/,
-          'must be like http://pki.example.org, without a slash at its end',
+          'must be a URL such as http://pki.example.org, without a trailing slash',
         )
         .optional()
         .describe(
-          'Where verifiers reach the publication gateway, or a proxy of it: certificates name `<baseUrl>/crl/….crl` as their CRL distribution point. Default: they name none.',
+          'The URL of the publication gateway or its proxy. Certificates get `<baseUrl>/crl/….crl` as their CRL distribution point. By default they have none.',
         ),
     })
     .optional()
     .describe(
-      'Each key of the issuer signs a CRL. Needs `cRLSign` in its certificates, and `listen.publication` in lastmile.yaml.',
+      "Publishes a CRL for each issuer key. Requires `cRLSign` in the issuer's certificates, and `listen.publication` in lastmile.yaml.",
     ),
   possession: z
     .enum(['csr', 'none'])
     .optional()
     .describe(
-      '`csr` (the default): the applicant proves to have the private key. `none`: a bare key is taken too.',
+      'Proof of possession. `csr` (the default) requires a CSR, and `none` also accepts a bare public key.',
     ),
 });

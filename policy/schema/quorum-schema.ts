@@ -19,59 +19,79 @@ export type LifecycleMethod = (typeof LIFECYCLE_METHODS)[number];
 
 const approverKey = z
   .strictObject({
-    method: z.enum(APPROVAL_METHODS).describe('What is signed with it: SSH signatures, JWS, or passkeys.'),
+    method: z.enum(APPROVAL_METHODS).describe('The signature format: SSH signatures, JWS or passkeys.'),
     publicKey: z
       .string()
       .min(1)
       .max(4096)
       .describe(
-        '`sshsig`: a line as in authorized_keys. `jws`: a public JWK as JSON, in quotes. `webauthn`: the COSE key, base64url.',
+        'The public key: an authorized_keys line for `sshsig`, a quoted JSON JWK for `jws`, or a base64url COSE key for `webauthn`.',
       ),
-    credentialId: z.string().min(1).max(1400).optional().describe('Of a passkey, base64url.'),
+    credentialId: z
+      .string()
+      .min(1)
+      .max(1400)
+      .optional()
+      .describe("The passkey's credential id in base64url. Required for `webauthn`."),
   })
-  .describe('Public halves alone.');
+  .describe("An approver's public key. Never include a private key.");
 
 export const approver = z.strictObject({
-  id: id.describe('What the log and acts call this person: a name that means nothing to strangers.'),
-  keys: z.array(approverKey).min(1).max(16).describe('What this person signs with. Any of them.'),
+  id: id.describe(
+    'Identifies the approver in the audit log and in approval requests. Choose a name that reveals no personal data.',
+  ),
+  keys: z
+    .array(approverKey)
+    .min(1)
+    .max(16)
+    .describe("The approver's public keys. A signature by any of them counts."),
   spiffeId: z
     .string()
     .min(1)
     .max(2048)
     .optional()
-    .describe('Of this person when calling `Approvals`. Requests under it are this person’s own.'),
+    .describe(
+      'The SPIFFE ID with which the approver calls `Approvals`. The approver cannot approve requests from it.',
+    ),
   alsoRequestsAs: workloadPatterns
     .optional()
-    .describe('Requests of these are this person’s own: nobody approves what they asked for.'),
-  description: z.string().max(1024).optional().describe('For people.'),
+    .describe(
+      'Patterns for other SPIFFE IDs of the same person. The approver cannot approve requests from them.',
+    ),
+  description: z.string().max(1024).optional().describe('A free-text description.'),
 });
 
-export const groups = z.record(id, z.array(id).min(1).max(MAX_APPROVERS).describe('Ids of `approvers`.'));
+export const groups = z.record(
+  id,
+  z.array(id).min(1).max(MAX_APPROVERS).describe('The ids of the members, from `approvers`.'),
+);
 
-const numberOfPeople = z
+const approvalCount = z
   .number()
   .int()
   .min(1)
   .max(MAX_APPROVALS)
-  .describe('How many different people must agree: 1 to 64; there is no default.');
+  .describe('The number of distinct approvers required, from 1 to 64. There is no default.');
 const of = z
   .union([id, z.array(id).min(1).max(32)], {
     error: 'must be the name of a group, or a list of names',
   })
-  .describe('A group, or several: a member of any of them counts, and everybody counts once.');
+  .describe('A group or a list of groups. Any member can approve, and each person counts once.');
 const methods = z
   .array(z.enum(APPROVAL_METHODS))
   .min(1)
   .max(APPROVAL_METHODS.length)
   .optional()
   .describe(
-    'How they may sign; without it, any way. Without `webauthn`, nothing that a page shows has to be believed.',
+    'The allowed signature formats. Defaults to all. Exclude `webauthn` to avoid trusting the approval page.',
   );
-const within = duration.describe('From the request until it is approved and used: `1m` to `30d`.');
+const within = duration.describe(
+  'The time allowed from the request until it is approved and used, from `1m` to `30d`.',
+);
 
 export const quorum = z
   .strictObject({
-    approvals: numberOfPeople,
+    approvals: approvalCount,
     of,
     within,
     uses: z
@@ -80,33 +100,37 @@ export const quorum = z
       .min(1)
       .max(1_000_000)
       .default(1)
-      .describe('How often what was approved may be used.'),
+      .describe('How many times an approval can be used.'),
     methods,
     blind: z
       .boolean()
       .default(false)
-      .describe('`true`: bare digests are taken, and approvers see `content not shown`.'),
+      .describe('Allows requests that contain only a digest. Approvers then see `content not shown`.'),
     presence: z
       .enum(['required', 'none'])
       .default('required')
-      .describe('`required`: FIDO keys and passkeys must say that somebody was there (UP; passkeys UV too).'),
+      .describe(
+        '`required` means that FIDO keys and passkeys must assert user presence (UP), and passkeys also user verification (UV).',
+      ),
     covers: z
       .enum(['act', 'rule'])
       .default('act')
       .describe(
-        '`act`: this content alone. `rule`: whatever the rule allows to this workload, `uses` times within `within`.',
+        '`act` approves exactly this request. `rule` is a standing grant for any request of this workload under the rule, limited by `uses` and `within`.',
       ),
     emergency: z
       .boolean()
       .default(false)
-      .describe('Break-glass: asked for after every other rule, and loud in log, metrics and webhooks.'),
+      .describe(
+        'Marks a break-glass rule. It is tried after all other rules, and its use is flagged in the audit log, metrics and webhooks.',
+      ),
   })
-  .describe('Who must agree before the rule counts. Allow rules only.');
+  .describe('Requires approval before the rule allows a request. Allow rules only.');
 
 export const governance = z
-  .strictObject({ approvals: numberOfPeople, of, within, methods })
+  .strictObject({ approvals: approvalCount, of, within, methods })
   .describe(
-    'Who must agree to another policy. With it, a changed file alone changes nothing, and `governance` itself changes only under the one in force.',
+    "Requires approval for every policy change, so editing the file alone has no effect. The active policy's quorum also governs changes to `governance`.",
   );
 
 export const lifecycleRule = z
@@ -117,13 +141,15 @@ export const lifecycleRule = z
       .min(1)
       .max(LIFECYCLE_METHODS.length)
       .describe(
-        'What needs approvals. `Admin.CreateKey` also covers every other method that creates key material, unless a rule names that method.',
+        'The methods that need approval. `Admin.CreateKey` also covers every other method that creates key material, unless a rule names that method.',
       ),
-    keys: keyPatterns.optional().describe('For keys of these names; without it for every key.'),
-    quorum: z.strictObject({ approvals: numberOfPeople, of, within, methods }).describe('Who must agree.'),
-    description: z.string().max(1024).optional().describe('For people.'),
+    keys: keyPatterns.optional().describe('Key name patterns. Defaults to all keys.'),
+    quorum: z
+      .strictObject({ approvals: approvalCount, of, within, methods })
+      .describe('The required approvals.'),
+    description: z.string().max(1024).optional().describe('A free-text description.'),
   })
-  .describe('No two of them may be about one method and one key.');
+  .describe('Requires approval for key management. Only one rule may match a given method and key.');
 
 export type ApproverDocument = z.output<typeof approver>;
 export type GovernanceDocument = z.output<typeof governance>;

@@ -10,7 +10,7 @@ import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-par
 import { EVIDENCE_KINDS, STRENGTHS } from './vocabulary.ts';
 
 const instant = z.string().min(1).max(40);
-const description = z.string().max(1024).optional().describe('For people.');
+const description = z.string().max(1024).optional().describe('A free-text description.');
 const texts = (what: string) =>
   z.array(z.string().min(1).max(1024)).min(1).max(256).optional().describe(what);
 
@@ -22,49 +22,60 @@ export const window = z.strictObject({
     .min(1)
     .max(64)
     .default('mon-sun')
-    .describe('`mon-fri`, `sat,sun`: the days on which it begins.'),
-  from: z.string().min(1).max(8).default('00:00').describe('`HH:MM` on the wall clock of the zone.'),
+    .describe('The weekdays on which the window starts, such as `mon-fri` or `sat,sun`.'),
+  from: z
+    .string()
+    .min(1)
+    .max(8)
+    .default('00:00')
+    .describe('The start time in `zone`, as `HH:MM` (inclusive).'),
   to: z
     .string()
     .min(1)
     .max(8)
     .default('24:00')
-    .describe('`HH:MM`, itself outside; not after `from`: on the next day.'),
+    .describe(
+      'The end time in `zone`, as `HH:MM` (exclusive). If it is before `from`, the window ends on the next day.',
+    ),
   zone: z.string().min(1).max(64).describe('IANA time zone, such as `Europe/Berlin` or `UTC`.'),
   dates: dates
     .optional()
-    .describe('Only on these: `2026-12-24`, `2026-12-24..2027-01-06`, or `12-24` for every year.'),
+    .describe(
+      'Restricts the window to these dates: `2026-12-24`, `2026-12-24..2027-01-06`, or `12-24` for every year.',
+    ),
   except: z
     .array(id)
     .min(1)
     .max(16)
     .optional()
-    .describe('Names of `calendars` on whose dates it stays closed.'),
+    .describe('Names from `calendars`. The window is closed on their dates.'),
 });
 
 const limit = z.strictObject({
-  max: z.number().int().min(1).describe('Calls, or bytes.'),
+  max: z.number().int().min(1).describe('The maximum number of calls or bytes per period.'),
   per: z
     .string()
     .min(1)
     .max(16)
-    .describe('`1s`, `1m`, `1h`, `1d`, `30d`, or `life`: then what is used up never comes back.'),
+    .describe(
+      'The period, such as `1s`, `1m`, `1h`, `1d` or `30d`, or `life` for a budget that never resets.',
+    ),
   by: z
     .enum(['workload', 'key', 'workload-and-key', 'trust-domain', 'rule', 'subject'])
     .describe(
-      'What is counted apart from others of its kind. `subject`: whom the workload acts for, or else itself.',
+      'Keeps a separate counter for each value of this. `subject` is the delegating subject, or the workload itself without delegation.',
     ),
   unit: z
     .enum(['calls', 'bytes'])
     .default('calls')
     .describe(
-      'What is counted. Bytes are those of the message, digest, plaintext or ciphertext, of claims, CSR (without one, of public key and names) or payload, and how many random bytes are asked for.',
+      'Counts calls or bytes. Bytes are the size of the message, digest, plaintext, ciphertext, claims, payload or CSR (without a CSR, the public key and names), or the number of random bytes requested.',
     ),
   window: z
     .enum(['smooth', 'fixed'])
     .default('smooth')
     .describe(
-      '`smooth`: no interval of that length sees more than 1.1 × `max`. `fixed`: windows that begin with the first use.',
+      '`smooth` is a sliding window: no interval of length `per` admits more than 1.1 × `max`. With `fixed`, each window starts at its first use.',
     ),
   burst: z
     .number()
@@ -72,7 +83,7 @@ const limit = z.strictObject({
     .min(1)
     .optional()
     .describe(
-      'How many may come at once, at most `max`; the rest of `max` is spread over `per`. Smooth only.',
+      'The largest burst, at most `max`. Capacity refills evenly at `max` per `per`. Smooth windows only.',
     ),
 });
 
@@ -83,32 +94,34 @@ const guard = z
       .min(1)
       .max(4096)
       .optional()
-      .describe('An expression (CEL): a whole number that must be higher than every one before.'),
+      .describe('A CEL expression for an integer that must exceed every previously signed value.'),
     unique: z
       .string()
       .min(1)
       .max(4096)
       .optional()
-      .describe('An expression (CEL): a text or whole number that was never signed before.'),
+      .describe('A CEL expression for a string or integer that must not have been signed before.'),
   })
-  .describe('Either of the two.');
+  .describe('Set exactly one of `monotonic` and `unique`.');
 
 const jwt = z
   .strictObject({
-    issuers: texts('`iss` must be one of these. `*` stands for any characters.'),
-    subjects: texts('`sub` must be one of these. `*` stands for any characters.'),
-    audiences: texts('Every audience in `aud` must be one of these, and there must be one.'),
-    types: texts('Header parameter `typ` must be one of these.'),
-    claims: texts('Beside `iss`, `sub`, `aud` and what the broker writes, only these claims.'),
-    maxLifetime: duration.optional().describe('From `iat` to `exp` at most.'),
+    issuers: texts('The allowed values of `iss`. `*` matches any characters.'),
+    subjects: texts('The allowed values of `sub`. `*` matches any characters.'),
+    audiences: texts('The allowed audiences. `aud` must not be empty, and each of its values must match.'),
+    types: texts('The allowed values of the `typ` header parameter.'),
+    claims: texts(
+      'The allowed claim names, in addition to `iss`, `sub`, `aud` and those that the broker sets.',
+    ),
+    maxLifetime: duration.optional().describe('The maximum time from `iat` to `exp`.'),
     notBefore: z
       .enum(JWT_NOT_BEFORE)
       .optional()
       .describe(
-        '`now`: there must be `nbf`, which is the moment of signing; `none`: there must not. Also what requests get that do not say.',
+        '`now` requires `nbf`, set to the signing time, and `none` forbids it. Also the default for requests that do not specify it.',
       ),
   })
-  .describe('What a JWT must be. Only for `sign-jwt`.');
+  .describe('Constraints on the JWT. Only for `sign-jwt`.');
 
 const certificate = z
   .strictObject({
@@ -116,39 +129,48 @@ const certificate = z
       .array(id)
       .min(1)
       .max(64)
-      .describe('Ids of `certificateProfiles`: one of these must be asked for.'),
-    maxLifetime: duration
-      .optional()
-      .describe('From `notBefore` to `notAfter` at most, as far as it is asked for.'),
+      .describe('The allowed profiles, by their ids in `certificateProfiles`.'),
+    maxLifetime: duration.optional().describe('The maximum requested time from `notBefore` to `notAfter`.'),
   })
-  .describe('What a certificate must be. Only for `sign-certificate`.');
+  .describe('Constraints on the certificate. Only for `sign-certificate`.');
 
 const dsse = z
   .strictObject({
-    payloadTypes: texts('`payloadType` must be one of these. `*` stands for any characters.'),
-    predicateTypes: texts('`predicateType` of an in-toto statement must be one of these.'),
-    subjects: texts('The name of every subject must be one of these, and there must be one.'),
+    payloadTypes: texts('The allowed values of `payloadType`. `*` matches any characters.'),
+    predicateTypes: texts("The allowed values of an in-toto statement's `predicateType`."),
+    subjects: texts('The allowed subject names. The statement must have a subject, and each one must match.'),
   })
-  .describe('What a DSSE envelope must hold. Only for `sign-dsse`.');
+  .describe('Constraints on the DSSE envelope. Only for `sign-dsse`.');
 
 const evidence = z
   .strictObject({
-    has: z.array(z.enum(EVIDENCE_KINDS)).min(1).max(8).optional().describe('All of these kinds.'),
+    has: z
+      .array(z.enum(EVIDENCE_KINDS))
+      .min(1)
+      .max(8)
+      .optional()
+      .describe('The caller must present all of these kinds of evidence.'),
     issuer: z
       .array(z.string().min(1).max(255))
       .min(1)
       .max(64)
       .optional()
-      .describe('From one of these: names of issuers in lastmile.yaml; of an SVID, its trust domain.'),
-    strength: z.enum(STRENGTHS).optional().describe('At least this strong.'),
-    max_age: duration.optional().describe('Issued at most so long ago, by its `iat` or `notBefore`.'),
+      .describe(
+        "The allowed issuers, by their names in lastmile.yaml. An SVID's issuer is its trust domain.",
+      ),
+    strength: z.enum(STRENGTHS).optional().describe('The minimum strength of the evidence.'),
+    max_age: duration
+      .optional()
+      .describe('The maximum age of the evidence, measured from its `iat` or `notBefore`.'),
     bearer: z
       .literal(false)
       .optional()
-      .describe("Its issuer named the workload's key in it: it never was a bearer token."),
+      .describe(
+        "`false` rejects bearer tokens: the issuer must have bound the evidence to the workload's key.",
+      ),
   })
   .describe(
-    'What the identity must rest on. One piece of evidence must meet all of it; with `has`, one of each kind.',
+    "Requirements on the caller's evidence. One piece must meet all of them; with `has`, one piece of each kind must.",
   );
 
 export const rule = z.strictObject({
@@ -156,38 +178,45 @@ export const rule = z.strictObject({
   effect: z
     .enum(['allow', 'deny'])
     .default('allow')
-    .describe('A deny rule that matches wins over every allow rule.'),
+    .describe('Whether the rule allows or denies. A matching deny rule overrides every allow rule.'),
   workloads: workloadPatterns,
   keys: keyPatterns
     .optional()
     .describe(
-      'Key names, required but for `operations: [random]`. `*` is exactly one segment, `**` any number.',
+      'Key name patterns. `*` matches one segment, and `**` zero or more. Required except for `operations: [random]`.',
     ),
   operations: z
     .array(z.enum(OPERATIONS))
     .min(1)
     .max(OPERATIONS.length)
-    .describe('What may be done. `random` uses no key and has a rule of its own.'),
+    .describe('The operations that the rule matches. `random` uses no key and needs a separate rule.'),
   algorithms: z
     .array(z.enum([...ALGORITHMS, 'EdDSA']))
     .min(1)
     .max(ALGORITHMS.length + 1)
     .optional()
-    .describe('JOSE names; without it, every algorithm of the key. `EdDSA` is read as `Ed25519`.'),
-  windows: z.array(window).min(1).max(32).optional().describe('Only at these times: within any of them.'),
+    .describe(
+      "JOSE algorithm names. Defaults to all of the key's algorithms. `EdDSA` is an alias of `Ed25519`.",
+    ),
+  windows: z
+    .array(window)
+    .min(1)
+    .max(32)
+    .optional()
+    .describe('Time windows. The rule matches only while one of them is open.'),
   'not-before': instant
     .optional()
-    .describe('Not before this moment (RFC 3339), such as `2026-12-01T00:00:00Z`.'),
-  'not-after': instant.optional().describe('Not at this moment (RFC 3339) or later.'),
+    .describe('The rule matches only from this time (RFC 3339), such as `2026-12-01T00:00:00Z`.'),
+  'not-after': instant.optional().describe('The rule expires at this time (RFC 3339).'),
   'dormant-after': duration
     .optional()
     .describe(
-      'The broker freezes the rule when it has allowed nothing for so long, at least `1h`. An operator unfreezes it.',
+      'Freezes the rule after it has allowed no request for this long, at least `1h`. An operator must then unfreeze it.',
     ),
   freshness: duration
     .optional()
     .describe(
-      'In a cluster, a broker allows nothing by this rule while its view of freezes, policy and keys is older than this, at least `1s`. Without it, and at most: `cluster.grace`.',
+      "In a cluster, disables the rule while the broker's local replica of freezes, policy and keys is older than this. At least `1s`. `cluster.grace` is the default and the upper bound.",
     ),
   'other-regions': z
     .array(z.string().refine((name) => name === ANY_REGION || REGION.test(name), `${REGION_RULE}, or *`))
@@ -195,7 +224,7 @@ export const rule = z.strictObject({
     .max(64)
     .optional()
     .describe(
-      "Tokens of these regions may be used while none of the broker's own region can; `*`: of any. Left out: of its own alone.",
+      "Allows failover to tokens in these regions when none is available in the broker's own. `*` means any region. By default there is no failover.",
     ),
   when: z
     .string()
@@ -203,19 +232,19 @@ export const rule = z.strictObject({
     .max(4096)
     .optional()
     .describe(
-      'A condition (CEL) over `request`, `workload`, `evidence`, `claims`, `subject`, `actor`, `key`, `connection` and `now`. If it fails, an allow rule does not hold and a deny rule matches.',
+      'A CEL condition over `request`, `workload`, `evidence`, `claims`, `subject`, `actor`, `key`, `connection` and `now`. On an evaluation error, an allow rule does not match and a deny rule does.',
     ),
   evidence: evidence.optional(),
   proof: z
     .enum(['required'])
     .optional()
     .describe(
-      "The request must be signed with the workload's own key, so that no gateway can make or alter it.",
+      "Requires the request to be signed with the workload's key, so that a gateway cannot forge or alter it.",
     ),
   subjects: workloadPatterns
     .optional()
     .describe(
-      'Only on behalf of one of these subjects (patterns of SPIFFE IDs), whose own rules must allow it too.',
+      "SPIFFE ID patterns. The rule matches only requests on behalf of one of these subjects, and the subject's own rules must also allow the request.",
     ),
   jwt: jwt.optional(),
   certificate: certificate.optional(),
@@ -225,23 +254,23 @@ export const rule = z.strictObject({
     .min(1)
     .max(16)
     .optional()
-    .describe('All of them must have room; all are consumed together.'),
+    .describe('Rate limits and budgets. All must have capacity, and they are charged together.'),
   guards: z
     .array(guard)
     .min(1)
     .max(8)
     .optional()
-    .describe('What must hold against everything signed before. Only for typed signing.'),
+    .describe('Checks against signing history, for replay protection. Only for typed signing.'),
   quorum: quorum.optional(),
   mode: z
     .enum(['enforce', 'observe'])
     .default('enforce')
     .describe(
-      '`observe`: what the rule lacks is recorded and refuses nothing. Only without wildcards, only until `until`.',
+      '`observe` makes the rule a dry run: failed terms are audited but do not deny the request. Requires `until` and forbids wildcards.',
     ),
   until: instant
     .optional()
-    .describe('End of `observe` (RFC 3339), at most 14 days away; from then on the rule is enforced.'),
+    .describe('The end of the dry run (RFC 3339), at most 14 days away. The rule is enforced from then on.'),
   owner,
   description,
 });

@@ -6,20 +6,22 @@ import { DURATION } from '../names/duration.ts';
 export const id: z.ZodString = z
   .string()
   .regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, 'must be 1 to 64 letters, digits, dots, dashes and underscores')
-  .describe('Stands in every decision and audit entry. Unique among rules and roles.');
+  .describe('The name that appears in decisions and audit entries. Must be unique among rules and roles.');
 
 export const workloadPatterns: z.ZodArray<z.ZodString> = z
   .array(z.string().min(1).max(2048))
   .min(1)
   .max(256)
-  .describe('SPIFFE IDs. `*` is exactly one path segment, `**` any number. The trust domain is literal.');
+  .describe(
+    'SPIFFE ID patterns. `*` matches one path segment, and `**` zero or more. The trust domain must be literal.',
+  );
 
 export const keyPatterns: z.ZodArray<z.ZodString> = z
   .array(z.string().min(1).max(128))
   .min(1)
   .max(256)
   .describe(
-    'Key names. `*` is exactly one segment, `**` any number. Keys under `lastmile/` cannot be named.',
+    'Key name patterns. `*` matches one segment, and `**` zero or more. Keys under `lastmile/` are reserved.',
   );
 
 export const duration: z.ZodString = z
@@ -31,4 +33,6 @@ export const owner: z.ZodOptional<z.ZodString> = z
   .min(1)
   .max(128)
   .optional()
-  .describe('Who answers for it, for people. Left out: its tenant; without one, it is listed as an orphan.');
+  .describe(
+    'The responsible team or person, as free text. Defaults to the tenant. Without either, the item is listed as an orphan.',
+  );

@@ -29,18 +29,18 @@ const scope = z
       .min(1)
       .max(64)
       .optional()
-      .describe('Entries of workloads of these trust domains.'),
-    workloads: workloadPatterns.optional().describe('Entries of these workloads.'),
-    keys: keyPatterns.optional().describe('Entries about these keys.'),
+      .describe('Only entries from workloads in these trust domains.'),
+    workloads: workloadPatterns.optional().describe('Only entries from these workloads.'),
+    keys: keyPatterns.optional().describe('Only entries for these keys.'),
   })
   .describe(
-    'What of the log the members see; without it, everything. Everything named must hold. Audit methods only.',
+    'Restricts the audit entries that members can see. All terms must match. Defaults to all entries. Only for Audit methods.',
   );
 
 const role = z.strictObject({
   id,
   members: workloadPatterns.describe(
-    'SPIFFE IDs of people and tools that operate or audit. None may match a rule that allows key use.',
+    'SPIFFE ID patterns of operators, auditors and their tools. A member must not match any rule that allows key use.',
   ),
   allow: z
     .strictObject({
@@ -51,8 +51,8 @@ const role = z.strictObject({
         .describe('`Admin.*`, `Audit.*` or single methods such as `Audit.Query`.'),
       scope: scope.optional(),
     })
-    .describe('What the members may call. Everything else is denied.'),
-  description: z.string().max(1024).optional().describe('For people.'),
+    .describe('The methods that members may call. All others are denied.'),
+  description: z.string().max(1024).optional().describe('A free-text description.'),
 });
 
 const weight = z.strictObject({
@@ -62,66 +62,74 @@ const weight = z.strictObject({
     .int()
     .min(1)
     .max(1000)
-    .describe(`Share of a busy token, beside ${DEFAULT_WEIGHT} of whoever is not named.`),
+    .describe(`The relative share of a busy token. Unlisted workloads have ${DEFAULT_WEIGHT}.`),
 });
 
 export const policySchema = z.strictObject({
-  version: z.literal(1).describe('Of the format.'),
-  roles: z.array(role).max(MAX_ROLES).default([]).describe('Who may operate and audit. Default deny.'),
+  version: z.literal(1).describe('The file format version.'),
+  roles: z
+    .array(role)
+    .max(MAX_ROLES)
+    .default([])
+    .describe('Grants Admin and Audit methods to operators and auditors. The default is deny.'),
   tenants: z
     .array(tenant)
     .max(MAX_TENANTS)
     .default([])
     .describe(
-      'Teams that administer the keys below a prefix. The file of each follows at the end, after a line `--- # tenant ID`.',
+      "Teams that administer the keys under a prefix. Each tenant's file is appended to the policy after a line `--- # tenant ID`.",
     ),
-  approvers: z.array(approver).max(MAX_APPROVERS).default([]).describe('Who can be asked to approve.'),
+  approvers: z
+    .array(approver)
+    .max(MAX_APPROVERS)
+    .default([])
+    .describe('The people who can approve requests.'),
   groups: groups
-    .refine((named) => Object.keys(named).length <= MAX_GROUPS, `are more than ${MAX_GROUPS}`)
+    .refine((named) => Object.keys(named).length <= MAX_GROUPS, `has more than ${MAX_GROUPS} entries`)
     .default({})
-    .describe('Names for several `approvers`, for `quorum`.'),
+    .describe('Named groups of `approvers`, for use in quorums.'),
   governance: governance.optional(),
   lifecycle: z
     .array(lifecycleRule)
     .max(MAX_RULES)
     .default([])
-    .describe('Which changes of keys need approvals.'),
+    .describe('The key management methods that need approval.'),
   keys: z
     .array(keyTerms)
     .max(MAX_KEY_TERMS)
     .default([])
     .describe(
-      'Who learns the public halves of keys, and how their versions are replaced. A key that none names is not published.',
+      'Publication, rotation and other settings for keys. A key that no entry matches is not published.',
     ),
   calendars: z
     .record(id, dates)
     .default({})
     .describe(
-      'Named lists of dates, such as holidays and change freezes, for `except` of windows: `2026-12-24`, `2026-12-24..2027-01-06`, or `12-25` for every year.',
+      "Named lists of dates, such as holidays and change freezes, for a window's `except`: `2026-12-24`, `2026-12-24..2027-01-06`, or `12-25` for every year.",
     ),
   clock: z
     .strictObject({
       maxDoubt: duration
         .default('1s')
-        .describe('How far the clock may be in doubt; beyond it windows are closed. At most `5m`.'),
+        .describe('The maximum clock uncertainty, at most `5m`. Above it, time windows fail closed.'),
     })
     .default({ maxDoubt: '1s' })
-    .describe('How exact time must be.'),
+    .describe('The required clock accuracy.'),
   certificateProfiles: z
     .array(certificateProfile)
     .max(256)
     .default([])
-    .describe('What certificates may be, for `sign-certificate`.'),
+    .describe('Constraints on the certificates that `sign-certificate` issues.'),
   weights: z
     .array(weight)
     .max(1024)
     .default([])
-    .describe('Fair shares of busy tokens. Of several that match, the smallest holds.'),
+    .describe("Workloads' shares of busy tokens. If several entries match, the smallest weight applies."),
   rules: z
     .array(rule)
     .max(MAX_RULES)
     .default([])
-    .describe('Which workload may use which key for what. Default deny.'),
+    .describe('The rules that allow or deny key use. The default is deny.'),
 });
 
 /**

@@ -18,30 +18,46 @@ export const tenant = z
     id: z
       .string()
       .regex(TENANT_ID, 'must be 1 to 24 of a-z, 0-9 and single dashes, beginning with a letter')
-      .describe('Every id in its file begins with this and a dot, and no other id does.'),
+      .describe(
+        "The tenant's name. Every id in its file must start with this name and a dot, and no other id may.",
+      ),
     prefix: z
       .string()
       .min(1)
       .max(64)
       .optional()
-      .describe('Its keys are this name and all below it, such as `teams/payments`. Default: `id`.'),
+      .describe(
+        'The tenant owns the key with this name and all keys under it, such as `teams/payments`. Defaults to `id`.',
+      ),
     owners: workloadPatterns.describe(
-      'SPIFFE IDs of its administrators. They have no role, and no other tenant.',
+      "SPIFFE ID patterns of the tenant's administrators. They must not hold a role or own another tenant.",
     ),
-    workloads: workloadPatterns.describe('Whom its rules may allow anything.'),
+    workloads: workloadPatterns.describe(
+      "SPIFFE ID patterns of the workloads that the tenant's allow rules may name.",
+    ),
     approvers: workloadPatterns
       .optional()
-      .describe('The SPIFFE IDs that its approvers may have. Left out: they have none.'),
+      .describe(
+        "Patterns for the SPIFFE IDs that the tenant's approvers may have. By default they cannot have one.",
+      ),
     limits: z
       .strictObject({
-        sessions: count(4096, 4, 'Operations with its keys that are at tokens at once; others wait.'),
-        rate: count(1_000_000, 1000, 'Operations with its keys that go to tokens in a second.'),
-        keys: count(100_000, 100, 'With so many keys, its owners create no more.'),
+        sessions: count(
+          4096,
+          4,
+          "The maximum number of concurrent token operations with the tenant's keys. Further operations wait.",
+        ),
+        rate: count(
+          1_000_000,
+          1000,
+          "The maximum number of token operations per second with the tenant's keys.",
+        ),
+        keys: count(100_000, 100, 'The number of keys at which the owners can no longer create more.'),
       })
       .prefault({})
-      .describe('What it may take of each broker.'),
-    description: z.string().max(1024).optional().describe('For people.'),
+      .describe("The tenant's quotas on each broker."),
+    description: z.string().max(1024).optional().describe('A free-text description.'),
   })
-  .describe('A team with keys, rules and approvers of its own.');
+  .describe('A team with its own keys, rules and approvers.');
 
 export type TenantDocument = z.output<typeof tenant>;

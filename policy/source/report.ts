@@ -14,11 +14,11 @@ export class Report {
   /** Errors that were tolerated because the policy is already active. */
   readonly tolerated: SourceIssue[] = [];
   readonly #source: Places;
-  readonly #isInForce: boolean;
+  readonly #isActive: boolean;
 
-  constructor(source: Places, isInForce: boolean) {
+  constructor(source: Places, isActive: boolean) {
     this.#source = source;
-    this.#isInForce = isInForce;
+    this.#isActive = isActive;
   }
 
   refuse(path: YamlPath, message: string, expected?: string): void {
@@ -37,7 +37,7 @@ export class Report {
 
   /** Like `refuseWithin`, for errors that earlier versions accepted. They are tolerated in an active policy. */
   refuseNew(path: YamlPath, offset: number, message: string): void {
-    const found = this.#isInForce ? this.tolerated : this.issues;
+    const found = this.#isActive ? this.tolerated : this.issues;
     if (found.length < MAX_ISSUES) found.push(this.#source.issueWithin(path, offset, message));
   }
 

@@ -40,11 +40,11 @@ const COMPARED_LENGTH = 64;
 /** Returns the known name closest to `written`, if the difference is small enough to be a typo. */
 export function nearestName(written: string, known: readonly string[]): string | undefined {
   if (written.length > COMPARED_LENGTH) return undefined;
-  const plain = plainName(written);
+  const plain = normalizeName(written);
   let best: string | undefined;
   let bestDistance = Math.max(1, Math.floor(plain.length / 3)) + 1;
   for (const name of known) {
-    const distance = editDistance(plain, plainName(name));
+    const distance = editDistance(plain, normalizeName(name));
     if (distance < bestDistance) {
       best = name;
       bestDistance = distance;
@@ -54,7 +54,7 @@ export function nearestName(written: string, known: readonly string[]): string |
 }
 
 // Treats `trustDomain`, `trust-domain` and `trust_domain` as equal.
-function plainName(name: string): string {
+function normalizeName(name: string): string {
   return name.toLowerCase().replace(/[-_]/g, '');
 }
 

@@ -74,7 +74,7 @@ function convert(
         }
         const nearest = nearestName(key, known);
         const expected = nearest === undefined && known.length > 0 ? `one of ${known.join(', ')}` : undefined;
-        return source.issue(at, `unknown name ${quoteSource(key)}`, { at: 'key', nearest, expected });
+        return source.issue(at, `unknown field ${quoteSource(key)}`, { at: 'key', nearest, expected });
       });
     }
     case 'invalid_type': {
@@ -82,8 +82,8 @@ function convert(
       const expected = TYPE_NAMES[issue.expected] ?? issue.expected;
       if (value === undefined) return [source.issue(path, `${name} is missing`, { at: 'key', expected })];
       const quotes = expected === 'text' && (typeof value === 'number' || typeof value === 'boolean');
-      const advice = quotes ? '; put it in quotes' : quotingAdvice(value, issue.expected);
-      return [source.issue(path, `${name} is ${describe(value)}${advice}`, { expected })];
+      const hint = quotes ? '; put it in quotes' : quotingHint(value, issue.expected);
+      return [source.issue(path, `${name} is ${describe(value)}${hint}`, { expected })];
     }
     case 'invalid_value': {
       const value = source.valueAt(path);
@@ -111,7 +111,7 @@ function convert(
       ];
     }
     case 'invalid_key':
-      return [source.issue(path, `${name} is not a name that can be used here`, { at: 'key' })];
+      return [source.issue(path, `${name} is not a valid name`, { at: 'key' })];
     default:
       return [source.issue(path, `${name} ${issue.message}`)];
   }
@@ -123,15 +123,15 @@ const TYPE_NAMES: Readonly<Record<string, string>> = {
   int: 'a whole number',
   boolean: 'true or false',
   array: 'a list',
-  object: 'names and values',
-  record: 'names and values',
+  object: 'a mapping',
+  record: 'a mapping',
 };
 const UNITS: Readonly<Record<string, string>> = { string: ' characters', array: ' entries' };
 
 const REMOVE_QUOTES = '; remove the quotes';
 
 /** Suggests a fix for a string where the schema expects a number or a boolean. */
-function quotingAdvice(value: unknown, expected: string): string {
+function quotingHint(value: unknown, expected: string): string {
   if (typeof value !== 'string') return '';
   if (expected === 'boolean') return /^(true|false)$/.test(value) ? REMOVE_QUOTES : '';
   if (expected !== 'number' && expected !== 'int') return '';
@@ -142,7 +142,7 @@ function quotingAdvice(value: unknown, expected: string): string {
 function describe(value: unknown): string {
   if (value === null) return 'empty';
   if (Array.isArray(value)) return 'a list';
-  if (typeof value === 'object') return 'a group of names and values';
+  if (typeof value === 'object') return 'a mapping';
   if (typeof value === 'string') return `the text ${quoteSource(value)}`;
   return `${typeof value === 'boolean' ? '' : 'the number '}${String(value)}`;
 }

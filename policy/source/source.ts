@@ -37,8 +37,8 @@ const DEFAULT_MAX_BYTES = 1024 * 1024;
 const MAX_YAML_DEPTH = 32;
 const MAX_ISSUES = 20;
 
-// C0 but tab, line feed and carriage return; DEL; C1; and what makes text read otherwise than it is written
-// (bidirectional overrides and isolates).
+// Control characters other than tab, line feed and carriage return, and characters that can make text display
+// differently from how it parses (bidirectional overrides and isolates).
 // biome-ignore lint/suspicious/noControlCharactersInRegex: refusing them is the point
 const FORBIDDEN = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069\ufeff]/;
 

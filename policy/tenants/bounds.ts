@@ -82,7 +82,10 @@ export function checkPlatformBounds(
     // Compare case-insensitively, because approver ids must differ by more than case.
     const tenant = tenants.find((one) => isIdOf(one, id.toLowerCase()));
     if (tenant !== undefined)
-      report.refuse(path, `${quoteSource(id)} is a name of the tenant \`${tenant.id}\`, for its file alone`);
+      report.refuse(
+        path,
+        `${quoteSource(id)} belongs to the tenant \`${tenant.id}\` and can be used only in its file`,
+      );
   }
   for (const [i, { publish }] of platform.keys.entries()) {
     const tenant = publish && tenants.find((one) => isPathOf(one, publish.as));
@@ -98,7 +101,10 @@ export function checkTenantBounds(file: TenantFileDocument, tenant: Tenant, repo
   for (const [i, { methods }] of file.lifecycle.entries()) {
     for (const [j, method] of methods.entries()) {
       if (!TENANT_METHODS.some((own) => own === method))
-        report.refuse(['lifecycle', i, 'methods', j], `${method} is the platform's, as is who agrees to it`);
+        report.refuse(
+          ['lifecycle', i, 'methods', j],
+          `${method} is reserved for the platform; a tenant cannot set its quorum`,
+        );
     }
   }
 }
@@ -108,7 +114,7 @@ function checkNames(file: TenantFileDocument, tenant: Tenant, report: Report): v
   for (const { id, path } of defined) {
     if (!isIdOf(tenant, id)) report.refuse(path, `${quoteSource(id)} must begin with \`${tenant.id}.\``);
     else if (id === ownersRole(tenant))
-      report.refuse(path, `\`${id}\` stands for the owners; choose another`);
+      report.refuse(path, `\`${id}\` is reserved for the owners' role; choose another id`);
   }
   const known = new Set(defined.map(({ list, id }) => `${list} ${id}`));
   for (const { id, list, path } of references(file)) {
@@ -120,7 +126,7 @@ function checkNames(file: TenantFileDocument, tenant: Tenant, report: Report): v
       report.refuse(
         ['keys', i, 'publish', 'as'],
         `${quoteSource(publish.as)} is not a path of this tenant`,
-        `${tenant.id}, or ${tenant.id}-- and more`,
+        `${tenant.id}, or a path that starts with ${tenant.id}--`,
       );
   }
 }
@@ -131,10 +137,14 @@ function checkKeys(file: TenantFileDocument, { prefix }: Tenant, report: Report)
     for (const [i, { keys }] of file[list].entries()) {
       // Without `keys`, a `lifecycle` rule covers every key, and a key use rule is for `random`, which belongs to no
       // tenant.
-      if (keys === undefined) report.refuse([list, i], "what a tenant's file says is about `keys`", expected);
+      if (keys === undefined) report.refuse([list, i], "`keys` is required in a tenant's file", expected);
       for (const [j, key] of (keys ?? []).entries()) {
         if (!isWithin(prefix, key))
-          report.refuse([list, i, 'keys', j], `${quoteSource(key)} reaches beyond \`${prefix}\``, expected);
+          report.refuse(
+            [list, i, 'keys', j],
+            `${quoteSource(key)} matches keys outside \`${prefix}\``,
+            expected,
+          );
       }
     }
   }
@@ -146,7 +156,7 @@ function checkIdentities(file: TenantFileDocument, tenant: Tenant, report: Repor
       if (!given.some((pattern) => patternCovers(pattern, own)))
         report.refuse(
           [...path, texts.indexOf(own.text)],
-          `${quoteSource(own.text)} is not among the ${what} that this tenant was given`,
+          `${quoteSource(own.text)} is not among the ${what} assigned to this tenant`,
           given.map(({ text }) => text).join(', ') || undefined,
         );
     }
@@ -184,7 +194,7 @@ export function checkPlatformQuorums(
       if (patterns.some((key) => guarded.some((other) => patternsOverlap(key, other))))
         report.refuse(
           ['lifecycle', i, 'methods'],
-          `the platform's \`${id}\` says who agrees to the steps of a rotation of these keys`,
+          `the platform's rule \`${id}\` already sets the quorum for rotation steps on these keys; remove \`Admin.RotateKey\``,
         );
     }
   }

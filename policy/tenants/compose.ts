@@ -66,7 +66,7 @@ export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxByte
   const report = new Report(source, false);
   const tenants = loadTenants(document.tenants, report);
   checkPlatformBounds(document, tenants, report);
-  checkFilesAreThere(tenants, files, report);
+  checkTenantFilesPresent(tenants, files, report);
   if (report.issues.length > 0) return { ok: false, issues: report.issues };
 
   const parts: Part[] = [{ source, document }];
@@ -115,19 +115,26 @@ function readTenantFile(
  * Requires exactly one file per tenant. Otherwise deploying only the platform's part by mistake would delete all
  * tenants' rules.
  */
-function checkFilesAreThere(tenants: readonly Tenant[], files: readonly TenantFile[], report: Report): void {
+function checkTenantFilesPresent(
+  tenants: readonly Tenant[],
+  files: readonly TenantFile[],
+  report: Report,
+): void {
   for (const [i, { id }] of tenants.entries()) {
     const count = files.filter(({ tenant }) => tenant === id).length;
     if (count !== 1)
       report.refuse(
         ['tenants', i, 'id'],
         `the tenant \`${id}\` has ${count === 0 ? 'no file' : `${count} files`} in this policy`,
-        `one line \`${markOf(id)}\` at the end, then its file, or nothing for a new tenant`,
+        `a line \`${markOf(id)}\` at the end, followed by the tenant's file, which may be empty`,
       );
   }
   for (const { tenant } of files) {
     if (!tenants.some(({ id }) => id === tenant))
-      report.refuse(['tenants'], `there is a file of ${quoteSource(tenant)}, and no such tenant`);
+      report.refuse(
+        ['tenants'],
+        `the policy has a file for ${quoteSource(tenant)}, which is not declared in \`tenants\``,
+      );
   }
 }
 

@@ -18,14 +18,14 @@ export function loadTenants(documents: readonly TenantDocument[], report: Report
       report.refuse(
         ['tenants', i, 'prefix'],
         `${quoteSource(prefix)} cannot be the prefix of a tenant`,
-        'a key name that is not the broker’s own, without wildcards and without a slash at its end',
+        'a key name outside `lastmile/`, without wildcards or a trailing slash',
       );
     const [owners, workloads, approvers] = [patterns('owners'), patterns('workloads'), patterns('approvers')];
     return { id, prefix, owners, workloads, approvers, limits };
   });
   for (const [i, { id, prefix }] of tenants.entries()) {
     for (const other of tenants.slice(0, i)) {
-      if (other.id === id) report.refuse(['tenants', i, 'id'], `the id \`${id}\` is used already`);
+      if (other.id === id) report.refuse(['tenants', i, 'id'], `the id \`${id}\` is already used`);
       else if (isWithin(prefix, other.prefix) || isWithin(other.prefix, prefix))
         report.refuse(['tenants', i, 'prefix'], `\`${id}\` and \`${other.id}\` would own the same keys`);
     }
@@ -60,7 +60,7 @@ export function checkIdentities(
   const operators = [...platform.operators, ...tenants.flatMap(({ owners }) => owners)];
   for (const [i, tenant] of tenants.entries()) {
     const others = tenants.filter((other) => other !== tenant);
-    const apart = (
+    const requireDisjoint = (
       field: 'owners' | 'workloads' | 'approvers',
       from: readonly Pattern[],
       why: string,
@@ -74,18 +74,18 @@ export function checkIdentities(
           );
       }
     };
-    apart(
+    requireDisjoint(
       'owners',
       [...platform.operators, ...others.flatMap(({ owners }) => owners)],
-      'an owner has no role, and no other tenant',
+      'an owner cannot hold a role or own another tenant',
     );
-    apart('workloads', operators, 'no identity may both use keys and operate or audit');
+    requireDisjoint('workloads', operators, 'no identity may both use keys and operate or audit');
     // Approvers cannot obtain credentials by attestation, and an approver's SPIFFE ID identifies one person across all
     // tenants.
-    apart(
+    requireDisjoint(
       'approvers',
       [...platform.workloads, ...others.flatMap(({ workloads, approvers }) => [...workloads, ...approvers])],
-      "a tenant could enrol somebody else's workload or approver",
+      "the tenant could enrol another team's workload or approver",
     );
   }
 }

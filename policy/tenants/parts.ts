@@ -60,7 +60,7 @@ export function withTenantFile(policy: Uint8Array, given: TenantFile, name?: str
   const [mark] = marksIn(bytes);
   if (mark !== undefined) {
     const line = new TextDecoder().decode(bytes.subarray(0, mark)).split(/\r\n?|\n/).length;
-    const message = `a tenant's file has no line that begins with \`${MARK.trimEnd()}\``;
+    const message = `a tenant's file must not contain a line that begins with \`${MARK.trimEnd()}\``;
     throw new PolicyError([{ file: name, line, column: 1, path: '', message }]);
   }
   const { platform, files } = splitPolicy(policy);
