@@ -1,10 +1,12 @@
 /** The `lastmile` command: every verb, and what a failed one prints and exits with. */
 
 import { Command, CommanderError } from 'commander';
+import { OPERATIONS } from '../../policy/operations.ts';
 import { EXIT } from '../common/errors/cli-error.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
+import { deniedAs } from './shared/denied-request.ts';
 import { onIgnoredOptions } from './shared/dropped.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
 import { VERBS } from './verbs.ts';
@@ -49,7 +51,8 @@ export async function buildProgram(
   if (context.warn !== undefined) onIgnoredOptions(program, context.warn);
   for (const { group, summaries, load } of VERBS) {
     program.commandsGroup(group);
-    if (verb === undefined || Object.hasOwn(summaries, verb)) (await load())(program, context);
+    if (verb === undefined || Object.hasOwn(summaries, verb))
+      (await load())(program, context, () => buildProgram(context));
     else for (const name of Object.keys(summaries)) program.command(name);
     for (const command of program.commands) command.summary(summaries[command.name()] ?? command.summary());
   }
@@ -66,6 +69,17 @@ function withoutHelpOfOthers(program: Command, argv: readonly string[]): readonl
     at = next;
   }
   return argv;
+}
+
+/** The commands that use a key are named after their operation, and take the key as their first argument. */
+function requestOf(command: Command | undefined): Parameters<typeof deniedAs>[0] {
+  const operation =
+    command?.parent?.parent === null ? OPERATIONS.find((name) => name === command.name()) : undefined;
+  return {
+    operation,
+    key: operation === 'random' ? undefined : command?.args[0],
+    algorithm: command?.getOptionValue('algorithm'),
+  };
 }
 
 /** Escapes the line breaks that a message quotes from the command line, which could pass for lines of our own. */
@@ -107,7 +121,13 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
   try {
     const verb = argv.find((word) => word !== 'help' && !word.startsWith('-')) ?? '';
     const program = await buildProgram({ ...context, warn, onConfirmation: confirmations.hear }, verb, argv);
-    await program.parseAsync([...withoutHelpOfOthers(program, argv)], { from: 'user' });
+    let invoked: Command | undefined;
+    program.hook('preAction', (_, command) => {
+      invoked = command;
+    });
+    await program
+      .parseAsync([...withoutHelpOfOthers(program, argv)], { from: 'user' })
+      .catch((error: unknown) => deniedAs(requestOf(invoked))(error));
     confirmations.requireAll();
     await end();
     return EXIT.ok;

@@ -11,7 +11,9 @@ interface Verbs {
   readonly group: string;
   /** The line in `lastmile --help` of every command that the module adds, by name. */
   readonly summaries: Readonly<Record<string, string>>;
-  readonly load: () => Promise<(program: Command, context: CliContext) => void>;
+  readonly load: () => Promise<
+    (program: Command, context: CliContext, wholeProgram: () => Promise<Command>) => void
+  >;
 }
 
 const under =
@@ -62,7 +64,7 @@ export const VERBS: readonly Verbs[] = [
     async () => (await import('./workload/identity.ts')).addAttest,
   ),
   workloads(
-    { identity: 'who you are to the broker' },
+    { identity: 'who you are to the broker', whoami: 'show your identity (same as identity show)' },
     async () => (await import('./workload/identity.ts')).addIdentity,
   ),
   operators({ status: 'how the broker is' }, async () => (await import('./operator/status.ts')).addStatus),
@@ -143,5 +145,9 @@ export const VERBS: readonly Verbs[] = [
   broker(
     { version: 'print the version and the commit' },
     async () => (await import('./local/version.ts')).addVersion,
+  ),
+  broker(
+    { completion: 'print a shell completion script' },
+    async () => (await import('./completion.ts')).addCompletion,
   ),
 ];

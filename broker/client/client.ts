@@ -71,13 +71,15 @@ export type Content =
   | { readonly message: Uint8Array | string; readonly digest?: never }
   | { readonly digest: Uint8Array; readonly message?: never };
 
-export type SignInput = KeyRef &
+type SignParameters = KeyRef &
   Content & {
     /** JOSE name: ES256, ES384, ES512, Ed25519 (or EdDSA), RS256/384/512, PS256/384/512, ML-DSA-44/65/87. */
-    readonly algorithm: string;
+    readonly algorithm?: string;
     /** ECDSA only: `raw` is r‖s (RFC 7518, section 3.4) and the default, `der` is RFC 3279, section 2.2.3. */
     readonly signatureFormat?: 'raw' | 'der';
   };
+
+export type SignInput = SignParameters & { readonly algorithm: string };
 
 export interface Signed {
   readonly signature: Uint8Array;
@@ -300,8 +302,20 @@ export class LastmileClient implements AsyncDisposable {
     return new LastmileClient(forSubject(this.#transport, source));
   }
 
-  async sign(input: SignInput, options: CallOptions = {}): Promise<Signed> {
-    return signed(await this.#transport.unary(SIGN, signRequest(input), options));
+  /** Signs a message or a digest. Without `algorithm`, an extra call looks up the key, which must have only one. */
+  async sign(input: SignParameters, options: CallOptions = {}): Promise<Signed> {
+    const request = signRequest(input);
+    request.algorithm ??= await this.#soleAlgorithm(input, options);
+    return signed(await this.#transport.unary(SIGN, request, options));
+  }
+
+  /** Not cached, because a rotation can change a key's algorithm. */
+  async #soleAlgorithm({ key, version = 0 }: KeyRef, options: CallOptions): Promise<string> {
+    const { algorithms } = await this.getPublicKey({ key, version, all: true }, options);
+    if (algorithms.length === 1) return algorithms[0]!;
+    throw invalidRequest(
+      `\`${key}\` has more than one algorithm: set \`algorithm\` to one of ${algorithms.join(', ')}`,
+    );
   }
 
   /** @param stream `maxInFlight`: requests with the broker at a time, default 256; further ones wait */
@@ -318,8 +332,12 @@ export class LastmileClient implements AsyncDisposable {
   }
 
   /** A signature that does not verify is `valid: false`, not an error. */
-  async verify(input: VerifyInput, options: CallOptions = {}): Promise<Verified> {
+  async verify(
+    input: SignParameters & Pick<VerifyInput, 'signature'>,
+    options: CallOptions = {},
+  ): Promise<Verified> {
     const request: VerifyRequest = { ...signRequest(input), signature: input.signature };
+    request.algorithm ??= await this.#soleAlgorithm(input, options);
     const { valid, version } = await this.#transport.unary(VERIFY, request, options);
     return { valid, version };
   }
@@ -505,7 +523,7 @@ export class LastmileClient implements AsyncDisposable {
   }
 }
 
-function signRequest(input: SignInput): SignRequest {
+function signRequest(input: SignParameters): SignRequest {
   const { key, version, algorithm, message, digest, signatureFormat } = checkedObject(input, 'input');
   if (!['raw', 'der'].includes(signatureFormat ?? 'raw'))
     throw invalidRequest("`signatureFormat` must be 'raw' or 'der'");

@@ -21,6 +21,6 @@ export function commandName(path: string): string {
 }
 
 /** A word of a command that a person copies: as a shell takes it for one, whatever a token has put into its serial. */
-function shellWord(text: string): string {
+export function shellWord(text: string): string {
   return /^[\w=.:/+@,-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -39,7 +39,7 @@ const KEY_USE = [
 const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
 
 /** How the control listener treats a method. */
-export interface ControlTraits {
+interface ControlTraits {
   /**
    * The effect on a cluster. A replicated change waits for the other brokers to confirm it. A broker with a stale replica
    * refuses every effect but `none` and `restrictive`, because the caller may since have been frozen or lost its role.

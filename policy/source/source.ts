@@ -29,7 +29,7 @@ interface Place {
 
 export type YamlPath = readonly (string | number)[];
 
-export type ParsedYaml =
+type ParsedYaml =
   | { readonly ok: true; readonly source: YamlSource }
   | { readonly ok: false; readonly issues: readonly SourceIssue[] };
 

@@ -68,7 +68,6 @@ const IMPORTERS: Record<string, string[]> = {
   // Other commands are plain clients of the API.
   'broker/server/': [
     'broker/main.ts',
-    'broker/cli/shared/context.ts',
     'broker/cli/operator/cluster.ts',
     ...['local', 'doctor', 'init', 'demo', 'backup'].map((name) => `broker/cli/${name}/`),
   ],

@@ -4,8 +4,6 @@ import { type Command, CommanderError } from 'commander';
 import { buildProgram } from '../../broker/cli/program.ts';
 
 function program(): Promise<Command> {
-  const none = (): Promise<never> =>
-    Promise.reject(new Error('a command that was only to be parsed was run'));
   const output = new PassThrough().resume();
   return buildProgram({
     stdout: output,
@@ -13,18 +11,6 @@ function program(): Promise<Command> {
     stdin: new PassThrough(),
     env: {},
     cwd: '/',
-    profileFindings: async () => ({ issues: [], warnings: [] }),
-    serve: none,
-    init: none,
-    initProduction: none,
-    addClient: none,
-    demo: none,
-    doctor: none,
-    acceptLog: none,
-    backups: none,
-    memberKey: none,
-    leaveCluster: none,
-    checkConfig: none,
   });
 }
 

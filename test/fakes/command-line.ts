@@ -2,6 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
+import { vi } from 'vitest';
+import { tasks } from '../../broker/cli/local/tasks.ts';
 import { runCli } from '../../broker/cli/program.ts';
 import type { CliContext } from '../../broker/cli/shared/context.ts';
 import type { DoctorReport } from '../../broker/cli/shared/doctor-report.ts';
@@ -93,13 +95,11 @@ export class CommandLine {
       stdin: Readable.from(options.stdin === undefined ? [] : [options.stdin]),
       env: options.env ?? {},
       cwd: this.cwd,
+    };
+    const fakes = {
       profileFindings: async () => ({ issues: [], warnings: [] }),
       serve: async (config) => void this.calls.push({ serve: config }),
       init: async (given) => void this.calls.push({ init: given }),
-      checkConfig: () => Promise.reject(new Error('not run here')),
-      memberKey: () => Promise.reject(new Error('not run here')),
-      leaveCluster: () => Promise.reject(new Error('not run here')),
-      backups: () => Promise.reject(new Error('not run here')),
       acceptLog: async (config, reason) => {
         this.calls.push({ acceptLog: config, reason });
         return { leafIndex: 7, finding: 'the log has 6 entries, 9 were signed', kept: '/kept' };
@@ -118,6 +118,7 @@ export class CommandLine {
         return this.doctorReport ?? Promise.reject(new Error('no report for `doctor` was prepared'));
       },
     };
+    for (const [name, fake] of Object.entries(fakes)) vi.spyOn(tasks, name).mockImplementation(fake);
     const code = await runCli(context, argv);
     const stdout = Buffer.concat(out);
     return { code, stdout, out: stdout.toString(), err: Buffer.concat(err).toString() };

@@ -1,12 +1,8 @@
 /** The `lastmile` command inside the test's own process, against a real instance: no process is started for each line. */
 
 import { Readable, Writable } from 'node:stream';
-import { checkConfig } from '../../broker/cli/local/check-config.ts';
 import { runCli } from '../../broker/cli/program.ts';
 import type { CliContext } from '../../broker/cli/shared/context.ts';
-import { memberKey } from '../../broker/server/cluster/member-key.ts';
-import { addClientTo } from '../../broker/server/dev/client-files.ts';
-import { profileFindingsOf } from '../../broker/server/policy/profile-check.ts';
 
 export interface Ended {
   readonly code: number;
@@ -28,26 +24,12 @@ async function run(
         done();
       },
     });
-  const none = (): Promise<never> => Promise.reject(new Error('not run here'));
   const context: CliContext = {
     stdout: into('out'),
     stderr: into('err'),
     stdin: Readable.from([Buffer.from(stdin)]),
     env: { PATH: process.env['PATH'], ...env },
     cwd,
-    profileFindings: async (bytes, file) => profileFindingsOf(bytes, file, Date.now()),
-    serve: none,
-    init: none,
-    initProduction: none,
-    addClient: addClientTo,
-    doctor: none,
-    acceptLog: none,
-    backups: async () => (await import('../../broker/server/backup/backups.ts')).BACKUPS,
-    memberKey,
-    leaveCluster: async (options) =>
-      (await import('../../broker/server/backup/leaving.ts')).leaveCluster(options),
-    checkConfig,
-    demo: none,
   };
   return { code: await runCli(context, argv), ...said };
 }

@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { BackupReport } from '../../server/backup/reports.ts';
 import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { tasks } from '../local/tasks.ts';
 import { atControl, type ConnectionFlags, jsonOption, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
@@ -50,7 +51,7 @@ export function addBackup(program: Command, context: CliContext): void {
           );
           return { file, leafIndex: log?.leafIndex ?? 0 };
         };
-        const report = await (await context.backups()).create({
+        const report = await tasks.createBackup({
           configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
           directory: resolve(context.cwd, directory),
           snapshot: flags.stopped === true ? undefined : snapshot,
@@ -73,7 +74,7 @@ export function addBackup(program: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile backup verify sunday.backup\n')
     .action(async (directory: string, flags: { readonly verifierKey: string[]; readonly json?: boolean }) => {
       const keys = await givenVerifierKeys(context, flags.verifierKey);
-      const report = await (await context.backups()).verify(resolve(context.cwd, directory), keys);
+      const report = await tasks.verifyBackup(resolve(context.cwd, directory), keys);
       const text = fields([
         ...rowsOf(directory, report),
         ['signed', SIGNED[report.signed]],

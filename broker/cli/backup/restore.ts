@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import type { RestoreReport } from '../../server/backup/reports.ts';
 import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { tasks } from '../local/tasks.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
@@ -53,7 +54,7 @@ export function addRestore(program: Command, context: CliContext): void {
       if (flags.keepLog === true)
         refuseGiven(asGiven, ['entries', 'log', 'state'], 'with --keep-log the log in its place tells all');
       const at = (path: string | undefined) => (path === undefined ? undefined : resolve(context.cwd, path));
-      const report = await (await context.backups()).restore({
+      const report = await tasks.restore({
         configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
         backup: resolve(context.cwd, backup),
         reason: flags.reason,

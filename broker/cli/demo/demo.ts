@@ -8,18 +8,18 @@ import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
 import { visible } from '../../../policy/names/visible.ts';
 import { GatewayError } from '../../api/gateway/parent/listening-sockets.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { createLog, type Log } from '../../common/telemetry/log.ts';
+import type { Log } from '../../common/telemetry/log.ts';
 import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT, hasInstance } from '../../server/dev/instance.ts';
 import { signalled } from '../../server/process/signalled.ts';
 import { type Service, startService } from '../../server/serve.ts';
-import type { DemoOptions } from '../shared/context.ts';
-import { makeDevelopmentInstance } from './development.ts';
+import { makeDevelopmentInstance, warningsOnly } from './development.ts';
 import { settlePorts } from './own-ports.ts';
 
-/** What the demonstration says of itself is enough; what goes wrong is told in full. */
-function warningsOnly(): Log {
-  const log = createLog();
-  return (level, message, fields) => level === 'info' || log(level, message, fields);
+interface DemoOptions {
+  /** Absolute. */
+  readonly directory: string;
+  /** Stop after the demonstration instead of serving on. */
+  readonly once: boolean;
 }
 
 /**
@@ -28,7 +28,11 @@ function warningsOnly(): Log {
  *
  * @throws CliError when a step of the demonstration did not hold
  */
-export async function demonstrate(options: DemoOptions, stdout: NodeJS.WritableStream): Promise<void> {
+export async function demonstrate(
+  options: DemoOptions,
+  stdout: NodeJS.WritableStream,
+  onResult?: (result: object) => void,
+): Promise<void> {
   const log = warningsOnly();
   const { directory } = options;
   const shown = visible(relative(process.cwd(), directory)) || '.';
@@ -56,6 +60,7 @@ export async function demonstrate(options: DemoOptions, stdout: NodeJS.WritableS
       );
       for (const warning of serving.warnings) stdout.write(`  note  ${warning}\n`);
       isRight = await showClient(directory, stdout, stopped);
+      onResult?.({ directory, serving: serving.addresses, passed: isRight });
       if (!isStopped) {
         stdout.write(isRight ? '\nEvery step held.\n' : '\nA step did not hold: see FAIL above.\n');
         if (!options.once && isRight) {

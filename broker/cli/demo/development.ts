@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { initialiseToken } from '../../../hsm-adapters/supervisor/token-init.ts';
-import type { Log } from '../../common/telemetry/log.ts';
+import { createLog, type Log } from '../../common/telemetry/log.ts';
 import { loadConfig } from '../../server/config/config.ts';
 import { DEMO_KEYS } from '../../server/dev/demo-identities.ts';
 import { createInstance, DEFAULT_UID_BASE } from '../../server/dev/instance.ts';
@@ -18,7 +18,10 @@ interface DevelopmentOptions {
 }
 
 /** `lastmile init`: files and certificates, two SoftHSM2 tokens, and the keys of the demonstration on both. */
-export async function makeDevelopmentInstance(options: DevelopmentOptions, log: Log): Promise<void> {
+export async function makeDevelopmentInstance(
+  options: DevelopmentOptions,
+  log: Log = warningsOnly(),
+): Promise<void> {
   const users = roleUsers({ uidBase: DEFAULT_UID_BASE });
   await createInstance({
     ...options,
@@ -43,11 +46,12 @@ async function createKeys(directory: string, log: Log): Promise<void> {
       modulusBits: 0,
       verify: 'always',
     });
-    for (const { key, purpose, algorithms } of DEMO_KEYS) {
+    for (const { key, purpose, algorithms, rawSigning } of DEMO_KEYS) {
       await core.administration.create({
         key,
         purpose,
         algorithms,
+        rawSigning,
         tokens: [],
         modulusBits: 0,
         verify: 'always',
@@ -66,4 +70,10 @@ async function createKeys(directory: string, log: Log): Promise<void> {
   } finally {
     await core.close();
   }
+}
+
+/** What the demonstration says of itself is enough; what goes wrong is told in full. */
+export function warningsOnly(): Log {
+  const log = createLog();
+  return (level, message, fields) => level === 'info' || log(level, message, fields);
 }

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { loadPolicy } from '../../../policy/load/load.ts';
 import { parseConfig } from '../../server/config/config.ts';
-import type { ProductionOptions } from '../shared/context.ts';
+import type { ProductionOptions } from './init-production.ts';
 import { makeProductionConfiguration } from './init-production.ts';
 
 let directory: string;

@@ -6,13 +6,40 @@ import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import { formatAddress, type ListenAddress, listenAddress } from '../../common/config/values.ts';
 import { parseConfig } from '../../server/config/config.ts';
 import { InitError } from '../../server/dev/init-error.ts';
-import type { ProductionOptions } from '../shared/context.ts';
 import { containerPlatform } from './container.ts';
 import { kubernetesPlatform, POD } from './kubernetes.ts';
 import type { Platform } from './platform.ts';
 import { writeProductionFiles } from './production.ts';
 import { type ProductionTexts, productionYaml } from './production-files.ts';
 import { systemdPlatform } from './systemd.ts';
+
+/** Paths are absolute. Undefined paths default to files beside lastmile.yaml. */
+export interface ProductionOptions {
+  /** The platform to write deployment files for, if any. */
+  readonly platform:
+    | { readonly name: 'systemd'; readonly metricsPort: number }
+    | { readonly name: 'container'; readonly metricsPort: number; readonly image: string }
+    | { readonly name: 'kubernetes'; readonly image: string; readonly hsms: readonly string[] }
+    | undefined;
+  readonly directory: string;
+  readonly administrator: string;
+  readonly brokerId: string | undefined;
+  readonly certificate: string | undefined;
+  readonly key: string | undefined;
+  readonly trustBundle: string | undefined;
+  /** IP address of the listener for workloads. */
+  readonly host: string;
+  readonly workloadsPort: number;
+  readonly controlPort: number;
+  /** The directory for the state and the audit log. */
+  readonly data: string;
+  readonly module: string;
+  readonly profile: string;
+  readonly label: string | undefined;
+  readonly serial: string | undefined;
+  readonly pinFile: string | undefined;
+  readonly environment: Readonly<Record<string, string>>;
+}
 
 /** The credential of deploy/systemd/lastmile.service. */
 const PIN_CREDENTIAL = 'token-a';

@@ -6,6 +6,7 @@ import { lastmileLine } from '../../common/command-hint.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, write } from '../shared/output.ts';
+import { tasks } from './tasks.ts';
 
 interface AddFlags {
   readonly instance: string;
@@ -33,7 +34,7 @@ export function addClientVerbs(program: Command, context: CliContext): void {
       '\nExamples:\n  lastmile client add shipping --spiffe-id spiffe://example.org/ns/shipping/sa/labels\n  lastmile client add erin --spiffe-id spiffe://example.org/human/erin\n',
     )
     .action(async (name: string, { instance, spiffeId, ...flags }: AddFlags) => {
-      const files = await context.addClient({ directory: resolve(context.cwd, instance), name, spiffeId });
+      const files = await tasks.addClient({ directory: resolve(context.cwd, instance), name, spiffeId });
       await write(
         context.stdout,
         flags.json === true

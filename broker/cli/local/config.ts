@@ -16,6 +16,7 @@ import {
 import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { tasks } from './tasks.ts';
 
 const MAX_CONFIG_BYTES = 1 << 20;
 
@@ -40,7 +41,7 @@ export function addConfig(program: Command, context: CliContext): void {
       ) => {
         if (given !== undefined) refuseGiven(asGiven, ['instance'], 'the file is named');
         const file = resolve(context.cwd, given ?? `${flags.instance}/lastmile.yaml`);
-        const { sha256, warnings } = await context.checkConfig(file);
+        const { sha256, warnings } = await tasks.checkConfig(file);
         const text = `${fields([
           ['valid', file],
           ['SHA-256', sha256],

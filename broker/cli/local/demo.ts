@@ -2,12 +2,15 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { instanceOption } from '../shared/connection.ts';
+import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { json } from '../shared/output.ts';
+import { tasks } from './tasks.ts';
 
 interface Flags {
   readonly instance: string;
   readonly once?: boolean;
+  readonly json?: boolean;
 }
 
 export function addDemo(program: Command, context: CliContext): void {
@@ -18,8 +21,12 @@ export function addDemo(program: Command, context: CliContext): void {
     )
     .addOption(instanceOption(context))
     .option('--once', 'stop after the demonstration; exit code 0 only if every step held')
+    .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile demo --once\n')
-    .action((flags: Flags) =>
-      context.demo({ directory: resolve(context.cwd, flags.instance), once: flags.once === true }),
-    );
+    .action((flags: Flags) => {
+      const options = { directory: resolve(context.cwd, flags.instance), once: flags.once === true };
+      if (flags.json !== true) return tasks.demo(options, context.stdout);
+      // The narration goes to standard error, so that standard output is one JSON document.
+      return tasks.demo(options, context.stderr, (result) => context.stdout.write(json(result)));
+    });
 }

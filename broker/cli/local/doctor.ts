@@ -7,6 +7,7 @@ import { collect, plainSeconds, positiveInteger } from '../input/arguments.ts';
 import type { CliContext } from '../shared/context.ts';
 import type { DoctorExamination, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { tasks } from './tasks.ts';
 
 interface Flags {
   readonly module?: string;
@@ -73,7 +74,7 @@ Examples:
       if ((flags.initialise === undefined) !== (flags.soPinFile === undefined))
         throw new CliError(EXIT.usage, '--initialise and --so-pin-file go together');
       const at = (path: string | undefined) => (path === undefined ? undefined : resolve(context.cwd, path));
-      const report = await context.doctor({
+      const report = await tasks.doctor({
         module: at(flags.module),
         profile: flags.profile,
         label: flags.label,

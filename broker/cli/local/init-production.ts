@@ -3,14 +3,17 @@
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { ProductionOptions } from '../init/init-production.ts';
 import { collect, port } from '../input/arguments.ts';
-import type { CliContext, ProductionOptions } from '../shared/context.ts';
+import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
-import { write } from '../shared/output.ts';
+import { json, write } from '../shared/output.ts';
 import { environmentOf } from './doctor.ts';
+import { tasks } from './tasks.ts';
 
 export interface ProductionFlags {
   readonly production?: boolean;
+  readonly json?: boolean;
   readonly for?: 'systemd' | 'container' | 'kubernetes';
   readonly image?: string;
   readonly hsm: readonly string[];
@@ -127,7 +130,7 @@ export async function initProduction(
   const at = (path: string): string => resolve(context.cwd, path);
   const maybeAt = (path: string | undefined): string | undefined =>
     path === undefined ? undefined : at(path);
-  const steps = await context.initProduction({
+  const steps = await tasks.initProduction({
     platform: platformOf(flags, asGiven),
     directory: at(given ?? PLACE),
     administrator,
@@ -146,5 +149,5 @@ export async function initProduction(
     pinFile: maybeAt(flags.pinFile),
     environment: environmentOf(flags.env),
   });
-  await write(context.stdout, steps);
+  await write(context.stdout, flags.json === true ? json({ directory: at(given ?? PLACE), steps }) : steps);
 }

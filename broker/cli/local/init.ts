@@ -2,16 +2,19 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { lastmileLine, shellWord } from '../../common/command-hint.ts';
 import { port } from '../input/arguments.ts';
-import { instanceOption } from '../shared/connection.ts';
+import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
+import { json, printable, write } from '../shared/output.ts';
 import {
   initProduction,
   type ProductionFlags,
   refuseProductionOptions,
   withProduction,
 } from './init-production.ts';
+import { tasks } from './tasks.ts';
 
 interface Flags extends ProductionFlags {
   readonly instance: string;
@@ -36,22 +39,36 @@ export function addInit(program: Command, context: CliContext): void {
       WORKLOADS_PORT,
     )
     .option('--control-port <n>', 'for operators and auditors, on the loopback', port, CONTROL_PORT)
+    .addOption(jsonOption())
     .addHelpText(
       'after',
       '\nExamples:\n  lastmile init --directory .lastmile\n  lastmile init --production --administrator spiffe://example.org/human/alice --module /opt/hsm/lib/libpkcs11.so --label payments --for systemd\n',
     )
-    .action((flags: Flags, asGiven: Command) => {
+    .action(async (flags: Flags, asGiven: Command) => {
       if (flags.directory !== undefined) refuseGiven(asGiven, ['instance'], '--directory says where');
       if (flags.production === true) {
         const isNamed = asGiven.getOptionValueSource('instance') === 'cli';
         return initProduction(context, asGiven, flags.directory ?? (isNamed ? flags.instance : undefined));
       }
       refuseProductionOptions(asGiven);
-      return context.init({
-        directory: resolve(context.cwd, flags.directory ?? flags.instance),
-        workloadsPort: flags.workloadsPort,
-        controlPort: flags.controlPort,
-      });
+      const given = flags.directory ?? flags.instance;
+      const directory = resolve(context.cwd, given);
+      await tasks.init({ directory, workloadsPort: flags.workloadsPort, controlPort: flags.controlPort });
+      const instance =
+        given === asGiven.options.find(({ long }) => long === '--instance')?.defaultValue
+          ? ''
+          : ` --instance ${shellWord(given)}`;
+      const next = [lastmileLine`serve` + instance, lastmileLine`keys mine --as payments` + instance];
+      const text = `Instance ready in ${printable(directory)}
+
+Next, start the broker. In a second terminal, list the keys of the example workload:
+${next
+  .map(
+    (line) => `  ${printable(line)}
+`,
+  )
+  .join('')}`;
+      await write(context.stdout, flags.json === true ? json({ directory, next }) : text);
     });
   withProduction(command);
 }

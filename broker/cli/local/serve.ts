@@ -2,9 +2,10 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { instanceOption } from '../shared/connection.ts';
+import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
+import { tasks } from './tasks.ts';
 
 interface Flags {
   readonly instance: string;
@@ -19,13 +20,15 @@ export function addServe(program: Command, context: CliContext): void {
     )
     .addOption(instanceOption(context))
     .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
+    .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile serve --config /etc/lastmile/lastmile.yaml\n')
     .action((flags: Flags, asGiven: Command) => {
       if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config says which');
-      return context.serve(
+      return tasks.serve(
         flags.config === undefined
           ? resolve(context.cwd, flags.instance, 'lastmile.yaml')
           : resolve(context.cwd, flags.config),
+        context.stdout,
       );
     });
 }

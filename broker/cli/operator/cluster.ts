@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { lastmile } from '../../common/command-hint.ts';
 import type { UsedUp } from '../../server/backup/reports.ts';
 import { collect } from '../input/arguments.ts';
+import { tasks } from '../local/tasks.ts';
 import {
   atControl,
   type ConnectionFlags,
@@ -47,7 +48,7 @@ function addKey(cluster: Command, context: CliContext): void {
     )
     .action(async (file: string, flags: { readonly origin: string; readonly json?: boolean }) => {
       const { origin } = flags;
-      const publicKey = await context.memberKey(resolve(context.cwd, file));
+      const publicKey = await tasks.memberKey(resolve(context.cwd, file));
       const line = `- { origin: ${JSON.stringify(origin)}, public_key: "${publicKey}" }\n`;
       await write(context.stdout, flags.json === true ? json({ origin, publicKey }) : line);
     });
@@ -128,7 +129,7 @@ function addLeave(cluster: Command, context: CliContext): void {
     .action(
       async (flags: Decision & { readonly instance: string; readonly config?: string }, asGiven: Command) => {
         if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config says which');
-        const left = await context.leaveCluster({
+        const left = await tasks.leaveCluster({
           configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
           reason: flags.reason,
           isNothingLost: flags.nothingLost === true,

@@ -14,6 +14,7 @@ import { collect, count } from '../input/arguments.ts';
 import { readTextFile, readWhole } from '../input/files.ts';
 import { absoluteTime } from '../input/moment.ts';
 import { policyOf } from '../input/policy-file.ts';
+import { tasks } from '../local/tasks.ts';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { refuseConnection } from '../shared/dropped.ts';
@@ -74,7 +75,7 @@ function addCheck(policy: Command, context: CliContext): void {
       const { issues, warnings, summary } =
         flags.online === true
           ? await checkOnline(context, flags, bytes, file)
-          : await checkOffline(context, bytes, file);
+          : await checkOffline(bytes, file);
       if (flags.json === true) {
         await write(context.stdout, json({ issues, warnings, summary: summary ?? null }));
       } else {
@@ -95,10 +96,10 @@ function addCheck(policy: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-async function checkOffline(context: CliContext, bytes: Buffer, file: string): Promise<PolicyCheck> {
+async function checkOffline(bytes: Buffer, file: string): Promise<PolicyCheck> {
   const check = checkPolicy(bytes, { file, now: Date.now() });
   if (check.issues.length > 0) return check;
-  const { issues, warnings } = await context.profileFindings(bytes, file);
+  const { issues, warnings } = await tasks.profileFindings(bytes, file, Date.now());
   return {
     issues,
     warnings: [...check.warnings, ...warnings],

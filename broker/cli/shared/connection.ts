@@ -12,6 +12,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { InputFileError } from '../../common/text/decode.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
 import type { CliContext } from './context.ts';
+import { isDenial, noteDenial } from './denied-request.ts';
 import { checkedProfile, identityOf, needed, type Profile } from './profile.ts';
 
 /** What every command that speaks to a broker takes. */
@@ -85,7 +86,12 @@ export async function asWorkload<T>(
     async () => {
       const options = connectOptions(context, flags, 'target');
       await using client = await connect({ ...options, ...more?.(options) });
-      return await use(client);
+      try {
+        return await use(client);
+      } catch (error) {
+        if (isDenial(error)) noteDenial(error, await callerOf(client));
+        throw error;
+      }
     },
   );
 }
@@ -97,6 +103,13 @@ export async function asWorkload<T>(
 export type Asker = 'workload' | 'operator' | 'operator-as-workload';
 
 const askers = new WeakMap<LastmileError, Asker>();
+
+/** A self-signed certificate has no SPIFFE ID, so the broker is asked for the attested one. */
+async function callerOf(client: LastmileClient): Promise<Parameters<typeof noteDenial>[1]> {
+  if (client.svid.spiffeId !== '') return { workload: client.svid.spiffeId };
+  const identity = await client.identity().catch(() => undefined);
+  return { workload: identity?.spiffeId, evidence: identity?.evidence[0]?.kind };
+}
 
 export function askerOf(error: LastmileError): Asker {
   return askers.get(error) ?? 'workload';

@@ -5,6 +5,7 @@ import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT, type ExitCode } from '../../common/errors/cli-error.ts';
 import { InputFileError } from '../../common/text/decode.ts';
 import { type Asker, askerOf } from './connection.ts';
+import { explainCommand } from './denied-request.ts';
 import { printable } from './output.ts';
 
 /** Everything that a failed command says, for people and as JSON. */
@@ -20,6 +21,8 @@ interface FailureReport {
   /** Under which the request can be made again, where the key may have been used. */
   readonly requestId?: string;
   readonly advice?: string;
+  /** The `policy explain` command for a denied key operation. */
+  readonly explain?: string | undefined;
 }
 
 const EXPLAIN = `${lastmile`attest --explain`} shows the claims that were sent`;
@@ -147,6 +150,7 @@ export function reportOf(error: unknown): FailureReport | undefined {
     ...(asker === 'operator' ? { isOperators: true as const } : {}),
     ...(approval === undefined ? {} : { approval }),
     ...(requestId === undefined ? {} : { requestId }),
+    explain: asker === 'workload' ? explainCommand(error) : undefined,
     advice:
       keyOf === 'log'
         ? `keys are used all the same, and no entry is missing: ${lastmile`status`} says what the key of the log lacks, and what to do`
@@ -198,5 +202,6 @@ export function formatReport(report: FailureReport): string {
   const done = report.performed === undefined ? undefined : DONE[report.performed];
   if (done !== undefined) lines.push(report.isOperators === true ? done.command : done.use);
   if (report.advice !== undefined) lines.push(`next: ${report.advice}`);
+  if (report.explain !== undefined) lines.push(`  ${report.explain}`);
   return lines.map((line) => `${printable(line, '\n')}\n`).join('');
 }

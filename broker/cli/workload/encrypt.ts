@@ -11,6 +11,7 @@ import { DATA_KEY_BYTES, sealEnvelope, wrappingAssociatedData } from '../input/e
 import { openInput, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { deniedAs } from '../shared/denied-request.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags, AskingFlags {
@@ -90,7 +91,9 @@ async function encryptTo(
     wrapped,
     version,
     log,
-  } = await askFor(context, flags, (options) => client.generateDataKey(input, options));
+  } = await askFor(context, flags, (options) => client.generateDataKey(input, options)).catch(
+    deniedAs({ operation: 'generate-data-key' }),
+  );
   try {
     const bytes = await writeOutput(context, flags.out, sealEnvelope(dataKey, wrapped, source));
     return { format: 'lastmile-envelope-v2', version, log, bytes };

@@ -54,15 +54,18 @@ export function addAttest(program: Command, context: CliContext): void {
 }
 
 export function addIdentity(program: Command, context: CliContext): void {
-  const command = program
-    .command('identity')
-    .description('who you are to the broker')
-    .command('show')
+  const identity = program.command('identity').description('who you are to the broker');
+  defineShow(identity.command('show'), context, 'identity show');
+  defineShow(program.command('whoami'), context, 'whoami');
+}
+
+function defineShow(command: Command, context: CliContext, path: string): void {
+  command
     .summary('what the broker sees of you, and which rules apply')
     .description(
       'Prints your SPIFFE ID, the evidence it rests on, the claims that rules see, and the allow rules that name you, each with what you lack for it.',
     )
-    .addHelpText('after', '\nExample:\n  lastmile identity show --as payments\n')
+    .addHelpText('after', `\nExample:\n  lastmile ${path} --as payments\n`)
     .action(async (flags: ConnectionFlags) => {
       const identity = await asWorkload(context, flags, (client) => client.identity(), proving);
       await write(

@@ -9,6 +9,7 @@ import { type Encoding, encodeResult, encodingOption } from '../input/encoding.t
 import { openInput, readWhole, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { deniedAs } from '../shared/denied-request.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
 
@@ -62,7 +63,9 @@ export function addMac(program: Command, context: CliContext): void {
           throw new CliError(EXIT.usage, 'nobody is asked to approve a verification');
         const mac = await readWhole(context, flags.verify, MAX_MAC_BYTES);
         const verified = await asWorkload(context, flags, (client) =>
-          askFor(context, flags, (options) => client.verifyMac({ ...input, mac }, options)),
+          askFor(context, flags, (options) => client.verifyMac({ ...input, mac }, options)).catch(
+            deniedAs({ operation: 'verify-mac' }),
+          ),
         );
         if (flags.json === true) await write(context.stdout, json({ key, ...verified }));
         if (!verified.valid)

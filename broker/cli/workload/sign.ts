@@ -9,6 +9,7 @@ import { type Encoding, encodeResult, encodingOption } from '../input/encoding.t
 import { openInput, writeOutput } from '../input/files.ts';
 import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { deniedAs } from '../shared/denied-request.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
 import { inTrace } from '../shared/tracing.ts';
@@ -55,7 +56,9 @@ export function addSign(program: Command, context: CliContext): void {
           ...content,
           signatureFormat: flags.der === true ? ('der' as const) : ('raw' as const),
         };
-        const signed = await askFor(context, flags, (options) => client.sign(input, options));
+        const signed = await askFor(context, flags, (options) => client.sign(input, options)).catch(
+          deniedAs({ algorithm }),
+        );
         if (flags.out !== undefined || flags.json !== true) {
           const bytes = encodeResult(context, signed.signature, flags.encoding, flags.out);
           await writeOutput(context, flags.out, [bytes]);

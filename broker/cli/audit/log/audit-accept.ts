@@ -2,6 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { tasks } from '../../local/tasks.ts';
 import { instanceOption } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { refuseGiven } from '../../shared/dropped.ts';
@@ -34,7 +35,7 @@ export function addAuditAccept(audit: Command, context: CliContext): void {
         flags.config === undefined
           ? resolve(context.cwd, flags.instance, 'lastmile.yaml')
           : resolve(context.cwd, flags.config);
-      const accepted = await context.acceptLog(config, flags.reason);
+      const accepted = await tasks.acceptLog(config, flags.reason);
       await write(
         context.stdout,
         flags.json === true
