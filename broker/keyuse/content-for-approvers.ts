@@ -1,4 +1,4 @@
-/** What people see of a request that they are to agree to: all of its content, in a form that cannot deceive them. */
+/** Prepares a request's content for approvers, who must see all of it in a form that cannot mislead them. */
 
 import type { ActContent } from '../approvals/request/act.ts';
 import { timelessFacts } from '../approvals/request/facts-for-approvers.ts';
@@ -9,14 +9,16 @@ import type { Content } from './request-form.ts';
 
 export type ContentForApprovers = Pick<Petition, 'content' | 'attachment'>;
 
-/** For what has no content that anybody could look at. */
+/** For operations that have no content to show. */
 export const nothingToShow = (): ContentForApprovers => NO_CONTENT;
 const NO_CONTENT: ContentForApprovers = { content: { kind: 'not-shown', sha256: '', bytes: 0 } };
 
-/** As JSON; above it, approvers get the content beside the act. */
+/** The size limit as JSON. Larger content is attached to the approval request instead of embedded. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 
-/** A message, as text where it is text that a person can read; of a digest there is nothing to show. */
+/**
+ * Shows a message as text if it is readable and small enough, and otherwise attaches it. A digest has nothing to show.
+ */
 export function contentForApprovers({ kind, bytes }: Content): ContentForApprovers {
   const sha256 = sha256Text(bytes);
   if (kind === 'digest') return { content: { kind: 'not-shown', sha256, bytes: bytes.length } };
@@ -28,7 +30,7 @@ export function contentForApprovers({ kind, bytes }: Content): ContentForApprove
   return { content: { kind: 'attached', sha256, bytes: bytes.length }, attachment: bytes };
 }
 
-/** What typed signing builds, but for the moment: a lifetime is there, and what it begins with is not. */
+/** Shows the content of a typed request without its timestamps. The lifetime is included but the start time is not. */
 export function factsForApprovers(type: string, content: object): ContentForApprovers {
   const text = canonicalize(timelessFacts(type, content));
   const sha256 = sha256Text(Buffer.from(text));
@@ -38,11 +40,14 @@ export function factsForApprovers(type: string, content: object): ContentForAppr
   return { content: { kind: 'attached', sha256, bytes: attachment.length }, attachment };
 }
 
-/** Undefined for bytes that are no UTF-8, or that a terminal or a page would show otherwise than they are. */
+/**
+ * Decodes UTF-8. Returns undefined if the bytes are invalid, or if a terminal or browser could display them
+ * misleadingly.
+ */
 export function readable(bytes: Uint8Array): string | undefined {
   try {
     const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
-    // Control and format characters (bidirectional overrides among them), but for line ends and tabs.
+    // Matches control and format characters, including bidirectional overrides, except line endings and tabs.
     return /[^\P{C}\n\r\t]/u.test(text) ? undefined : text;
   } catch (error) {
     if (error instanceof TypeError) return undefined;

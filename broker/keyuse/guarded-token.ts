@@ -1,4 +1,4 @@
-/** A token as an operation of key use has it for one attempt: checked before each frame, and paid for before the key runs. */
+/** Wraps a token so that operations cannot skip the reservation or the last-moment checks. */
 
 import {
   AdapterError,
@@ -12,11 +12,13 @@ import {
 import type { DigestedContent } from '../audit/entry/entry.ts';
 
 /**
- * Two promises are kept here rather than by whoever writes an operation: nothing that uses a key leaves before its costs
- * are reserved for exactly this content, and every frame that leaves is preceded, in the same turn of the event loop, by a
- * look at whether the use still stands.
+ * The token as an operation sees it during one attempt. It enforces two invariants, so that individual operations need
+ * not:
  *
- * Owned by the attempt that it is made for.
+ * - No key operation is sent until its reservation for exactly this content is durable.
+ * - The use is rechecked before every send, in the same turn of the event loop.
+ *
+ * Each attempt has its own instance.
  */
 export class GuardedToken {
   readonly #token: TokenAdapter;
@@ -26,14 +28,15 @@ export class GuardedToken {
   #content: DigestedContent | undefined;
   #contentSha256: (() => Uint8Array) | undefined;
   #isReserved = false;
-  /** Until it is durable; undefined where there was nothing to wait for. */
+  /** Resolves when the reservation is durable. Undefined if there was nothing to write. */
   #reservation: Promise<void> | undefined;
   #hasUsedKey = false;
 
   /**
-   * @param look throws what ends the attempt; hears whether a frame that uses the key has left already
-   * @param reserve makes what the content costs durable, at once or later; fails when it may not be used for that
-   * @param isForKey random bytes are not themselves what is asked for
+   * @param look rechecks the use and throws to end the attempt. Its argument is true if a key operation was already
+   * sent.
+   * @param reserve durably reserves the content, and throws or rejects if the content is not allowed
+   * @param isForKey false if the request is for random bytes and uses no key
    */
   constructor(
     token: TokenAdapter,
@@ -51,24 +54,25 @@ export class GuardedToken {
     return this.#token.info?.serial;
   }
 
-  /** What was built for this attempt, as its entry says it; undefined: what the request itself brought. */
+  /** The audit description of the content built in this attempt. Undefined if the caller supplied the content. */
   get content(): DigestedContent | undefined {
     return this.#content;
   }
 
-  /** Whether a frame that uses the key has left: from then on the attempt may have done what it was for. */
+  /** True once a key operation has been sent, after which the key may have been used. */
   get hasUsedKey(): boolean {
     return this.#hasUsedKey;
   }
 
-  /** @throws what ends the attempt, when the use no longer stands */
+  /** Rechecks the use, and throws if it may no longer proceed. */
   look(): void {
     this.#look(this.#hasUsedKey);
   }
 
   /**
-   * Names what the next frames use the key for: what that costs is durable before the first of them leaves. `built`: the
-   * content, where the broker made it just now.
+   * Declares the content of the next key operations. Its reservation is made durable before the first of them is sent.
+   *
+   * @param built describes the content, if the broker has just built it
    */
   reserve(contentSha256: () => Uint8Array, built?: DigestedContent): void {
     this.#content = built;
@@ -76,7 +80,10 @@ export class GuardedToken {
     this.#isReserved = false;
   }
 
-  /** @throws Error when what the attempt did was not paid for: a mistake in an operation, and no result of it counts */
+  /**
+   * @throws Error if the operation did not reserve its content. That is a bug in the operation, and its result is
+   * discarded.
+   */
   assertReserved(): void {
     if (!this.#isReserved) throw new Error('an operation used a token before its costs were reserved');
   }
@@ -99,8 +106,8 @@ export class GuardedToken {
   }
 
   /**
-   * May come before the content is known that costs are reserved for. Where a key is what is asked for, it uses none: what
-   * fails here has provably not done what the attempt is for.
+   * Returns random bytes. In a request for a key, this may run before the content is known and reserved. A failure
+   * before the key is used is then reported as `performed: no`.
    */
   async random(bytes: number, context: OperationContext): Promise<Uint8Array> {
     const reservation = this.#isForKey ? undefined : this.#reserved();
@@ -114,7 +121,7 @@ export class GuardedToken {
     }
   }
 
-  /** The look comes last: much can become of a use while its reservation is on the way. */
+  /** Rechecks after the reservation, because the use can become invalid while the reservation is being written. */
   #useKey<T>(leave: () => Promise<T>): Promise<T> {
     const reservation = this.#reserved();
     return reservation === undefined
@@ -128,7 +135,7 @@ export class GuardedToken {
     return leave();
   }
 
-  /** @throws Failure POLICY_DENIED; or rejects with it, or with BUSY */
+  /** Starts the reservation if needed. Throws or rejects with Failure POLICY_DENIED, or rejects with BUSY. */
   #reserved(): Promise<void> | undefined {
     if (!this.#isReserved && this.#contentSha256 !== undefined) {
       this.#reservation = this.#reserve(this.#contentSha256);

@@ -1,4 +1,4 @@
-/** Whether a key is for what is asked of it: its purpose, its state and its algorithms. Policy has allowed the use by then. */
+/** Checks that a key's purpose, state and algorithms suit a request that the policy has already allowed. */
 
 import { type Algorithm, parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { Decision } from '../../policy/decision.ts';
@@ -10,12 +10,12 @@ import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
 import type { Reason } from '../proto/reasons.ts';
 import { type Objecting, type Permitted, Refused, type Use } from './use.ts';
 
-/** What was made is still read with a key that makes nothing new. */
+/** Operations that only check existing output, and so still work with a version that may no longer produce any. */
 const READING = operationsReturning('verdict');
 
 type Step = Pick<Use, 'operation' | 'opened'>;
 
-/** Whether a ciphertext says which version is used. */
+/** True if the step decrypts, in which case the ciphertext selects the key version. */
 export function isOpening({ operation, opened }: Step): boolean {
   return operation === 'decrypt' || (operation === 're-encrypt' && opened === undefined);
 }
@@ -24,18 +24,18 @@ function isReading(step: Step): boolean {
   return READING.has(step.operation) || isOpening(step);
 }
 
-/** Whether the caller wants this version and no other for something new. Where that is sealed anew, it has named the one that was opened. */
+/** True if the caller pinned a version for new output. In `re-encrypt`, the named version is the one that decrypts. */
 export function isNamed(use: Use): boolean {
   return use.circumstances.version !== 0 && use.operation !== 're-encrypt' && !isReading(use);
 }
 
-/** Whether the state of a version lets it be used for this. */
+/** True if the version's state allows this step. */
 function isInUse({ state }: KeyVersion, step: Step): boolean {
   const { makes, reads } = STATE_USES[state];
   return isReading(step) ? reads : makes;
 }
 
-/** Whether purpose and state of a version let it do an operation. For a re-encryption: the half that seals. */
+/** True if the version's purpose and state allow the operation. For `re-encrypt`, checks the encrypting half. */
 export function isAbleTo(version: KeyVersion, operation: Operation): boolean {
   const step = { operation: operation === 're-encrypt' ? 'encrypt' : operation } as const;
   return version.purpose === PURPOSE_OF[operation] && isInUse(version, step) && !onlyDecrypts(version, step);
@@ -46,10 +46,11 @@ function onlyDecrypts({ decryptOnly }: KeyVersion, step: Step): boolean {
 }
 
 /**
- * What an operator has done to the version since its use was permitted. Whoever named none gets the one that has its place, when
- * they ask again; but a request that is for its first version stays with it.
+ * Returns an error if the version's state has changed since the use was permitted and now forbids it. A caller that
+ * named no version can retry and get the successor, unless its request is bound to the original version.
  *
- * @param stage `used`: the key has run, and what came out is only looked at; `released`: the result is only handed out again
+ * @param stage `before` the key is used; `used` while the broker checks the result; `released` when a cached result is
+ * returned
  */
 export function stateObjection(
   permitted: Permitted,
@@ -59,10 +60,10 @@ export function stateObjection(
   const { call, version } = permitted;
   if (version === undefined) return undefined;
   const now = catalog.find(version.name, version.version);
-  // Versions never change: what has changed is another object.
+  // Version objects are immutable, so any change produces a different object.
   if (now === version) return undefined;
   if (now !== undefined && (stage === 'before' ? isInUse(now, permitted) : STATE_USES[now.state].reads))
-    // What it opens from now on is marked as that of a key that somebody else may have.
+    // The version has just been marked compromised. Force a retry, so that the audit entry carries the mark.
     return stage === 'released' || isCompromised(now.state) === isCompromised(version.state)
       ? undefined
       : new Failure('BUSY', GIVEN_UP);
@@ -75,18 +76,21 @@ export function stateObjection(
 const GIVEN_UP = 'the key was given up a moment ago';
 const TAKING_OVER = 'another version of the key is taking the place of the one before';
 
-/** Whether the caller is told to ask again because versions are changing, and will need an active one when it does. */
+/**
+ * True if the error tells the caller to retry because versions are changing, and the retry will need an active version.
+ */
 export function needsSuccessor({ operation }: Step, { message }: Failure): boolean {
   return message === TAKING_OVER || (message === GIVEN_UP && operation !== 'decrypt');
 }
 
-/** Longer than it takes to put a version into use that is there. */
+/** An upper bound on the time to activate an existing version. */
 const TAKING_OVER_MS = 10_000;
 
 /**
- * For who names no version and cannot have the one in use. Another is in use, or about to be: it is there for who asks again.
+ * Returns the error for a request that names no version and cannot use the active one. It is BUSY, and so retryable, if
+ * a successor is active or about to be.
  *
- * @param state of the one that was in use, where there was one
+ * @param state the state of the previously active version, if any
  */
 export function noneInUse(
   key: string,
@@ -97,7 +101,7 @@ export function noneInUse(
   const isReplaced =
     catalog.isNextAwaited(key) ||
     versions.some((version) => version.state === 'active') ||
-    // One that is prepared may wait for days; one whose place has just become free does not.
+    // A pre-active version can wait for days, so expect its activation only if some version has just changed state.
     (versions.some((version) => version.state === 'pre-activation') &&
       versions.some(({ stateSince }) => Date.now() - Date.parse(stateSince) < TAKING_OVER_MS));
   if (isReplaced) return new Failure('BUSY', TAKING_OVER);
@@ -109,7 +113,10 @@ export function noneInUse(
 const unusable = (state: KeyState): Failure =>
   new Failure('KEY_UNUSABLE', `this version of the key is ${state}`);
 
-/** The algorithm of this use. Undefined where `object` goes on and none fits. @throws what `object` throws */
+/**
+ * Checks the version's state and purpose, and returns the algorithm to use. Passes each refusal to `onRefusal`, which
+ * normally throws. If it does not throw and no algorithm fits, returns undefined.
+ */
 export function fittingAlgorithm(
   use: Use,
   version: KeyVersion,
@@ -124,7 +131,7 @@ export function fittingAlgorithm(
   if (onlyDecrypts(version, use))
     refuse('KEY_UNUSABLE', 'the key only decrypts: how often it was used elsewhere is unknown');
   if (purpose !== PURPOSE_OF[operation]) return refuse('REQUEST_INVALID', `the key is for ${purpose}`);
-  // A ciphertext names its algorithm itself, and whether that is one of the key's is looked at when it is read.
+  // The ciphertext names its own algorithm, which is checked against the key when the ciphertext is parsed.
   if (isOpening(use)) return algorithms[0];
   const only = algorithms.length === 1 ? algorithms[0] : undefined;
   const jose = use.algorithm === '' ? only : parseAlgorithm(use.algorithm);

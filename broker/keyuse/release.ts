@@ -1,4 +1,7 @@
-/** What is kept of a use while its result can be asked for again. Tens of thousands are: those that were alike share most of it. */
+/**
+ * Keeps the data needed to authorise a retry of a cached response. Tens of thousands are cached, so similar uses share
+ * most of it.
+ */
 
 import type { Circumstances } from '../../policy/decision.ts';
 import type { Caller } from '../identity/caller.ts';
@@ -6,21 +9,21 @@ import type { Call } from './idempotency/call.ts';
 import type { Released } from './idempotency/request-use.ts';
 import type { Permitted } from './use.ts';
 
-/** A permitted use without its call, which would keep the whole request. */
+/** A permitted use without its `Call`, which would keep the whole request in memory. */
 type Grounds = Omit<Permitted, 'call'>;
 
-/** What differs from one use to the next. */
+/** The fields that differ between otherwise identical uses. */
 type Moment = Pick<Circumstances, 'now' | 'clockDoubtMs' | 'bytes'>;
 
 export type HandOut = (release: Release, caller: Caller, call: Call) => Promise<void>;
 
-/** About what the facts of a typed request keep. */
+/** The approximate memory that a typed request's facts occupy. */
 const TYPED_FACTS_BYTES = 2048;
 
 export class Release implements Released {
-  /** Its id. */
+  /** The request id. */
   readonly request: string | undefined;
-  /** Leaf index of the entry that tells of the use; undefined: it leaves none. */
+  /** The leaf index of the use's audit entry, or undefined if it has none. */
   readonly repeats: number | undefined;
   readonly #handOut: HandOut;
   readonly #grounds: Grounds;
@@ -48,7 +51,7 @@ export class Release implements Released {
     return this.#grounds.circumstances.typed === undefined ? 0 : TYPED_FACTS_BYTES;
   }
 
-  /** The use as it was permitted. */
+  /** The use as it was originally permitted. */
   get before(): Grounds {
     const moment: Moment = { now: this.#now, clockDoubtMs: this.#clockDoubtMs, bytes: this.#contentBytes };
     return { ...this.#grounds, circumstances: { ...this.#grounds.circumstances, ...moment } };
@@ -59,16 +62,16 @@ export class Release implements Released {
   }
 }
 
-/** Of one connection: its latest kinds of use. */
+/** How many distinct recent uses are remembered per connection. */
 const KEPT = 4;
 
 export class SharedGrounds {
   readonly #latest = new WeakMap<Caller, Grounds[]>();
 
-  /** Equal to `permitted` in every field but those of the `Moment`, which are an earlier use's. */
+  /** Returns a snapshot equal to `permitted`, except that its `PerUseFields` may come from an earlier use. */
   of(permitted: Permitted): Grounds {
     const { caller } = permitted;
-    // A caller that was made for one request does not come again.
+    // A caller object created for a single request is never seen again, so do not cache for it.
     const latest = caller.over === undefined ? this.#latest.getOrInsertComputed(caller, () => []) : [];
     const known = latest.find((grounds) => isAlike(grounds, permitted));
     if (known !== undefined) return known;
@@ -78,7 +81,7 @@ export class SharedGrounds {
   }
 }
 
-/** By whatever fields they have, so that none that is added one day can be forgotten here. */
+/** Compares all fields generically, so that a field added later cannot be missed. */
 function isAlike(grounds: Grounds, permitted: Permitted): boolean {
   return (
     isSame(grounds, permitted, (name) => name === 'call' || name === 'circumstances') &&

@@ -1,4 +1,7 @@
-/** What is wrong with the form of a request, in words for its caller; nothing here looks at keys, policy or tokens. */
+/**
+ * Validates request fields without consulting keys, policy or tokens. Each `*Problem` function returns a message for
+ * the caller, or undefined if the input is valid.
+ */
 
 import { parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { DigestedContent } from '../audit/entry/entry.ts';
@@ -28,7 +31,7 @@ export function messageProblem(message: Uint8Array, advice: string): string | un
   return undefined;
 }
 
-/** Of a signature over what its caller hands in, before any of that is looked at. */
+/** Checks that the algorithm can sign this kind of content, without reading the content. */
 export function signingProblem(kind: string, algorithm: string): string | undefined {
   const jose = parseAlgorithm(algorithm);
   if (jose === undefined || FACTS[jose].purpose !== 'sign')
@@ -63,9 +66,9 @@ export function contentProblem(
 }
 
 /**
- * For an object that makes the digest itself and permits nothing else (CKA_ALLOWED_MECHANISMS).
+ * Returns the message, for a token object that permits only hash-and-sign mechanisms (CKA_ALLOWED_MECHANISMS).
  *
- * @throws Failure REQUEST_INVALID when there is a digest alone
+ * @throws Failure REQUEST_INVALID if the caller sent a digest
  */
 export function wholeMessage({ kind, bytes }: Content): Uint8Array {
   if (kind === 'message') return bytes;
@@ -82,7 +85,10 @@ export function associatedDataProblem(bytes: Uint8Array): string | undefined {
   return undefined;
 }
 
-/** Messages and digests by SHA-256; a digest of another hash is not recorded as if it were one. */
+/**
+ * Describes content for the audit entry by its SHA-256. A digest from another hash is hashed again, so it cannot pass
+ * as a SHA-256.
+ */
 export function describeContent(
   content: Content,
   hash: string | undefined,
@@ -94,7 +100,7 @@ export function describeContent(
   return { kind, bytes: bytes.length, sha256: sha256Text(bytes) };
 }
 
-/** Of the algorithms that a verifier says it accepts. */
+/** Validates the list of algorithms that a verifier says it accepts. */
 export function acceptsProblem(accepts: readonly string[]): string | undefined {
   return accepts.length > 32 || !accepts.every((name) => /^[\w+-]{1,32}$/.test(name))
     ? 'accepts is a list of at most 32 algorithms, one name in each item'

@@ -1,23 +1,30 @@
 /**
- * The steps of every key use, in their one order. In one file because that order is the security property: it is to be
- * read in one piece, from top to bottom. An operation (`operations/`) says what it needs of a key and what a token
- * is to do for it; everything else is here.
+ * The request path that every key use follows. Each file in `operations/` supplies the parts specific to one operation
+ * and calls these steps in this order:
  *
- *     use → wellFormed → permit → consume → perform, with recheck before each frame → conclude, or failed
+ *     use         captures the caller, the operation and the time
+ *     wellFormed  validates the request and revalidates the caller
+ *     permit      evaluates the policy, then checks the key (`admit` does the same and handles retries)
+ *     consume     reserves limits and approvals (called by `perform`)
+ *     perform     runs the operation on a token, calling `recheck` before each send, and checks the result
+ *     conclude    writes the audit entry (`failed` or `refuse` writes it for an error)
  *
- * Policy comes before the key. A caller without a rule hears the same of a key that exists and of one that does not, and
- * nothing of the catalog is looked at for it that could tell the two apart.
+ * The order is a security property. It maintains four invariants:
  *
- * Consumption comes before the token. Counted after the use, a limit of one would let through as many requests as are
- * under way at once; and a broker that dies in between would forget a use. What did not happen is given back, what may
- * have happened is not.
+ * 1. Policy comes before key lookup. A caller without a rule gets the same error whether or not the key exists, and the
+ * broker makes no catalog lookup for it that could reveal the difference.
  *
- * Everything is looked at again after each wait, for people, for a place at a token or for its answer: meanwhile a
- * certificate expires, an identity is frozen, another policy comes into force. `recheck` and the frame that leaves for the
- * token are one turn of the event loop (`GuardedToken`), so that nothing comes between them.
+ * 2. Reservation comes before the token call. If uses were counted afterwards, concurrent requests could all pass a
+ * limit of one, and a crash could lose a use. A reservation is released only if the operation provably did not run.
  *
- * The entry comes before the release. A broker that dies after a token has answered has released nothing, or has an entry
- * that tells of it: nobody has a result of which the log knows nothing.
+ * 3. The checks run again after every wait. While a request waits for approvers, a session or a token's response, its
+ * certificate can expire, a freeze can start or the policy can change. `GuardedToken` calls `recheck` and sends the
+ * operation in the same turn of the event loop, so nothing can happen between the two.
+ *
+ * 4. The audit entry is durable before the result is returned. Even after a crash, no caller holds a token's result
+ * that the audit log lacks.
+ *
+ * See docs/concepts/request-lifecycle.md.
  */
 
 import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
@@ -67,7 +74,7 @@ import {
 } from './use.ts';
 import { attempt, DENIALS, entryOf, performedOf, seen, subjectOf, withHistory } from './use-entry.ts';
 
-/** They name no key: what they tell is of all that the caller may use. */
+/** Operations that take no key name, because they cover every key that the caller may use. */
 const ABOUT_ALL: ReadonlySet<string | undefined> = new Set(['list-keys', 'watch-keys']);
 
 export interface StepsOptions {
@@ -78,15 +85,15 @@ export interface StepsOptions {
   readonly keys: TokenKeys;
   readonly pool: TokenPool;
   readonly freezes: Freezes;
-  /** Undefined: this broker is alone. */
+  /** Tracks the staleness of the local replica. Undefined on a standalone broker. */
   readonly freshness?: Freshness | undefined;
   readonly audit: AuditLog;
   readonly sinks?: { readonly isStoppingKeyUse: boolean };
   readonly consumption: Consumption;
   readonly consumers: KeyConsumers;
-  /** Wall-clock time by the broker's own idea of it, and how far that may be wrong; milliseconds. */
+  /** The broker's wall-clock time and its uncertainty, both in milliseconds. */
   readonly clock: { now(): number; doubtMs(): number };
-  /** Leaf index of the software generation in force. */
+  /** Returns the leaf index of the current runtime manifest. */
   readonly generation: () => number;
   readonly log: Log;
 }
@@ -105,7 +112,7 @@ export class Steps {
     this.#successors = new SuccessorWait(options.catalog);
   }
 
-  /** Runs one request; a refusal is on record before the caller hears of it. */
+  /** Runs one request. If it throws `Refused`, audits the refusal before rejecting with the error for the caller. */
   recorded<T>(run: () => Promise<T>): Promise<T> {
     return run().catch(this.#onRecord);
   }
@@ -114,7 +121,9 @@ export class Steps {
     throw error instanceof Refused ? await this.refuse(error) : error;
   };
 
-  /** Puts a refusal on record; what the caller is told then. */
+  /**
+   * Audits a refusal and returns the error for the caller, which is an audit failure if the entry cannot be written.
+   */
   async refuse({ use, failure, decision, notes }: Refused): Promise<Failure> {
     const { audit, generation, policy } = this.#options;
     use.call.trace?.enter('entry');
@@ -134,7 +143,10 @@ export class Steps {
     return this.#successors.whenDue(use, failure);
   }
 
-  /** Who asks for what, and the moment at which it is decided. */
+  /**
+   * Creates the `Use` for a request. It captures the caller, the operation and the time at which the policy is
+   * evaluated.
+   */
   use(caller: Caller, call: Call, intent: Intent): Use {
     const { operation, request, content, bytes, typed, recordedAs, stands, expiresAt } = intent;
     const { clock } = this.#options;
@@ -165,7 +177,14 @@ export class Steps {
     };
   }
 
-  /** The request's form, the caller's identity, the view and the log. @throws Refused; Failure when the log cannot be written */
+  /**
+   * Validates the request, revalidates the caller, and checks that the local replica is fresh and the audit log is
+   * writable.
+   *
+   * @param problem the operation's own validation, which returns an error message or undefined
+   * @param object receives each refusal. The default throws it; a dry run collects it and continues.
+   * @throws Refused, or Failure if the audit log cannot be written
+   */
   wellFormed(use: Use, problem: () => string | undefined, object: Objecting = endWith): void {
     const text =
       use.key === '' && use.operation !== 'random' && !ABOUT_ALL.has(use.recordedAs)
@@ -181,7 +200,9 @@ export class Steps {
     if (failure !== undefined) throw auditFailure(failure, 'no');
   }
 
-  /** Policy on identity, operation and name. @throws Refused */
+  /**
+   * Evaluates the policy for the caller, the operation and the key name, without looking up the key. @throws Refused
+   */
   decide(use: Use, object: Objecting = endWith): Decision {
     const decision = this.#ask(use, use.circumstances, this.viewAgeMs);
     if (decision.effect === 'deny') {
@@ -198,8 +219,11 @@ export class Steps {
   }
 
   /**
-   * Policy, and only then what depends on the key. `wanted`: a version, 0 the active one. Undefined where `object` goes on
-   * and nothing is left to look at. @throws Refused
+   * Evaluates the policy, and only then looks up the key and checks that it can serve the request.
+   *
+   * @param wanted the key version, or 0 for the active one
+   * @returns undefined only if `object` does not throw and no usable version or algorithm is left to check
+   * @throws Refused
    */
   permit(use: Use, wanted: number): KeyPermitted;
   permit(use: Use, wanted: number, object: Objecting): KeyPermitted | undefined;
@@ -227,18 +251,20 @@ export class Steps {
     if (jose === undefined) return undefined;
     const algorithm = isOpening(use) ? use.algorithm : jose;
     const permitted = { ...use, algorithm, decision, version, jose };
-    // Bare bytes could be anything: a token for somebody else, a certificate for a competitor.
+    // Raw bytes could encode anything, such as a JWT or a certificate that the typed-signing rules would deny.
     if (operation === 'sign' && !this.#takesRaw(permitted))
       object(new Refused(use, denied(), decision, {}, RAW_REFUSED));
-    // A signature is verified without a token.
+    // Signature verification uses no token, so region restrictions do not apply.
     const outOfReach = operation === 'verify' ? undefined : this.#reach.objection(version, decision);
     if (outOfReach !== undefined) object(new Refused(use, outOfReach, decision));
     return permitted;
   }
 
   /**
-   * The same for a request that may have been made before, and is for the version of an earlier try then. What is durable of it is
-   * looked up where its use takes something. @throws Refused
+   * Like `permit`, for a request that may be a retry. If an earlier try bound the request to a key version, permits
+   * that version. Reads the stored idempotency record only if the decision has something to reserve or observe.
+   *
+   * @throws Refused
    */
   admit(use: Use, wanted: number): KeyPermitted | Promise<KeyPermitted> {
     const { request } = use.call;
@@ -250,7 +276,7 @@ export class Steps {
     );
   }
 
-  /** What is known of earlier tries. @throws Refused */
+  /** Loads the stored state of the request's earlier tries. @throws Refused */
   async lookUp(request: RequestUse, permitted: KeyPermitted): Promise<void> {
     try {
       await request.lookUp();
@@ -260,8 +286,8 @@ export class Steps {
   }
 
   /**
-   * A caller that names no algorithm means the key's only one, and policy is asked about that. The catalog is looked
-   * at only for callers who may know that the key exists.
+   * If the request names no algorithm and the key has exactly one, returns the use with that algorithm, so that the
+   * policy can match on it. Reads the catalog only if the caller has a rule for the key and so may know that it exists.
    */
   withOnlyAlgorithm(use: Use, wanted: number): Use {
     const { catalog, policy } = this.#options;
@@ -272,7 +298,10 @@ export class Steps {
     return algorithms?.length === 1 ? { ...use, algorithm: algorithms[0]! } : use;
   }
 
-  /** A key that a rule of typed signing names signs only what was understood, but where its catalog entry says so. */
+  /**
+   * True if the key may sign raw bytes. A key named in a typed-signing rule may not, unless its catalog entry allows
+   * it.
+   */
   #takesRaw({ key, version }: Permitted): boolean {
     return this.#options.policy().takesRawSigning(key) || version?.rawSigning === true;
   }
@@ -293,7 +322,11 @@ export class Steps {
     });
   }
 
-  /** Of a request that is denied: what would allow it but for `freshness`. Another broker may, so it is no denial to its caller. */
+  /**
+   * Re-evaluates a denied request, ignoring the rules' `freshness`, and returns the decision if it then allows. The
+   * caller gets a stale-replica error instead of a denial in that case, because another broker may be able to serve the
+   * request.
+   */
   #ifFresh(use: Use, circumstances: Circumstances): Decision | undefined {
     if (this.#options.freshness === undefined) return undefined;
     const decision = this.#ask(use, circumstances);
@@ -304,7 +337,10 @@ export class Steps {
     return this.#options.freshness?.ageMs();
   }
 
-  /** Whether the view has grown too old for the grace, or for a rule that the use rests on. */
+  /**
+   * True if the local replica is staler than the grace period, or than the `freshness` of a rule that the use depends
+   * on.
+   */
   #isStale(permitted: Permitted, consumed: Consumed): boolean {
     const { freshness, policy } = this.#options;
     if (freshness === undefined) return false;
@@ -320,8 +356,11 @@ export class Steps {
   }
 
   /**
-   * Takes what the decision costs: limits, guards, approvals. Of a plain rule that is nothing, at once and without a
-   * promise. `shown`: what people would agree to. @throws Refused
+   * Reserves the limits and approvals that the decision requires. Guards are reserved later, by `GuardedToken`, once
+   * the content is known. Returns synchronously if the decision requires nothing.
+   *
+   * @param shown returns the content to show to approvers
+   * @throws Refused
    */
   consume(
     permitted: Permitted,
@@ -375,8 +414,12 @@ export class Steps {
   }
 
   /**
-   * Whether a permitted use still stands: deadline, log, identity, freezes, the view, the key's state, windows and approval, and policy. Under a
-   * policy that has changed meanwhile, its decision. To be called after every wait. `stage`: see `stateObjection`.
+   * Checks that a permitted use may still proceed. Call it after every wait. It covers cancellation, the deadline, the
+   * audit log, the caller, freezes, replica staleness, the key's state, time windows, the approval and the policy.
+   *
+   * @param stage see `stateObjection`
+   * @returns a Failure if the use must stop, the new Decision if the policy has changed and still allows it, or else
+   * undefined
    */
   recheck(
     permitted: Permitted,
@@ -414,12 +457,13 @@ export class Steps {
   }
 
   /**
-   * Consumption, a token and the proof of its result: at most two attempts, on different tokens where there are. Every
-   * attempt goes into the entry.
+   * Calls `consume`, runs the operation on a token and checks the result. Makes at most two attempts, on different
+   * tokens if possible. The audit entry lists every attempt.
    *
-   * @param input what the entry says of the content; what is built for a token is named by `GuardedToken.reserve`
-   * @param findingIn what is wrong with a result: it is withheld, and its token leaves service
-   * @throws Refused when the use cannot be paid; Failure, on record
+   * @param input describes the content for the audit entry. Content built per token is passed to `GuardedToken.reserve`
+   * instead.
+   * @param findingIn describes a wrong result. Such a result is withheld and its token is quarantined.
+   * @throws Refused if the reservation fails; Failure, already audited, for later errors
    */
   perform<T>(
     permitted: Permitted,
@@ -431,7 +475,7 @@ export class Steps {
     const { request } = permitted.call;
     if (request !== undefined) request.version = permitted.version?.version;
     const begin = (consumed: Consumed): Promise<Performed<T>> => {
-      // Of a request that is made again: what no entry tells yet of its earlier tries comes first.
+      // On a retry, the entry first lists the earlier attempts that have not been audited yet.
       const attempts = request?.earlier?.attempts ?? [];
       return this.#try({ permitted, consumed, attempts, input }, run, findingIn, shown);
     };
@@ -440,10 +484,11 @@ export class Steps {
   }
 
   /**
-   * Another version of the key seals what was opened before: one use, paid once, with one entry that tells of both.
+   * Runs the second half of a re-encryption: encrypts the decrypted data under the active version. The two halves are
+   * one use, with one reservation and one audit entry.
    *
-   * @param sealing throws Refused when there is no way on
-   * @throws Failure, on record
+   * @param sealing permits the encrypting half, or throws Refused
+   * @throws Failure, already audited
    */
   async sealAnew<T>(
     opened: Work,
@@ -461,7 +506,10 @@ export class Steps {
     return this.#try({ ...opened, permitted: next }, run(next), findingIn, nothingToShow);
   }
 
-  /** The use that seals what this one opens, under the version that is active now. @throws Refused */
+  /**
+   * Derives the encrypting half of a re-encryption from the decrypting half, using the currently active version.
+   * @throws Refused
+   */
   toSeal(opening: KeyPermitted): KeyPermitted {
     const { catalog } = this.#options;
     const { key, decision } = opening;
@@ -487,10 +535,10 @@ export class Steps {
     const { trace } = permitted.call;
     let except: TokenAdapter | undefined;
     for (let tries = 1; ; tries++) {
-      /** Its place at the token is given back as soon as the token has answered. */
+      /** The slot on the token. It is released as soon as the token responds. */
       let binding: Binding | undefined;
       let guarded: GuardedToken | undefined;
-      /** Undefined until the attempt has begun. */
+      /** Undefined until the attempt starts. */
       let token: TokenAdapter | undefined;
       let started = performance.now();
       try {
@@ -505,7 +553,7 @@ export class Steps {
         binding = choice instanceof Promise ? await choice : choice;
         started = performance.now();
         guarded = this.#guarded(binding.token, permitted, consumed);
-        // Much can become of a use while it waits: nothing is built or counted for one that no longer stands.
+        // The use may have become invalid in the queue. Check before the operation builds or counts anything.
         if (choice instanceof Promise) guarded.look();
         token = binding.token;
         trace?.enter('token', token.name);
@@ -527,8 +575,8 @@ export class Steps {
       } catch (error) {
         content = guarded?.content ?? content;
         if (error instanceof AnotherDecision) {
-          // Another policy came into force: it counts what it allows, and is what the entry names. The place is given
-          // back first: paying may mean waiting for people, and much can become of a token meanwhile.
+          // The policy changed. Reserve again under the new one, which the audit entry must also cite. Release the
+          // token slot first: reserving may mean waiting for approvers, and the token's state can change meanwhile.
           pool.release(binding!, new Failure('BUSY', 'not started'));
           await consumed.settle(performedOf(attempts));
           const anew = { ...permitted, decision: error.decision };
@@ -537,7 +585,8 @@ export class Steps {
             consumed = again instanceof Promise ? await again : again;
             permitted = anew;
           } catch (refused) {
-            // An attempt under the policy before may have used the key: that is no refusal like any other.
+            // An attempt under the old policy may have used the key, so audit this as a failed use and not as a plain
+            // refusal.
             if (attempts.length === 0 || !(refused instanceof Refused)) throw refused;
             const work = { permitted, consumed, attempts, input: content };
             throw await this.failed(work, withHistory(refused.failure, attempts));
@@ -549,7 +598,8 @@ export class Steps {
         trace?.leave(toFailure(error instanceof Refused ? error.failure : error).reason);
         const work = { permitted, consumed, attempts, input: content };
         if (token === undefined || error instanceof Failure || error instanceof Refused) {
-          // Whatever stopped it, the key ran: its result is withheld, and nothing that it cost is given back.
+          // The key was used before the error. Record the attempt, so that the reservation is kept although the result
+          // is withheld.
           if (guarded?.hasUsedKey === true && attempts.at(-1)?.outcome !== 'mismatch')
             attempts.push(attempt(token!, 'ok', started));
           const failure = error instanceof Refused ? error.failure : toFailure(error);
@@ -570,15 +620,15 @@ export class Steps {
     }
   }
 
-  /** The token of one attempt: whatever leaves for it is looked at again first, and paid for. */
+  /** Wraps the token for one attempt, so that each operation sent to it is reserved and rechecked first. */
   #guarded(token: TokenAdapter, permitted: Permitted, consumed: Consumed): GuardedToken {
     return new GuardedToken(
       token,
       (hasUsedKey) => {
         const change = this.recheck(permitted, consumed, hasUsedKey ? 'used' : 'before');
         if (change instanceof Failure) throw change;
-        // Once the key has run, what is left to do is the broker's own: to check what came out, or to seal what was opened.
-        // That another policy allows the use is all it needs.
+        // After the key has been used, only the broker's own work remains: checking the result, or the second half of a
+        // re-encryption. For that it is enough that the new policy allows the use, and nothing is reserved again.
         if (change !== undefined && !hasUsedKey && permitted.opened === undefined)
           throw new AnotherDecision(change);
         if (!hasUsedKey && permitted.opened === undefined && this.#options.sinks?.isStoppingKeyUse === true)
@@ -595,7 +645,12 @@ export class Steps {
     );
   }
 
-  /** The entry of a result, durable when this resolves to its leaf index: only then may it be released. @throws Failure */
+  /**
+   * Audits a successful use and resolves to the entry's leaf index once it is durable. Do not return the result before
+   * then.
+   *
+   * @throws Failure if the entry cannot be written
+   */
   async conclude(
     work: Work,
     output: DigestedContent | undefined,
@@ -611,8 +666,8 @@ export class Steps {
       const draft = entryOf(work, generation(), 'yes');
       draft.output = output;
       draft.detail = detail;
-      // While others wait for a token, none stands idle for this answer, and more entries are about to come: one write
-      // serves them all, and one wake-up of the gateway and of their callers.
+      // If requests are queued, the tokens are busy and more entries will follow. A short delay then lets them share
+      // one disk write and one wake-up of the gateway and the callers.
       const { leafIndex } = await audit.append(draft, pool.waiting > 0 ? permitted.call.slackMs : 0);
       permitted.call.trace?.recorded(leafIndex);
       consumption.recorded(leafIndex, draft);
@@ -628,7 +683,10 @@ export class Steps {
     }
   }
 
-  /** Whoever replaces the key is told who uses it. In memory: nothing is waited for. */
+  /**
+   * Records the caller as a consumer of the key version, for use during rotation. Updates memory only and does not
+   * wait.
+   */
   used(permitted: Permitted): void {
     const { caller, key, version } = permitted;
     if (version === undefined) return;
@@ -636,7 +694,9 @@ export class Steps {
     this.#options.consumers.used(id, caller, key, version.version, isNamed(permitted));
   }
 
-  /** The entry of a permitted use that did not end well; then what the caller is told. */
+  /**
+   * Settles the reservation of a permitted use that failed, audits the failure and returns the error for the caller.
+   */
   async failed(work: Work, failure: Failure): Promise<Failure> {
     const { performed, reason } = failure;
     const { consumed, permitted, attempts } = work;
@@ -646,7 +706,8 @@ export class Steps {
     await consumed.settle(performed);
     const draft = { ...entryOf(work, generation(), performed), reason };
     try {
-      // What never reached a token is a refusal like any other: a flood of them is counted, not written out.
+      // A request that never reached a token is audited as a refusal, so a flood of them is counted instead of written
+      // one by one.
       if (attempts.length === 0 && performed === 'no') {
         await audit.appendRefusal({ ...draft, decision: DENIALS.has(reason) ? 'deny' : 'allow' });
         trace?.recorded();
@@ -665,7 +726,10 @@ export class Steps {
     return this.#successors.whenDue(permitted, failure);
   }
 
-  /** For the same request, made again. `leafIndex`: undefined for what leaves no entry. */
+  /**
+   * Returns the handle that authorises and audits retries of this result. `leafIndex` is undefined if the use has no
+   * audit entry.
+   */
   released(permitted: Permitted, leafIndex: number | undefined): Released {
     const { request } = permitted.call;
     const repeats = leafIndex === undefined ? undefined : (request?.earlier?.leafIndex ?? leafIndex);
@@ -679,11 +743,12 @@ export class Steps {
   }
 
   /**
-   * The same SPIFFE ID can come back with other evidence, or without a proof. It gets an earlier result only if every rule that
-   * holds for the first caller holds for it too: it is not known here which of them was paid for.
+   * Denies a retry whose identity is weaker than the original's: the same SPIFFE ID can return with different evidence
+   * or without a proof. Every rule that matched the original must match the retry, because the rule that was charged is
+   * not known here.
    */
   #lesserIdentity(first: Omit<Use, 'call'>, again: Use): Failure | undefined {
-    // Whatever the rules ask for: the gateway has seen the request, and could repeat it without its proof.
+    // This applies whatever the rules require: the gateway has seen the request and could replay it without its proof.
     if (first.caller.seal !== undefined && again.caller.seal === undefined)
       return denied({ missing: ['a result that was sealed is repeated only sealed'], lacksProof: true });
     const [before, now] = [first, again].map((use) => this.#ask(use, use.circumstances)) as [
@@ -697,8 +762,10 @@ export class Steps {
   }
 
   /**
-   * A result that was released before is handed out once more, to the same workload: as long as it may ask for it, and on
-   * record. @throws Failure
+   * Authorises and audits the return of a cached result to the same workload, which must still be allowed to make the
+   * request.
+   *
+   * @throws Failure
    */
   readonly #handOut: HandOut = async ({ before, request, repeats }, caller, call) => {
     const { decision, version } = before;
@@ -735,7 +802,10 @@ const endWith: Objecting = (refused) => {
   throw refused;
 };
 
-/** The rules that a use rests on. Where it is not known which alternative was paid for, those of all. */
+/**
+ * Returns the rules that a use depends on. If the alternative that was charged is unknown, returns the rules of all
+ * alternatives.
+ */
 function rulesOf({ decision }: Permitted, { allowance }: Consumed): string[] {
   const allowances = allowance === undefined ? decision.alternatives : [allowance];
   return (
@@ -747,7 +817,7 @@ function keyFrozen(): Failure {
   return new Failure('KEY_UNUSABLE', 'the key is frozen: ask your security team');
 }
 
-/** Under a policy that came into force before the key was used: what it decided in place of the one before. */
+/** Thrown when the policy changes before the key is used. Carries the new policy's decision. */
 class AnotherDecision extends Error {
   readonly decision: Decision;
   constructor(decision: Decision) {

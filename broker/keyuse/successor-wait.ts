@@ -1,18 +1,18 @@
-/** Holds back "ask again" while a key has no active version and is about to get one, so that a single retry succeeds. */
+/** Delays a retryable error while a key is about to get a new active version, so that a single retry succeeds. */
 
 import type { Failure } from '../common/errors/failure.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
 import { needsSuccessor } from './key-fitness.ts';
 import type { Use } from './use.ts';
 
-/** A version that is made already becomes active much sooner. */
+/** The longest wait for an existing version to be activated, which normally takes much less. */
 const ACTIVATION_MS = 2_000;
-/** For one that a token still generates. A slower token costs further retries. */
+/** The longest wait for a version that a token is still generating. A slower token needs further retries. */
 const GENERATION_MS = 10_000;
 
 export class SuccessorWait {
   readonly #catalog: Pick<KeyCatalog, 'find' | 'isNextAwaited'>;
-  /** Names of keys, by the function that ends the wait. */
+  /** Maps the function that ends each wait to its key name. */
   readonly #waiting = new Map<() => void, string>();
 
   constructor(catalog: Pick<KeyCatalog, 'find' | 'follow' | 'isNextAwaited'>) {
@@ -22,7 +22,10 @@ export class SuccessorWait {
     });
   }
 
-  /** `failure`, once it is time to tell the caller: at once, unless it `needsSuccessor`. */
+  /**
+   * Returns `failure` immediately, unless `needsSuccessor` is true. Then waits for an active version or a timeout
+   * first.
+   */
   whenDue(use: Use, failure: Failure): Failure | Promise<Failure> {
     const { key, call } = use;
     if (!needsSuccessor(use, failure) || call.aborted || this.#catalog.find(key, 0) !== undefined)

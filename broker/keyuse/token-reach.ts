@@ -1,4 +1,6 @@
-/** Which tokens a use may reach by their regions: those of the broker's own and of `other-regions`, within the key's residency. */
+/**
+ * Restricts a use to tokens in the broker's own region or the rule's `other-regions`, and within the key's residency.
+ */
 
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { Allowance, Decision, PolicySet } from '../../policy/decision.ts';
@@ -20,7 +22,10 @@ export class TokenReach {
     this.#policy = policy;
   }
 
-  /** Before anything is paid, or anybody asked to agree: why this broker has no token for any rule that holds. */
+  /**
+   * Returns an error if no matching rule can reach a token that has the key. Runs before any reservation or approval
+   * request.
+   */
   objection(version: KeyVersion, decision: Decision): Failure | undefined {
     if (!this.#counts(version) || decision.effect === 'deny') return undefined;
     const holders = this.#holders(version);
@@ -30,17 +35,22 @@ export class TokenReach {
       : this.#outOfReach(version);
   }
 
-  /** `only` for the pool, by the rule that was paid for. @throws Failure */
+  /** Returns the serials of the tokens that the pool may choose under the rule that was charged. @throws Failure */
   within({ version, only }: Permitted, { allowance, rule }: Consumed): ReadonlySet<string> | undefined {
     return this.#counts(version) ? this.#serials(version, only, allowance ?? { rule }) : only;
   }
 
-  /** The same for what the broker signs by itself, under no rule: the residency alone counts. @throws Failure */
+  /**
+   * Like `within`, for the broker's own signatures. No rule applies to those, so only residency counts. @throws Failure
+   */
   withinResidency(version: KeyVersion, only: ReadonlySet<string>): ReadonlySet<string> | undefined {
     return this.#counts(version) ? this.#serials(version, only, undefined) : only;
   }
 
-  /** Just before a frame leaves: the policy, or the token's region, may have changed during a wait. @throws Failure */
+  /**
+   * Checks residency just before a send, because the policy or the token's region may have changed during a wait.
+   * @throws Failure
+   */
   recheck(version: KeyVersion | undefined, token: TokenAdapter): void {
     if (version !== undefined && !this.#keys.regions.admits(version.name, token))
       throw new Failure('TOKEN_UNREACHABLE', 'the key has just been pinned to another region: try again');
@@ -78,7 +88,7 @@ export class TokenReach {
     return by.rules === undefined ? allows(by.rule) : allows(by.rules.actor) && allows(by.rules.subject);
   }
 
-  /** As for a token that is away: another broker may have one. */
+  /** Uses the same reason as an unreachable token, because another broker may have a suitable one. */
   #outOfReach(version: KeyVersion | undefined, holders = this.#holders(version)): Failure {
     const { regions } = this.#keys;
     const text =

@@ -1,69 +1,74 @@
-/** What a type of typed signing (`broker/keyuse/certificates/issuance/`) makes of a request: sign what you understand. */
+/** The interface between typed signing and the formats that it builds (`typed/` and `certificates/issuance/`). */
 
 import type { Facts } from '../../policy/decision.ts';
 import type { TypedOperation } from '../../policy/operations.ts';
 import type { CertificateSummary } from '../state/tables/certificate-rows.ts';
 import type { Content } from './request-form.ts';
 
-/** What is known once a key version and a token are chosen; asked for again on every attempt. */
+/** The signing key, known once a version and a token are chosen. It can differ between attempts. */
 export interface SigningKey {
   readonly algorithm: string;
-  /** SubjectPublicKeyInfo, DER, of the object that will sign. */
+  /** The DER SubjectPublicKeyInfo of the token object that will sign. */
   readonly publicKey: Uint8Array;
-  /** RFC 7638 thumbprint of it. */
+  /** The RFC 7638 thumbprint of `publicKey`. */
   readonly kid: string;
   /**
-   * Bytes of the token's generator mixed with the operating system's; asked for in the same order by every try, the same
-   * for each of them.
+   * Returns random bytes from the token's generator mixed with the operating system's. Retries get the same bytes, so
+   * every build must make its calls in the same order.
    */
   random(length: number): Promise<Uint8Array>;
 }
 
-/** What was built: exactly what is signed, and how the signature makes it whole. */
+/** The exact bytes to sign, and the function that combines them with the signature. */
 export interface BuiltContent {
-  /** Always a message: the broker digests it itself. */
+  /** Always a message, because the broker computes the digest itself. */
   readonly content: Content & { readonly kind: 'message' };
-  /** Of a certificate: what the state and its entry keep of it. */
+  /** For a certificate, the summary that goes into the state database and the audit entry. */
   readonly certificate?: CertificateSummary | undefined;
-  /** JWT text, DER certificate or DSSE envelope. `signature` is raw (r||s for ECDSA). @throws Failure */
+  /** Returns the JWT text, DER certificate or DSSE envelope. `signature` is raw (r||s for ECDSA). @throws Failure */
   finish(signature: Uint8Array): Uint8Array;
 }
 
 export interface TypedRequest {
   readonly operation: TypedOperation;
   readonly key: string;
-  /** 0: the active one. */
+  /** 0 selects the active version. */
   readonly version: number;
   readonly algorithm: string;
   readonly type: 'jwt' | 'x509' | 'dsse';
-  /** Of what was handed in to be built from: what `request.bytes` and limits on bytes count. */
+  /** The size of the caller's input, as counted by `request.bytes` and by byte limits. */
   readonly bytes: number;
-  /** What a policy sees as `request.jwt`, `request.x509` or `request.dsse`. Holds everything that is signed but random values. */
+  /** The policy's `request.jwt`, `request.x509` or `request.dsse`. Covers all signed content except random values. */
   readonly facts: Facts;
-  /** Milliseconds of the Unix epoch at which what is signed expires; absent: it has no expiry. */
+  /** When the signed content expires, in Unix milliseconds. Absent if it does not expire. */
   readonly expiresAt?: number;
   /**
-   * Whether the policy in force says of its making what it said then; absent: it says nothing of it.
+   * True if the current policy would still build the content in the same way. Absent if the policy has no part in
+   * building it.
    *
-   * @param publicKeys of the version that signs
+   * @param publicKeys the public keys of the signing version
    */
   stands?(publicKeys: readonly Uint8Array[]): boolean;
   /**
-   * What approvers are shown: all of what is signed but the moment and random values, in the form in which it is signed.
-   * Left out: the facts.
+   * The content that approvers see, in the form in which it is signed, without timestamps and random values. Defaults
+   * to `facts`.
    */
   readonly forPeople?: object | undefined;
   /**
-   * Which of these public keys can sign it, where the key is another on each of its tokens: it is done there. None of
-   * them: `build` says why. Absent: any can.
+   * For a version with a different key on each token, returns the keys that can sign this request, which restricts the
+   * choice of token. If it returns none, `build` reports the reason. If it is absent, any key can sign.
    *
-   * @throws Failure when one of them has to be named first
+   * @throws Failure if the request must name one of the keys
    */
   signers?(publicKeys: readonly Uint8Array[]): readonly Uint8Array[];
-  /** The same request for another moment, milliseconds of the Unix epoch; absent: it has none. @throws Failure */
+  /**
+   * Returns the same request as of another time, in Unix milliseconds. Absent if the content has no timestamp. @throws
+   * Failure
+   */
   atMoment?(at: number): TypedRequest | Promise<TypedRequest>;
   /**
-   * Makes the same of the same key, moment and random bytes: a request that is made again is built again.
+   * Builds the content to sign. It must be deterministic for the same key, time and random bytes, because a retry
+   * builds it again.
    *
    * @throws Failure REQUEST_INVALID
    */

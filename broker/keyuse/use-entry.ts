@@ -1,4 +1,4 @@
-/** What an entry says of a use: who asked for what, its attempts, and what its decision saw and took. `Steps` writes it. */
+/** Builds the audit entry of a key use, which `Steps` then appends. */
 
 import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { encodeInputs } from '../../policy/replay/replay-inputs.ts';
@@ -10,10 +10,10 @@ import type { Performed, Reason } from '../proto/reasons.ts';
 import type { Consumed } from './enforcement/consumed.ts';
 import type { Permitted, Use, Work } from './use.ts';
 
-/** What an entry has room for (broker/audit/README.md). */
+/** The size limit of an entry's `inputs`, as JSON (docs/reference/audit-formats.md). */
 const MAX_INPUTS_BYTES = 4096;
 
-/** Reasons that are decisions against a request, not a lack of something to serve it with. */
+/** Reasons that are audited as denials. The others mean that the broker could not serve the request. */
 export const DENIALS: ReadonlySet<Reason> = new Set<Reason>([
   'SVID_EXPIRED',
   'CREDENTIAL_FROZEN',
@@ -25,13 +25,15 @@ export const DENIALS: ReadonlySet<Reason> = new Set<Reason>([
   'REQUEST_INVALID',
 ]);
 
-/** A draft that its maker fills in. */
+/** A mutable `EntryDraft`. */
 type Draft = { -readonly [Field in keyof EntryDraft]: EntryDraft[Field] };
 
 /**
- * What entries of every kind say of a use, whatever was decided. `generation`: of the software, by leaf index.
+ * Returns a draft with the fields common to allowed and denied uses. `generation` is the leaf index of the runtime
+ * manifest.
  *
- * With every field that a use can have, so that all drafts have one shape and none is copied to be completed.
+ * Every optional field is initialised, so that all drafts have the same object shape and can be completed without a
+ * copy.
  */
 export function subjectOf(use: Use, generation: number, decision: EntryDraft['decision']): Draft {
   const { caller, key, algorithm } = use;
@@ -66,7 +68,7 @@ export function subjectOf(use: Use, generation: number, decision: EntryDraft['de
   };
 }
 
-/** What the entry of a permitted use says, however it ended. */
+/** Returns the draft entry of a permitted use, whether it succeeded or failed. */
 export function entryOf(
   { permitted, consumed, attempts, input }: Work,
   generation: number,
@@ -86,7 +88,7 @@ export function entryOf(
   return draft;
 }
 
-/** One try on one token. `started`: `performance.now()`. */
+/** Describes one attempt on one token. `started` is a `performance.now()` time. */
 export function attempt(
   token: TokenAdapter,
   outcome: Attempt['outcome'],
@@ -109,12 +111,15 @@ export function attempt(
   };
 }
 
-/** Whether an attempt that failed may have used the key. */
+/** Returns `no` if none of the attempts can have used the key, otherwise `unknown`. */
 export function performedOf(attempts: readonly Attempt[]): Performed {
   return attempts.every((made) => made.performed === 'no') ? 'no' : 'unknown';
 }
 
-/** What an earlier attempt may have done is not undone by a later one that did not run. */
+/**
+ * Raises the failure's `performed` to reflect earlier attempts, which may have used the key even if the last one did
+ * not.
+ */
 export function withHistory(failure: Failure, attempts: readonly Attempt[]): Failure {
   const worst = attempts.some((earlier) => earlier.performed === 'yes')
     ? 'yes'
@@ -130,25 +135,28 @@ export function withHistory(failure: Failure, attempts: readonly Attempt[]): Fai
   });
 }
 
-/** Of the very bytes that the entry names, so that the log alone tells what may be tried again. */
+/**
+ * Returns the content digest that the entry records. Reservations use the same digest, so they can be rebuilt from the
+ * audit log.
+ */
 export function digestIn({ sha256 }: DigestedContent): Buffer {
   return Buffer.from(sha256 ?? '', 'base64url');
 }
 
 /**
- * What the decision saw; of a signature over bare bytes also whether the key's catalog entry lets it make them, and whether
- * what was opened may be somebody else's work.
+ * Returns the inputs of the policy decision. Adds `raw` if the catalog entry allows this raw signature, `expires` for
+ * typed content, or `compromised` if the version that was read is compromised.
  */
 export function seen(use: Use & Partial<Pick<Permitted, 'version'>>): ReturnType<typeof encodeInputs> {
   const inputs = encodeInputs(use.circumstances);
   if (use.operation === 'sign' && use.version?.rawSigning === true) return { ...inputs, raw: true };
-  // Beside the facts, which are left out where they are large.
+  // Recorded separately from the typed facts, which are omitted if they are large.
   if (use.expiresAt !== undefined) return { ...inputs, expires: use.expiresAt };
   const reading = use.opened ?? use.version;
   return reading !== undefined && isCompromised(reading.state) ? { ...inputs, compromised: true } : inputs;
 }
 
-/** Everything the decision saw, what it took, and what rules on probation would have said. */
+/** Returns the entry's `inputs`: the decision's inputs, the reservations, and the verdicts of dry-run rules. */
 function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDraft['inputs']> {
   const {
     circumstances,
@@ -157,7 +165,8 @@ function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDr
   const { charges, guards, observed, approval } = consumed;
   const rules = consumed.allowance?.rules;
   const hasCosts = charges.length > 0 || guards.length > 0 || approval !== undefined;
-  // Of plain uses nothing is remembered beyond the broker's life: their entries have the id alone.
+  // A use that reserves and stores nothing is not tracked across restarts, so its entry has the request id but no
+  // digest.
   const digest = request !== undefined && (hasCosts || request.isKept) ? request.digest : undefined;
   if (!hasCosts && observed.length === 0 && digest === undefined && rules === undefined)
     return seen(permitted);
@@ -177,7 +186,7 @@ function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDr
     ...(notes.length === 0 ? {} : { observed: notes }),
   };
   if (Buffer.byteLength(JSON.stringify(all)) <= MAX_INPUTS_BYTES) return all;
-  // What was taken has to be counted again after a restart: everything else gives way to it.
+  // Reservations must be recounted after a restart, so drop other inputs to make room for them.
   const least = {
     ...seen({ ...permitted, circumstances: { ...circumstances, typed: undefined } }),
     ...costs,

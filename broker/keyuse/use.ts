@@ -1,4 +1,4 @@
-/** One use of a key, as it grows from step to step: what is asked for, what is permitted, what a token did. */
+/** The types that describe a key use at each stage of the request path in steps.ts. */
 
 import type { OperationContext } from '../../hsm-adapters/adapter.ts';
 import type { Algorithm } from '../../hsm-adapters/algorithms.ts';
@@ -13,36 +13,36 @@ import type { Consumed } from './enforcement/consumed.ts';
 import type { GuardedToken } from './guarded-token.ts';
 import type { Call } from './idempotency/call.ts';
 
-/** Of a use whose result was released: its entry is durable. */
+/** A completed use, whose audit entry is durable. */
 export interface Done {
   readonly version: number;
   readonly leafIndex: number;
 }
 
-/** What a request is about, as it says itself. */
+/** An operation's description of the request. */
 export interface Intent {
   readonly operation: Operation;
-  /** How entries name it, where that is not the operation that policy is asked about. */
+  /** The operation name for the audit entry, if it differs from the operation that the policy evaluates. */
   readonly recordedAs?: string | undefined;
   readonly request: { readonly key: string; readonly algorithm: string; readonly version?: number };
   readonly content: Circumstances['content'];
-  /** Of the content. */
+  /** The size of the content. */
   readonly bytes: number;
   readonly typed?: Circumstances['typed'];
-  /** Milliseconds of the Unix epoch at which the result expires, where the broker builds it. */
+  /** For typed signing, when the result expires, in Unix milliseconds. */
   readonly expiresAt?: number | undefined;
-  /** Whether what is to be built is still what the policy in force makes of the request. */
+  /** For typed signing, true if the current policy would still build the same content. */
   readonly stands?: (() => boolean) | undefined;
 }
 
-/** What every step of one request needs. */
+/** The context that every step of a request needs. */
 export interface Use extends Pick<Intent, 'operation' | 'recordedAs' | 'stands' | 'expiresAt'> {
   readonly caller: Caller;
   readonly call: Call;
   readonly key: string;
   readonly algorithm: string;
   readonly circumstances: Circumstances;
-  /** Of `re-encrypt`, where it is at the version that seals: the one that has opened. */
+  /** During the encrypting half of `re-encrypt`, the version that decrypted the input. */
   readonly opened?: KeyVersion;
 }
 
@@ -50,7 +50,10 @@ export interface Permitted extends Use {
   readonly decision: Decision;
   /** Undefined for random bytes, which use no key. */
   readonly version: KeyVersion | undefined;
-  /** Serials of the tokens that will do, where the key is another on each; undefined: any of the key's. */
+  /**
+   * The serials of the eligible tokens, if the version has a different key on each. Undefined allows any token with the
+   * key.
+   */
   readonly only?: ReadonlySet<string> | undefined;
 }
 
@@ -59,7 +62,7 @@ export interface KeyPermitted extends Permitted {
   readonly jose: Algorithm;
 }
 
-/** What the entry of a permitted use tells, whatever became of it. */
+/** The data for a permitted use's audit entry, whether it succeeds or fails. */
 export interface Work {
   readonly permitted: Permitted;
   readonly consumed: Consumed;
@@ -67,26 +70,26 @@ export interface Work {
   readonly input: DigestedContent | undefined;
 }
 
-/** An operation that a token did; its entry is not written yet. */
+/** A use that a token has completed and that has not been audited yet. */
 export interface Performed<T> extends Work {
   readonly value: T;
 }
 
-/** What the token is asked in one attempt. */
+/** Runs an operation's token calls for one attempt. */
 export type Run<T> = (
   token: GuardedToken,
   bound: Pick<Binding, 'object' | 'permitted'>,
   context: OperationContext,
 ) => Promise<T>;
 
-/** A request that is not served: what its entry says, and what its caller is told. */
+/** A refusal that has not been audited yet. Carries the data for the audit entry and the error for the caller. */
 export class Refused extends Error {
   readonly use: Use;
   readonly failure: Failure;
   readonly decision: Decision | undefined;
-  /** For the entry alone: what a replay under another policy has to know. */
+  /** Extra `inputs` for the audit entry, needed to replay the decision under another policy. */
   readonly notes: { readonly [name: string]: EntryValue };
-  /** For operators alone: what the caller is not told. Empty: nothing. */
+  /** An explanation for operators that is withheld from the caller. May be empty. */
   readonly unsaid: string;
   constructor(
     use: Use,
@@ -104,10 +107,10 @@ export class Refused extends Error {
   }
 }
 
-/** Hears of a refusal: a request ends with the first; who asks what would become of one hears of all. */
+/** Receives a refusal. A real request throws the first one; a dry run collects them all. */
 export type Objecting = (refused: Refused) => void;
 
-/** Nothing is limited, guarded, observed or to be approved, and no window closes. */
+/** True if the decision involves no limits, guards, approvals, time windows or dry-run rules. */
 export function isPlain({ alternatives, observed }: Decision): boolean {
   return alternatives === undefined && observed === undefined;
 }

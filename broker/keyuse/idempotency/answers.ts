@@ -1,4 +1,4 @@
-/** Answers of requests that carry an id, for who makes one of them again. */
+/** The response cache that makes requests with a `request_id` idempotent. */
 
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -14,17 +14,19 @@ import {
   RequestUse,
 } from './request-use.ts';
 
-/** How long an answer can be had again, milliseconds; longer where the caller's own deadline is later. */
+/** How long a response stays cached, unless the caller's deadline is later. */
 const KEPT_MS = 15 * 60_000;
 const SWEEP_MS = 60_000;
-/** How often a call begins anew because another broker has gone on with the same request: each try there writes four times at most. */
+/**
+ * How often a call restarts because another broker advanced the same request. One try there writes at most four times.
+ */
 const MAX_OVERTAKEN = 4;
 
 export interface AnswerLimits {
-  /** Answers that are kept for one workload, and for all; the oldest go first. */
+  /** The number of cached responses per workload and in total. The oldest are evicted first. */
   readonly perWorkload: number;
   readonly total: number;
-  /** Their bytes, as far as they can be told. */
+  /** The estimated size of cached responses per workload and in total. */
   readonly bytesPerWorkload: number;
   readonly bytes: number;
 }
@@ -36,33 +38,33 @@ const ANSWER_LIMITS: AnswerLimits = {
   bytes: 64 << 20,
 };
 
-/** What an answer takes beside its bytes: its slot, its use, its place in two maps. */
+/** The overhead per cached response: its slot, its use and two map entries. */
 const SLOT_BYTES = 640;
-/** What a decoded credential takes, which answers keep alive. Counted with the first of them. */
+/** The size of a decoded credential, which cached responses keep alive. It is charged to the first of them. */
 const CREDENTIAL_BYTES = 4096;
 
-/** How a caller names its request: `id` empty when it does not. */
+/** Identifies a request. `id` is empty if the caller sent no `request_id`. */
 interface AskedOnce {
   readonly id: Uint8Array;
-  /** Such as `KeyUse.Sign`. */
+  /** For example `KeyUse.Sign`. */
   readonly method: string;
-  /** base64url. */
+  /** Returns the request's digest in base64url. */
   readonly digest: () => string;
 }
 
 interface AnswersOptions {
   readonly requests: Omit<RequestMemory, 'secret'>;
-  /** Milliseconds of the Unix epoch, as what is built has them. */
+  /** Returns Unix milliseconds, the time that typed content is built for. */
   readonly now: () => number;
-  /** Puts a refusal on record, and returns what the caller is told. */
+  /** Audits a refusal and returns the error for the caller. */
   readonly refuse: (caller: Caller, call: Call, method: string, failure: Failure) => Promise<Failure>;
   readonly limits?: Partial<AnswerLimits> | undefined;
 }
 
-/** The requests of one SPIFFE ID. */
+/** The cached requests of one SPIFFE ID. */
 class Workload {
   readonly subject: string;
-  /** By `Slot.id`. */
+  /** Keyed by `Slot.id`. */
   readonly slots = new Map<string, Slot>();
   readonly line = new Line<Slot>();
   bytes = 0;
@@ -73,20 +75,21 @@ class Workload {
 }
 
 /**
- * One request that carries an id. Tens of thousands live for minutes, and the collector copies and marks every object that one
- * holds: so it lets go of its request once that is answered, and has bytes as strings, which are one object and not three.
+ * One cached request. Tens of thousands live for minutes, and the garbage collector visits every object that they hold.
+ * So a slot drops its request once it has the response, and stores bytes as strings, which take one heap object instead
+ * of three.
  */
 class Slot {
-  /** Those of its `RequestUse`. */
+  /** `id` and `digest` are copied from the `RequestUse`. */
   readonly id: string;
   readonly digest: string;
   readonly workload: Workload;
   readonly amongOwn: Place<Slot>;
   readonly amongAll: Place<Slot>;
-  /** `performance.now()`. */
+  /** A `performance.now()` time. */
   readonly expiresAt: number;
   state: RequestUse | KeptAnswer;
-  /** Who waits for the try that is under way; undefined: there is none. */
+  /** Callbacks of the calls that wait for the running try. Undefined if no try is running. */
   waiting: (() => void)[] | undefined;
   bytes = 0;
 
@@ -102,13 +105,16 @@ class Slot {
   }
 }
 
-/** An answer of plain fields, with bytes of its own: those of a frame, or of Buffer's pool, would keep all of that. */
+/**
+ * A cached response with flat fields. It copies its bytes, because a view would keep a whole frame or Buffer pool slab
+ * alive.
+ */
 class KeptAnswer {
   readonly released: Released;
-  /** Of its texts and bytes. */
+  /** The total length of its string and byte fields. */
   readonly length: number = 0;
   readonly #fields: Record<string, unknown>;
-  /** A bit for each field, in their order, that stands for bytes. */
+  /** A bitmask, in field order, of the fields that hold bytes. */
   readonly #areBytes: number = 0;
 
   constructor(answer: object, released: Released) {
@@ -137,10 +143,10 @@ class KeptAnswer {
 }
 
 /**
- * Requests that carry an id are answered once: whoever makes one again, because its answer was lost, gets what the first
- * got; or what it took is used to finish it.
+ * Makes requests idempotent by `request_id`. A retry gets the first response, or completes the request with the first
+ * try's reservations.
  *
- * Owns the answers of this life of the broker, in memory alone: plaintexts and keys among them are never written.
+ * Responses are cached only in this process's memory, because they can contain plaintexts and keys.
  */
 export class Answers {
   readonly #options: AnswersOptions;
@@ -161,10 +167,10 @@ export class Answers {
   }
 
   /**
-   * Runs a request, or answers it with what its first run came to. At most one run of a request is under way.
+   * Runs a request, or returns its cached response. At most one try of a request runs at a time.
    *
-   * @param run is told of the request by `call.request`; it resolves to an answer of plain fields
-   * @throws what `run` throws; after an earlier try that may have used the key, `performed` is never `no`
+   * @param run finds the request's state in `call.request`, and must resolve to an object with flat fields
+   * @throws the error from `run`. `performed` is never `no` if an earlier try may have used the key.
    */
   async once<T extends object>(
     caller: Caller,
@@ -210,7 +216,7 @@ export class Answers {
       return answer;
     } catch (error) {
       const { earlier } = call.request;
-      // Nothing was done for it: whoever asks again asks anew.
+      // The request had no effect, so a retry starts afresh.
       if (earlier === undefined) this.#drop(slot);
       throw earlier === undefined ? error : notForNothing(error);
     } finally {
@@ -219,7 +225,10 @@ export class Answers {
     }
   }
 
-  /** A run that fails has seen what other brokers have written: where that is about this request, it goes on from there. */
+  /**
+   * Runs a request in a cluster. A failed run has caught up with other brokers' writes, and restarts if they advanced
+   * this request.
+   */
   async #amongOthers<T>(slot: Slot, call: Call, run: () => Promise<T>): Promise<T> {
     for (let overtaken = 0; ; overtaken++) {
       const use = call.request!;
@@ -238,7 +247,7 @@ export class Answers {
   close(): void {
     clearInterval(this.#sweep);
     this.#sweep = undefined;
-    // Not one by one: during an upgrade, requests wait for this.
+    // Drop everything at once, because requests wait for this during an upgrade.
     this.#all = new Line();
     this.#workloads.clear();
   }
@@ -272,7 +281,7 @@ export class Answers {
     slot.workload.bytes += bytes;
   }
 
-  /** The oldest go, but none whose run is under way: how many those are is bounded where requests come in. */
+  /** Evicts the oldest slots, except running ones. Admission control bounds the number of those. */
   #makeRoom(workload: Workload): void {
     const { perWorkload, bytesPerWorkload, total, bytes } = this.#limits;
     this.#dropOldest(
@@ -300,7 +309,7 @@ export class Answers {
 
   #drop(slot: Slot): void {
     const { workload, id, bytes } = slot;
-    // Dropped already, or `close` has forgotten it.
+    // Already dropped, or cleared by `close`.
     if (this.#find(workload.subject, id) !== slot) return;
     workload.slots.delete(id);
     workload.line.leave(slot.amongOwn);
@@ -314,7 +323,7 @@ function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes);
 }
 
-/** Waits for a try of another call, as long as this one is waited for. @throws Failure */
+/** Waits for another call's try to finish. @throws Failure if this call is cancelled or reaches its deadline first */
 async function overOrOut(waiting: (() => void)[], call: Call): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const timer = setTimeout(resolve, Math.max(0, call.deadline - performance.now()));
@@ -337,7 +346,7 @@ async function overOrOut(waiting: (() => void)[], call: Call): Promise<void> {
     );
 }
 
-/** This try did nothing, but an earlier one may have. */
+/** Changes `performed: no` to `unknown`, because an earlier try may have used the key. */
 function notForNothing(error: unknown): unknown {
   if (!(error instanceof Failure) || error.performed !== 'no') return error;
   return new Failure(error.reason, error.message, {

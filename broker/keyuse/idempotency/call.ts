@@ -1,32 +1,34 @@
-/** One request's time and life, as everybody sees it who works for it. */
+/** The per-request context, which carries the deadline, cancellation and trace. */
 
 import type { CancelSignal, OperationContext } from '../../../hsm-adapters/adapter.ts';
 import type { RequestTrace } from '../../common/telemetry/traces/request-trace.ts';
 import type { RequestUse } from './request-use.ts';
 
-/** For an answer to be written, sent and read: `Call.answerBy`. */
+/** The bounds of the margin that `Call.answerBy` leaves for a response to reach the caller. */
 const LEAST_ROOM_MS = 250;
 const MOST_ROOM_MS = 2000;
-/** `Call.slackMs`. */
+/** See `Call.slackMs`. */
 const SLACK_SHARE = 1 / 8;
 const MOST_SLACK_MS = 8;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**
- * One request's time and life. It is its own signal and its own context: an AbortController for each of ten
- * thousand requests a second would cost as much as the decision.
+ * The context of one request. It implements the cancel signal itself, because at 10,000 requests a second an
+ * AbortController for each would cost as much as the policy decision.
  */
 export class Call implements CancelSignal, OperationContext {
-  /** `performance.now()`, milliseconds. */
+  /** A `performance.now()` time. */
   readonly deadline: number;
   readonly started: number = performance.now();
-  /** Of a request that is traced. */
+  /** Set if the request is traced. */
   readonly trace: RequestTrace | undefined;
-  /** The caller would rather wait for people to agree, within its deadline, than be told that they have to. */
+  /**
+   * True if the caller wants to wait for approvers until its deadline, instead of getting APPROVAL_REQUIRED at once.
+   */
   waitsForApproval = false;
-  /** The caller asks for emergency access: a quorum of its own, loud in the log. */
+  /** True if the caller requests emergency access, which has its own quorum and is flagged in the audit log. */
   isEmergency = false;
-  /** What its earlier tries took and did, where the caller gave the request an id. */
+  /** The state of earlier tries, if the request has a `request_id`. */
   request: RequestUse | undefined;
   #isCancelled = false;
   #isHurried = false;
@@ -39,9 +41,9 @@ export class Call implements CancelSignal, OperationContext {
   }
 
   /**
-   * Until when whoever waits inside the broker waits, `performance.now()`: a tenth of the time before the deadline, a
-   * quarter of a second at least and two at most. Later the answer would not arrive within the deadline, and a caller
-   * whose own clock has ended the call does not know whether the key was used.
+   * The `performance.now()` time at which waits inside the broker must end. It precedes the deadline by a tenth of the
+   * call's time, clamped to between 250 ms and 2 s, and by half at most. A later response could miss the deadline, and
+   * a caller that times out cannot know whether the key was used.
    */
   get answerBy(): number {
     const time = Math.max(0, this.deadline - this.started);
@@ -49,14 +51,16 @@ export class Call implements CancelSignal, OperationContext {
     return this.deadline - Math.min(room, time / 2);
   }
 
-  /** Whole milliseconds that its caller will hardly notice: an eighth of what it has waited already, and 8 at most. */
+  /**
+   * A delay that the caller will hardly notice, in whole milliseconds: an eighth of the elapsed time, and at most 8.
+   */
   get slackMs(): number {
     const now = performance.now();
     const slack = Math.min((now - this.started) * SLACK_SHARE, MOST_SLACK_MS, this.answerBy - now);
     return this.#isHurried ? 0 : Math.max(0, Math.floor(slack));
   }
 
-  /** Calls `end` at `answerBy`, or as soon as the call is hurried. @returns cancels that */
+  /** Calls `end` at `answerBy`, or as soon as `hurry` is called. Returns a function that cancels this. */
   atAnswerTime(end: () => void): () => void {
     const left = this.#isHurried ? 0 : this.answerBy - performance.now();
     const timer = setTimeout(end, Math.min(Math.max(0, left), MAX_TIMER_MS));
@@ -68,7 +72,7 @@ export class Call implements CancelSignal, OperationContext {
     };
   }
 
-  /** This broker is ending: the call waits for nothing that its caller can as well wait for at the next one. */
+  /** Called at shutdown. Ends the waits that the caller can resume at the next broker. */
   hurry(): void {
     this.#isHurried = true;
     for (const end of this.#waits ?? []) end();
@@ -95,7 +99,7 @@ export class Call implements CancelSignal, OperationContext {
     if (at >= 0) this.#listeners.splice(at, 1);
   }
 
-  /** The caller has gone. */
+  /** Called when the caller cancels or disconnects. */
   cancel(): void {
     if (this.#isCancelled) return;
     this.#isCancelled = true;

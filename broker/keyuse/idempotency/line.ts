@@ -1,6 +1,6 @@
-/** Values in the order of their arrival, any of which can leave at no cost. */
+/** An insertion-ordered list with constant-time removal. */
 
-/** Of one value in one line. Only `Line` writes it. */
+/** A list node. Only `Line` modifies it. */
 export interface Place<T> {
   readonly value: T;
   before: Place<T> | undefined;
@@ -8,8 +8,8 @@ export interface Place<T> {
 }
 
 /**
- * A doubly linked list. A Set has the same order, but V8 finds its oldest member by passing over all that were deleted since it
- * was last rebuilt: 6 µs where twelve thousand come and go.
+ * A doubly linked list. A Set has the same order, but V8 finds its oldest member by skipping all entries deleted since
+ * the last rehash, which takes 6 µs with a turnover of 12,000 entries.
  */
 export class Line<T> implements Iterable<T> {
   #first: Place<T> | undefined;
@@ -33,20 +33,20 @@ export class Line<T> implements Iterable<T> {
     return place;
   }
 
-  /** @param place of this line, and not left yet */
+  /** @param place a node that is still in this list */
   leave(place: Place<T>): void {
     const { before, behind } = place;
     if (before === undefined) this.#first = behind;
     else before.behind = behind;
     if (behind === undefined) this.#last = before;
     else behind.before = before;
-    // Whoever still holds it holds no others.
+    // Unlink the node, so that a leftover reference to it keeps no other nodes alive.
     place.before = undefined;
     place.behind = undefined;
     this.#size--;
   }
 
-  /** Oldest first. The one that was given last may leave meanwhile. */
+  /** Iterates from the oldest value. The current value may be removed during iteration. */
   *[Symbol.iterator](): Iterator<T> {
     for (let place = this.#first; place !== undefined; ) {
       const { value, behind } = place;

@@ -1,5 +1,6 @@
 /**
- * One request that carries an id, over all its tries: what was taken for it, what it is built of, what tokens were asked.
+ * Tracks a request with a `request_id` across its retries: its reservations, its built content and its attempts on
+ * tokens.
  */
 
 import { hash as digestNow, randomUUID } from 'node:crypto';
@@ -13,38 +14,41 @@ import type { StateWriter, Write } from '../../state/tables/writes.ts';
 import type { Call } from './call.ts';
 import { rowOf, type StoredResult, storedRequest } from './stored-request.ts';
 
-/** Bytes of a `request_id`: too many to be chosen twice by chance, few enough to stand in every entry. */
+/** A `request_id` is long enough to avoid chance collisions and short enough to fit in every audit entry. */
 export const MIN_REQUEST_ID_BYTES = 16;
 export const MAX_REQUEST_ID_BYTES = 64;
 
-/** What a request has taken under the rule that decided, in the form in which entries tell it. */
+/** A request's reservations under the deciding rule, encoded as in audit entries. */
 export interface CostRecord {
-  /** `costsOf` the rule: what was taken counts only while the rule still means the same. */
+  /** The rule's digest from `costsOf`. The reservations can be reused only while it is unchanged. */
   readonly costs: string;
   readonly rule: string;
   readonly charges: readonly EntryValue[];
   readonly guards: readonly EntryValue[];
-  /** The use of an approval; `record` as its entry cites it. */
+  /** The approval use. `record` is the form that the audit entry cites. */
   readonly approval?: { readonly id: string; readonly use: number; readonly record: EntryValue } | undefined;
 }
 
-/** What earlier tries of a request have left behind. */
+/** The state left by earlier tries of a request. */
 interface Earlier {
-  /** Undefined: nothing had to be taken, or it is not known any more what. */
+  /** Undefined if nothing was reserved or the record is no longer available. */
   readonly record?: CostRecord | undefined;
-  /** SHA-256 of what was built and may have been used: nothing else is used for this request. */
+  /** The SHA-256 of built content that may have been signed. The request may not use any other content. */
   readonly content?: Uint8Array | undefined;
-  /** Those that no entry tells of yet. */
+  /** Attempts that have not been audited yet. */
   readonly attempts: readonly Attempt[];
-  /** Leaf index of the entry that tells of the use. */
+  /** The leaf index of the use's audit entry. */
   readonly leafIndex?: number | undefined;
-  /** Windows have counted it: in this life of the broker, or from the log. Otherwise who goes on with it takes them anew. */
+  /**
+   * True if rate limit windows include the request, from this process or from the audit log. If not, the retry is
+   * charged.
+   */
   readonly isCounted: boolean;
-  /** Of the rule, where the log alone remembers: its limits have counted the request. */
+  /** The rule whose limits counted the request. Set if only the audit log remembers the request. */
   readonly countedBy?: string | undefined;
 }
 
-/** Entries of requests that had limits to count or more, found by who asked under which id. */
+/** Finds the audit entry of a request that reserved or stored something, by SPIFFE ID and request id. */
 interface LoggedRequests {
   find(
     subject: string,
@@ -52,61 +56,62 @@ interface LoggedRequests {
   ): { readonly leafIndex: number; readonly digest: string; readonly rule: string } | undefined;
 }
 
-/** What is known of requests that carry an id, and what makes their digests. */
+/** The stores for idempotent requests, and the secret that keys their digests. */
 export interface RequestMemory {
   readonly store: Pick<RequestStore, 'find' | 'isOvertaken'>;
-  /** Other brokers write these rows too, and this one may not have seen that yet. */
+  /** True in a cluster, where other brokers write the same rows and the local replica can lag. */
   readonly isShared?: boolean;
   readonly writer: StateWriter;
   readonly logged: LoggedRequests;
   readonly secret: Uint8Array;
 }
 
-/** A result that was released. */
+/** A result that was returned to the caller and can be returned again. */
 export interface Released {
-  /** What it keeps in memory beside the answer. */
+  /** The memory that it occupies in addition to the response. */
   readonly bytes: number;
-  /** Whether this caller may have it once more, judged as it was at first; on record when it may. @throws Failure */
+  /** Repeats the original checks for this caller, and audits the retry if they pass. @throws Failure */
   handOut(caller: Caller, call: Call): Promise<void>;
 }
 
-/** Which request this is, as its caller names it. */
 interface RequestName {
-  /** SPIFFE ID: another workload's requests are others. */
+  /** The caller's SPIFFE ID. Request ids are scoped to it. */
   readonly subject: string;
-  /** As entries have it: base64url. */
+  /** In base64url, as in audit entries. */
   readonly id: string;
-  /** Likewise. Of the request's fields but its id and whether it would wait, made with the broker's secret. */
+  /**
+   * A base64url digest, keyed with the broker's secret, of all request fields except the id and `wait_for_approval`.
+   */
   readonly digest: string;
 }
 
 /**
- * Answers whether a try may use what an earlier one took.
+ * Decides whether a retry may reuse an earlier try's reservations.
  *
- * Owned by `Answers`, which lets one try run at a time, and handed to a use as `call.request`. What it has to write is
- * written together with what is taken, before a token is asked: a crash at any moment leaves either nothing taken, or a
- * record of what was taken and for which bytes. So does an answer of the store that gets lost: the next try looks it up.
+ * `Answers` owns each instance, runs one try at a time and exposes it as `call.request`. The request's row is written
+ * atomically with its reservations, before the token call. A crash therefore leaves either no reservation, or a record
+ * of it and of the content. The same holds if the store's acknowledgement is lost: the next try reads the row.
  */
 export class RequestUse implements RequestName {
   readonly subject: string;
   readonly id: string;
   readonly digest: string;
-  /** Milliseconds of the Unix epoch: the moment for which its content is built. */
+  /** The time that the content is built for, in Unix milliseconds. */
   at: number;
-  /** What was drawn for what is built, in the order in which its builder asks: the same for every try. */
+  /** The random values in the built content, in the order requested. Every try uses the same ones. */
   readonly randoms: Uint8Array[] = [];
   earlier: Earlier | undefined;
   result: StoredResult | undefined;
-  /** Of the key, that the last try was for. Undefined: not known yet. */
+  /** The key version of the last try, if known. */
   version: number | undefined;
-  /** The broker builds what is used: other bytes, of another moment or with another serial, are another use. */
+  /** True for typed signing, where content with a different time or serial would be a different use. */
   isBuilt = false;
-  /** Its result; undefined: none was released, by this life of the broker. */
+  /** Set once this process has returned a result. */
   released: Released | undefined;
   readonly #memory: Omit<RequestMemory, 'secret'>;
   #isLookedUp = false;
   #isStored = false;
-  /** Among several brokers, once it has gone by its row or by there being none. */
+  /** In a cluster, the condition for this try's writes. Set once the try relies on its row, or on the row's absence. */
   #try: RequestTry | undefined;
   #record: CostRecord | undefined;
   #content: Uint8Array | undefined;
@@ -120,20 +125,20 @@ export class RequestUse implements RequestName {
     this.#memory = memory;
   }
 
-  /** As the state has it. */
+  /** The identifying fields in their stored form. */
   get #stored(): { readonly subject: string; readonly id: Buffer; readonly digest: Buffer } {
     const { subject, id, digest } = this;
     return { subject, id: Buffer.from(id, 'base64url'), digest: Buffer.from(digest, 'base64url') };
   }
 
-  /** Its result is kept whole, whatever its rule costs. */
+  /** True if the full result is stored, even if the rule reserves nothing. */
   get isKept(): boolean {
     return this.result !== undefined;
   }
 
   /**
-   * The version of the key that a further try is for, whichever is in use then: people have agreed to that one, or what was built
-   * names it. Undefined: any.
+   * The key version that a retry must use, because approvers approved that version or the built content names it.
+   * Undefined if the retry may use any version.
    */
   get boundVersion(): number | undefined {
     const record = this.earlier?.record;
@@ -142,10 +147,10 @@ export class RequestUse implements RequestName {
   }
 
   /**
-   * What is durable of it, from before the broker started or from before it was forgotten. For uses that take something
-   * or keep a result: whatever takes nothing asks no store.
+   * Loads the request's durable state, which outlives a restart or a cache eviction. Only uses that reserve something
+   * or store a result call this, so other uses need no storage access.
    *
-   * @throws Failure REQUEST_INVALID when it was another request; BUSY when nobody can say
+   * @throws Failure REQUEST_INVALID if the id belongs to a different request; BUSY if the state cannot be read
    */
   async lookUp(): Promise<void> {
     if (this.#isLookedUp || this.earlier !== undefined) return;
@@ -186,13 +191,16 @@ export class RequestUse implements RequestName {
     };
   }
 
-  /** Whether another broker has gone on with it: nothing can be written for this one any more, and it has to be looked up anew. */
+  /**
+   * True if another broker has advanced the request. This try can then write nothing more, and the row must be
+   * reloaded.
+   */
   async isOvertaken(): Promise<boolean> {
     if (this.#try === undefined) return false;
     return this.#memory.store.isOvertaken(this.subject, this.#stored.id, this.#try);
   }
 
-  /** The alternative under which an earlier try took what this one needs; undefined: it takes its own. */
+  /** Returns the alternative whose earlier reservation this try can reuse, or undefined if it must make its own. */
   again(alternatives: readonly Allowance[]): Allowance | undefined {
     const { record, countedBy } = this.earlier ?? {};
     if (record !== undefined) return alternatives.find((allowance) => costsOf(allowance) === record.costs);
@@ -202,25 +210,25 @@ export class RequestUse implements RequestName {
     );
   }
 
-  /** To be written together with what is taken that outlives the broker. */
+  /** Records the reservations. Commit the returned writes atomically with the durable reservation. */
   take(record: CostRecord): readonly Write[] {
     this.#record = record;
     return this.#put();
   }
 
-  /** An earlier try took less than its rule asks for, and the rest is taken now. */
+  /** Updates the record after this try has reserved something that an earlier try did not. */
   complete(record: CostRecord): void {
     if (this.earlier !== undefined) this.earlier = { ...this.earlier, record };
   }
 
   /**
-   * The next frame may use this content, at this token. To be written before it leaves, together with what the content
-   * costs; nothing, where nothing is known of the request that outlives the broker.
+   * Records that this content is about to be sent to this token. Commit the returned writes with the content's
+   * reservation, before the send. Returns none if the request has no stored row.
    *
-   * @throws Failure POLICY_DENIED when other content may have been used
+   * @throws Failure POLICY_DENIED if an earlier try may have used different content
    */
   leave(content: Uint8Array, token: string): readonly Write[] {
-    // What is not built is what was asked for, which the digest of the request tells; and digests of secrets are not kept.
+    // The request digest already covers caller-supplied content. That content may be secret, so its hash is not stored.
     if (this.isBuilt) {
       const before = this.#content ?? this.earlier?.content;
       if (before !== undefined && !sameBytes(before, content)) throw onlyIdentical();
@@ -231,15 +239,15 @@ export class RequestUse implements RequestName {
     return this.#put();
   }
 
-  /** Keeps what came out, before its entry is written. */
+  /** Stores the result. Call it before writing the audit entry. */
   async keep(result: StoredResult): Promise<void> {
     this.result = result;
     await this.#memory.writer.write(this.#put());
   }
 
-  /** What this try took was given back: it never was. To be written together with that. */
+  /** Undoes this try's record. Commit the returned writes atomically with the release of its reservations. */
   forget(): readonly Write[] {
-    // What an earlier try took is still taken.
+    // An earlier try's reservations remain.
     const isTaken = this.earlier !== undefined;
     const isChanged = this.#record !== this.earlier?.record;
     this.#record = this.earlier?.record;
@@ -251,7 +259,10 @@ export class RequestUse implements RequestName {
     return [...this.#condition(), { kind: 'remove-request', subject: this.subject, id: this.#stored.id }];
   }
 
-  /** A try is over whose use counts, whatever came of it. `leafIndex`: of its entry; undefined: none could be written. */
+  /**
+   * Records a finished try that counts as a use, whatever its outcome. `leafIndex` is undefined if its entry could not
+   * be written.
+   */
   used(record: CostRecord | undefined, attempts: readonly Attempt[], leafIndex: number | undefined): void {
     this.earlier = {
       record: record ?? this.earlier?.record,
@@ -293,7 +304,10 @@ export class RequestUse implements RequestName {
   }
 }
 
-/** What a rule asks of a request, as a digest: the same as long as the rule means the same for it. */
+/**
+ * Returns a digest of a rule's limits, guards and quorum. It stays the same while the rule demands the same of the
+ * request.
+ */
 export function costsOf({ rule, limits, guards, quorum }: Allowance): string {
   const plain = JSON.stringify([rule, limits, guards, quorum ?? null], (_name, value: unknown) =>
     typeof value === 'bigint' ? `${value}n` : value,
@@ -312,7 +326,9 @@ export function onlyIdentical(): Failure {
   return new Failure('POLICY_DENIED', 'only the identical bytes may be tried again');
 }
 
-/** Of a frame that left before the broker ended: nobody knows what became of it. */
+/**
+ * An attempt with an unknown outcome. It is stored before the send, in case the broker stops before the token responds.
+ */
 function interrupted(token: string): Attempt {
   return { token, outcome: 'failed', performed: 'unknown', reason: 'INTERRUPTED', micros: 0 };
 }

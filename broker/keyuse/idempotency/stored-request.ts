@@ -1,22 +1,22 @@
-/** What is durable of a request that carries an id, and the row of the state that has it. */
+/** Converts the durable state of an idempotent request to and from its database row. */
 
 import type { Attempt, DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
 import type { RequestRow } from '../../state/tables/request-rows.ts';
 import type { CostRecord } from './request-use.ts';
 
-/** A result that is public and costs a serial number: kept whole, so that it is not made twice. */
+/** A public result that consumes a serial number. It is stored in full so that it is never produced twice. */
 export interface StoredResult {
   readonly bytes: Uint8Array;
-  /** What its entry has to say, where that was not written before the broker ended. */
+  /** The fields for the audit entry, in case the broker stops before writing it. */
   readonly input: DigestedContent;
   readonly output: DigestedContent;
   readonly detail?: EntryDraft['detail'];
 }
 
 interface StoredRequest extends Pick<RequestRow, 'subject' | 'id' | 'digest' | 'at'> {
-  /** Of the key. Undefined: not known, or from before it was kept. */
+  /** The key version. Undefined if it is unknown or the row predates this field. */
   readonly version: number | undefined;
-  /** What was drawn for what is built, which is built for the moment `at`. */
+  /** The random values in the built content. `at` is the time that the content is built for. */
   readonly randoms: readonly Uint8Array[];
   readonly record: CostRecord | undefined;
   readonly content: Uint8Array | undefined;
@@ -24,7 +24,7 @@ interface StoredRequest extends Pick<RequestRow, 'subject' | 'id' | 'digest' | '
   readonly result: StoredResult | undefined;
 }
 
-/** What a row has as JSON: bytes are base64url. */
+/** The JSON body of a row, with bytes in base64url. */
 interface Body extends Pick<StoredRequest, 'attempts'> {
   readonly writer?: string | undefined;
   readonly version?: number | undefined;
@@ -34,7 +34,7 @@ interface Body extends Pick<StoredRequest, 'attempts'> {
   readonly result?: Omit<StoredResult, 'bytes'> | undefined;
 }
 
-/** @param writer of a `RequestTry`, where there are several brokers */
+/** @param writer in a cluster, the `writer` of the `RequestTry` */
 export function rowOf(request: StoredRequest, writer?: string): RequestRow {
   const { subject, id, digest, at, version, randoms, record, content, attempts, result } = request;
   const body: Body = {

@@ -1,4 +1,4 @@
-/** Encryption, decryption and data keys. */
+/** Implements encryption, decryption, re-encryption and data keys. */
 
 import { hash as digestNow } from 'node:crypto';
 import { AdapterError, type DecryptOperation, type OperationContext } from '../../../hsm-adapters/adapter.ts';
@@ -26,7 +26,7 @@ const EMPTY = new Uint8Array();
 
 interface EncryptRequest {
   readonly key: string;
-  /** 0: the newest active one. */
+  /** 0 selects the newest active version. */
   readonly version: number;
   readonly algorithm: string;
   readonly plaintext: Uint8Array;
@@ -36,14 +36,14 @@ interface EncryptRequest {
 interface DataKeyRequest {
   readonly key: string;
   readonly version: number;
-  /** Bytes; 0: 32. */
+  /** In bytes. 0 means 32. */
   readonly length: number;
   readonly associatedData: Uint8Array;
 }
 
 interface OpenRequest {
   readonly key: string;
-  /** As Encrypt or GenerateDataKey made it: it names its algorithm and version. */
+  /** The output of Encrypt or GenerateDataKey, which names its algorithm and key version. */
   readonly ciphertext: Uint8Array;
   readonly associatedData: Uint8Array;
 }
@@ -56,15 +56,15 @@ interface Readable {
 interface Sealed {
   readonly plaintext: Uint8Array;
   readonly ciphertext: Uint8Array;
-  /** Why it must not be released, and its token leaves service. */
+  /** Set if the result is wrong. The result is then withheld and the token is quarantined. */
   readonly finding: string | undefined;
 }
 
 /**
- * What is sealed is opened again before it
- * is released; a token that repeats an IV, or seals what does not open, leaves service.
+ * Decrypts every new ciphertext as a check before returning it. A token is quarantined if it repeats an IV or if its
+ * ciphertext does not decrypt correctly.
  *
- * Owns the IVs that were seen lately. Each use of an AES-GCM key is counted before the token is asked.
+ * Tracks recent IVs, and counts each use of an AES-GCM key before calling the token.
  */
 export class Encryption {
   readonly #steps: Steps;
@@ -151,7 +151,10 @@ export class Encryption {
     });
   }
 
-  /** What is in the ciphertext is nowhere but in the broker's memory meanwhile, and is wiped there. */
+  /**
+   * Re-encrypts under the active version. The plaintext is never returned, and is wiped from the broker's memory
+   * afterwards.
+   */
   reEncrypt(
     caller: Caller,
     call: Call,
@@ -165,7 +168,7 @@ export class Encryption {
         assertSealable(permitted, bytes, associatedData);
         return permitted;
       };
-      // No token opens what none could seal.
+      // Check first that the encrypting half is possible, so that nothing is decrypted in vain.
       sealing(0)();
       const opened = await this.#open(readable, request);
       const { value: plaintext, input } = opened;
@@ -191,7 +194,7 @@ export class Encryption {
     });
   }
 
-  /** What a caller may have opened. @throws Refused */
+  /** Parses a ciphertext and checks that the caller may decrypt it. @throws Refused */
   #readable(caller: Caller, call: Call, request: OpenRequest, operation: 'decrypt' | 're-encrypt'): Readable {
     const parsed = parseCiphertext(request.ciphertext);
     const use = this.#steps.use(caller, call, {
@@ -239,7 +242,7 @@ export class Encryption {
     );
   }
 
-  /** @param contentSha256 of what the use is for */
+  /** @param contentSha256 returns the digest of the content to reserve */
   #sealer(
     { version, jose }: KeyPermitted,
     associatedData: Uint8Array,
@@ -277,7 +280,7 @@ export class Encryption {
     object: number,
     context: OperationContext,
   ): Promise<Sealed> {
-    // Counted before the token is asked, and never given back: an attempt may have used the key.
+    // Counted before the token call and never released, because even a failed attempt may have used the key.
     await this.#encryptions.take(version.name, version.version);
     const bound = associatedDataFor(header, associatedData);
     const { iv, sealed, session } = await token.encrypt(object, plaintext, bound, context);
@@ -292,7 +295,9 @@ export class Encryption {
     return { plaintext, ciphertext, finding: unlike(opened, plaintext, version) };
   }
 
-  /** RSA-OAEP-256: the public half is the broker's; the token opens it again before it is released. */
+  /**
+   * Encrypts with RSA-OAEP-256 in the broker, using the public key. The token then decrypts the ciphertext as a check.
+   */
   async #sealForPublicKey(
     version: KeyVersion,
     plaintext: Uint8Array,
@@ -330,7 +335,7 @@ export class Encryption {
 
 const findingOf = ({ finding }: Sealed): string | undefined => finding;
 
-/** @throws Refused */
+/** @throws Refused if the key uses RSA-OAEP-256 and the input is too long or has associated data */
 function assertSealable(permitted: KeyPermitted, bytes: number, associatedData: Uint8Array): void {
   const { version, jose, decision } = permitted;
   if (jose !== 'RSA-OAEP-256') return;
@@ -345,8 +350,9 @@ function assertSealable(permitted: KeyPermitted, bytes: number, associatedData: 
 }
 
 /**
- * What was just encrypted, opened again. Undefined when it does not open: with bytes that were made a moment ago,
- * that is the token's or the path's fault, and never the caller's. The key has been used, whatever else is in the way.
+ * Decrypts a ciphertext that was just produced. Returns undefined if the token rejects it, which is a fault of the
+ * token or the path to it and never of the caller. Other errors become `performed: unknown`, because the key has
+ * already been used.
  */
 async function openAgain(
   token: GuardedToken,

@@ -1,6 +1,6 @@
 /**
- * What would become of a request that nobody makes, for `policy explain`: by the steps of one that is made, of which none
- * takes or writes anything.
+ * Dry-runs a hypothetical request for `policy explain`. It follows the steps of a real request but reserves and writes
+ * nothing.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -17,11 +17,11 @@ import type { Steps } from '../steps.ts';
 import { type Objecting, Refused, type Use } from '../use.ts';
 
 interface Foreseen {
-  /** The rule that decides; empty: none. */
+  /** The deciding rule, or empty if there is none. */
   readonly rule: string;
   readonly policyHash: string;
   readonly considered: readonly RuleVerdict[];
-  /** Everything that keeps it back; the first is what its caller would be told. Empty: it would be done. */
+  /** All reasons to refuse the request. A real caller would get the first. Empty if the request would be served. */
   readonly refusals: readonly { readonly reason: Reason; readonly text: string }[];
 }
 
@@ -52,7 +52,7 @@ export class Foresight {
     });
     let rule = '';
     try {
-      // Who names no algorithm means the key's only one, as the command line does.
+      // As in the CLI, an empty algorithm means the key's only algorithm.
       const isBare = (operation === 'sign' || operation === 'verify') && algorithm !== '';
       const problem = (): string | undefined =>
         isBare ? signingProblem(circumstances.content, algorithm) : undefined;
@@ -69,7 +69,7 @@ export class Foresight {
           this.#consumption.looking(),
         );
         rule = consumed.rule;
-        // Of other content than any before: the identical one would be let through.
+        // Use random content, because guards always admit content that was signed before.
         await consumed.reserve(() => randomBytes(32), '');
       }
     } catch (error) {
@@ -81,7 +81,9 @@ export class Foresight {
   }
 }
 
-/** With a credential that has no fingerprint and no end: only what was described can be frozen. */
+/**
+ * Returns a caller whose credential has no fingerprint or expiry, so that only freezes on the described identity apply.
+ */
 function imaginedCaller(spiffeId: string, { attested }: Circumstances): Caller {
   return {
     identity: {
@@ -98,14 +100,14 @@ function imaginedCaller(spiffeId: string, { attested }: Circumstances): Caller {
   };
 }
 
-/** What people would be shown is not known: they have agreed to it where they have agreed to everything. */
+/** The real content is unknown, so only an approval that covers any content can match. */
 function imaginedContent({ operation, circumstances: { content } }: Use): ContentForApprovers {
   return content === 'message' || operation.startsWith('sign-')
     ? { content: { kind: 'any' } }
     : contentForApprovers({ kind: 'digest', bytes: new Uint8Array() });
 }
 
-/** An operator hears what the caller does not. */
+/** Prefers the operator-only explanation to the message that a caller would get. */
 function forOperators({ failure, unsaid }: Refused): Foreseen['refusals'][number] {
   return { reason: failure.reason, text: unsaid === '' ? failure.message : unsaid };
 }

@@ -1,4 +1,4 @@
-/** What a caller is told of keys without using one: which it may use, and their public halves. */
+/** Lists the keys that a caller may use and returns their public keys. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
@@ -17,9 +17,9 @@ import { publishedKeysOf } from './key-watch.ts';
 
 interface Published {
   readonly version: KeyVersion;
-  /** At least one; several where the key is another on each of its tokens. */
+  /** Has several elements if the version has a different key on each token. */
   readonly keys: readonly [PublishedKey, ...PublishedKey[]];
-  /** The version in pre-activation, for a caller that named none. */
+  /** The pre-active version, if the caller named no version. */
   readonly next: { readonly version: number; readonly keys: readonly PublishedKey[] } | undefined;
 }
 
@@ -27,7 +27,10 @@ interface PublicKeyRequest {
   readonly key: string;
   readonly version: number;
   readonly accepts?: readonly string[];
-  /** The caller reads `next`. One that does not say so may be older than that field, and has not seen the next version. */
+  /**
+   * True if the caller reads `next`. Older clients ignore that field, so they do not count as having seen the next
+   * version.
+   */
   readonly withNext?: boolean;
 }
 
@@ -36,10 +39,7 @@ interface UsableKey {
   readonly operations: readonly Operation[];
 }
 
-/**
- * Nothing of those that it has no rule for, not even whether there
- * are any. No entry but of refusals. Owns nothing.
- */
+/** Reveals nothing about keys for which the caller has no rule, not even their existence. Only refusals are audited. */
 export class KeyLookup {
   readonly #steps: Steps;
   readonly #policy: () => PolicySet;
@@ -53,7 +53,10 @@ export class KeyLookup {
     this.#consumers = consumers;
   }
 
-  /** All public keys of the version: where it differs per token, one of them verifies only some of its signatures. */
+  /**
+   * Returns all public keys of the version. If they differ per token, each verifies only some of the version's
+   * signatures.
+   */
   publicKey(caller: Caller, call: Call, request: PublicKeyRequest): Promise<Published> {
     return this.#steps.recorded(async () => {
       const use = this.#steps.use(caller, call, {
@@ -94,7 +97,7 @@ export class KeyLookup {
     });
   }
 
-  /** Names that the caller may use, with what it may do; nothing of the others. */
+  /** Returns the keys that the caller may use, each with its allowed operations. */
   usableKeys(caller: Caller, call: Call): Promise<readonly UsableKey[]> {
     return this.#steps.recorded(async () => {
       this.#steps.wellFormed(

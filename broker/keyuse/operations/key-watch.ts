@@ -1,4 +1,7 @@
-/** What a caller is told of its keys before they change: their versions, with states, public halves and when they are used. */
+/**
+ * Lets a caller long-poll its keys' versions, states, public keys and activation times, so that it learns of changes in
+ * advance.
+ */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -17,21 +20,23 @@ import type { Call } from '../idempotency/call.ts';
 import { acceptsProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 
-/** Of one answer: about a megabyte and a half where all are large. */
+/** The limit per response, which is about 1.5 MB if all keys are large. */
 const MOST_VERSIONS = 2_000;
 const MOST_NAMES = 100;
-/** Whose keys are remembered: about as many as have connections. */
+/** How many workloads' key lists are cached: roughly the number that can be connected. */
 const WORKLOADS = 4_096;
-/** Base64url of a SHA-256. */
+/** The length of a SHA-256 in base64url. */
 const CURSOR_LENGTH = 43;
 
 interface WatchedVersion {
   readonly version: KeyVersion;
-  /** None of secret keys. */
+  /** Empty for symmetric keys. */
   readonly publicKeys: readonly PublishedKey[];
-  /** Nobody is to believe them any more: they are known by their `kid` alone. */
+  /** True if the public keys must no longer be trusted. Only their `kid` is then sent. */
   readonly isWithdrawn: boolean;
-  /** RFC 3339; empty: it is used, was, or nobody has planned it. */
+  /**
+   * The planned activation time (RFC 3339). Empty if the version is past pre-activation or no activation is planned.
+   */
   readonly usedFrom: string;
 }
 
@@ -42,7 +47,7 @@ export interface WatchedKey {
 
 interface KeyNews {
   readonly keys: readonly WatchedKey[];
-  /** Of what the keys are: the same again for the same, from any broker and after each restart. */
+  /** A digest of the keys' state. The same state gives the same cursor on any broker and after a restart. */
   readonly cursor: string;
   readonly leftOff: number;
 }
@@ -56,19 +61,20 @@ export interface KeyWatchOptions {
 }
 
 interface Waiting {
-  /** Of the keys that it watches. */
+  /** The names of the watched keys. */
   readonly names: readonly string[];
   readonly wake: () => void;
 }
 
 /**
- * Owns who waits for news, and nothing of what they are told: that is looked up whenever something may have changed, so that
- * nobody can miss a change by asking late. There may be thousands, and many keys: a change wakes those alone who may use the key.
+ * Tracks waiting callers but queues no events. Each caller reads the current state when it wakes, so a late request
+ * cannot miss a change. There can be thousands of callers and many keys, so a change wakes only the callers that may
+ * use that key.
  */
 export class KeyWatch {
   readonly #options: KeyWatchOptions;
   readonly #waiting = new Set<Waiting>();
-  /** Names of keys by SPIFFE ID and subject, under this policy and of these keys. */
+  /** Caches usable key names by SPIFFE ID and subject. Reset when the policy or the set of keys changes. */
   #usable = new RecentMemo<readonly string[]>(WORKLOADS);
   #policy: PolicySet | undefined;
   #names: ReadonlySet<string> = new Set();
@@ -79,7 +85,10 @@ export class KeyWatch {
     options.catalog.follow((key) => this.changed(key));
   }
 
-  /** What there is of this key, or is planned for it, may be something else now. Undefined: all keys, or the policy. */
+  /**
+   * Wakes the watchers of a key whose versions or rotation plan may have changed. Omit `key` for all keys or a policy
+   * change.
+   */
   changed(key?: string): void {
     const isAny = key === undefined || !this.#names.has(key);
     if (isAny) {
@@ -90,10 +99,10 @@ export class KeyWatch {
   }
 
   /**
-   * Of the keys that the caller may use, and nothing of others, not even whether there are any. Resolves at once when they are
-   * others than `cursor` tells, otherwise when they become so or the call's time is over: then there is nothing new.
+   * Returns the keys that the caller may use, and reveals nothing about others. Resolves as soon as their state differs
+   * from `cursor`, or with no keys when the call times out.
    *
-   * @param asked `keys`: names; none: all that the caller may use
+   * @param asked `keys` lists the names to watch. An empty list watches all usable keys.
    */
   news(
     caller: Caller,
@@ -115,7 +124,7 @@ export class KeyWatch {
           content: 'none',
           bytes: 0,
         });
-        // After each wait: who was frozen meanwhile hears nothing more.
+        // Runs after each wait, so that a caller that was frozen meanwhile gets no more updates.
         steps.wellFormed(use, () => objection(asked) ?? acceptsProblem(accepts));
         const names = this.#namesFor(caller, asked.keys);
         const news = this.#look(names);
@@ -124,7 +133,7 @@ export class KeyWatch {
           if (!call.aborted) this.#told(caller, news, accepts, asked.cursor !== '');
           return isNew ? news : { ...news, keys: [], leftOff: 0 };
         }
-        // Its cursor shows that it knows all this, even if it never gets an answer here.
+        // The cursor proves that the caller knows the current state, even if this call never returns.
         if (isFirst) this.#told(caller, news, accepts, true);
         await this.#change(call, names);
         await this.#ownTurn();
@@ -142,7 +151,7 @@ export class KeyWatch {
     }
   }
 
-  /** Resolves when something of these keys may have changed, the caller has gone, or its time is over. */
+  /** Resolves when one of these keys may have changed, or when the call is cancelled or times out. */
   #change(call: Call, names: readonly string[]): Promise<void> {
     return new Promise((resolve) => {
       const done = (): void => {
@@ -158,13 +167,19 @@ export class KeyWatch {
     });
   }
 
-  /** Thousands are woken together. They look one after the other, with everybody's requests in between. */
+  /**
+   * Thousands of watchers can wake at once. Runs one per turn of the event loop, so that other requests are not
+   * starved.
+   */
   #ownTurn(): Promise<void> {
     this.#turns = this.#turns.then(() => nextTurn());
     return this.#turns;
   }
 
-  /** Of all that are asked about, those that exist and may be used: the others are told apart by nothing, time included. */
+  /**
+   * Returns the requested keys that exist and are usable. Missing and forbidden keys are indistinguishable, even by
+   * timing.
+   */
   #namesFor({ identity }: Caller, asked: readonly string[]): readonly string[] {
     const { catalog, policy } = this.#options;
     const set = policy();
@@ -242,7 +257,7 @@ function cursorOf(keys: readonly WatchedKey[], leftOff: number): string {
   return sha256Text(Buffer.from(JSON.stringify([leftOff, versions])));
 }
 
-/** Versions never change: what has changed is another object. */
+/** Version objects are immutable, so this cache needs no invalidation. */
 const publishedKeys = new WeakMap<KeyVersion, readonly PublishedKey[]>();
 
 export function publishedKeysOf(version: KeyVersion): readonly PublishedKey[] {

@@ -1,4 +1,4 @@
-/** MACs: made by a token, and verified by one that has the key. */
+/** Computes and verifies MACs on a token. */
 
 import { hash as digestNow } from 'node:crypto';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
@@ -11,7 +11,7 @@ import type { Done, KeyPermitted, Performed, Use } from '../use.ts';
 
 interface MacRequest {
   readonly key: string;
-  /** 0: the newest active one. */
+  /** 0 selects the newest active version. */
   readonly version: number;
   readonly algorithm: string;
   readonly message: Uint8Array;
@@ -22,8 +22,8 @@ interface VerifyMacRequest extends MacRequest {
 }
 
 /**
- * Nobody but a token that has the key can verify one: what is released was
- * computed twice, and a token whose two differ leaves service. Owns nothing.
+ * Only a token that has the key can check a MAC, so each returned MAC is computed twice. A mismatch quarantines the
+ * token.
  */
 export class MessageAuthentication {
   readonly #steps: Steps;
@@ -57,7 +57,7 @@ export class MessageAuthentication {
       });
       const { performed, permitted } = await this.#computeMac(use, request, false);
       const { value } = performed.value;
-      // A shorter MAC is another claim: whole and in constant time, or not valid.
+      // Compare the full length in constant time. A truncated MAC is not valid.
       const valid = sameBytes(value, request.mac);
       const leafIndex = await this.#steps.conclude(performed, undefined);
       return { valid, version: permitted.version.version, leafIndex };
@@ -80,8 +80,8 @@ export class MessageAuthentication {
         token.reserve(() => digestNow('sha256', message, 'buffer'));
         const compute = (): Promise<Uint8Array> =>
           token.sign({ object, algorithm: permitted.jose, data: message }, context);
-        // Nobody but the token can verify it: made twice, what differs is wrong. A wrong one that is compared with
-        // somebody's fails by itself.
+        // Compute a MAC twice if it is returned. Once is enough for verification, where a wrong MAC just fails the
+        // comparison.
         if (!isReleased) return { value: await compute(), isSame: true };
         const [value, again] = await both(compute);
         return { value, isSame: sameBytes(value, again) };
@@ -92,7 +92,7 @@ export class MessageAuthentication {
   }
 }
 
-/** Twice, until both are over: when one of them ran, the key was used, whatever became of the other. */
+/** Runs `compute` twice and waits for both. If either may have run, the key counts as used even if the other failed. */
 async function both(compute: () => Promise<Uint8Array>): Promise<[Uint8Array, Uint8Array]> {
   const [first, second] = await Promise.allSettled([compute(), compute()]);
   if (first.status === 'fulfilled' && second.status === 'fulfilled') return [first.value, second.value];

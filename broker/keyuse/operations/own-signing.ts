@@ -1,7 +1,7 @@
 /**
- * Signatures that the broker makes with an issuer's key on its own account: certification requests and CRLs. No workload asks, so
- * no rule decides. The rest is as in `Steps`: freezes and the key's state are checked in the turn in which the frame leaves, the
- * signature is verified, and its entry is durable before it is returned.
+ * Signs CSRs and CRLs with an issuer's key on the broker's own behalf. No workload makes the request, so no policy rule
+ * applies. The other guarantees of `Steps` hold: freezes and the key's state are checked in the same turn of the event
+ * loop as the send, the signature is verified, and the audit entry is durable before the signature is returned.
  */
 
 import { hash as digestNow } from 'node:crypto';
@@ -26,8 +26,9 @@ import { attempt, withHistory } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';
 
 /**
- * A pre-active key may prove its possession, and nothing else (NIST SP 800-57 part 1, section 7.1). A version that no longer
- * issues still signs CRLs, or verifiers would refuse its live certificates.
+ * The key states in which each operation is allowed. A pre-active key may only prove possession (NIST SP 800-57 part 1,
+ * section 7.1). A version that no longer issues must still sign CRLs, or verifiers would reject its unexpired
+ * certificates.
  */
 const STATES: Readonly<Record<'sign-csr' | 'sign-crl', readonly KeyState[]>> = {
   'sign-csr': ['pre-activation', 'active'],
@@ -35,14 +36,16 @@ const STATES: Readonly<Record<'sign-csr' | 'sign-crl', readonly KeyState[]>> = {
 };
 const SUBJECT = 'lastmile';
 const ATTEMPT_MS = 5000;
-/** What fits into a frame to a token worker, for algorithms that sign the message and not its digest. */
+/**
+ * The most that fits in one frame to a token worker. Matters for algorithms that sign the message and not its digest.
+ */
 const MAX_MESSAGE_BYTES = 2 << 20;
 
 interface OwnRequest {
   readonly operation: keyof typeof STATES;
   readonly version: KeyVersion;
   readonly jose: Algorithm;
-  /** SubjectPublicKeyInfo, DER: which key signs, where the version is another key on each token. */
+  /** The DER SubjectPublicKeyInfo of the signing key, since a version can have a different key on each token. */
   readonly publicKey: Uint8Array;
   readonly message: Uint8Array;
   readonly detail: EntryDraft['detail'];
@@ -66,7 +69,7 @@ export class OwnSigning {
     this.#quarantine = new Quarantine(options.audit, options.log);
   }
 
-  /** Why this version may not sign now; undefined: it may. */
+  /** Returns the reason why this version may not sign now, or undefined if it may. */
   objection({ operation, version }: Pick<OwnRequest, 'operation' | 'version'>): Failure | undefined {
     const { audit, catalog, freezes } = this.#options;
     const { name, id } = version;
@@ -76,14 +79,17 @@ export class OwnSigning {
     if (isReservedKeyName(name) || version.purpose !== 'sign')
       return conflict(`${name} is no key for an issuer`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
-    // A rollback suspends a version and puts another in its place. Suspending the last active one stops the issuer.
+    // A version suspended by a rollback has a replacement and keeps signing CRLs. Suspending the last active one stops
+    // the issuer.
     const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;
     if (!STATES[operation].includes(state) || isStopped) return conflict(`${id} is ${state}`);
     if (!freezes.isFrozen('key', name)) return undefined;
     return conflict(`${name} is frozen: ${lastmile`unfreeze key ${name} --reason '…'`} lifts that`);
   }
 
-  /** The signature (r‖s for ECDSA), after two attempts at most. @throws Failure, on record where a token was asked */
+  /**
+   * Returns the signature (r‖s for ECDSA) after at most two attempts. @throws Failure, audited if a token was called
+   */
   async sign(request: OwnRequest): Promise<Uint8Array> {
     const { audit, generation, policy } = this.#options;
     const { operation, version, jose, message, detail } = request;
@@ -167,7 +173,7 @@ export class OwnSigning {
         throw error;
       }
       pool.release(binding);
-      // The key was used, also where the verifier then gives no verdict.
+      // Record the attempt first: the key was used even if the verifier then fails.
       attempts.push(attempt(token, 'ok', started));
       const always = { version: { ...version, verify: 'always' as const }, jose };
       const finding = await this.#check.findingIn(always, content, data, signature, token);

@@ -1,4 +1,4 @@
-/** Random bytes of a token's own generator. They use no key: any token will do. */
+/** Returns random bytes from a token's generator. No key is involved, so any token can serve the request. */
 
 import { hash as digestNow } from 'node:crypto';
 import type { Caller } from '../../identity/caller.ts';

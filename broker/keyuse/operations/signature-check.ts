@@ -1,7 +1,4 @@
-/**
- * The broker's own look at a signature before it is released: a token that returned one that does not verify has returned
- * wrong bytes, and a faulty signature can give the key away.
- */
+/** Verifies each signature before it is returned, because a faulty signature can leak the private key. */
 
 import { randomInt } from 'node:crypto';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -15,22 +12,25 @@ import type { Performed } from '../../proto/reasons.ts';
 import type { Content } from '../request-form.ts';
 import type { KeyPermitted } from '../use.ts';
 
-/** One in so many results of a key with `verify: sampled`. */
+/** A key with `verify: sampled` has one in this many signatures verified. */
 const SAMPLED_ONE_IN = 64;
-/** A message up to this is hashed again by the verifier rather than verified by its digest. */
+/** The largest message that is copied to the verifier. A larger one is verified by its digest. */
 const MAX_COPIED_BYTES = 64 * 1024;
 
 export class SignatureCheck {
   readonly #verifier: SignatureVerifier;
   readonly #isSampled: () => boolean;
 
-  /** @param isSampled whether this signature of a key with `verify: sampled` is looked at: unpredictable */
+  /** @param isSampled decides whether to verify a signature of a `verify: sampled` key. It must be unpredictable. */
   constructor(verifier: SignatureVerifier, isSampled = () => randomInt(SAMPLED_ONE_IN) === 0) {
     this.#verifier = verifier;
     this.#isSampled = isSampled;
   }
 
-  /** What is wrong with a signature that a token made just now. @throws Failure when there is no verdict */
+  /**
+   * Returns a finding if the token's signature is invalid, or else undefined. @throws Failure if the verifier is
+   * unavailable
+   */
   async findingIn(
     { version, jose }: Pick<KeyPermitted, 'version' | 'jose'>,
     content: Content,
@@ -54,7 +54,7 @@ export class SignatureCheck {
             signature,
           }));
       } catch (error) {
-        // Without a verdict there is no release; the key was used.
+        // The key was used, but an unverified signature is not returned.
         if (error instanceof VerifierError) throw verifierFailure(error, 'yes');
         throw error;
       }
@@ -64,8 +64,9 @@ export class SignatureCheck {
 }
 
 /**
- * What the verifier is asked about: the message while it is short, as ECDSA over a digest takes two to three times as
- * long to verify; the digest where the message would have to be copied and hashed again.
+ * Chooses the verifier's input. For ECDSA it prefers a short message, because verifying over a digest takes two to
+ * three times as long. Otherwise it uses the digest if the algorithm has one, to avoid copying and hashing the message
+ * again.
  */
 export function verifiable(
   jose: Algorithm,
@@ -78,14 +79,16 @@ export function verifiable(
   return isMessage ? { content: 'message', data: bytes } : { content: 'digest', data: digest };
 }
 
-/** What a caller is told when there is no verdict. */
+/** Converts a verifier error into the error for the caller. */
 export function verifierFailure(error: VerifierError, performed: Performed): Failure {
   return error.reason === 'queue-full'
     ? new Failure('BUSY', 'too many signatures wait to be verified', { performed, cause: error })
     : new Failure('INTERNAL', 'internal error', { performed, cause: error });
 }
 
-/** As its entry says it: of the two forms that an ECDSA signature has, always the same. */
+/**
+ * Describes a signature for the audit entry. ECDSA signatures are normalised, so both valid forms have the same digest.
+ */
 export function describeSignature(jose: Algorithm, signature: Uint8Array): DigestedContent {
   const { curve } = FACTS[jose];
   const normalised = curve === undefined ? signature : normaliseEcdsa(signature, curve);

@@ -1,4 +1,4 @@
-/** Signatures over a message or digest that the caller hands in, as it is. */
+/** Implements raw signing of a message or digest that the caller supplies. */
 
 import { hash as digestNow } from 'node:crypto';
 import type { Caller } from '../../identity/caller.ts';
@@ -13,7 +13,7 @@ import { describeSignature, type SignatureCheck } from './signature-check.ts';
 
 export interface SignRequest {
   readonly key: string;
-  /** 0: the newest active one. */
+  /** 0 selects the newest active version. */
   readonly version: number;
   readonly algorithm: string;
   readonly content: Content | undefined;

@@ -1,6 +1,6 @@
 /**
- * Typed signing: what is signed is built here, for the key that signs it, and the digest of what was built is on record.
- * What the types are is not known here (`TypedRequest`).
+ * Implements typed signing, in which the broker builds the content for the chosen key and audits its digest. The
+ * individual formats are behind `TypedRequest`.
  */
 
 import { hash as digestNow } from 'node:crypto';
@@ -29,12 +29,12 @@ import { type Done, isPlain, type KeyPermitted, Refused } from '../use.ts';
 import { digestIn } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';
 
-/** What the entry says of a request for which nothing was built. */
+/** The audit entry's `input` if the request fails before any content is built. */
 const NOTHING_BUILT: DigestedContent = { kind: 'message', bytes: 0 };
 
 type Result = Done & { readonly result: Uint8Array };
 
-/** Resolves when a certificate is durably among those that can be revoked. */
+/** Resolves once the certificate is durably recorded, and so can be revoked. */
 export type OnIssued = (certificate: Omit<IssuedCertificate, 'issuedAt'>) => Promise<void>;
 
 export class TypedSigning {
@@ -69,7 +69,7 @@ export class TypedSigning {
         if (isKept || !isPlain(permitted.decision)) {
           const { at } = again;
           await this.#steps.lookUp(again, permitted);
-          // Built for another moment or version before: it is the same request, and the same bytes.
+          // A retry must sign the same bytes, so use the time and key version of the earlier try.
           const isOther = again.at !== at && request.atMoment !== undefined;
           if (isOther) request = await request.atMoment!(again.at);
           const isBound = (again.boundVersion ?? permitted.version.version) !== permitted.version.version;
@@ -79,7 +79,7 @@ export class TypedSigning {
       }
       const { jose, version } = permitted;
       const { hash } = FACTS[jose];
-      // What was drawn once is drawn for all tries: they sign the very same bytes.
+      // All tries share their random values, so that they sign identical bytes.
       const randoms: Uint8Array[] = again?.randoms ?? [];
       let built: { readonly publicKey: Uint8Array; readonly content: BuiltContent } | undefined;
       const performed = await this.#steps.perform(
@@ -155,7 +155,7 @@ export class TypedSigning {
     return signedBy(request, permitted);
   }
 
-  /** A result that was kept whole by an earlier life of the broker: released, and put on record if it was not yet. */
+  /** Returns a result that was stored before a restart, and writes its audit entry if the earlier try did not. */
   async #handOutKept(
     permitted: KeyPermitted,
     request: RequestUse,
@@ -179,7 +179,10 @@ export class TypedSigning {
     return { result: bytes, version, leafIndex };
   }
 
-  /** Whether some content of this kind may be signed: nobody else's is read, which costs more than a decision. */
+  /**
+   * True if the caller has any rule for this operation and key. Check it before parsing content, which costs more than
+   * a decision.
+   */
   mayAskFor(caller: Caller, operation: TypedOperation, key: string): boolean {
     return (
       this.#standing.objection(caller) === undefined &&
@@ -189,7 +192,7 @@ export class TypedSigning {
     );
   }
 
-  /** Nothing can be made of a request. On record; then what the caller is told. */
+  /** Audits a request whose content is invalid, and returns the error for the caller. */
   async refuse(
     caller: Caller,
     call: Call,
@@ -198,14 +201,17 @@ export class TypedSigning {
   ): Promise<Failure> {
     const { operation, key } = request;
     const use = this.#steps.use(caller, call, { operation, request, content: 'typed', bytes: 0 });
-    // What is wrong with a request is for those who may make one: it can tell which profiles there are.
+    // Only callers with a rule get the details, which could reveal the names of certificate profiles.
     const mayAsk = this.mayAskFor(caller, operation, key);
     const answer = this.#standing.objection(caller) ?? (mayAsk ? failure : denied());
     return this.#steps.refuse(new Refused(use, answer));
   }
 }
 
-/** Where the key is another on each of its tokens, on those alone that can sign this. @throws Refused */
+/**
+ * If the version has a different key on each token, restricts the use to the tokens that can sign this request. @throws
+ * Refused
+ */
 function signedBy({ signers }: TypedRequest, permitted: KeyPermitted): KeyPermitted {
   const { objects } = permitted.version;
   if (signers === undefined || objects.length === 1) return permitted;

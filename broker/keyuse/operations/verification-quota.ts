@@ -1,4 +1,4 @@
-/** How many verifications callers may wait for: the verifier is there for signatures before their release. */
+/** Bounds pending `verify` requests, so that they cannot starve the broker's checks of new signatures. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { Refused, type Use } from '../use.ts';
@@ -7,13 +7,17 @@ const MAX_VERIFICATIONS = 512;
 const MAX_VERIFICATIONS_PER_WORKLOAD = 128;
 const MAX_VERIFICATION_BYTES = 16 * 1024 * 1024;
 
-/** In all, and for each workload. Owns the counts; whoever is admitted gives its place back. */
+/** Counts pending verifications in total and per workload. */
 export class VerificationQuota {
   readonly #byWorkload = new Map<string, number>();
   #count = 0;
   #bytes = 0;
 
-  /** A place among those that wait; calling what is returned gives it back. @throws Refused BUSY, or when nobody waits for the answer */
+  /**
+   * Takes a slot and returns the function that releases it.
+   *
+   * @throws Refused if the quota is full (BUSY), the call is cancelled or its deadline has passed
+   */
   admit(use: Use, bytes: number): () => void {
     const { id } = use.caller.identity.spiffeId;
     const mine = this.#byWorkload.get(id) ?? 0;

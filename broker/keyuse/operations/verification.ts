@@ -1,4 +1,4 @@
-/** Verification with the public half, in the broker: no token is asked, and the log tells of refusals alone. */
+/** Verifies signatures in the broker with the public key. No token is used, and only refusals are audited. */
 
 import { hash as digestNow } from 'node:crypto';
 import type { SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
@@ -18,7 +18,7 @@ import { verifiable, verifierFailure } from './signature-check.ts';
 import type { SignRequest } from './signing.ts';
 import { VerificationQuota } from './verification-quota.ts';
 
-/** The longest is one of ML-DSA-87, of 4627. */
+/** The longest supported signature, ML-DSA-87, has 4627 bytes. */
 const MAX_SIGNATURE_BYTES = 5120;
 
 interface VerifyRequest extends SignRequest {

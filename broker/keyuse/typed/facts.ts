@@ -1,9 +1,9 @@
-/** What conditions see of a typed request, as values that nobody can change. */
+/** Converts a typed request into the immutable values that policy conditions read. */
 
 import type { Facts, FactValue } from '../../../policy/decision.ts';
 import type { JsonObject, JsonValue } from '../../identity/jwt/strict-json.ts';
 
-/** Freezes a tree of plain values that nobody else holds yet. */
+/** Deep-freezes a tree of plain values. The tree must not be shared yet. */
 export function frozen<T extends FactValue>(value: T): T {
   if (typeof value === 'object' && value !== null && !Object.isFrozen(value)) {
     Object.freeze(value);
@@ -12,7 +12,7 @@ export function frozen<T extends FactValue>(value: T): T {
   return value;
 }
 
-/** JSON as conditions see it: whole numbers are CEL's `int`, which is a bigint here. */
+/** Converts JSON to CEL values. Integers become bigints, which represent CEL's `int`. */
 function factOf(value: JsonValue): FactValue {
   if (typeof value === 'number') return Number.isSafeInteger(value) ? BigInt(value) : value;
   if (Array.isArray(value)) return value.map(factOf);

@@ -1,8 +1,8 @@
-/** The refusal of a typed request that its caller has to change. */
+/** The error for an invalid typed-signing request. */
 
 import { Failure } from '../../common/errors/failure.ts';
 
-/** What a caller of typed signing did wrong; `message` quotes nothing that only the policy's author knows. */
+/** Returns a REQUEST_INVALID failure. The caller sees `message`, so it must not quote the policy's contents. */
 export function invalid(message: string, cause?: unknown): Failure {
   return new Failure('REQUEST_INVALID', message, cause === undefined ? {} : { cause });
 }

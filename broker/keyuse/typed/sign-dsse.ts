@@ -1,4 +1,4 @@
-/** Typed signing of DSSE envelopes, and what an in-toto statement in one says. */
+/** Builds DSSE envelopes for typed signing, and parses the in-toto statements in them. */
 
 import { hash } from 'node:crypto';
 import { parseAlgorithm } from '../../../hsm-adapters/algorithms.ts';
@@ -24,10 +24,12 @@ const STATEMENTS: ReadonlySet<JsonValue | undefined> = new Set([
 ]);
 const MAX_DEPTH = 64;
 const MAX_NAME_LENGTH = 1024;
-/** Longer canonical texts of subjects are given by their digest, so that history stays small. */
+/** A longer canonical subject text is replaced by its digest, to keep guard history small. */
 const MAX_SUBJECT_TEXT = 512;
 
-/** Hexadecimal digits of digests that are known (in-toto, spec/v1/digest_set.md); others are taken as text. */
+/**
+ * The length in hex digits of each known digest type (in-toto, spec/v1/digest_set.md). Other types are treated as text.
+ */
 const HEX_DIGITS: { readonly [algorithm: string]: readonly number[] } = {
   sha1: [40],
   sha224: [56],
@@ -55,12 +57,12 @@ interface DsseInput {
 }
 
 /**
- * A DSSE envelope (DSSE v1.0.2) around a payload that is signed as it is.
+ * Returns a request for a DSSE envelope (DSSE v1.0.2) around the unmodified payload.
  *
- * Conditions see `request.dsse`: `payloadType`, `bytes` and `sha256` (hexadecimal) of the payload; for an in-toto
- * statement also `statementType`, `predicateType`, `subjects` (a list of `name` and `digest`, a map) and `subject`: all
- * digests of all subjects in one canonical text, for `unique`. Of other payload types nothing else is known, so that
- * a condition on a predicate does not hold for them.
+ * Conditions see `request.dsse`, with the payload's `payloadType`, `bytes` and `sha256` (hex). An in-toto statement
+ * adds `statementType`, `predicateType`, `subjects` (a list of `name` and `digest`, a map) and `subject` (all subjects'
+ * digests as one canonical string, for `unique` guards). Other payload types lack these fields, so a condition on a
+ * predicate does not match them.
  *
  * @throws Failure REQUEST_INVALID
  */
@@ -98,7 +100,10 @@ export function dsseRequest(input: DsseInput): TypedRequest {
   };
 }
 
-/** Media types are compared without case, so another spelling would be a statement that no rule has looked at. */
+/**
+ * Rejects other spellings of the in-toto media type. Verifiers ignore case, so they would accept a statement that no
+ * rule checked.
+ */
 function isStatement(payloadType: string): boolean {
   if (payloadType === IN_TOTO_PAYLOAD_TYPE) return true;
   if (payloadType.toLowerCase().startsWith(IN_TOTO_PAYLOAD_TYPE)) {
@@ -114,7 +119,7 @@ function envelope(
   signer: SigningKey,
 ): ReturnType<BuiltContent['finish']> {
   const algorithm = parseAlgorithm(signer.algorithm);
-  // What verifiers of the in-toto and Sigstore projects take for ECDSA is DER.
+  // in-toto and Sigstore verifiers expect ECDSA signatures in DER.
   const isEcdsa = algorithm !== undefined && FACTS[algorithm].curve !== undefined;
   const sig = Buffer.from(isEcdsa ? ecdsaToDer(signature) : signature).toString('base64');
   return Buffer.from(
@@ -126,7 +131,7 @@ function envelope(
   );
 }
 
-/** in-toto attestation, spec/v1/statement.md and spec/v0.1.0/README.md. */
+/** Parses a statement as defined by in-toto attestation, spec/v1/statement.md and spec/v0.1.0/README.md. */
 function statementFacts(payload: Uint8Array): Facts {
   const statement = parseStrictJson(payload, { what: 'payload', maxDepth: MAX_DEPTH, integers: false });
   if (!isJsonObject(statement)) throw invalid('payload is not an in-toto statement: not a JSON object');
@@ -181,13 +186,13 @@ function checkDigest(algorithm: string, value: JsonValue): void {
     if (typeof value === 'string' && /^[\x21-\x7e]{1,256}$/.test(value)) return;
     throw invalid(`a ${algorithm} digest must be 1 to 256 printable ASCII characters`);
   }
-  // Lower case only: the same digest in two spellings would be two subjects to `unique`.
+  // Lower case only: a `unique` guard would treat two spellings of one digest as different subjects.
   if (typeof value !== 'string' || !/^[0-9a-f]+$/.test(value) || !digits.includes(value.length)) {
     throw invalid(`a ${algorithm} digest must be ${digits.join(' or ')} lower-case hexadecimal digits`);
   }
 }
 
-/** The same artifacts give the same text, in whatever order and under whatever names. */
+/** Returns the same string for the same artifacts, regardless of their order and names. */
 function canonicalSubjects(subjects: readonly Subject[]): string {
   const texts = subjects.map(({ digest }) =>
     Object.entries(digest)

@@ -1,4 +1,4 @@
-/** Typed signing of JWTs. */
+/** Builds JWTs for typed signing. */
 
 import type { Facts, JwtNotBefore } from '../../../policy/decision.ts';
 import {
@@ -12,17 +12,20 @@ import { factsOf, frozen } from './facts.ts';
 import { invalid } from './invalid.ts';
 
 const MAX_CLAIMS_BYTES = 16 * 1024;
-/** 366 days. What is valid for longer is a password. */
+/** 366 days. A longer-lived JWT is effectively a password. */
 const MAX_JWT_LIFETIME_SECONDS = 366 * 24 * 60 * 60;
 const MAX_DEPTH = 16;
-/** What the caller does not write, because it could then say when and how long; and where it comes from. */
+/**
+ * Claims that only the broker may set, so that a caller cannot choose the validity period. Each value explains the
+ * claim's source.
+ */
 const NOT_CLAIMED = {
   iat: 'the broker writes it, the moment of signing',
   exp: 'the broker writes it, from lifetime_seconds',
   nbf: 'ask for it with not_before, and it is the moment of signing',
   jti: 'the broker writes it, at random',
 } as const;
-/** What conditions read beside the claims, so that no claim can stand in its place. */
+/** Fields that conditions read alongside the claims. A claim with one of these names could shadow them. */
 const FACT_NAMES = ['header', 'lifetime'] as const;
 /** A media type without `application/` (RFC 7515, section 4.1.9). */
 const TYPE = /^[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]{0,63}$/;
@@ -33,21 +36,21 @@ export interface JwtInput {
   readonly algorithm: string;
   readonly claims: Uint8Array;
   readonly lifetimeSeconds: number;
-  /** Empty: `JWT`. */
+  /** The `typ` header. Empty means `JWT`. */
   readonly type: string;
-  /** Whether there is `nbf`: `now` or `none`; empty or left out: as rules say. */
+  /** `now` adds `nbf` and `none` omits it. If empty or absent, the policy decides. */
   readonly notBefore?: string | undefined;
 }
 
 /**
- * A JWT (RFC 7519) of these claims, valid from `now` on.
+ * Returns a request for a JWT (RFC 7519) with these claims, valid from `now`.
  *
- * Conditions see `request.jwt`: every claim under its own name, as it will be signed, but `aud`, which is always a list
- * (empty when there is none); `iat`, `exp` and, where there is one, `nbf` (which is `iat`), seconds of the Unix epoch;
- * `lifetime`, seconds; `header.typ`.
+ * Conditions see `request.jwt`, with every claim as it will be signed, except that `aud` is always a list (empty if
+ * absent). It also has `iat`, `exp` and, if requested, `nbf` (equal to `iat`) in Unix seconds, `lifetime` in seconds,
+ * and `header.typ`.
  *
- * @param now milliseconds of the Unix epoch
- * @param usualNotBefore what rules say of `nbf` to who does not say
+ * @param now Unix milliseconds
+ * @param usualNotBefore the policy's default, used if the request does not set `notBefore`
  * @throws Failure REQUEST_INVALID
  */
 export function jwtRequest(
@@ -76,7 +79,7 @@ export function jwtRequest(
     lifetime: BigInt(lifetimeSeconds),
     header: { typ },
   });
-  // As they are signed: a number is no text, and one audience is no list of one.
+  // Approvers see the claims exactly as signed: numbers stay numbers, and a single audience is not turned into a list.
   const forPeople = {
     claims,
     lifetime: lifetimeSeconds,
@@ -85,7 +88,8 @@ export function jwtRequest(
   };
   const build = async (key: SigningKey): Promise<BuiltContent> => {
     const jti = Buffer.from(await key.random(16)).toString('base64url');
-    // A caller that uses the older name has verifiers that know no other (RFC 9864, section 2.2).
+    // Keep the older name if the caller used it, because its verifiers may not know the newer one (RFC 9864, section
+    // 2.2).
     const alg = input.algorithm === 'EdDSA' ? 'EdDSA' : key.algorithm;
     const signed = `${encode({ alg, typ, kid: key.kid })}.${encode({ ...claims, ...times, jti })}`;
     return {
@@ -131,7 +135,7 @@ function parseClaims(bytes: Uint8Array): JsonObject {
   return claims;
 }
 
-/** RFC 7519, section 4.1.3: one string, or a list of them. */
+/** Normalises `aud`, which is a string or a list of strings (RFC 7519, section 4.1.3). */
 function audienceOf(aud: JsonValue | undefined): readonly string[] {
   if (aud === undefined) return [];
   const list: readonly JsonValue[] = Array.isArray(aud) ? aud : [aud as string];
